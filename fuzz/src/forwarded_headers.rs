@@ -3,22 +3,12 @@
 use http::{HeaderMap, HeaderValue};
 use stead_net::listen::{Peer, TrustedProxies};
 
-const NAMES: [&str; 5] = [
-    "x-forwarded-for",
-    "x-forwarded-proto",
-    "x-forwarded-host",
-    "host",
-    "authorization",
-];
+const NAMES: [&str; 5] =
+    ["x-forwarded-for", "x-forwarded-proto", "x-forwarded-host", "host", "authorization"];
 
 pub fn run(data: &[u8]) {
     let mut headers = HeaderMap::new();
-    for (name, line) in NAMES
-        .iter()
-        .cycle()
-        .zip(data.split(|byte| *byte == b'\n'))
-        .take(256)
-    {
+    for (name, line) in NAMES.iter().cycle().zip(data.split(|byte| *byte == b'\n')).take(256) {
         if let Ok(value) = HeaderValue::from_bytes(line) {
             headers.append(*name, value);
         }

@@ -79,10 +79,7 @@ const TARGETS: &[(&str, Target)] = &[
 impl Target {
     /// Finds a target by the name of its corpus directory.
     pub fn named(name: &str) -> Option<Self> {
-        TARGETS
-            .iter()
-            .find(|(own, _)| *own == name)
-            .map(|(_, target)| *target)
+        TARGETS.iter().find(|(own, _)| *own == name).map(|(_, target)| *target)
     }
 
     /// Runs one input.
@@ -101,11 +98,7 @@ mod tests {
 
     #[test]
     fn every_target_passes_its_corpus() {
-        assert_eq!(
-            fs::read_dir("corpus").unwrap().count(),
-            TARGETS.len(),
-            "each target needs a seed"
-        );
+        assert_eq!(fs::read_dir("corpus").unwrap().count(), TARGETS.len(), "each target needs a seed");
         for (name, target) in TARGETS {
             for entry in fs::read_dir(format!("corpus/{name}")).expect(name) {
                 let path = entry.unwrap().path();

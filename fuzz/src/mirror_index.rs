@@ -19,9 +19,7 @@ pub fn run(bytes: &[u8]) {
     }
     let _ = (parse_alpine(bytes, visit), parse_checksums(bytes, visit));
     let _ = parse_file_list(bytes, &mut |line| {
-        let mut parts = FileListLine::parse(line)
-            .into_iter()
-            .flat_map(|line| line.path.components());
+        let mut parts = FileListLine::parse(line).into_iter().flat_map(|line| line.path.components());
         assert!(parts.all(|part| matches!(part, Component::Normal(_))));
     });
     let text = String::from_utf8_lossy(bytes);

@@ -28,20 +28,12 @@ struct Options {
 }
 
 fn options() -> Result<Options, String> {
-    let mut options = Options {
-        seed: 1,
-        schedules: None,
-        minutes: None,
-        labs: 0,
-        trace: false,
-    };
+    let mut options = Options { seed: 1, schedules: None, minutes: None, labs: 0, trace: false };
     let mut left = std::env::args().skip(1);
     while let Some(name) = left.next() {
         let mut number = || {
             let value = left.next().ok_or_else(|| format!("{name} needs a number"))?;
-            value
-                .parse::<u64>()
-                .map_err(|_| format!("{name} needs a number, not {value:?}"))
+            value.parse::<u64>().map_err(|_| format!("{name} needs a number, not {value:?}"))
         };
         match name.as_str() {
             "--seed" => options.seed = number()?,
@@ -59,9 +51,7 @@ fn options() -> Result<Options, String> {
 fn schedules(options: &Options) -> bool {
     let clock = Clock::system();
     let begun = clock.instant();
-    let count = options
-        .schedules
-        .unwrap_or(if options.labs > 0 { 0 } else { 2_000 });
+    let count = options.schedules.unwrap_or(if options.labs > 0 { 0 } else { 2_000 });
     let limit = options.minutes.map(|minutes| Duration::from_secs(minutes * 60));
     let (mut done, mut broken) = (0_u64, 0);
     let mut sum = stead_sim::world::Counts::default();
@@ -79,11 +69,7 @@ fn schedules(options: &Options) -> bool {
             println!("seed {seed} breaks {:?}: {}", violation.rule, violation.what);
             if broken == 1 {
                 let (small, ran) = shrink::shrink(&schedule, None);
-                println!(
-                    "shrunk from {} steps to {}:",
-                    schedule.steps.len(),
-                    small.steps.len()
-                );
+                println!("shrunk from {} steps to {}:", schedule.steps.len(), small.steps.len());
                 small.steps.iter().for_each(|step| println!("  {step:?}"));
                 println!("{}", ran.trace.join("\n"));
             }

@@ -147,35 +147,16 @@ fn fault(draw: &mut Draw, buckets: usize) -> Fault {
         _ => draw.from_to(60_000, 240_000),
     };
     match draw.below(100) {
-        0..=39 => Fault::Put {
-            node,
-            bucket: draw.at(buckets),
-        },
+        0..=39 => Fault::Put { node, bucket: draw.at(buckets) },
         40..=55 => Fault::Crash { node, for_ms },
         56..=58 => Fault::Die { node },
-        59..=64 => Fault::Rot {
-            node,
-            copy: draw.at(64),
-        },
-        65..=71 => Fault::Split {
-            side: draw.below(1 << 12),
-            for_ms,
-        },
-        72..=77 => Fault::Cut {
-            one: node,
-            other: draw.at(64),
-            for_ms,
-        },
+        59..=64 => Fault::Rot { node, copy: draw.at(64) },
+        65..=71 => Fault::Split { side: draw.below(1 << 12), for_ms },
+        72..=77 => Fault::Cut { one: node, other: draw.at(64), for_ms },
         78..=83 => Fault::Join,
         84..=89 => Fault::Drain { node },
-        90..=93 => Fault::Capacity {
-            node,
-            bytes: 500 * draw.from_to(1, 6),
-        },
-        _ => Fault::Copies {
-            bucket: draw.at(buckets),
-            copies: draw.from_to(1, 5) as u8,
-        },
+        90..=93 => Fault::Capacity { node, bytes: 500 * draw.from_to(1, 6) },
+        _ => Fault::Copies { bucket: draw.at(buckets), copies: draw.from_to(1, 5) as u8 },
     }
 }
 
@@ -193,39 +174,27 @@ impl Schedule {
         let count = draw.from_to(2, 7);
         let plain = style == 0 && draw.percent(60);
         let with_witness = draw.percent(25);
-        let mut machines: Vec<Machine> = (0..count)
-            .map(|_| machine(&mut draw, style, plain, false))
-            .collect();
+        let mut machines: Vec<Machine> =
+            (0..count).map(|_| machine(&mut draw, style, plain, false)).collect();
         if with_witness {
             machines.push(machine(&mut draw, style, plain, true));
         }
-        let waiting = (0..draw.below(3))
-            .map(|_| machine(&mut draw, style, plain, false))
-            .collect();
-        let buckets: Vec<Policy> = (0..draw.from_to(1, 3))
-            .filter_map(|_| bucket(&mut draw))
-            .collect();
+        let waiting = (0..draw.below(3)).map(|_| machine(&mut draw, style, plain, false)).collect();
+        let buckets: Vec<Policy> = (0..draw.from_to(1, 3)).filter_map(|_| bucket(&mut draw)).collect();
         let mut steps: Vec<Step> = (0..draw.from_to(4, 8))
             .map(|_| Step {
                 at_ms: draw.from_to(1_000, 20_000),
-                what: Fault::Put {
-                    node: draw.at(64),
-                    bucket: draw.at(buckets.len()),
-                },
+                what: Fault::Put { node: draw.at(64), bucket: draw.at(buckets.len()) },
             })
             .collect();
-        steps.extend((0..draw.from_to(6, 40)).map(|_| Step {
-            at_ms: draw.from_to(20_000, FAULTS_MS),
-            what: fault(&mut draw, buckets.len()),
-        }));
+        steps.extend(
+            (0..draw.from_to(6, 40)).map(|_| Step {
+                at_ms: draw.from_to(20_000, FAULTS_MS),
+                what: fault(&mut draw, buckets.len()),
+            }),
+        );
         steps.sort_by_key(|step| step.at_ms);
-        Self {
-            seed,
-            machines,
-            waiting,
-            buckets,
-            steps,
-        }
+        Self { seed, machines, waiting, buckets, steps }
     }
 }
 

@@ -100,10 +100,7 @@ use `stead cluster stop`.")]
     )]
     Backup(BackupCommand),
     /// Manage access keys
-    #[command(
-        subcommand,
-        after_help = "Examples:\n  stead key create backup\n  stead key list"
-    )]
+    #[command(subcommand, after_help = "Examples:\n  stead key create backup\n  stead key list")]
     Key(KeyCommand),
     /// Print a ticket for joining this cluster
     #[command(
@@ -122,26 +119,17 @@ use `stead cluster stop`.")]
         force: bool,
     },
     /// List, wake, drain and remove the nodes of the cluster
-    #[command(
-        subcommand,
-        after_help = "Examples:\n  stead node list\n  stead node remove 3f9a1c"
-    )]
+    #[command(subcommand, after_help = "Examples:\n  stead node list\n  stead node remove 3f9a1c")]
     Node(NodeCommand),
     /// Inspect, stop or recover the cluster
-    #[command(
-        subcommand,
-        after_help = "Examples:\n  stead cluster status\n  stead cluster can-lose"
-    )]
+    #[command(subcommand, after_help = "Examples:\n  stead cluster status\n  stead cluster can-lose")]
     Cluster(ClusterCommand),
     /// Simulate the failure of a node, switch or circuit
     Drill(Drill),
     /// Show the clocks, or confirm the time after a clock jump
     Clock(Clock),
     /// Plan power, cost and capacity from an inventory file
-    #[command(
-        subcommand,
-        after_help = "Examples:\n  stead plan init\n  stead plan check lab.toml"
-    )]
+    #[command(subcommand, after_help = "Examples:\n  stead plan init\n  stead plan check lab.toml")]
     #[cfg(feature = "lab")]
     Plan(PlanCommand),
     /// Verify all blocks and report damaged objects
@@ -155,10 +143,7 @@ use `stead cluster stop`.")]
     )]
     Config(ConfigCommand),
     /// List, enable and disable optional services
-    #[command(
-        subcommand,
-        after_help = "Examples:\n  stead module list\n  stead module enable bitswap"
-    )]
+    #[command(subcommand, after_help = "Examples:\n  stead module list\n  stead module enable bitswap")]
     Module(ModuleCommand),
     /// Manage a node's storage disks
     #[command(
@@ -219,10 +204,7 @@ mod tests {
         let mut problems = Vec::new();
         walk(&parser(&crate::modules::registry().unwrap()), &mut |command| {
             let name = command.get_name();
-            let text = command
-                .get_after_help()
-                .map(ToString::to_string)
-                .unwrap_or_default();
+            let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
             if !text.starts_with("Example") {
                 problems.push(format!("{name} has no example"));
             }
@@ -252,10 +234,7 @@ mod tests {
     #[test]
     fn codes_in_examples_exist() {
         walk(&parser(&crate::modules::registry().unwrap()), &mut |command| {
-            let text = command
-                .get_after_help()
-                .map(ToString::to_string)
-                .unwrap_or_default();
+            let text = command.get_after_help().map(ToString::to_string).unwrap_or_default();
             for code in text.split_whitespace().filter(|word| word.starts_with("STEAD-")) {
                 assert!(crate::codes::explain(code).is_some(), "{code}");
             }

@@ -21,11 +21,7 @@ pub fn add_to(mut failure: Failure) -> Failure {
         // Errors do not quote tickets, which are long.
         let ticket =
             Ticket::has_prefix(argument.trim_start_matches("--join=")) && argument.parse::<Ticket>().is_err();
-        if usage {
-            quoted || ticket
-        } else {
-            quoted && is_invisible(character)
-        }
+        if usage { quoted || ticket } else { quoted && is_invisible(character) }
     });
     if let Some(hint) = hint {
         failure.next = format!("{hint} {}", failure.next).trim_end().to_owned();
@@ -35,18 +31,13 @@ pub fn add_to(mut failure: Failure) -> Failure {
 
 /// Reports a position and not the argument, which may be a secret.
 fn find(is_cause: impl Fn(&str, char) -> bool) -> Option<String> {
-    std::env::args_os()
-        .enumerate()
-        .skip(1)
-        .find_map(|(number, argument)| {
-            let argument = argument.to_string_lossy();
-            (1..).zip(argument.chars()).find_map(|(column, character)| {
-                // Messages have backticks of their own.
-                let description =
-                    describe(character).filter(|_| character != '`' && is_cause(&argument, character))?;
-                Some(format!(
-                    "Character {column} of argument {number} is {description}."
-                ))
-            })
+    std::env::args_os().enumerate().skip(1).find_map(|(number, argument)| {
+        let argument = argument.to_string_lossy();
+        (1..).zip(argument.chars()).find_map(|(column, character)| {
+            // Messages have backticks of their own.
+            let description =
+                describe(character).filter(|_| character != '`' && is_cause(&argument, character))?;
+            Some(format!("Character {column} of argument {number} is {description}."))
         })
+    })
 }

@@ -49,27 +49,14 @@ pub fn connect_local(global: &Global, needs: Needs) -> BoxFuture<'_, Result<Clie
 async fn in_directory(global: &Global, path: &Path, needs: Needs) -> Result<Client, Failure> {
     // The `smb` module gives each of its mounts a socket instead of a directory.
     if std::fs::metadata(path).is_ok_and(|file| file.file_type().is_socket()) {
-        let (name, client) = (
-            path.display().to_string(),
-            stead_client::Client::at_socket(path).await,
-        );
-        return Ok(Client::new(
-            client.map_err(|error| unreachable(&name, &error))?,
-            name,
-        ));
+        let (name, client) = (path.display().to_string(), stead_client::Client::at_socket(path).await);
+        return Ok(Client::new(client.map_err(|error| unreachable(&name, &error))?, name));
     }
     if !directory::is_stead(path)? {
-        let failure = Failure::new(
-            codes::NO_DIRECTORY,
-            format!("no Stead data in {}", path.display()),
-        );
+        let failure = Failure::new(codes::NO_DIRECTORY, format!("no Stead data in {}", path.display()));
         return Err(service::suggest(failure, path));
     }
-    let identity = path
-        .canonicalize()
-        .unwrap_or_else(|_| path.to_owned())
-        .display()
-        .to_string();
+    let identity = path.canonicalize().unwrap_or_else(|_| path.to_owned()).display().to_string();
     let socket = directory::socket(path);
     match stead_client::Client::at_socket(&socket).await {
         Ok(client) => {
@@ -86,11 +73,9 @@ async fn in_directory(global: &Global, path: &Path, needs: Needs) -> Result<Clie
                 .next("run the command as the user who runs the node"));
         }
         Err(_) if needs == Needs::Node => {
-            let failure = Failure::new(
-                codes::NOT_RUNNING,
-                format!("no node is running on {}", path.display()),
-            )
-            .next(format!("start it with `stead up --data {}`", path.display()));
+            let failure =
+                Failure::new(codes::NOT_RUNNING, format!("no node is running on {}", path.display()))
+                    .next(format!("start it with `stead up --data {}`", path.display()));
             return Err(service::suggest(failure, path));
         }
         Err(_) => {}
@@ -131,10 +116,7 @@ async fn answers(global: &Global, client: &stead_client::Client, path: &Path) ->
     }
     Err(Failure::new(
         codes::NOT_RUNNING,
-        format!(
-            "the node on {} is not responding: it is starting or awaiting join approval",
-            path.display()
-        ),
+        format!("the node on {} is not responding: it is starting or awaiting join approval", path.display()),
     )
     .next("if it is joining, run `stead approve CODE` on a member; otherwise check its log"))
 }

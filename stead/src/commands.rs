@@ -100,11 +100,9 @@ async fn dispatch(modules: &Registry, global: &Global, matches: &ArgMatches) -> 
             None => log::show(global, &args.show).await,
             Some(LogSubcommand::Verify(verify)) => log::verify(global, &verify).await,
             Some(LogSubcommand::Archive(archive)) => log_archive::run(global, &archive).await,
-            Some(LogSubcommand::Checkpoint {
-                state: true,
-                from_views,
-                ..
-            }) => log_archive::checkpoint(global, from_views).await,
+            Some(LogSubcommand::Checkpoint { state: true, from_views, .. }) => {
+                log_archive::checkpoint(global, from_views).await
+            }
             Some(LogSubcommand::Checkpoint { tenant, .. }) => log::checkpoint(global, &tenant).await,
         },
         Command::History(args) => history::history(global, &args).await,

@@ -48,12 +48,7 @@ const FEATURES: &[Feature] = &[
         modules: "planner power",
         commands: "plan power",
     },
-    Feature {
-        name: "mirror",
-        is_included: cfg!(feature = "mirror"),
-        modules: "mirror",
-        commands: "mirror",
-    },
+    Feature { name: "mirror", is_included: cfg!(feature = "mirror"), modules: "mirror", commands: "mirror" },
     Feature {
         name: "operations",
         is_included: cfg!(feature = "operations"),
@@ -87,13 +82,8 @@ pub fn missing_module(name: &str) -> Option<Failure> {
 
 /// The error for a part of the program that needs `feature`.
 pub fn not_built(part: &str, feature: &str) -> Failure {
-    Failure::new(
-        codes::USAGE,
-        format!("this build of Stead does not include {part}"),
-    )
-    .next(format!(
-        "use a complete build, or add `{feature}` to Cargo's --features and build again"
-    ))
+    Failure::new(codes::USAGE, format!("this build of Stead does not include {part}"))
+        .next(format!("use a complete build, or add `{feature}` to Cargo's --features and build again"))
 }
 
 fn has_word(words: &str, word: &str) -> bool {
@@ -116,9 +106,7 @@ mod tests {
             let program = manifests
                 .iter()
                 .flat_map(|manifest| manifest.declared::<Commands>())
-                .fold(clap::Command::new("stead"), |program, commands| {
-                    commands.add_to(program)
-                });
+                .fold(clap::Command::new("stead"), |program, commands| commands.add_to(program));
             let mut commands = BTreeSet::from_iter(program.get_subcommands().map(clap::Command::get_name));
             commands.extend(program.get_subcommands().flat_map(clap::Command::get_all_aliases));
             // This crate implements `plan` itself.

@@ -64,14 +64,9 @@ impl Role for Member {
 
     #[allow(unsafe_code)] // only `pre_exec` can set the signal before a broken release runs
     fn configure(&self, command: &mut Command, trial: Option<&Candidate>) -> io::Result<()> {
-        let launch = Launch {
-            launcher: std::process::id(),
-            trial: trial.cloned(),
-        };
+        let launch = Launch { launcher: std::process::id(), trial: trial.cloned() };
         // In the launcher's process group, the node would receive each Ctrl-C twice.
-        command
-            .env(VARIABLE, serde_json::to_string(&launch)?)
-            .process_group(0);
+        command.env(VARIABLE, serde_json::to_string(&launch)?).process_group(0);
         command.envs(self.notify_socket.iter().map(|path| (NOTIFY_VARIABLE, path)));
         let launcher = Pid::from_raw(launch.launcher.cast_signed());
         // Only the node dies with the launcher. Containers and their shims do not inherit the signal.
@@ -96,10 +91,7 @@ pub async fn run_if_needed(data: &Path, signals: &mut StopSignals) -> Result<Opt
     if is_child() || !staged::is_own(releases.path()) {
         return Ok(None);
     }
-    let next = format!(
-        "to run the installed release instead, delete {}",
-        releases.path().display()
-    );
+    let next = format!("to run the installed release instead, delete {}", releases.path().display());
     let failed = |error| Failure::io("cannot start the staged release", &error).next(&next);
     let lock = File::create(releases.path().join("lock")).map_err(failed)?;
     lock.try_lock().map_err(|error| match error {

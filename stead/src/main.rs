@@ -58,10 +58,7 @@ fn main() -> ExitCode {
     global.connect_local = Some(client::connect_local);
     match start(&modules, &global, &matches) {
         Ok(code) => ExitCode::from(code),
-        Err(failure) => report(
-            &argument_hint::add_to(service::explain_owner(failure)),
-            global.json,
-        ),
+        Err(failure) => report(&argument_hint::add_to(service::explain_owner(failure)), global.json),
     }
 }
 

@@ -127,28 +127,13 @@ mod tests {
     /// Before you change a version here, migrate that module's rows when a state checkpoint is loaded.
     #[test]
     fn the_modules_whose_events_can_be_dropped_keep_their_schema_version() {
-        let released = [
-            ("databases", 2),
-            ("files", 2),
-            ("functions", 1),
-            ("streams", 3),
-            ("volumes", 1),
-            ("webdav", 1),
-        ];
+        let released =
+            [("databases", 2), ("files", 2), ("functions", 1), ("streams", 3), ("volumes", 1), ("webdav", 1)];
         let registry = super::registry().unwrap();
         for (module, routine) in registry.declared::<RoutineKinds>() {
-            let (_, schema) = registry
-                .declared::<Schema>()
-                .find(|(name, _)| *name == module)
-                .unwrap();
+            let (_, schema) = registry.declared::<Schema>().find(|(name, _)| *name == module).unwrap();
             assert!(released.contains(&(module, schema.version())), "{module}");
-            assert!(
-                routine
-                    .0
-                    .iter()
-                    .all(|kind| schema.kinds().any(|own| own == *kind)),
-                "{module}"
-            );
+            assert!(routine.0.iter().all(|kind| schema.kinds().any(|own| own == *kind)), "{module}");
         }
     }
 

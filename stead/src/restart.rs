@@ -33,11 +33,10 @@ impl Handover {
     pub fn received(releases: &Releases) -> Option<Self> {
         let parse = |json: String| serde_json::from_str::<Self>(&json).ok();
         let own = std::env::var(VARIABLE).ok().and_then(parse);
-        own.filter(|handover| handover.pid == std::process::id())
-            .or_else(|| {
-                let file = crate::launcher::is_child().then(|| releases.path().join(FILE))?;
-                parse(std::fs::read_to_string(file).ok()?)
-            })
+        own.filter(|handover| handover.pid == std::process::id()).or_else(|| {
+            let file = crate::launcher::is_child().then(|| releases.path().join(FILE))?;
+            parse(std::fs::read_to_string(file).ok()?)
+        })
     }
 
     /// Sets or clears the handover for the launcher's next children.
@@ -71,20 +70,12 @@ impl Handover {
         if let Some(api) = node.service::<ApiContext>()
             && base.is_some_and(|base| base.port() == 0)
         {
-            for module in api
-                .registry()
-                .manifests()
-                .iter()
-                .filter(|module| module.always_on)
-            {
+            for module in api.registry().manifests().iter().filter(|module| module.always_on) {
                 let address = api.registry().listener_address(module.name);
                 listeners.extend(address.map(|address| (module.name.to_owned(), address)));
             }
         }
-        Self {
-            pid: std::process::id(),
-            listeners,
-        }
+        Self { pid: std::process::id(), listeners }
     }
 
     /// Executes `program` with this process's arguments, or the running binary if that fails. Returns only on failure.
@@ -105,10 +96,7 @@ impl Handover {
 
 /// The children that the previous run left, such as the shims of containers. Call it before starting any.
 pub fn inherited_children() -> Vec<Pid> {
-    let threads = std::fs::read_dir("/proc/self/task")
-        .into_iter()
-        .flatten()
-        .flatten();
+    let threads = std::fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
     let lists = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("children")).ok());
     let lists = Vec::from_iter(lists).join(" ");
     let ids = lists.split_whitespace();

@@ -74,22 +74,10 @@ pub fn default_directory() -> PathBuf {
 /// The service could not read files that root creates there.
 pub fn run_as_owner(data: &Path) -> Result<(), Failure> {
     let is_service = geteuid().is_root() && unit::data_directory().is_some_and(|service| service == data);
-    let Some(owner) = data
-        .metadata()
-        .ok()
-        .filter(|owner| is_service && owner.uid() != 0)
-    else {
+    let Some(owner) = data.metadata().ok().filter(|owner| is_service && owner.uid() != 0) else {
         return Ok(());
     };
-    let kept = [
-        "STEAD_DATA",
-        "SUDO_USER",
-        "RUST_LOG",
-        "PATH",
-        "TERM",
-        "TZ",
-        "NO_COLOR",
-    ];
+    let kept = ["STEAD_DATA", "SUDO_USER", "RUST_LOG", "PATH", "TERM", "TZ", "NO_COLOR"];
     let error = Command::new("/proc/self/exe")
         .arg0("stead")
         .args(std::env::args_os().skip(1))

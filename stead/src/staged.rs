@@ -23,22 +23,13 @@ const SWITCHED_VARIABLE: &str = "_STEAD_SWITCHED";
 /// Describes this executable.
 pub fn build() -> Build {
     let commit_time = option_env!("STEAD_COMMIT_TIME").and_then(|time| time.parse().ok());
-    Build::new(
-        env!("CARGO_PKG_VERSION"),
-        option_env!("STEAD_COMMIT"),
-        commit_time,
-        FORMAT,
-    )
+    Build::new(env!("CARGO_PKG_VERSION"), option_env!("STEAD_COMMIT"), commit_time, FORMAT)
 }
 
 /// Tells builds apart without reading them. A copy of the executable has the same identity.
 fn identity() -> String {
     let size = std::fs::metadata("/proc/self/exe").map_or(0, |file| file.len());
-    format!(
-        "{} {} {size}\n",
-        env!("CARGO_PKG_VERSION"),
-        option_env!("STEAD_COMMIT").unwrap_or("unknown")
-    )
+    format!("{} {} {size}\n", env!("CARGO_PKG_VERSION"), option_env!("STEAD_COMMIT").unwrap_or("unknown"))
 }
 
 fn is_base(releases: &Releases) -> io::Result<bool> {
@@ -51,11 +42,8 @@ fn is_base(releases: &Releases) -> io::Result<bool> {
 
 /// Records this executable as the installed one.
 pub fn record_base(releases: &Releases) {
-    if let Err(error) = write_private(
-        &Mirror::NONE,
-        &releases.path().join(BASE_FILE),
-        identity().as_bytes(),
-    ) {
+    if let Err(error) = write_private(&Mirror::NONE, &releases.path().join(BASE_FILE), identity().as_bytes())
+    {
         tracing::warn!(%error, "cannot record the installed release");
     }
 }
@@ -63,8 +51,7 @@ pub fn record_base(releases: &Releases) {
 /// Whether only this process's user can write to a path. Root must not run a file of the service's user.
 pub fn is_own(path: &Path) -> bool {
     let user = rustix::process::geteuid().as_raw();
-    path.symlink_metadata()
-        .is_ok_and(|file| file.uid() == user && file.mode() & 0o022 == 0)
+    path.symlink_metadata().is_ok_and(|file| file.uid() == user && file.mode() & 0o022 == 0)
 }
 
 /// Discards the staged releases if another executable was installed since. Returns whether one remains.
@@ -89,9 +76,7 @@ pub fn reconcile(releases: &Releases) -> bool {
     }
     let mut state = State::default();
     let reason = "not installed: the restart was interrupted, or the installed executable has changed";
-    state.last = old
-        .candidate
-        .map_or(old.last, |candidate| candidate.upgrade.failed(reason.into()));
+    state.last = old.candidate.map_or(old.last, |candidate| candidate.upgrade.failed(reason.into()));
     if releases.save_or_warn(&state) {
         releases.remove_unused(&state);
     }
@@ -145,9 +130,7 @@ impl Staged {
 
     /// Tells the user that the command is older than the node.
     pub fn notice(&self) -> String {
-        let node = self
-            .build()
-            .map_or("a newer release".into(), |build| build.to_string());
+        let node = self.build().map_or("a newer release".into(), |build| build.to_string());
         format!(
             "note: this command is {}, but the node was upgraded to {node}; install that package to \
              update the command",

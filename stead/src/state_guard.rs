@@ -14,11 +14,7 @@ pub struct StateGuard;
 #[async_trait]
 impl Module for StateGuard {
     fn manifest(&self) -> Manifest {
-        Manifest::new(
-            "state-guard",
-            "Protects the data of modules that this build leaves out",
-        )
-        .always_on()
+        Manifest::new("state-guard", "Protects the data of modules that this build leaves out").always_on()
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
@@ -50,10 +46,7 @@ async fn watch(host: Host) {
 
 fn unknown_module(host: &Host) -> Result<Option<String>, Failure> {
     let statuses = host.context().views.module_status().map_err(|error| {
-        Failure::new(
-            codes::MODULE_STATE,
-            format!("cannot list the modules that have data: {error}"),
-        )
+        Failure::new(codes::MODULE_STATE, format!("cannot list the modules that have data: {error}"))
     })?;
     let manifests = host.registry().manifests();
     let mut modules = statuses.into_iter().map(|status| status.module);
@@ -96,10 +89,7 @@ mod tests {
         assert!(failure.message.contains("module identity"), "{failure}");
 
         node.restart(complete).await.unwrap();
-        assert_eq!(
-            node.call("GET users/ana", Value::Null).await.unwrap()["name"],
-            "ana"
-        );
+        assert_eq!(node.call("GET users/ana", Value::Null).await.unwrap()["name"], "ana");
         node.stop().await.unwrap();
     }
 }

@@ -28,15 +28,8 @@ impl Args {
     /// The value of `--name VALUE` or `--name=VALUE`, if given.
     pub fn value(&mut self, name: &str) -> Outcome<Option<String>> {
         let with_equals = format!("{name}=");
-        if let Some(at) = self
-            .0
-            .iter()
-            .position(|argument| argument.starts_with(&with_equals))
-        {
-            return Ok(self
-                .0
-                .remove(at)
-                .map(|argument| argument[with_equals.len()..].to_owned()));
+        if let Some(at) = self.0.iter().position(|argument| argument.starts_with(&with_equals)) {
+            return Ok(self.0.remove(at).map(|argument| argument[with_equals.len()..].to_owned()));
         }
         let Some(at) = self.0.iter().position(|argument| argument == name) else {
             return Ok(None);
@@ -60,9 +53,7 @@ impl Args {
     /// A number, or what it is by default.
     pub fn number(&mut self, name: &str, default: u64) -> Outcome<u64> {
         match self.value(name)? {
-            Some(text) => text
-                .parse()
-                .map_err(|_| format!("{name} needs a number, not {text:?}").into()),
+            Some(text) => text.parse().map_err(|_| format!("{name} needs a number, not {text:?}").into()),
             None => Ok(default),
         }
     }

@@ -72,15 +72,7 @@ impl Client {
     fn of_service(address: SocketAddr, key: &Key, service: &'static str) -> Self {
         let signer = Signer::of_service(key, &address.to_string(), service);
         let (key, signed_at) = (key.clone(), Instant::now());
-        Self {
-            address,
-            key,
-            service,
-            signer,
-            signed_at,
-            patience: PATIENCE,
-            connection: None,
-        }
+        Self { address, key, service, signer, signed_at, patience: PATIENCE, connection: None }
     }
 
     /// Another bound of every single read and write.
@@ -111,24 +103,14 @@ impl Client {
             self.signed_at = Instant::now();
         }
         let payload = sha256(body);
-        let request = Request {
-            method,
-            path,
-            query,
-            payload: &payload,
-            headers,
-            length: body.len() as u64,
-        };
+        let request = Request { method, path, query, payload: &payload, headers, length: body.len() as u64 };
         let head = self.signer.head(request);
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => Connection::open(self.address, self.patience)?,
         };
         let answer = connection.call(&head, body, method == "HEAD")?;
-        let closes = answer
-            .head
-            .get("connection")
-            .is_some_and(|value| value.eq_ignore_ascii_case("close"));
+        let closes = answer.head.get("connection").is_some_and(|value| value.eq_ignore_ascii_case("close"));
         if !closes {
             self.connection = Some(connection);
         }
@@ -146,10 +128,7 @@ impl Client {
         let answer = self.send(method, path, query, headers, body)?;
         match answer.head.status {
             200..=299 => Ok(answer),
-            status => Err(CallError::Refused(
-                status,
-                String::from_utf8_lossy(&answer.body).into_owned(),
-            )),
+            status => Err(CallError::Refused(status, String::from_utf8_lossy(&answer.body).into_owned())),
         }
     }
 
@@ -213,9 +192,7 @@ impl Client {
     pub fn start_upload(&mut self, bucket: &str, key: &str) -> Call<String> {
         let answer = self.expect("POST", &path(bucket, key), "uploads=", &[], b"")?;
         let xml = String::from_utf8_lossy(&answer.body).into_owned();
-        element(&xml, "UploadId")
-            .map(str::to_owned)
-            .ok_or(CallError::Wrong(xml))
+        element(&xml, "UploadId").map(str::to_owned).ok_or(CallError::Wrong(xml))
     }
 
     /// Uploads a part; answers its ETag.
@@ -243,10 +220,7 @@ impl Client {
     ) -> Call<Answer> {
         let mut xml = "<CompleteMultipartUpload>".to_owned();
         for (at, etag) in etags.iter().enumerate() {
-            xml.push_str(&format!(
-                "<Part><PartNumber>{}</PartNumber><ETag>{etag}</ETag></Part>",
-                at + 1
-            ));
+            xml.push_str(&format!("<Part><PartNumber>{}</PartNumber><ETag>{etag}</ETag></Part>", at + 1));
         }
         xml.push_str("</CompleteMultipartUpload>");
         let query = format!("uploadId={}", encode(upload, false));

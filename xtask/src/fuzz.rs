@@ -32,27 +32,20 @@ pub fn run(mut args: Args) -> Outcome {
     }
     match failed.is_empty() {
         true => Ok(()),
-        false => Err(format!(
-            "findings in {}; fix them, and add the inputs to fuzz/corpus",
-            failed.join(", ")
-        )
-        .into()),
+        false => {
+            Err(format!("findings in {}; fix them, and add the inputs to fuzz/corpus", failed.join(", "))
+                .into())
+        }
     }
 }
 
 fn build() -> Outcome {
     let status = process::cargo()
         .args("build --locked --workspace --example libfuzzer --features stead-fuzz/link".split(' '))
-        .env(
-            "RUSTC_WORKSPACE_WRAPPER",
-            paths::root().join("fuzz/instrument.sh"),
-        )
+        .env("RUSTC_WORKSPACE_WRAPPER", paths::root().join("fuzz/instrument.sh"))
         .current_dir(paths::root())
         .status()?;
-    Ok(status
-        .success()
-        .then_some(())
-        .ok_or("the fuzz targets do not build")?)
+    Ok(status.success().then_some(()).ok_or("the fuzz targets do not build")?)
 }
 
 /// Returns whether the target passed. New inputs stay in the target directory, where the next run finds them.
@@ -71,11 +64,7 @@ fn fuzz(target: &str, seconds: u64) -> Outcome<bool> {
     let passed = process::run_logged(&mut command, &log)?.success();
     match passed {
         true => println!("{target}: {}", process::tail(&log, 1)),
-        false => println!(
-            "{target}: FAILED, see {}\n{}",
-            log.display(),
-            process::tail(&log, 40)
-        ),
+        false => println!("{target}: FAILED, see {}\n{}", log.display(), process::tail(&log, 40)),
     }
     Ok(passed)
 }

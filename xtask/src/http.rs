@@ -24,32 +24,19 @@ impl Head {
         let wrong = || io::Error::new(io::ErrorKind::InvalidData, "not an HTTP/1.1 answer");
         let text = std::str::from_utf8(&bytes[..end]).map_err(|_| wrong())?;
         let mut lines = text.split("\r\n");
-        let status = lines
-            .next()
-            .and_then(|line| line.strip_prefix("HTTP/1.1 "))
-            .ok_or_else(wrong)?;
-        let status = status
-            .get(..3)
-            .and_then(|code| code.parse().ok())
-            .ok_or_else(wrong)?;
+        let status = lines.next().and_then(|line| line.strip_prefix("HTTP/1.1 ")).ok_or_else(wrong)?;
+        let status = status.get(..3).and_then(|code| code.parse().ok()).ok_or_else(wrong)?;
         let header = |line: &str| {
             let (name, value) = line.split_once(':').ok_or_else(wrong)?;
             Ok((name.to_ascii_lowercase(), value.trim().to_owned()))
         };
         let headers = lines.map(header).collect::<io::Result<_>>()?;
-        Ok(Some(Self {
-            status,
-            headers,
-            length: end + 4,
-        }))
+        Ok(Some(Self { status, headers, length: end + 4 }))
     }
 
     /// A header's value.
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.headers
-            .iter()
-            .find(|(own, _)| own == name)
-            .map(|(_, value)| value.as_str())
+        self.headers.iter().find(|(own, _)| own == name).map(|(_, value)| value.as_str())
     }
 }
 
@@ -75,10 +62,7 @@ impl Connection {
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(patience))?;
         stream.set_write_timeout(Some(patience))?;
-        Ok(Self {
-            stream,
-            buffer: Vec::new(),
-        })
+        Ok(Self { stream, buffer: Vec::new() })
     }
 
     /// Sends a request and reads its whole answer. `bodiless` is for HEAD.
@@ -100,23 +84,14 @@ impl Connection {
         };
         let mut body = self.buffer.split_off(head.length);
         if bodiless || head.status == 204 || head.status == 304 {
-            return Ok(Answer {
-                head,
-                body: Vec::new(),
-            });
+            return Ok(Answer { head, body: Vec::new() });
         }
-        if head
-            .get("transfer-encoding")
-            .is_some_and(|value| value.eq_ignore_ascii_case("chunked"))
-        {
+        if head.get("transfer-encoding").is_some_and(|value| value.eq_ignore_ascii_case("chunked")) {
             std::mem::swap(&mut self.buffer, &mut body);
             let body = self.chunked()?;
             return Ok(Answer { head, body });
         }
-        let length: usize = head
-            .get("content-length")
-            .and_then(|value| value.parse().ok())
-            .unwrap_or(0);
+        let length: usize = head.get("content-length").and_then(|value| value.parse().ok()).unwrap_or(0);
         let have = body.len();
         body.resize(length.max(have), 0);
         self.stream.read_exact(&mut body[have..])?;

@@ -6,11 +6,7 @@ use std::path::{Path, PathBuf};
 pub fn root() -> PathBuf {
     let own = std::env::var_os("CARGO_MANIFEST_DIR")
         .map_or_else(|| env!("CARGO_MANIFEST_DIR").into(), PathBuf::from);
-    let here = if own.ends_with("xtask") {
-        own
-    } else {
-        PathBuf::from(env!("CARGO_MANIFEST_DIR"))
-    };
+    let here = if own.ends_with("xtask") { own } else { PathBuf::from(env!("CARGO_MANIFEST_DIR")) };
     here.parent().map_or_else(|| PathBuf::from("."), Path::to_owned)
 }
 

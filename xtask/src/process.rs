@@ -42,10 +42,7 @@ pub fn run_logged(command: &mut Command, log: &Path) -> Outcome<ExitStatus> {
 pub fn run_timed(command: &mut Command, log: &Path) -> Outcome<(ExitStatus, Duration)> {
     let mut child = spawn_logged(command, log)?;
     // The counters stay readable until the process is reaped.
-    waitid(
-        WaitId::Pid(Pid::from_child(&child)),
-        WaitIdOptions::EXITED | WaitIdOptions::NOWAIT,
-    )?;
+    waitid(WaitId::Pid(Pid::from_child(&child)), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT)?;
     let cpu = sum_cpu_us(child.id(), 4);
     Ok((child.wait()?, Duration::from_micros(cpu?)))
 }
@@ -60,10 +57,7 @@ fn spawn_logged(command: &mut Command, log: &Path) -> Outcome<Child> {
 /// Runs to the end and answers what it printed; an error with its last words where it failed.
 pub fn output(command: &mut Command) -> Outcome<String> {
     let name = command.get_program().to_string_lossy().into_owned();
-    let done = command
-        .stdin(Stdio::null())
-        .output()
-        .map_err(|why| format!("{name}: {why}"))?;
+    let done = command.stdin(Stdio::null()).output().map_err(|why| format!("{name}: {why}"))?;
     let text = String::from_utf8_lossy(&done.stdout).into_owned();
     if done.status.success() {
         return Ok(text);
@@ -87,10 +81,7 @@ pub fn output_within(command: &mut Command, bound: Duration) -> Outcome<String> 
 /// The same whether it succeeds or not.
 pub fn finished_within(command: &mut Command, bound: Duration) -> Outcome<Output> {
     let name = command.get_program().to_string_lossy().into_owned();
-    command
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped());
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().map_err(|why| format!("{name}: {why}"))?;
     if wait(&mut child, bound)?.is_none() {
         child.kill()?;
@@ -177,10 +168,7 @@ fn sum_cpu_us(pid: u32, count: usize) -> Outcome<u64> {
     let rest = stat.rsplit_once(')').ok_or("no name in stat")?.1;
     let fields: Vec<&str> = rest.split_whitespace().collect();
     let counters = fields.get(11..11 + count).ok_or("short stat")?;
-    let ticks = counters
-        .iter()
-        .map(|field| field.parse::<u64>())
-        .sum::<Result<u64, _>>()?;
+    let ticks = counters.iter().map(|field| field.parse::<u64>()).sum::<Result<u64, _>>()?;
     Ok(ticks * 10_000)
 }
 

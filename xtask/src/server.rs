@@ -58,19 +58,14 @@ pub fn binary(build: Build) -> Outcome<PathBuf> {
 
 fn made(build: Build) -> Outcome<PathBuf> {
     let mut command = process::cargo();
-    command
-        .args(["build", "--quiet", "--locked"])
-        .current_dir(paths::root());
+    command.args(["build", "--quiet", "--locked"]).current_dir(paths::root());
     match build {
         // The same packages and features as the test run's build, so that nothing is compiled twice.
         Build::Test => command.args(["--workspace", "--bins"]),
         Build::Release => command.args(["--release", "--package", "stead"]),
-        Build::Edge => command.args([
-            "--release",
-            "--package=stead",
-            "--no-default-features",
-            "--features=mirror",
-        ]),
+        Build::Edge => {
+            command.args(["--release", "--package=stead", "--no-default-features", "--features=mirror"])
+        }
     };
     if !command.status()?.success() {
         return Err("stead does not build".into());
@@ -99,23 +94,12 @@ impl Settings {
     /// The usual.
     pub fn new(binary: &Path, data: &Path, log: &Path) -> Self {
         let (binary, data, log) = (binary.to_owned(), data.to_owned(), log.to_owned());
-        Self {
-            binary,
-            data,
-            listen: "127.0.0.1:0".to_owned(),
-            log,
-            before: Vec::new(),
-            env: Vec::new(),
-        }
+        Self { binary, data, listen: "127.0.0.1:0".to_owned(), log, before: Vec::new(), env: Vec::new() }
     }
 
     /// `stead up`
     pub fn up(&self) -> Command {
-        let mut words = self
-            .before
-            .iter()
-            .map(Into::into)
-            .chain([self.binary.clone().into_os_string()]);
+        let mut words = self.before.iter().map(Into::into).chain([self.binary.clone().into_os_string()]);
         // There is at least the binary itself.
         let mut command = Command::new(words.next().unwrap_or_default());
         command.args(words).arg("up").arg("--data").arg(&self.data);
@@ -156,9 +140,7 @@ impl Server {
     /// Starts from a pool disk after the loss of the data directory.
     pub fn recover(settings: &Settings, disk: &Path, known: Option<&Key>) -> Outcome<Self> {
         let disk = disk.to_string_lossy();
-        Self::begin(settings, &["--from-disk", &disk], known, |output| {
-            output.next(START_PATIENCE)
-        })
+        Self::begin(settings, &["--from-disk", &disk], known, |output| output.next(START_PATIENCE))
     }
 
     /// Starts one more node of the cluster that `member` is of, and has it let in there.
@@ -181,12 +163,7 @@ impl Server {
         let log = File::options().create(true).append(true).open(&settings.log)?;
         let begin = Instant::now();
         let mut command = settings.up();
-        let mut child = command
-            .args(more)
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(log)
-            .spawn()?;
+        let mut child = command.args(more).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log).spawn()?;
         let said = Said::of(&mut child)?;
         let line = match ready_line(&said) {
             Ok(line) => line,
@@ -213,25 +190,14 @@ impl Server {
                 .trim_end_matches('/')
                 .parse()?;
             let key = match (text(&ready["access_key"]), text(&ready["secret_key"])) {
-                (Some(access), Some(secret)) => Key {
-                    access,
-                    secret,
-                    region: "us-east-1".to_owned(),
-                },
+                (Some(access), Some(secret)) => Key { access, secret, region: "us-east-1".to_owned() },
                 _ => known.cloned().ok_or("no access_key and secret_key")?,
             };
             let endpoint = |name: &str| text(&ready["endpoints"][name]);
             Ok((address, endpoint("api"), endpoint("ipfs"), key))
         };
         match read() {
-            Ok((address, api, ipfs, key)) => Ok(Self {
-                child,
-                address,
-                api,
-                ipfs,
-                key,
-                ready_after,
-            }),
+            Ok((address, api, ipfs, key)) => Ok(Self { child, address, api, ipfs, key, ready_after }),
             Err(why) => {
                 let _ = child.kill();
                 let _ = child.wait();

@@ -89,12 +89,7 @@ pub fn amz_date(at: SystemTime) -> String {
     let day = doy - (153 * mp + 2) / 5 + 1;
     let month = if mp < 10 { mp + 3 } else { mp - 9 };
     let year = yoe + era * 400 + i64::from(month <= 2);
-    format!(
-        "{year:04}{month:02}{day:02}T{:02}{:02}{:02}Z",
-        rest / 3_600,
-        rest / 60 % 60,
-        rest % 60
-    )
+    format!("{year:04}{month:02}{day:02}T{:02}{:02}{:02}Z", rest / 3_600, rest / 60 % 60, rest % 60)
 }
 
 impl Signer {
@@ -110,13 +105,7 @@ impl Signer {
         for part in [key.region.as_str(), service, "aws4_request"] {
             signing_key = hmac(&signing_key, part.as_bytes());
         }
-        Self {
-            key: key.clone(),
-            service,
-            host: host.to_owned(),
-            stamp,
-            signing_key,
-        }
+        Self { key: key.clone(), service, host: host.to_owned(), stamp, signing_key }
     }
 
     /// The whole request head, ending with its empty line.
@@ -140,17 +129,8 @@ impl Signer {
             let _ = write!(head, "{name}: {value}\r\n");
         }
         let _ = write!(canonical, "\n{names}\n{}", request.payload);
-        let scope = format!(
-            "{}/{}/{}/aws4_request",
-            &self.stamp[..8],
-            self.key.region,
-            self.service
-        );
-        let text = format!(
-            "AWS4-HMAC-SHA256\n{}\n{scope}\n{}",
-            self.stamp,
-            sha256(canonical.as_bytes())
-        );
+        let scope = format!("{}/{}/{}/aws4_request", &self.stamp[..8], self.key.region, self.service);
+        let text = format!("AWS4-HMAC-SHA256\n{}\n{scope}\n{}", self.stamp, sha256(canonical.as_bytes()));
         let signature = hex::encode(hmac(&self.signing_key, text.as_bytes()));
         let _ = write!(
             head,
@@ -169,14 +149,8 @@ mod tests {
 
     #[test]
     fn dates_and_escapes_are_as_aws_writes_them() {
-        assert_eq!(
-            amz_date(UNIX_EPOCH + Duration::from_secs(1_369_353_600)),
-            "20130524T000000Z"
-        );
-        assert_eq!(
-            amz_date(UNIX_EPOCH + Duration::from_secs(1_709_164_799)),
-            "20240228T235959Z"
-        );
+        assert_eq!(amz_date(UNIX_EPOCH + Duration::from_secs(1_369_353_600)), "20130524T000000Z");
+        assert_eq!(amz_date(UNIX_EPOCH + Duration::from_secs(1_709_164_799)), "20240228T235959Z");
         assert_eq!(encode("a b/ä", true), "a%20b/%C3%A4");
         assert_eq!(encode("a/b", false), "a%2Fb");
     }

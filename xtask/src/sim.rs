@@ -17,9 +17,5 @@ pub fn run(mut args: Args) -> Outcome<ExitCode> {
     let mut command = process::cargo();
     command.args(["run", "--quiet", "--package", "stead-sim", "--"]);
     let status = command.args(given).current_dir(paths::root()).status()?;
-    Ok(if status.success() {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    })
+    Ok(if status.success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

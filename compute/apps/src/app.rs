@@ -156,10 +156,7 @@ async fn down(remote: &Remote<'_>, name: &str, with_volumes: bool, snapshots: bo
         snapshot["scheduled"] == true || name.starts_with(stead_volumes::ROLLBACK_SNAPSHOT_PREFIX)
     };
     for volume in own.iter().filter(|_| !snapshots) {
-        let all: Vec<Value> = remote
-            .client
-            .get(url().segment(volume).segment("snapshots"))
-            .await?;
+        let all: Vec<Value> = remote.client.get(url().segment(volume).segment("snapshots")).await?;
         if !all.iter().all(is_automatic) {
             let message = format!("volume {volume} has manual snapshots; nothing was changed");
             let next = format!("to delete them too, run `stead app down {name} --volumes --snapshots`");
@@ -183,21 +180,11 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
     let connect = || Remote::connect(global, Kind::App);
     match action {
         Action::Config(options) => {
-            let (
-                Application {
-                    name,
-                    deployment,
-                    builds,
-                    warnings,
-                    ..
-                },
-                _,
-            ) = load::load(&options, Path::new("."))?;
+            let (Application { name, deployment, builds, warnings, .. }, _) =
+                load::load(&options, Path::new("."))?;
             load::warn(&warnings, options.strict)?;
             let result = json!({ "name": name, "spec": deployment, "builds": builds, "warnings": warnings });
-            output::report(global, result, |result| {
-                format!("{result:#}").lines().for_each(output::line)
-            });
+            output::report(global, result, |result| format!("{result:#}").lines().for_each(output::line));
         }
         Action::Install(install) => return install.run(global).await,
         Action::Import(import) => return import.run(global).await,
@@ -207,17 +194,12 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
         Action::Move { name, request } => move_app(&connect().await?, &name, &request).await?,
         Action::Ls => connect().await?.list().await?,
         Action::Show { name } => source::show(&connect().await?, &name).await?,
-        Action::Logs {
-            name,
-            service,
-            options,
-        } => connect().await?.logs(&name, service.as_deref(), &options).await?,
-        Action::Exec {
-            no_tty,
-            name,
-            service,
-            command,
-        } => return connect().await?.attach(&name, service, command, !no_tty).await,
+        Action::Logs { name, service, options } => {
+            connect().await?.logs(&name, service.as_deref(), &options).await?
+        }
+        Action::Exec { no_tty, name, service, command } => {
+            return connect().await?.attach(&name, service, command, !no_tty).await;
+        }
         Action::Scale { name, replicas } => {
             let replicas = replicas
                 .into_iter()
@@ -227,18 +209,9 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
                 replicas.ok_or_else(|| Failure::usage("a count must be a whole number, as in web=3"))?,
                 connect().await?,
             );
-            remote
-                .finish(remote.scale(&name, &replicas).await?, false)
-                .await?;
+            remote.finish(remote.scale(&name, &replicas).await?, false).await?;
         }
-        Action::Rollback {
-            name,
-            to,
-            with_data,
-            keep_data,
-            yes,
-            dry_run,
-        } => {
+        Action::Rollback { name, to, with_data, keep_data, yes, dry_run } => {
             let remote = connect().await?;
             let url = remote
                 .url(&name)
@@ -259,11 +232,9 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
                 review::finish(&remote, info, false, &found).await?;
             }
         }
-        Action::Down {
-            name,
-            volumes,
-            snapshots,
-        } => down(&connect().await?, &name, volumes, snapshots).await?,
+        Action::Down { name, volumes, snapshots } => {
+            down(&connect().await?, &name, volumes, snapshots).await?
+        }
     }
     Ok(failure::OK)
 }

@@ -79,11 +79,7 @@ impl Module for AppsModule {
             .routes(stead_builds::routes())
             .routes(app::routes())
             .declare(Commands::new(run))
-            .declare(ConsolePage {
-                title: "Apps",
-                icon: "cluster",
-                script: CONSOLE_SCRIPT,
-            })
+            .declare(ConsolePage { title: "Apps", icon: "cluster", script: CONSOLE_SCRIPT })
             .declare(ConsoleNeeds("may_manage_cluster"))
     }
 

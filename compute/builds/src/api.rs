@@ -46,11 +46,16 @@ struct ResultQuery {
 }
 
 /// The routes of builds. They need the same permissions as pushing the image and pulling its bases.
-#[rustfmt::skip]
 pub fn routes() -> Vec<Endpoint> {
     vec![
-        post(PATH, "images", "Prepares a Dockerfile build, or reuses an earlier one", prepare).access(Access::Authenticated).takes::<Request>().json::<Prepared>(),
-        get(PATH, "images", "Returns the digest of a build's image, or null", result).access(Access::Authenticated).query::<ResultQuery>().json::<Option<String>>(),
+        post(PATH, "images", "Prepares a Dockerfile build, or reuses an earlier one", prepare)
+            .access(Access::Authenticated)
+            .takes::<Request>()
+            .json::<Prepared>(),
+        get(PATH, "images", "Returns the digest of a build's image, or null", result)
+            .access(Access::Authenticated)
+            .query::<ResultQuery>()
+            .json::<Option<String>>(),
     ]
 }
 
@@ -62,10 +67,7 @@ fn check(request: &Request) -> Result<(), Failure> {
     };
     let limits = &request.limits;
     let rules = [
-        (
-            request.secrets.keys().all(is_id),
-            "a secret's id may have letters, digits and . _ -",
-        ),
+        (request.secrets.keys().all(is_id), "a secret's id may have letters, digits and . _ -"),
         (request.secrets.len() <= MAX_SECRETS, "the limit is 32 secrets"),
         (
             request.args.iter().chain(&request.labels).all(is_pair),
@@ -76,9 +78,7 @@ fn check(request: &Request) -> Result<(), Failure> {
             "the disk limit must be at least 16 MiB",
         ),
         (
-            limits
-                .timeout_millis
-                .is_none_or(|millis| (1000..=MAX_TIMEOUT_MILLIS).contains(&millis)),
+            limits.timeout_millis.is_none_or(|millis| (1000..=MAX_TIMEOUT_MILLIS).contains(&millis)),
             "the timeout must be from 1 s to 24 h",
         ),
     ];
@@ -96,15 +96,11 @@ async fn pin_bases(
     architecture: &str,
 ) -> Result<BTreeMap<String, BaseImage>, Failure> {
     let mut arguments = request.args.clone();
-    for (suffix, value) in [
-        ("PLATFORM", format!("linux/{architecture}")),
-        ("OS", "linux".into()),
-        ("ARCH", architecture.into()),
-    ] {
+    for (suffix, value) in
+        [("PLATFORM", format!("linux/{architecture}")), ("OS", "linux".into()), ("ARCH", architecture.into())]
+    {
         for prefix in ["TARGET", "BUILD"] {
-            arguments
-                .entry(format!("{prefix}{suffix}"))
-                .or_insert(value.clone());
+            arguments.entry(format!("{prefix}{suffix}")).or_insert(value.clone());
         }
     }
     let rewrite = |replace: &mut dyn FnMut(&str) -> String| {
@@ -112,23 +108,14 @@ async fn pin_bases(
             .map_err(|problem| invalid(format!("invalid Dockerfile: {problem}")))
     };
     let (mut names, mut bases) = (BTreeMap::new(), BTreeMap::new());
-    rewrite(&mut |reference| {
-        names
-            .insert(reference.to_owned(), String::new())
-            .unwrap_or_default()
-    })?;
+    rewrite(&mut |reference| names.insert(reference.to_owned(), String::new()).unwrap_or_default())?;
     if names.len() > MAX_BASES {
-        return Err(invalid(format!(
-            "the Dockerfile exceeds the limit of {MAX_BASES} base images"
-        )));
+        return Err(invalid(format!("the Dockerfile exceeds the limit of {MAX_BASES} base images")));
     }
     for (reference, name) in &mut names {
         let base = images.base_image(caller, reference, architecture).await?;
-        *name = format!(
-            "localhost/{}:{:.12}",
-            base.repository,
-            base.configuration.trim_start_matches("sha256:")
-        );
+        *name =
+            format!("localhost/{}:{:.12}", base.repository, base.configuration.trim_start_matches("sha256:"));
         bases.insert(name.clone(), base);
     }
     request.dockerfile = rewrite(&mut |reference| names.get(reference).cloned().unwrap_or_default())?;
@@ -147,44 +134,21 @@ async fn plan(
     }
     check(&request)?;
     request.tag = format!("{repository}:{tag}");
-    let architecture = request
-        .architecture
-        .clone()
-        .unwrap_or(stead_engine::architecture().into());
+    let architecture = request.architecture.clone().unwrap_or(stead_engine::architecture().into());
     let bases = pin_bases(images, caller, &mut request, &architecture).await?;
-    let inputs = json!([
-        request.context,
-        request.dockerfile,
-        request.args,
-        request.labels,
-        architecture,
-        bases
-    ]);
+    let inputs =
+        json!([request.context, request.dockerfile, request.args, request.labels, architecture, bases]);
     let key = digest_of(inputs.to_string().as_bytes())
         .map_err(|error| Failure::io("cannot hash the build", &error))?;
-    let mut prepared = Prepared {
-        key: key.clone(),
-        architecture,
-        digest: None,
-        ticket: None,
-    };
+    let mut prepared = Prepared { key: key.clone(), architecture, digest: None, ticket: None };
     if !request.no_cache {
         prepared.digest = images.find_built(caller, &repository, &key, Some(&tag)).await?;
     }
     if prepared.digest.is_none() {
         let (context, expires_micros) = (context.read(), context.read().clock.now_micros() + TICKET_MICROS);
-        let text = json!(Plan {
-            request,
-            repository,
-            bases,
-            key,
-            expires_micros
-        })
-        .to_string();
+        let text = json!(Plan { request, repository, bases, key, expires_micros }).to_string();
         if text.len() > MAX_PLAN_BYTES {
-            return Err(invalid(
-                "the Dockerfile, arguments, labels and secrets exceed 400 KiB",
-            ));
+            return Err(invalid("the Dockerfile, arguments, labels and secrets exceed 400 KiB"));
         }
         prepared.ticket = Some(context.secrets.seal(SEAL, &text, &context.rng));
     }
@@ -197,10 +161,7 @@ async fn prepare(
     caller: Caller,
     JsonBody(request): JsonBody<Request>,
 ) -> Result<Json<Prepared>, ApiError> {
-    plan(&context, &images, &caller, request)
-        .await
-        .map(Json)
-        .map_err(Images::to_api)
+    plan(&context, &images, &caller, request).await.map(Json).map_err(Images::to_api)
 }
 
 async fn result(
@@ -208,8 +169,6 @@ async fn result(
     caller: Caller,
     Query(query): Query<ResultQuery>,
 ) -> Result<Json<Option<String>>, ApiError> {
-    let found = images
-        .find_built(&caller, &query.repository, &query.key, None)
-        .await;
+    let found = images.find_built(&caller, &query.repository, &query.key, None).await;
     found.map(Json).map_err(Images::to_api)
 }

@@ -67,10 +67,7 @@ pub async fn run(global: &Global, options: BuildOptions) -> Result<(), Failure> 
     if let Some(file) = &options.assignment {
         return crate::runner::run(global, file).await;
     }
-    let (mut build, tag) = (
-        Build::default(),
-        crate::image_name(&options.tag.unwrap_or_default())?,
-    );
+    let (mut build, tag) = (Build::default(), crate::image_name(&options.tag.unwrap_or_default())?);
     build.context = absolute(&options.directory)?;
     build.dockerfile = options.file.as_deref().map(absolute).transpose()?;
     build.args = options.build_arg.into_iter().collect();
@@ -78,17 +75,13 @@ pub async fn run(global: &Global, options: BuildOptions) -> Result<(), Failure> 
     (build.target, build.no_cache, build.architecture) =
         (options.target, options.no_cache, options.architecture);
     for (id, file) in options.secret {
-        build
-            .secrets
-            .insert(id, stead_cli::read_text(file.as_ref(), MAX_SECRET_BYTES)?);
+        build.secrets.insert(id, stead_cli::read_text(file.as_ref(), MAX_SECRET_BYTES)?);
     }
     (build.limits.cpu_millis, build.limits.memory_bytes) = (options.cpus, options.memory);
     (build.limits.disk_bytes, build.limits.timeout_millis) = (options.disk, options.time_limit);
     let digest = Box::pin(crate::build(global, &build, &tag, |line| output::notice(line))).await?;
-    report(
-        global,
-        serde_json::json!({ "image": tag, "digest": digest }),
-        |_| output::line(format_args!("built {tag} ({digest})")),
-    );
+    report(global, serde_json::json!({ "image": tag, "digest": digest }), |_| {
+        output::line(format_args!("built {tag} ({digest})"))
+    });
     Ok(())
 }

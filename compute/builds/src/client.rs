@@ -59,36 +59,19 @@ pub async fn build(global: &Global, build: &Build, tag: &str, log: impl Fn(&str)
     let trial =
         stead_cli::client::json_request(Method::PUT, remote.url(&name).with("dry_run", "true"), &job)?;
     remote.client.send(trial).await?;
-    log(&format!(
-        "building {tag} in the job {name}, with a context of {}",
-        size(context.bytes)
-    ));
-    store_blob(
-        &remote.client,
-        &context_repository(repository),
-        &context.digest,
-        context.archive,
-    )
-    .await?;
+    log(&format!("building {tag} in the job {name}, with a context of {}", size(context.bytes)));
+    store_blob(&remote.client, &context_repository(repository), &context.digest, context.archive).await?;
     remote.put(&name, &job).await?;
-    let outcome = timeout(
-        plan::timeout(&build.limits) + SCHEDULING,
-        Box::pin(follow(&remote, &name, &log)),
-    )
-    .await;
+    let outcome =
+        timeout(plan::timeout(&build.limits) + SCHEDULING, Box::pin(follow(&remote, &name, &log))).await;
     if let Err(failure) = remote.client.call(Method::DELETE, remote.url(&name)).await {
-        log(&format!(
-            "warning: cannot remove the job {name}: {}",
-            failure.message
-        ));
+        log(&format!("warning: cannot remove the job {name}: {}", failure.message));
     }
     let info = outcome.map_err(|_| failed(format!("the build of {tag} has timed out")))??;
     if info.instances.iter().all(|instance| instance.exit != Some(0)) {
         return Err(failed(format!("the build of {tag} has failed")));
     }
-    let result = Url::new(PATH)
-        .with("repository", repository)
-        .with("key", &prepared.key);
+    let result = Url::new(PATH).with("repository", repository).with("key", &prepared.key);
     let digest: Option<String> = remote.client.get(result).await?;
     digest.ok_or_else(|| failed(format!("{tag} was deleted after its build")))
 }
@@ -100,26 +83,16 @@ fn job(build: &Build, tag: &str, prepared: &Prepared) -> Deployment {
     definition.task.image = tag.to_owned();
     definition.task.cpu_millis = build.limits.cpu_millis;
     definition.task.memory_bytes = build.limits.memory_bytes;
-    definition.task.options.build = Some(BuildJob {
-        tag: tag.to_owned(),
-        ticket: prepared.ticket.clone().unwrap_or_default(),
-    });
+    definition.task.options.build =
+        Some(BuildJob { tag: tag.to_owned(), ticket: prepared.ticket.clone().unwrap_or_default() });
 
-    Deployment {
-        services: [("build".into(), definition)].into(),
-        timeout_secs: None,
-    }
+    Deployment { services: [("build".into(), definition)].into(), timeout_secs: None }
 }
 
 /// Logs the job's output until it ends.
 async fn follow(remote: &Remote<'_>, name: &str, log: Log<'_>) -> Result<WorkloadInfo, Failure> {
     let (mut cursor, mut message, mut answered) = ("start".to_owned(), String::new(), Instant::now());
-    let outages = [
-        codes::NOT_RUNNING,
-        codes::UNAVAILABLE,
-        codes::NO_LEADER,
-        codes::SHUTTING_DOWN,
-    ];
+    let outages = [codes::NOT_RUNNING, codes::UNAVAILABLE, codes::NO_LEADER, codes::SHUTTING_DOWN];
     loop {
         let poll = async {
             let info: WorkloadInfo = remote.client.get(remote.url(name)).await?;

@@ -23,9 +23,7 @@ pub struct Context {
 /// Finds a file. If the build has a root, neither `..` nor a link leads out of it.
 fn locate(build: &Build, path: &Path) -> io::Result<File> {
     let root = Path::new(build.root.as_deref().unwrap_or("/"));
-    let inside = path
-        .strip_prefix(root)
-        .map_err(|_| io::Error::other("it is outside the workspace"))?;
+    let inside = path.strip_prefix(root).map_err(|_| io::Error::other("it is outside the workspace"))?;
     archive::locate(root, inside)
 }
 
@@ -52,28 +50,19 @@ fn read_first(build: &Build, paths: Vec<PathBuf>) -> Result<Option<(PathBuf, Str
 
 /// Blocks.
 pub fn pack(build: &Build) -> Result<Context, Failure> {
-    let unreadable = |error| {
-        Failure::io(
-            format_args!("cannot read the build context {}", build.context),
-            &error,
-        )
-    };
+    let unreadable =
+        |error| Failure::io(format_args!("cannot read the build context {}", build.context), &error);
     let path = std::path::absolute(&build.context).map_err(unreadable)?;
     let directory = locate(build, &path).map_err(unreadable)?;
     if !directory.metadata().map_err(unreadable)?.is_dir() {
-        return Err(invalid(format!(
-            "the build context {} is not a directory",
-            build.context
-        )));
+        return Err(invalid(format!("the build context {} is not a directory", build.context)));
     }
     let mut ignore_files = vec![path.join(".dockerignore"), path.join(".containerignore")];
     let dockerfile = match &build.dockerfile_inline {
         Some(text) => text.clone(),
         None => {
-            let names = build
-                .dockerfile
-                .as_deref()
-                .map_or(vec!["Dockerfile", "Containerfile"], |name| vec![name]);
+            let names =
+                build.dockerfile.as_deref().map_or(vec!["Dockerfile", "Containerfile"], |name| vec![name]);
             let found = read_first(build, names.iter().map(|name| path.join(name)).collect())?;
             let (file, text) =
                 found.ok_or_else(|| invalid(format!("{} does not exist", path.join(names[0]).display())))?;
@@ -89,12 +78,7 @@ pub fn pack(build: &Build) -> Result<Context, Failure> {
         let bytes = archive.stream_position()?;
         archive.rewind()?;
         let digest = digest_of(&archive)?;
-        archive.rewind().map(|()| Context {
-            dockerfile,
-            archive,
-            digest,
-            bytes,
-        })
+        archive.rewind().map(|()| Context { dockerfile, archive, digest, bytes })
     };
     pack().map_err(unreadable)
 }

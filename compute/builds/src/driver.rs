@@ -25,9 +25,7 @@ pub struct Assignment {
 /// The command of an instance that has the option `build`. Fails unless a node has issued its ticket.
 pub fn command(host: &Host, job: &BuildJob, launch: Launch<'_>) -> io::Result<tokio::process::Command> {
     if programs::find(BuildJob::PROGRAM).is_none() {
-        return Err(io::Error::other(
-            "this node cannot build images; run `apt install buildah`",
-        ));
+        return Err(io::Error::other("this node cannot build images; run `apt install buildah`"));
     }
     let text = host.context().secrets.unseal(SEAL, &job.ticket).ok();
     let plan = text.and_then(|text| serde_json::from_str::<Plan>(&text).ok());
@@ -46,9 +44,6 @@ pub fn command(host: &Host, job: &BuildJob, launch: Launch<'_>) -> io::Result<to
         &serde_json::to_vec(&assignment)?,
     )?;
     let mut command = programs::command("/proc/self/exe", ["job", "build", "--assignment"]);
-    command
-        .arg(file)
-        .arg("--data")
-        .arg(std::path::absolute(host.data())?);
+    command.arg(file).arg("--data").arg(std::path::absolute(host.data())?);
     Ok(command)
 }

@@ -38,10 +38,8 @@ fn unwritable(error: io::Error) -> Failure {
 }
 
 pub async fn download(client: &Client, repository: &str, digest: &str, path: &Path) -> Result<(), Failure> {
-    let (mut content, mut file) = (
-        read_blob(client, repository, digest).await?,
-        File::create(path).map_err(unwritable)?,
-    );
+    let (mut content, mut file) =
+        (read_blob(client, repository, digest).await?, File::create(path).map_err(unwritable)?);
     while let Some(bytes) = content.try_next().await.map_err(unwritable)? {
         file.write_all(&bytes).map_err(unwritable)?;
     }
@@ -51,12 +49,7 @@ pub async fn download(client: &Client, repository: &str, digest: &str, path: &Pa
 /// Buildah cannot extend an image whose history lacks a layer.
 fn complete_history(configuration: &mut Value, layers: usize) {
     let mut history = configuration["history"].as_array().cloned().unwrap_or_default();
-    if history
-        .iter()
-        .filter(|entry| entry["empty_layer"] != true)
-        .count()
-        != layers
-    {
+    if history.iter().filter(|entry| entry["empty_layer"] != true).count() != layers {
         history = vec![json!({}); layers];
     }
     if let Some(fields) = configuration.as_object_mut() {
@@ -77,13 +70,7 @@ pub async fn export(
     let mut configuration: Value = serde_json::from_slice(&parts.concat()).unwrap_or_default();
     let mut layers = Vec::new();
     for (index, link) in base.layers.iter().enumerate() {
-        download(
-            client,
-            &base.repository,
-            &link.digest,
-            &directory.join(file_name(&link.digest)?),
-        )
-        .await?;
+        download(client, &base.repository, &link.digest, &directory.join(file_name(&link.digest)?)).await?;
         layers.push(json!({ "mediaType": "application/vnd.docker.image.rootfs.diff.tar.gzip", "digest": link.digest, "size": link.size }));
         if let Some(plain) = configuration["rootfs"]["diff_ids"][index].as_str() {
             known.insert(plain.to_owned(), (base.repository.clone(), link.clone()));
@@ -114,16 +101,12 @@ pub async fn import(
     let Manifest { config, layers } =
         serde_json::from_str(&text).map_err(|error| unreadable(error.into()))?;
     if layers.len() > MAX_LAYERS {
-        return Err(failed(format!(
-            "the image exceeds the limit of {MAX_LAYERS} layers"
-        )));
+        return Err(failed(format!("the image exceeds the limit of {MAX_LAYERS} layers")));
     }
     let store = async |link: &Descriptor, media_type: &str| {
         // Keeping a base layer's digest lets the store and the nodes share it.
         if let Some((from, base)) = known.get(&link.digest) {
-            return link_blob(client, &plan.repository, &base.digest, from)
-                .await
-                .map(|()| json!(base));
+            return link_blob(client, &plan.repository, &base.digest, from).await.map(|()| json!(base));
         }
         let found = archive::locate(root, &path(file_name(&link.digest)?)).map_err(unreadable)?;
         if !found.metadata().map_err(unreadable)?.is_file() {

@@ -20,30 +20,20 @@ pub async fn run(global: &Global, file: &Path) -> Result<(), Failure> {
     let assignment: Assignment = serde_json::from_str(&stead_cli::read_text(file, 8 << 20)?)
         .map_err(|_| Failure::usage("invalid assignment"))?;
     let limit = plan::timeout(&assignment.plan.request.limits);
-    let container = Engine::new(assignment.engine.clone())
-        .container(&assignment.id)
-        .with_user_namespaces();
+    let container = Engine::new(assignment.engine.clone()).container(&assignment.id).with_user_namespaces();
     match tokio::time::timeout(limit, Box::pin(build(global, &assignment, &container))).await {
         Ok(result) => result,
         Err(_) => {
             container.signal("KILL").await;
-            Err(failed(format!(
-                "the build has exceeded its time limit of {} s",
-                limit.as_secs()
-            )))
+            Err(failed(format!("the build has exceeded its time limit of {} s", limit.as_secs())))
         }
     }
 }
 
 async fn build(global: &Global, assignment: &Assignment, container: &Container) -> Result<(), Failure> {
-    let (plan, unusable) = (&assignment.plan, |error| {
-        Failure::io("cannot run buildah", &error)
-    });
+    let (plan, unusable) = (&assignment.plan, |error| Failure::io("cannot run buildah", &error));
     container.mount(&Image::default()).await.map_err(unusable)?;
-    let work = container
-        .mount_scratch(plan.request.limits.disk_bytes)
-        .await
-        .map_err(unusable)?;
+    let work = container.mount_scratch(plan.request.limits.disk_bytes).await.map_err(unusable)?;
     let disk_bytes = stead_runtime::free_bytes(&work).map_err(unusable)?;
     std::fs::create_dir_all(work.join("var")).map_err(unusable)?;
     let (client, mut known) = (find(global, Needs::Node).await?, BaseLayers::new());
@@ -51,19 +41,10 @@ async fn build(global: &Global, assignment: &Assignment, container: &Container) 
     layout::download(&client, &contexts, &plan.request.context, &work.join(CONTEXT)).await?;
     for (index, base) in plan.bases.values().enumerate() {
         line(format_args!("fetching {}", base.repository));
-        layout::export(
-            &client,
-            base,
-            &work.join(BASES).join(index.to_string()),
-            &mut known,
-        )
-        .await?;
+        layout::export(&client, base, &work.join(BASES).join(index.to_string()), &mut known).await?;
     }
     let task = sandbox::task(plan, &work);
-    match run_buildah(assignment, container, &task)
-        .await
-        .map_err(unusable)?
-    {
+    match run_buildah(assignment, container, &task).await.map_err(unusable)? {
         0 => {}
         code => {
             return Err(failed(format!(

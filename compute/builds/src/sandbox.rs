@@ -42,19 +42,14 @@ fn arguments(Plan { request, bases, .. }: &Plan) -> Vec<String> {
     let mut arguments = Vec::from(["/bin/sh", "-c", SCRIPT, "build"].map(str::to_owned));
     arguments.extend(bases.keys().cloned().chain(["--".into()]));
     // Buildah's defaults can exceed the limits that a container may set.
-    for (name, resource, wanted) in [
-        ("nofile", Resource::Nofile, OPEN_FILES),
-        ("nproc", Resource::Nproc, 1 << 20),
-    ] {
+    for (name, resource, wanted) in
+        [("nofile", Resource::Nofile, OPEN_FILES), ("nproc", Resource::Nproc, 1 << 20)]
+    {
         let limit = getrlimit(resource).maximum.unwrap_or(wanted).min(wanted);
         arguments.push(format!("--ulimit={name}={limit}:{limit}"));
     }
     for (option, pairs) in [("build-arg", &request.args), ("label", &request.labels)] {
-        arguments.extend(
-            pairs
-                .iter()
-                .map(|(name, value)| format!("--{option}={name}={value}")),
-        );
+        arguments.extend(pairs.iter().map(|(name, value)| format!("--{option}={name}={value}")));
     }
     let secrets = request.secrets.keys();
     arguments.extend(secrets.map(|id| format!("--secret=id={id},src=/input/secret-{id}")));
@@ -68,31 +63,13 @@ fn files(Plan { request, .. }: &Plan) -> Vec<File> {
         ("/input/ignore", ""),
         // Newer versions look for this network helper, although chroot isolation never runs it.
         ("/input/netavark", ""),
-        (
-            "/etc/containers/containers.conf",
-            "[engine]\nhelper_binaries_dir = ['/input']\n",
-        ),
+        ("/etc/containers/containers.conf", "[engine]\nhelper_binaries_dir = ['/input']\n"),
         ("/etc/passwd", "root:x:0:0::/work:/bin/sh\n"),
-        (
-            "/etc/containers/policy.json",
-            r#"{"default": [{"type": "insecureAcceptAnything"}]}"#,
-        ),
+        ("/etc/containers/policy.json", r#"{"default": [{"type": "insecureAcceptAnything"}]}"#),
     ];
-    let secrets = request
-        .secrets
-        .iter()
-        .map(|(id, text)| (format!("/input/secret-{id}"), text.as_str()));
-    let all = fixed
-        .map(|(target, text)| (target.to_owned(), text))
-        .into_iter()
-        .chain(secrets);
-    all.map(|(target, text)| File {
-        target,
-        content: text.into(),
-        mode: 0o500,
-        ..File::default()
-    })
-    .collect()
+    let secrets = request.secrets.iter().map(|(id, text)| (format!("/input/secret-{id}"), text.as_str()));
+    let all = fixed.map(|(target, text)| (target.to_owned(), text)).into_iter().chain(secrets);
+    all.map(|(target, text)| File { target, content: text.into(), mode: 0o500, ..File::default() }).collect()
 }
 
 /// The container's settings. By default, it may use half of the memory, and all cores but one.
@@ -115,18 +92,12 @@ pub fn task(plan: &Plan, work: &Path) -> Task {
         command: Some(arguments(plan)),
         working_dir: Some("/work".into()),
         // In its user namespace, buildah cannot detach the old root after `pivot_root`.
-        environment: [
-            ("HOME".into(), "/work".into()),
-            ("BUILDAH_NOPIVOT".into(), "1".into()),
-        ]
-        .into(),
+        environment: [("HOME".into(), "/work".into()), ("BUILDAH_NOPIVOT".into(), "1".into())].into(),
         hostname: Some("build".into()),
         mounts,
         files: files(plan),
         cpu_millis: limits.cpu_millis.or(Some((cores - 1).max(1) * 1000)),
-        memory_bytes: limits
-            .memory_bytes
-            .or(Some(system.totalram * u64::from(system.mem_unit) / 2)),
+        memory_bytes: limits.memory_bytes.or(Some(system.totalram * u64::from(system.mem_unit) / 2)),
         pids: Some(PROCESSES),
         read_only: true,
         ..Task::default()

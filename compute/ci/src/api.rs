@@ -65,9 +65,7 @@ async fn configure(
     let path = format!("/api/v1/pipelines/{name}/webhook");
     Ok(Json(PipelineWebhook {
         path,
-        secret: pipelines
-            .configure(&caller, Pipeline { name, ..pipeline })
-            .await?,
+        secret: pipelines.configure(&caller, Pipeline { name, ..pipeline }).await?,
     }))
 }
 
@@ -77,10 +75,7 @@ async fn remove(
     Path(name): Path<String>,
 ) -> Result<StatusCode, ApiError> {
     pipelines.find(&name).map_err(refusal)?;
-    Ok(pipelines
-        .set(&caller, &name, None)
-        .await
-        .map(|()| StatusCode::NO_CONTENT)?)
+    Ok(pipelines.set(&caller, &name, None).await.map(|()| StatusCode::NO_CONTENT)?)
 }
 
 async fn start(
@@ -94,18 +89,13 @@ async fn start(
         Some(reference) => Trigger::on_reference("manual", reference),
         None => Some(Trigger::on_branch("manual", &pipeline.branch)),
     };
-    let trigger = trigger
-        .filter(|trigger| trigger.is_built_by(&pipeline))
-        .ok_or_else(|| {
-            refusal(
-                invalid("the pipeline does not build this reference")
-                    .next("use refs/heads/BRANCH or refs/tags/TAG, and check `stead ci pipelines`"),
-            )
-        })?;
-    let run = pipelines
-        .start(&caller, pipeline, trigger)
-        .await
-        .map_err(refusal)?;
+    let trigger = trigger.filter(|trigger| trigger.is_built_by(&pipeline)).ok_or_else(|| {
+        refusal(
+            invalid("the pipeline does not build this reference")
+                .next("use refs/heads/BRANCH or refs/tags/TAG, and check `stead ci pipelines`"),
+        )
+    })?;
+    let run = pipelines.start(&caller, pipeline, trigger).await.map_err(refusal)?;
     pipelines.scheduler.info(Kind::Run, &run).await
 }
 
@@ -129,17 +119,10 @@ async fn webhook(
         )
         .is_ok()
     };
-    let row = pipelines
-        .find(&name)
-        .ok()
-        .filter(|row| pipelines.webhook_secret(row).is_ok_and(is_signed));
+    let row = pipelines.find(&name).ok().filter(|row| pipelines.webhook_secret(row).is_ok_and(is_signed));
     let denied = || {
-        ApiError::new(
-            StatusCode::FORBIDDEN,
-            codes::ACCESS_DENIED,
-            "the pipeline or the signature is wrong",
-        )
-        .next("use the secret that `stead ci add` prints")
+        ApiError::new(StatusCode::FORBIDDEN, codes::ACCESS_DENIED, "the pipeline or the signature is wrong")
+            .next("use the secret that `stead ci add` prints")
     };
     let pipeline = row.ok_or_else(denied)?.pipeline;
     let body: Value = serde_json::from_slice(&content).map_err(|_| {

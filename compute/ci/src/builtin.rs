@@ -21,11 +21,7 @@ const STEPS: [(&str, &[&str], &[&str]); 6] = [
     ("stead/save-cache", &["key", "paths"], &["checksum"]),
     ("stead/artifacts", &["paths"], &[]),
     ("stead/image", &["tag", "from", "copy"], &[]),
-    (
-        "stead/image",
-        &["tag"],
-        &["dockerfile", "context", "args", "target"],
-    ),
+    ("stead/image", &["tag"], &["dockerfile", "context", "args", "target"]),
     ("stead/deploy", &["app"], &["file"]),
 ];
 
@@ -42,22 +38,15 @@ pub fn check(step: &Step) -> Result<(), String> {
     let forms = Vec::from_iter(STEPS.iter().filter(|(name, ..)| *name == step.image));
     if forms.is_empty() {
         let known = BTreeSet::from(STEPS.map(|(name, ..)| name));
-        return Err(format!(
-            "the built-in steps are {}",
-            Vec::from_iter(known).join(", ")
-        ));
+        return Err(format!("the built-in steps are {}", Vec::from_iter(known).join(", ")));
     }
     let keys = step.environment.keys();
     let given = Vec::from_iter(keys.filter_map(|key| Some(key.strip_prefix("PLUGIN_")?.to_lowercase())));
     let fits = forms.iter().any(|(_, required, optional)| {
         required.iter().all(|name| given.iter().any(|key| key == name))
-            && given
-                .iter()
-                .all(|key| required.contains(&key.as_str()) || optional.contains(&key.as_str()))
+            && given.iter().all(|key| required.contains(&key.as_str()) || optional.contains(&key.as_str()))
     });
-    let lists = forms
-        .iter()
-        .map(|(_, required, optional)| [*required, *optional].concat().join(", "));
+    let lists = forms.iter().map(|(_, required, optional)| [*required, *optional].concat().join(", "));
     match fits && step.commands.is_empty() {
         true => Ok(()),
         false => Err(format!(
@@ -88,9 +77,7 @@ impl Settings<'_> {
 
 /// A path that stays below the workspace.
 pub fn relative(path: &str) -> Result<PathBuf, Failure> {
-    let parts = Path::new(path)
-        .components()
-        .filter(|part| *part != Component::CurDir);
+    let parts = Path::new(path).components().filter(|part| *part != Component::CurDir);
     let is_plain =
         parts.clone().all(|part| matches!(part, Component::Normal(_))) && parts.clone().next().is_some();
     is_plain
@@ -103,13 +90,7 @@ fn merge(source: &Path, target: &std::fs::File) -> io::Result<()> {
     use rustix::fs::{CWD, Mode, OFlags, RenameFlags, openat, renameat_with};
     for entry in std::fs::read_dir(source)? {
         let entry = entry?;
-        match renameat_with(
-            CWD,
-            entry.path(),
-            target,
-            entry.file_name(),
-            RenameFlags::NOREPLACE,
-        ) {
+        match renameat_with(CWD, entry.path(), target, entry.file_name(), RenameFlags::NOREPLACE) {
             Err(rustix::io::Errno::EXIST) => {
                 let directory = openat(
                     target,
@@ -144,41 +125,26 @@ impl Runner<'_> {
         key: &str,
         paths: Vec<(PathBuf, PathBuf)>,
     ) -> Result<String, Failure> {
-        match client
-            .call(Method::PUT, Url::new("/api/v1/buckets").segment(&self.bucket()))
-            .await
-        {
+        match client.call(Method::PUT, Url::new("/api/v1/buckets").segment(&self.bucket())).await {
             Err(failure) if !failure.is(codes::BUCKET_EXISTS) => return Err(failure),
             _ => {}
         }
         let (body, length) = pack(&self.run.workspace, paths, true).await?;
-        client
-            .send(client::request(Method::PUT, self.object(key), body)?)
-            .await?;
-        Ok(format!(
-            "stored {}/{key} ({})",
-            self.bucket(),
-            stead_cli::output::size(length)
-        ))
+        client.send(client::request(Method::PUT, self.object(key), body)?).await?;
+        Ok(format!("stored {}/{key} ({})", self.bucket(), stead_cli::output::size(length)))
     }
 
     async fn restore(&self, client: &Client, key: &str) -> Result<String, Failure> {
-        let mut content = match client
-            .send(client::request(Method::GET, self.object(key), client::empty())?)
-            .await
-        {
-            Err(failure) if failure.is(codes::NO_SUCH_BUCKET) || failure.is(codes::NO_SUCH_KEY) => {
-                return Ok(format!("there is no {key} yet"));
-            }
-            response => response?.into_body().into_data_stream(),
-        };
+        let mut content =
+            match client.send(client::request(Method::GET, self.object(key), client::empty())?).await {
+                Err(failure) if failure.is(codes::NO_SUCH_BUCKET) || failure.is(codes::NO_SUCH_KEY) => {
+                    return Ok(format!("there is no {key} yet"));
+                }
+                response => response?.into_body().into_data_stream(),
+            };
         let failed = |error| Failure::io("cannot restore the cache", &error);
         let mut file = tempfile::tempfile().map_err(failed)?;
-        while let Some(chunk) = content
-            .try_next()
-            .await
-            .map_err(|error| client::interrupted(&error))?
-        {
+        while let Some(chunk) = content.try_next().await.map_err(|error| client::interrupted(&error))? {
             file.write_all(&chunk).map_err(failed)?;
         }
         // Beside the workspace, where no step can change it while it is unpacked.
@@ -196,10 +162,7 @@ impl Runner<'_> {
             archive::unpack(io::BufReader::new(file), scratch.path(), false)?;
             merge(scratch.path(), &std::fs::File::open(workspace)?)
         };
-        stead_runtime::blocking(unpack)
-            .await
-            .map(|()| format!("restored {key}"))
-            .map_err(failed)
+        stead_runtime::blocking(unpack).await.map(|()| format!("restored {key}")).map_err(failed)
     }
 
     fn cache_key(&self, key: &str, files: &[String]) -> Result<String, Failure> {
@@ -211,11 +174,8 @@ impl Runner<'_> {
                     .as_bytes(),
             );
         }
-        let suffix = if files.is_empty() {
-            String::new()
-        } else {
-            format!("-{:.16}", hex::encode(hash.finish()))
-        };
+        let suffix =
+            if files.is_empty() { String::new() } else { format!("-{:.16}", hex::encode(hash.finish())) };
         Ok(format!("cache/{}{suffix}.tar", relative(key)?.display()))
     }
 
@@ -226,31 +186,20 @@ impl Runner<'_> {
     ) -> Result<(), Failure> {
         // A fork must not change what later runs restore, nor read what they have stored.
         if self.run.assignment.trigger.is_fork() {
-            self.print(
-                step,
-                "skipped, because a fork has no access to the pipeline's bucket",
-            );
+            self.print(step, "skipped, because a fork has no access to the pipeline's bucket");
             return Ok(());
         }
         let (settings, client) = (Settings(variables), find(self.run.global, Needs::Node).await?);
         let paths = || {
             let pair = |path: &String| Ok((relative(path)?, relative(path)?));
-            settings
-                .list("paths")
-                .iter()
-                .map(pair)
-                .collect::<Result<Vec<_>, Failure>>()
+            settings.list("paths").iter().map(pair).collect::<Result<Vec<_>, Failure>>()
         };
         let cache_key = || self.cache_key(settings.get("key"), &settings.list("checksum"));
         let outcome = match step.image.trim_start_matches("stead/") {
             "restore-cache" => self.restore(&client, &cache_key()?).await?,
             "save-cache" => self.upload(&client, &cache_key()?, paths()?).await?,
             "artifacts" => {
-                let key = format!(
-                    "artifacts/{}/{}.tar",
-                    self.run.assignment.number,
-                    self.label(step)
-                );
+                let key = format!("artifacts/{}/{}.tar", self.run.assignment.number, self.label(step));
                 self.upload(&client, &key, paths()?).await?
             }
             "image" => self.build_image(&client, step, &settings).await?,

@@ -20,9 +20,7 @@ const FETCHED: &str = "refs/stead/head";
 
 /// The output of a command that only reads. `None` if it fails, as it does outside a repository.
 pub async fn query(directory: &Path, arguments: &[&str]) -> Option<String> {
-    programs::output(programs::command("git", arguments).current_dir(directory), "")
-        .await
-        .ok()
+    programs::output(programs::command("git", arguments).current_dir(directory), "").await.ok()
 }
 
 pub struct Checkout<'a> {
@@ -31,15 +29,8 @@ pub struct Checkout<'a> {
 }
 
 async fn finish(command: &mut Command, action: &str) -> Result<(), Failure> {
-    let status = command
-        .env("GIT_TERMINAL_PROMPT", "0")
-        .kill_on_drop(true)
-        .status()
-        .await;
-    match status
-        .map_err(|error| Failure::io(format!("cannot {action}"), &error))?
-        .success()
-    {
+    let status = command.env("GIT_TERMINAL_PROMPT", "0").kill_on_drop(true).status().await;
+    match status.map_err(|error| Failure::io(format!("cannot {action}"), &error))?.success() {
         true => Ok(()),
         false => Err(failed(format!("cannot {action}"))),
     }
@@ -50,31 +41,18 @@ impl Checkout<'_> {
     fn git(&self, arguments: &[&str]) -> Command {
         let (pipeline, mut command) = (&self.assignment.pipeline, Command::new("git"));
         let location = Location::parse(&pipeline.repository);
-        if let Some(credentials) = self
-            .assignment
-            .secret(&pipeline.credentials)
-            .filter(|_| location.is_http())
+        if let Some(credentials) =
+            self.assignment.secret(&pipeline.credentials).filter(|_| location.is_http())
         {
-            let header = format!(
-                "Authorization: Basic {}",
-                BASE64_STANDARD.encode(credentials.trim())
-            );
+            let header = format!("Authorization: Basic {}", BASE64_STANDARD.encode(credentials.trim()));
             command.envs([
                 ("GIT_CONFIG_COUNT", "1"),
-                (
-                    "GIT_CONFIG_KEY_0",
-                    &format!("http.{}.extraHeader", location.origin),
-                ),
+                ("GIT_CONFIG_KEY_0", &format!("http.{}.extraHeader", location.origin)),
                 ("GIT_CONFIG_VALUE_0", &header),
             ]);
         }
         // If the node has Git LFS, a fork's `.lfsconfig` could direct the credentials to another repository.
-        command.envs(
-            self.assignment
-                .trigger
-                .is_fork()
-                .then_some(("GIT_LFS_SKIP_SMUDGE", "1")),
-        );
+        command.envs(self.assignment.trigger.is_fork().then_some(("GIT_LFS_SKIP_SMUDGE", "1")));
         command.args(arguments);
         command
     }
@@ -95,13 +73,8 @@ impl Checkout<'_> {
             result = finish(fetch.current_dir(self.directory), &format!("fetch {reference}"))
                 .await
                 .map(|()| false);
-            let ids = query(self.directory, &["rev-parse", FETCHED, &peeled])
-                .await
-                .unwrap_or_default();
-            if ids
-                .lines()
-                .any(|id| trigger.pinned_commit().is_none_or(|wanted| wanted == id))
-            {
+            let ids = query(self.directory, &["rev-parse", FETCHED, &peeled]).await.unwrap_or_default();
+            if ids.lines().any(|id| trigger.pinned_commit().is_none_or(|wanted| wanted == id)) {
                 let mut checkout = self.git(&["checkout", "--quiet", "--detach", &peeled]);
                 return finish(checkout.current_dir(self.directory), "check out the commit")
                     .await
@@ -114,19 +87,13 @@ impl Checkout<'_> {
     /// Returns false if the commit was replaced, and must not be built.
     pub async fn clone_commit(&self) -> Result<bool, Failure> {
         let (repository, trigger) = (&self.assignment.pipeline.repository, &self.assignment.trigger);
-        let (kind, name) = if trigger.event == TAG {
-            (TAG, &trigger.tag)
-        } else {
-            ("branch", &trigger.branch)
-        };
+        let (kind, name) =
+            if trigger.event == TAG { (TAG, &trigger.tag) } else { ("branch", &trigger.branch) };
         let needs_fetch = trigger.event == TAG || trigger.pull_request.is_some();
         stead_engine::ignore_missing(std::fs::remove_dir_all(self.directory))
             .map_err(|error| Failure::io("cannot clone the repository", &error))?;
         let mut clone = self.git(&["clone", "--quiet", "--single-branch", "--branch", name]);
-        clone
-            .args(needs_fetch.then_some("--no-checkout"))
-            .args(["--", repository])
-            .arg(self.directory);
+        clone.args(needs_fetch.then_some("--no-checkout")).args(["--", repository]).arg(self.directory);
         finish(&mut clone, &format!("clone {kind} {name} of {repository}")).await?;
         if needs_fetch && !self.fetch().await? {
             return Ok(false);
@@ -135,11 +102,8 @@ impl Checkout<'_> {
             self.clone_submodules().await?;
         }
         // The node's umask is private, but images may run as any user.
-        finish(
-            Command::new("chmod").args(["-R", "a+rwX"]).arg(self.directory),
-            "prepare the workspace",
-        )
-        .await?;
+        finish(Command::new("chmod").args(["-R", "a+rwX"]).arg(self.directory), "prepare the workspace")
+            .await?;
         Ok(true)
     }
 
@@ -149,13 +113,9 @@ impl Checkout<'_> {
             true => (programs::command("git", [""; 0]), "https:http"),
             false => (self.git(&[]), "https:http:ssh"),
         };
-        command
-            .args(["-c", "http.followRedirects=false", "submodule", "--quiet"])
-            .args(arguments);
+        command.args(["-c", "http.followRedirects=false", "submodule", "--quiet"]).args(arguments);
         command.envs(std::env::var_os(GIT_CONFIG).map(|path| (GIT_CONFIG, path)));
-        command
-            .env("GIT_ALLOW_PROTOCOL", protocols)
-            .current_dir(directory);
+        command.env("GIT_ALLOW_PROTOCOL", protocols).current_dir(directory);
         command
     }
 
@@ -167,11 +127,7 @@ impl Checkout<'_> {
             if !directory.join(".gitmodules").exists() {
                 continue;
             }
-            finish(
-                &mut self.submodule_command(&directory, &["init"]),
-                "read the submodules",
-            )
-            .await?;
+            finish(&mut self.submodule_command(&directory, &["init"]), "read the submodules").await?;
             // `--get-regexp` also fails if nothing matches, which would hide real errors.
             let settings = query(&directory, &["config", "--local", "--null", "--list"]).await;
             let settings = settings.ok_or_else(|| failed("cannot read the submodules' URLs"))?;
@@ -188,9 +144,7 @@ impl Checkout<'_> {
                         "the submodule {url:?} must use HTTPS, or be on the repository's server"
                     )));
                 } else if count > MAX_SUBMODULES {
-                    return Err(failed(format!(
-                        "there may be at most {MAX_SUBMODULES} submodules"
-                    )));
+                    return Err(failed(format!("there may be at most {MAX_SUBMODULES} submodules")));
                 }
             }
             if urls.is_empty() {
@@ -201,11 +155,8 @@ impl Checkout<'_> {
                 "clone the submodules",
             )
             .await?;
-            let paths = query(
-                &directory,
-                &["submodule", "--quiet", "foreach", r#"printf '%s\0' "$PWD""#],
-            )
-            .await;
+            let paths =
+                query(&directory, &["submodule", "--quiet", "foreach", r#"printf '%s\0' "$PWD""#]).await;
             let paths = paths.ok_or_else(|| failed("cannot list the submodules"))?;
             pending.extend(paths.split_terminator('\0').map(PathBuf::from));
         }
@@ -220,11 +171,8 @@ impl Checkout<'_> {
             _ if trigger.pull_request.is_some() => format!("refs/remotes/origin/{}...HEAD", trigger.branch),
             _ => return None,
         };
-        let names = query(
-            self.directory,
-            &["diff", "--name-only", "--no-renames", "-z", &range, "--"],
-        )
-        .await?;
+        let names =
+            query(self.directory, &["diff", "--name-only", "--no-renames", "-z", &range, "--"]).await?;
         let files = Vec::from_iter(names.split_terminator('\0').map(str::to_owned));
         (files.len() <= MAX_CHANGED_FILES).then_some(files)
     }

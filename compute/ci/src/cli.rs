@@ -117,9 +117,8 @@ pub struct AddOptions {
 }
 
 fn parse_schedule(text: &str) -> Result<(String, String), &'static str> {
-    let (name, expression) = text
-        .split_once('=')
-        .ok_or("expected a name and an expression, such as 'nightly=0 3 * * *'")?;
+    let (name, expression) =
+        text.split_once('=').ok_or("expected a name and an expression, such as 'nightly=0 3 * * *'")?;
     Ok((name.trim().into(), expression.trim().into()))
 }
 
@@ -191,31 +190,14 @@ async fn add(global: &Global, options: AddOptions) -> Result<(), Failure> {
         forge_api: options.forge_api,
     };
     let client = Remote::connect(global, Kind::Run).await?.client;
-    let response = client
-        .send(client::json_request(
-            Method::PUT,
-            pipelines().segment(&name),
-            &pipeline,
-        )?)
-        .await?;
-    let events = if pipeline.pull_requests {
-        "push and pull request"
-    } else {
-        "push"
-    };
-    report(
-        global,
-        client::read(response).await?,
-        |PipelineWebhook { path, secret }| {
-            output::line(format_args!(
-                "saved pipeline {name}; add this JSON {events} webhook to the repository"
-            ));
-            output::line(format_args!(
-                "  URL:    the address of a node's API, followed by {path}"
-            ));
-            output::line(format_args!("  Secret: {secret}"));
-        },
-    );
+    let response =
+        client.send(client::json_request(Method::PUT, pipelines().segment(&name), &pipeline)?).await?;
+    let events = if pipeline.pull_requests { "push and pull request" } else { "push" };
+    report(global, client::read(response).await?, |PipelineWebhook { path, secret }| {
+        output::line(format_args!("saved pipeline {name}; add this JSON {events} webhook to the repository"));
+        output::line(format_args!("  URL:    the address of a node's API, followed by {path}"));
+        output::line(format_args!("  Secret: {secret}"));
+    });
     Ok(())
 }
 
@@ -226,40 +208,17 @@ fn print_pipelines(all: Vec<Pipeline>) {
         others.extend(one.pull_requests.then(|| "pull requests".into()));
         others.extend(one.fork_images.first().map(|_| "forks".into()));
         others.extend(one.cron.keys().map(|name| format!("cron {name}")));
-        let apps = if one.trusted {
-            "all (trusted)".into()
-        } else {
-            one.apps.join(" ")
-        };
-        vec![
-            one.name,
-            one.repository,
-            one.branch,
-            apps,
-            one.secrets.join(" "),
-            others.join(", "),
-        ]
+        let apps = if one.trusted { "all (trusted)".into() } else { one.apps.join(" ") };
+        vec![one.name, one.repository, one.branch, apps, one.secrets.join(" "), others.join(", ")]
     };
-    let columns = [
-        "Pipeline",
-        "Repository",
-        "Branch",
-        "Apps",
-        "Secrets",
-        "Also builds",
-    ];
+    let columns = ["Pipeline", "Repository", "Branch", "Apps", "Secrets", "Also builds"];
     table(&columns, "no pipelines", all.into_iter().map(row));
 }
 
 pub async fn run(global: &Global, Command::Ci(action): Command) -> Result<u8, Failure> {
     let connect = || Remote::connect(global, Kind::Run);
     match action {
-        Action::Run(RunOptions {
-            pipeline: Some(name),
-            detach,
-            reference,
-            ..
-        }) => {
+        Action::Run(RunOptions { pipeline: Some(name), detach, reference, .. }) => {
             let (remote, mut url) = (connect().await?, pipelines().segment(&name).segment("runs"));
             if let Some(reference) = reference {
                 url = url.with("ref", &reference);
@@ -268,11 +227,7 @@ pub async fn run(global: &Global, Command::Ci(action): Command) -> Result<u8, Fa
         }
         Action::Run(options) => Box::pin(run_here(global, options)).await?,
         Action::Add(options) => add(global, *options).await?,
-        Action::Pipelines => report(
-            global,
-            connect().await?.client.get(pipelines()).await?,
-            print_pipelines,
-        ),
+        Action::Pipelines => report(global, connect().await?.client.get(pipelines()).await?, print_pipelines),
         Action::Ls => connect().await?.list().await?,
         Action::Logs { name, options } => connect().await?.logs(&name, None, &options).await?,
         Action::Cancel { name } => {
@@ -280,11 +235,7 @@ pub async fn run(global: &Global, Command::Ci(action): Command) -> Result<u8, Fa
             remote.remove(&name).await.map(|()| remote.removed(&name, &[]))?;
         }
         Action::Rm { name } => {
-            connect()
-                .await?
-                .client
-                .call(Method::DELETE, pipelines().segment(&name))
-                .await?;
+            connect().await?.client.call(Method::DELETE, pipelines().segment(&name)).await?;
             report(global, serde_json::json!({ "removed": name }), |_| {
                 output::line(format_args!("removed pipeline {name}"))
             });

@@ -58,13 +58,7 @@ impl Driver for Runs {
 
     async fn command(
         &self,
-        Launch {
-            container,
-            engine,
-            id,
-            setup,
-            ..
-        }: Launch<'_>,
+        Launch { container, engine, id, setup, .. }: Launch<'_>,
     ) -> io::Result<tokio::process::Command> {
         let variables = &setup.task.environment;
         let assignment = Assignment {

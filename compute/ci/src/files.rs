@@ -6,14 +6,8 @@ use stead_compose::MAX_FILE_BYTES;
 use stead_engine::archive;
 use stead_module::Failure;
 
-const DEFAULT_PATHS: [&str; 6] = [
-    ".stead-ci.yml",
-    ".woodpecker.yml",
-    ".woodpecker.yaml",
-    ".drone.yml",
-    ".drone.yaml",
-    ".woodpecker",
-];
+const DEFAULT_PATHS: [&str; 6] =
+    [".stead-ci.yml", ".woodpecker.yml", ".woodpecker.yaml", ".drone.yml", ".drone.yaml", ".woodpecker"];
 const MAX_FILES: usize = 64;
 
 /// The YAML files in a folder, by name.
@@ -21,10 +15,7 @@ fn list(folder: &Path) -> io::Result<Vec<PathBuf>> {
     let mut names = Vec::new();
     for entry in std::fs::read_dir(folder)? {
         let name = PathBuf::from(entry?.file_name());
-        if name
-            .extension()
-            .is_some_and(|extension| extension == "yml" || extension == "yaml")
-        {
+        if name.extension().is_some_and(|extension| extension == "yml" || extension == "yaml") {
             names.push(name);
         }
     }
@@ -40,20 +31,14 @@ pub fn read(root: &Path, named: Option<PathBuf>, is_local: bool) -> Result<Vec<(
     let mut defaults = DEFAULT_PATHS.iter().map(PathBuf::from);
     let path = named.or_else(|| defaults.find(|path| root.join(path).exists()));
     let path = path.ok_or_else(|| {
-        Failure::usage(format!(
-            "there is no pipeline file; tried {}",
-            DEFAULT_PATHS.join(", ")
-        ))
+        Failure::usage(format!("there is no pipeline file; tried {}", DEFAULT_PATHS.join(", ")))
     })?;
     let names = match is_local {
         _ if !root.join(&path).is_dir() => None,
         true => Some(list(&path)),
         false => Some(archive::locate(root, &path).and_then(|folder| list(&archive::proc_path(&folder)))),
     };
-    let paths = match names
-        .transpose()
-        .map_err(|error| Failure::io(path.display(), &error))?
-    {
+    let paths = match names.transpose().map_err(|error| Failure::io(path.display(), &error))? {
         Some(names) => names.iter().map(|name| path.join(name)).collect(),
         None => vec![path],
     };

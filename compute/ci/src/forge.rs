@@ -29,10 +29,7 @@ impl<'a> Location<'a> {
             None => url.find(':'),
         };
         let (origin, path) = url.split_at(start.map_or(0, |index| index + 1));
-        Self {
-            origin,
-            path: path.trim_end_matches('/').trim_end_matches(".git"),
-        }
+        Self { origin, path: path.trim_end_matches('/').trim_end_matches(".git") }
     }
 
     pub fn is_http(&self) -> bool {
@@ -48,11 +45,7 @@ impl<'a> Location<'a> {
     /// The forge's address without a final slash, if it is known.
     pub fn forge(&self) -> Option<String> {
         let prefix = self.path.strip_suffix(self.full_name())?;
-        self.is_http().then(|| {
-            format!("{}{prefix}", self.origin)
-                .trim_end_matches('/')
-                .to_owned()
-        })
+        self.is_http().then(|| format!("{}{prefix}", self.origin).trim_end_matches('/').to_owned())
     }
 }
 

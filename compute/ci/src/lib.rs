@@ -39,17 +39,9 @@ impl Module for CiModule {
             .declare(Requirement::Root)
             .declare(stead_scheduler::required_programs(Some(vec![driver::GIT])))
             .state(state::schema())
-            .routes(
-                stead_scheduler::api::routes(Kind::Run)
-                    .into_iter()
-                    .chain(api::routes()),
-            )
+            .routes(stead_scheduler::api::routes(Kind::Run).into_iter().chain(api::routes()))
             .declare(stead_cli::Commands::new(cli::run))
-            .declare(ConsolePage {
-                title: "Pipelines",
-                icon: "plan",
-                script: CONSOLE_SCRIPT,
-            })
+            .declare(ConsolePage { title: "Pipelines", icon: "plan", script: CONSOLE_SCRIPT })
             .declare(ConsoleNeeds("may_manage_cluster"))
     }
 

@@ -18,12 +18,8 @@ fn secret(name: &str) -> Result<(String, String), Failure> {
 }
 
 fn without_credentials(url: String) -> String {
-    let parts = url
-        .split_once("://")
-        .and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?.1)));
-    parts
-        .map(|(scheme, rest)| format!("{scheme}://{rest}"))
-        .unwrap_or(url)
+    let parts = url.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?.1)));
+    parts.map(|(scheme, rest)| format!("{scheme}://{rest}")).unwrap_or(url)
 }
 
 fn trigger(options: &RunOptions, branch: &str, default_branch: &str) -> Result<Trigger, Failure> {
@@ -45,21 +41,10 @@ fn trigger(options: &RunOptions, branch: &str, default_branch: &str) -> Result<T
 }
 
 pub async fn assignment(options: &RunOptions, workspace: &Path) -> Result<Assignment, Failure> {
-    let directory = workspace
-        .file_name()
-        .unwrap_or_default()
-        .to_string_lossy()
-        .to_lowercase();
-    let name = format!(
-        "{:.40}",
-        directory.replace(|c: char| !c.is_ascii_alphanumeric(), "-")
-    );
-    let branch = query(workspace, &["branch", "--show-current"])
-        .await
-        .unwrap_or_default();
-    let head = query(workspace, &["symbolic-ref", "refs/remotes/origin/HEAD"])
-        .await
-        .unwrap_or_default();
+    let directory = workspace.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+    let name = format!("{:.40}", directory.replace(|c: char| !c.is_ascii_alphanumeric(), "-"));
+    let branch = query(workspace, &["branch", "--show-current"]).await.unwrap_or_default();
+    let head = query(workspace, &["symbolic-ref", "refs/remotes/origin/HEAD"]).await.unwrap_or_default();
     let default_branch = head.strip_prefix("refs/remotes/origin/").unwrap_or(&branch);
     let repository = query(workspace, &["remote", "get-url", "origin"]).await;
     Ok(Assignment {
@@ -72,15 +57,9 @@ pub async fn assignment(options: &RunOptions, workspace: &Path) -> Result<Assign
             timeout_secs: TIMEOUT_SECS,
             ..Pipeline::default()
         },
-        secrets: options
-            .secret
-            .iter()
-            .map(|name| secret(name))
-            .collect::<Result<_, _>>()?,
+        secrets: options.secret.iter().map(|name| secret(name)).collect::<Result<_, _>>()?,
         trigger: trigger(options, &branch, default_branch)?,
-        engine: std::env::home_dir()
-            .unwrap_or_default()
-            .join(".cache/stead/containers"),
+        engine: std::env::home_dir().unwrap_or_default().join(".cache/stead/containers"),
         id: format!("local-{}", std::process::id()),
         resolver: std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default(),
         ..Assignment::default()

@@ -21,18 +21,14 @@ impl Printer {
                 .map(|line| line.trim().to_owned())
                 .chain([BASE64_STANDARD_NO_PAD.encode(&secret.as_bytes()[..secret.len() / 3 * 3])])
         };
-        let mut masks: Vec<_> = secrets
-            .flat_map(forms)
-            .filter(|mask| mask.len() >= MIN_SECRET_BYTES)
-            .collect();
+        let mut masks: Vec<_> =
+            secrets.flat_map(forms).filter(|mask| mask.len() >= MIN_SECRET_BYTES).collect();
         masks.sort_by_key(|mask| std::cmp::Reverse(mask.len()));
         Self { masks, json }
     }
 
     pub fn mask(&self, text: &str) -> String {
-        self.masks
-            .iter()
-            .fold(text.to_owned(), |text, mask| text.replace(mask, "********"))
+        self.masks.iter().fold(text.to_owned(), |text, mask| text.replace(mask, "********"))
     }
 
     pub fn line(&self, step: &str, text: &str) {

@@ -20,9 +20,7 @@ use stead_workload::Build;
 fn arguments(text: &str) -> Option<BTreeMap<String, String>> {
     let Ok(mapping) = serde_json::from_str::<BTreeMap<String, Value>>(text) else {
         let pairs = text.split_terminator(',').map(|pair| pair.split_once('='));
-        return pairs
-            .map(|pair| pair.map(|(name, value)| (name.into(), value.into())))
-            .collect();
+        return pairs.map(|pair| pair.map(|(name, value)| (name.into(), value.into()))).collect();
     };
     let scalar = |(name, value)| match value {
         Value::String(text) => Some((name, text)),
@@ -37,9 +35,9 @@ impl Runner<'_> {
         let pipeline = &self.run.assignment.pipeline;
         match pipeline.trusted || pipeline.apps.iter().any(|granted| granted == app) {
             true => Ok(()),
-            false => Err(failed(format!(
-                "the pipeline may not change {app}; add `--app {app}` to `stead ci add`"
-            ))),
+            false => {
+                Err(failed(format!("the pipeline may not change {app}; add `--app {app}` to `stead ci add`")))
+            }
         }
     }
 
@@ -53,12 +51,8 @@ impl Runner<'_> {
     fn confine(&self, build: &mut Build) -> Result<(), Failure> {
         let workspace = &self.run.workspace;
         let inside = Path::new(&build.context).strip_prefix(workspace);
-        let inside = inside.map_err(|_| {
-            failed(format!(
-                "the build context {} is outside the workspace",
-                build.context
-            ))
-        })?;
+        let inside = inside
+            .map_err(|_| failed(format!("the build context {} is outside the workspace", build.context)))?;
         archive::locate(workspace, inside)
             .map_err(|error| Failure::io(format_args!("the build context {}", inside.display()), &error))?;
         build.root = Some(workspace.display().to_string());
@@ -67,10 +61,7 @@ impl Runner<'_> {
 
     fn describe_build(&self, step: &Step, settings: &Settings<'_>) -> Result<Build, Failure> {
         let (workspace, mut build) = (&self.run.workspace, Build::default());
-        let context = match settings
-            .optional("context")
-            .filter(|path| !matches!(*path, "." | "./"))
-        {
+        let context = match settings.optional("context").filter(|path| !matches!(*path, "." | "./")) {
             Some(path) => workspace.join(relative(path)?),
             None => workspace.clone(),
         };
@@ -121,9 +112,7 @@ impl Runner<'_> {
                 .map_err(|_| format!("{} is outside the workspace", path.display()))?;
             match archive::read_text(workspace, inside, MAX_FILE_BYTES as u64) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-                text => text
-                    .map(Some)
-                    .map_err(|error| format!("{}: {error}", inside.display())),
+                text => text.map(Some).map_err(|error| format!("{}: {error}", inside.display())),
             }
         };
         let source = Source {
@@ -141,11 +130,8 @@ impl Runner<'_> {
     pub async fn deploy(&self, step: &Step, settings: &Settings<'_>) -> Result<String, Failure> {
         let (pipeline, app) = (&self.run.assignment.pipeline, settings.get("app"));
         self.require_app(app)?;
-        let mut application = self.load(
-            app,
-            settings.optional("file").unwrap_or("compose.yaml"),
-            settings.0,
-        )?;
+        let mut application =
+            self.load(app, settings.optional("file").unwrap_or("compose.yaml"), settings.0)?;
         for warning in &application.warnings {
             self.print(step, &format!("warning: {warning}"));
         }
@@ -156,9 +142,7 @@ impl Runner<'_> {
             secret.map(|name| format!("it uses the secret {name}"))
         });
         if let Some(reason) = refused.filter(|_| !pipeline.trusted) {
-            return Err(failed(format!(
-                "the pipeline may not deploy {app}, because {reason}"
-            )));
+            return Err(failed(format!("the pipeline may not deploy {app}, because {reason}")));
         }
         for (service, build) in &mut application.builds {
             self.require_image(&format!("{app}/{}", service.to_lowercase()))?;

@@ -6,18 +6,18 @@ use stead_module::resources::{
     Change, Item, Kind, Plan, Resource, Result, Scope, Stage, Value, View, decode, json,
 };
 
-#[rustfmt::skip]
 pub fn declare(manifest: Manifest) -> Manifest {
-    manifest
-        .resource(Kind::new("pipeline", Stage::Consumer, PipelineKind))
-        .sentences("pipeline/{subject}", &[
+    manifest.resource(Kind::new("pipeline", Stage::Consumer, PipelineKind)).sentences(
+        "pipeline/{subject}",
+        &[
             ("configured?row", "configured pipeline {subject}"),
             ("configured", "deleted pipeline {subject}"),
             ("options-used", "set the triggers and options of pipeline {subject}"),
             ("scheduled", "claimed a scheduled run of pipeline {subject}"),
             ("delivered", "accepted a webhook for pipeline {subject}"),
             ("started", "started a run of pipeline {subject}"),
-        ])
+        ],
+    )
 }
 
 fn without_name(pipeline: &Pipeline) -> Value {
@@ -27,10 +27,7 @@ fn without_name(pipeline: &Pipeline) -> Value {
 }
 
 fn wanted(change: &Change) -> Result<Pipeline> {
-    Ok(Pipeline {
-        name: change.name.clone(),
-        ..change.wanted()?
-    })
+    Ok(Pipeline { name: change.name.clone(), ..change.wanted()? })
 }
 
 struct PipelineKind;
@@ -52,15 +49,10 @@ impl Resource for PipelineKind {
     async fn check(&self, scope: &Scope, change: &Change, plan: &Plan) -> Result {
         let pipeline = wanted(change)?;
         Pipelines::new(&scope.host)?.check(&pipeline)?;
-        pipeline
-            .secret_names()
-            .try_for_each(|name| plan.require("secret", name).map(drop))
+        pipeline.secret_names().try_for_each(|name| plan.require("secret", name).map(drop))
     }
 
     async fn apply(&self, scope: &Scope, change: &Change) -> Result {
-        Ok(Pipelines::new(&scope.host)?
-            .configure(&scope.caller, wanted(change)?)
-            .await
-            .map(drop)?)
+        Ok(Pipelines::new(&scope.host)?.configure(&scope.caller, wanted(change)?).await.map(drop)?)
     }
 }

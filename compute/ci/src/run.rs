@@ -67,20 +67,14 @@ impl<'a> Run<'a> {
     }
 
     fn checkout(&self) -> Checkout<'_> {
-        Checkout {
-            assignment: &self.assignment,
-            directory: &self.source,
-        }
+        Checkout { assignment: &self.assignment, directory: &self.source }
     }
 
     async fn set_status(&self, state: &str) {
         if let Some(commit) = &self.status_commit
             && let Err(problem) = forge::set_status(&self.assignment, commit, state).await
         {
-            self.printer.line(
-                "pipeline",
-                &format!("warning: cannot set the commit status: {problem}"),
-            );
+            self.printer.line("pipeline", &format!("warning: cannot set the commit status: {problem}"));
         }
     }
 
@@ -91,10 +85,7 @@ impl<'a> Run<'a> {
             if !self.checkout().clone_commit().await? {
                 self.printer.line(
                     "pipeline",
-                    &format!(
-                        "skipped, because {} has another commit by now",
-                        trigger.describe()
-                    ),
+                    &format!("skipped, because {} has another commit by now", trigger.describe()),
                 );
                 return Ok(Vec::new());
             }
@@ -102,29 +93,18 @@ impl<'a> Run<'a> {
         }
         let mut variables =
             variables::of_run(&self.assignment, &self.source, self.changed_files.as_deref()).await;
-        let workspace = if self.options.direct {
-            self.workspace.display().to_string()
-        } else {
-            WORKSPACE.into()
-        };
+        let workspace =
+            if self.options.direct { self.workspace.display().to_string() } else { WORKSPACE.into() };
         variables.insert("CI_WORKSPACE".into(), workspace);
-        self.status_commit = variables
-            .get("CI_COMMIT_SHA")
-            .filter(|commit| !commit.is_empty())
-            .cloned();
+        self.status_commit = variables.get("CI_COMMIT_SHA").filter(|commit| !commit.is_empty()).cloned();
         if let Some(commit) = &self.status_commit {
             let place = match trigger.pull_request.is_some() || !trigger.tag.is_empty() {
                 true => format!("of {}", trigger.describe()),
                 false => format!("on {}", trigger.branch),
             };
-            self.printer
-                .line("pipeline", &format!("commit {commit:.12} {place}"));
+            self.printer.line("pipeline", &format!("commit {commit:.12} {place}"));
         }
-        let named = self
-            .options
-            .file
-            .clone()
-            .or(self.assignment.pipeline.file.clone().map(PathBuf::from));
+        let named = self.options.file.clone().or(self.assignment.pipeline.file.clone().map(PathBuf::from));
         parse_workflows(&files::read(&self.source, named, self.is_local())?, &variables).map_err(|problem| {
             Failure::new(codes::INVALID, problem).next("correct the file; no step has run")
         })
@@ -137,10 +117,7 @@ impl<'a> Run<'a> {
         if workflow.wants_submodules && !self.assignment.pipeline.submodules && !self.is_local() {
             warnings.push("submodules need `stead ci add --submodules`".into());
         }
-        let needed = workflow
-            .platform
-            .as_ref()
-            .filter(|needed| !matches_pattern(needed, &platform));
+        let needed = workflow.platform.as_ref().filter(|needed| !matches_pattern(needed, &platform));
         warnings.extend(
             needed.map(|needed| format!("it is written for {needed}, but this machine is {platform}")),
         );
@@ -160,15 +137,11 @@ impl<'a> Run<'a> {
         let (mut failures, mut failed_workflows) = (Vec::new(), BTreeSet::new());
         for (index, runner) in runners.iter().enumerate() {
             let workflow = runner.workflow;
-            let mut has_failed = workflow
-                .depends_on
-                .iter()
-                .any(|name| failed_workflows.contains(name));
+            let mut has_failed = workflow.depends_on.iter().any(|name| failed_workflows.contains(name));
             if runner.is_admitted(has_failed) {
                 if !self.is_local() {
                     let (checkout, is_last) = (self.checkout(), index + 1 == runners.len());
-                    stop.unless(checkout.copy_to(&self.workspace, workflow.skips_clone, is_last))
-                        .await??;
+                    stop.unless(checkout.copy_to(&self.workspace, workflow.skips_clone, is_last)).await??;
                 }
                 let steps = runner.run(stop).await?;
                 has_failed |= !steps.is_empty();
@@ -182,10 +155,7 @@ impl<'a> Run<'a> {
         }
         match failures.is_empty() {
             true => Ok(()),
-            false => Err(failed(format!(
-                "the pipeline has failed at {}",
-                failures.join(", ")
-            ))),
+            false => Err(failed(format!("the pipeline has failed at {}", failures.join(", ")))),
         }
     }
 
@@ -194,9 +164,7 @@ impl<'a> Run<'a> {
         let mut stop = Stop::new(self.assignment.pipeline.timeout_secs)?;
         let workflows = stop.unless(self.load()).await??;
         let runners = Vec::from_iter(
-            workflows
-                .iter()
-                .filter_map(|workflow| self.select(workflow, workflows.len() == 1)),
+            workflows.iter().filter_map(|workflow| self.select(workflow, workflows.len() == 1)),
         );
         if self.options.dry_run || runners.is_empty() {
             runners.iter().for_each(Runner::describe);

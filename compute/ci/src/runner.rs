@@ -76,21 +76,13 @@ pub fn failed(message: impl Into<String>) -> Failure {
 /// Prints each command before it runs, and stops at the first failure. `set -e` alone ignores that of `a` in `a && b`.
 fn script(commands: &[String]) -> String {
     commands.iter().fold("set -e\n".to_owned(), |script, command| {
-        format!(
-            "{script}printf '+ %s\\n' '{}'\n{command}\n(exit $?)\n",
-            command.replace('\'', r"'\''")
-        )
+        format!("{script}printf '+ %s\\n' '{}'\n{command}\n(exit $?)\n", command.replace('\'', r"'\''"))
     })
 }
 
 impl<'a> Runner<'a> {
     pub fn new(run: &'a Run<'a>, workflow: &'a Workflow, is_alone: bool) -> Self {
-        Self {
-            run,
-            workflow,
-            is_alone,
-            containers: RefCell::default(),
-        }
+        Self { run, workflow, is_alone, containers: RefCell::default() }
     }
 
     /// A step's name within the run.
@@ -107,14 +99,7 @@ impl<'a> Runner<'a> {
 
     /// Prints a line about the whole workflow.
     pub fn note(&self, text: &str) {
-        self.run.printer.line(
-            if self.is_alone {
-                "pipeline"
-            } else {
-                &self.workflow.label
-            },
-            text,
-        );
+        self.run.printer.line(if self.is_alone { "pipeline" } else { &self.workflow.label }, text);
     }
 
     fn facts<'b>(&'b self, variables: &'b BTreeMap<String, String>) -> Facts<'b> {
@@ -124,8 +109,7 @@ impl<'a> Runner<'a> {
     }
 
     pub fn is_admitted(&self, has_failed: bool) -> bool {
-        self.workflow
-            .is_admitted(&self.facts(&self.workflow.variables), has_failed)
+        self.workflow.is_admitted(&self.facts(&self.workflow.variables), has_failed)
     }
 
     fn admits(&self, step: &Step, has_failed: bool) -> bool {
@@ -143,13 +127,8 @@ impl<'a> Runner<'a> {
 
     /// The value of a granted secret. As in Woodpecker, the name's case need not match.
     fn secret(&self, name: &str) -> Option<&String> {
-        let Assignment {
-            pipeline, secrets, ..
-        } = &self.run.assignment;
-        let granted = pipeline
-            .secrets
-            .iter()
-            .filter(|granted| granted.eq_ignore_ascii_case(name));
+        let Assignment { pipeline, secrets, .. } = &self.run.assignment;
+        let granted = pipeline.secrets.iter().filter(|granted| granted.eq_ignore_ascii_case(name));
         secrets.get(granted.max_by_key(|granted| *granted == name)?)
     }
 
@@ -169,9 +148,7 @@ impl<'a> Runner<'a> {
         } else {
             return Ok(());
         };
-        Err(format!(
-            "a pull request from a fork may not {refused}; limit the step with `when`"
-        ))
+        Err(format!("a pull request from a fork may not {refused}; limit the step with `when`"))
     }
 
     fn check_step(&self, step: &Step) -> Result<(), String> {
@@ -179,9 +156,7 @@ impl<'a> Runner<'a> {
             self.check_fork(step)?;
         }
         if let Some(name) = step.secrets.values().find(|name| self.secret(name).is_none()) {
-            return Err(format!(
-                "the secret {name} was not granted; add `--secret {name}`"
-            ));
+            return Err(format!("the secret {name} was not granted; add `--secret {name}`"));
         }
         if builtin::is_builtin(step) {
             return builtin::check(step);
@@ -193,9 +168,8 @@ impl<'a> Runner<'a> {
             (is_direct, false) if is_direct || step.privileged => {
                 Err("it has no image or is privileged, which needs `stead ci add --trusted`".into())
             }
-            (false, _) => programs::missing(&[(programs::runtime(), "runc")]).map_or(Ok(()), |lack| {
-                Err(format!("this machine {lack}; --direct runs without containers"))
-            }),
+            (false, _) => programs::missing(&[(programs::runtime(), "runc")])
+                .map_or(Ok(()), |lack| Err(format!("this machine {lack}; --direct runs without containers"))),
             _ => Ok(()),
         }
     }
@@ -216,11 +190,7 @@ impl<'a> Runner<'a> {
     pub fn describe(&self) {
         self.note_matrix();
         for step in &self.workflow.pipeline.steps {
-            let image = if self.is_direct(step) {
-                "without a container"
-            } else {
-                &step.image
-            };
+            let image = if self.is_direct(step) { "without a container" } else { &step.image };
             match [false, true].map(|has_failed| self.is_admitted(has_failed) && self.admits(step, false)) {
                 [true, _] => self.print(step, &format!("would run {image}")),
                 [_, after_failure] if after_failure || self.admits(step, true) => {
@@ -232,12 +202,8 @@ impl<'a> Runner<'a> {
     }
 
     fn note_matrix(&self) {
-        let values = Vec::from_iter(
-            self.workflow
-                .matrix
-                .iter()
-                .map(|(name, value)| format!("{name}={value}")),
-        );
+        let values =
+            Vec::from_iter(self.workflow.matrix.iter().map(|(name, value)| format!("{name}={value}")));
         if !values.is_empty() {
             self.note(&values.join(" "));
         }
@@ -254,11 +220,8 @@ impl<'a> Runner<'a> {
             .iter()
             .filter_map(|(variable, name)| Some((variable.clone(), self.secret(name)?.clone())));
         let status = if has_failed { "failure" } else { "success" };
-        let workspace = if self.is_direct(step) {
-            self.run.workspace.display().to_string()
-        } else {
-            WORKSPACE.into()
-        };
+        let workspace =
+            if self.is_direct(step) { self.run.workspace.display().to_string() } else { WORKSPACE.into() };
         let own = [
             ("CI_STEP_NAME".into(), step.name.clone()),
             ("DRONE_STEP_NAME".into(), step.name.clone()),
@@ -282,29 +245,15 @@ impl<'a> Runner<'a> {
         step: &Step,
         environment: BTreeMap<String, String>,
     ) -> Result<Command, Failure> {
-        let Assignment {
-            engine,
-            id,
-            network,
-            resolver,
-            ..
-        } = &self.run.assignment;
-        let (engine, client) = (
-            Engine::new(engine.clone()),
-            find(self.run.global, Needs::Node).await?,
-        );
+        let Assignment { engine, id, network, resolver, .. } = &self.run.assignment;
+        let (engine, client) = (Engine::new(engine.clone()), find(self.run.global, Needs::Node).await?);
         let image = stead_images::client::pull(&client, &engine, &step.image).await?;
         let container = engine.container(&format!("{id}.{}", self.containers.borrow().len()));
         self.containers.borrow_mut().push(container.clone());
         let has_script = !step.commands.is_empty();
-        let directory = self
-            .directory(step, WORKSPACE.as_ref())
-            .map(|path| path.display().to_string());
+        let directory = self.directory(step, WORKSPACE.as_ref()).map(|path| path.display().to_string());
         let task = Task {
-            entrypoint: step
-                .entrypoint
-                .clone()
-                .or(has_script.then(|| vec!["/bin/sh".into(), "-c".into()])),
+            entrypoint: step.entrypoint.clone().or(has_script.then(|| vec!["/bin/sh".into(), "-c".into()])),
             command: has_script
                 .then(|| vec![script(&step.commands)])
                 .or_else(|| self.workflow.options.get(&step.name)?.command.clone()),
@@ -339,9 +288,7 @@ impl<'a> Runner<'a> {
             container.mount(&image).await?;
             container.prepare(&setup).await
         };
-        prepare
-            .await
-            .map_err(|error| Failure::io("cannot create the container", &error))
+        prepare.await.map_err(|error| Failure::io("cannot create the container", &error))
     }
 
     async fn execute(
@@ -362,12 +309,7 @@ impl<'a> Runner<'a> {
         let mut output = BufReader::new(tokio::net::unix::pipe::Receiver::from_owned_fd(reader.into())?);
         let print = async {
             let mut line = Vec::new();
-            while (&mut output)
-                .take(MAX_LINE_BYTES)
-                .read_until(b'\n', &mut line)
-                .await?
-                > 0
-            {
+            while (&mut output).take(MAX_LINE_BYTES).read_until(b'\n', &mut line).await? > 0 {
                 self.print(
                     step,
                     String::from_utf8_lossy(&std::mem::take(&mut line)).trim_end_matches(['\r', '\n']),
@@ -392,15 +334,9 @@ impl<'a> Runner<'a> {
         }
         let mut command = Command::new("/bin/sh");
         match self.is_direct(step) {
-            true => drop(
-                command
-                    .args(["-c", &script(&step.commands)])
-                    .envs(environment)
-                    .current_dir(
-                        self.directory(step, &self.run.workspace)
-                            .unwrap_or(self.run.workspace.clone()),
-                    ),
-            ),
+            true => drop(command.args(["-c", &script(&step.commands)]).envs(environment).current_dir(
+                self.directory(step, &self.run.workspace).unwrap_or(self.run.workspace.clone()),
+            )),
             false => command = self.container_command(step, environment).await?,
         }
         match self
@@ -415,11 +351,8 @@ impl<'a> Runner<'a> {
 
     /// Returns the labels of the steps that have failed.
     async fn run_steps(&self) -> Vec<String> {
-        let (mut pending, mut done, mut failures) = (
-            Vec::from_iter(&self.workflow.pipeline.steps),
-            BTreeSet::new(),
-            Vec::new(),
-        );
+        let (mut pending, mut done, mut failures) =
+            (Vec::from_iter(&self.workflow.pipeline.steps), BTreeSet::new(), Vec::new());
         let (mut running, mut starting, mut active) = (FuturesUnordered::new(), FuturesUnordered::new(), 0);
         loop {
             while let Some(index) = pending.iter().position(|step| {
@@ -432,17 +365,10 @@ impl<'a> Runner<'a> {
                     continue;
                 }
                 let (sender, receiver) = oneshot::channel();
-                running.push(async move {
-                    (
-                        step,
-                        Instant::now(),
-                        self.run_step(step, has_failed, sender).await,
-                    )
-                });
-                starting.extend(
-                    step.detached
-                        .then_some(async move { receiver.await.map(|()| step) }),
+                running.push(
+                    async move { (step, Instant::now(), self.run_step(step, has_failed, sender).await) },
                 );
+                starting.extend(step.detached.then_some(async move { receiver.await.map(|()| step) }));
                 active += 1;
             }
             if active == 0 {
@@ -470,10 +396,7 @@ impl<'a> Runner<'a> {
         self.note_matrix();
         let result = stop.unless(self.run_steps()).await;
         for container in self.containers.take() {
-            container
-                .remove()
-                .await
-                .map_err(|error| Failure::io("cannot remove a container", &error))?;
+            container.remove().await.map_err(|error| Failure::io("cannot remove a container", &error))?;
         }
         result
     }

@@ -31,10 +31,7 @@ pub fn check(pipeline: &Pipeline, now: Timestamp) -> Result<(), String> {
 #[stead_module::async_trait]
 impl Jobs for Pipelines {
     fn jobs(&self) -> Result<Vec<Job>, Failure> {
-        let (tables, now) = (
-            self.host.state().read_local(&self.system)?,
-            self.host.context().now(),
-        );
+        let (tables, now) = (self.host.state().read_local(&self.system)?, self.host.context().now());
         let mut jobs = Vec::new();
         for pipeline in self.list()? {
             for (cron, expression) in &pipeline.cron {
@@ -58,11 +55,7 @@ impl Jobs for Pipelines {
         let (name, cron) = job.name.split_once('/').unwrap_or_default();
         let revision = self.host.state().read(&self.system).await?.revision(name)?;
         let (pipeline, now) = (self.find(name)?.pipeline, self.host.context().now());
-        if !self
-            .jobs()?
-            .iter()
-            .any(|current| current.name == job.name && current.is_due(now))
-        {
+        if !self.jobs()?.iter().any(|current| current.name == job.name && current.is_due(now)) {
             return Ok(());
         }
         let mut transaction = self.host.state().transaction(&self.system);
@@ -73,10 +66,7 @@ impl Jobs for Pipelines {
             Err(StateError::Conflict) => return Ok(()),
             result => result?,
         };
-        let trigger = Trigger {
-            cron: cron.into(),
-            ..Trigger::on_branch("cron", &pipeline.branch)
-        };
+        let trigger = Trigger { cron: cron.into(), ..Trigger::on_branch("cron", &pipeline.branch) };
         self.start(&self.system, pipeline, trigger).await.map(drop)
     }
 

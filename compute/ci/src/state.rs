@@ -73,12 +73,8 @@ pub struct Pipeline {
 impl Pipeline {
     /// Whether a configuration needs the event [`OptionsUsed`].
     fn has_options(&self) -> bool {
-        [&self.branches, &self.tags, &self.fork_images]
-            .iter()
-            .any(|list| !list.is_empty())
-            || [&self.time_zone, &self.status_token, &self.forge_api]
-                .iter()
-                .any(|text| text.is_some())
+        [&self.branches, &self.tags, &self.fork_images].iter().any(|list| !list.is_empty())
+            || [&self.time_zone, &self.status_token, &self.forge_api].iter().any(|text| text.is_some())
             || !self.cron.is_empty()
             || self.pull_requests
             || self.submodules
@@ -86,10 +82,7 @@ impl Pipeline {
 
     /// The secrets that the runner needs. Steps may use only those in `secrets`.
     pub fn secret_names(&self) -> impl Iterator<Item = &String> {
-        self.secrets
-            .iter()
-            .chain(&self.credentials)
-            .chain(&self.status_token)
+        self.secrets.iter().chain(&self.credentials).chain(&self.status_token)
     }
 
     fn check_options(&self, now: Timestamp) -> Result<(), String> {
@@ -98,24 +91,13 @@ impl Pipeline {
         };
         let rules = [
             (
-                [&self.branches, &self.tags, &self.fork_images]
-                    .iter()
-                    .all(is_valid)
+                [&self.branches, &self.tags, &self.fork_images].iter().all(is_valid)
                     && self.cron.len() <= MAX_LIST_ENTRIES,
                 "there may be 32 schedules, and 32 patterns of 1 to 255 bytes in each list",
             ),
-            (
-                self.pull_requests || self.fork_images.is_empty(),
-                "--fork-image needs --pull-requests",
-            ),
-            (
-                self.time_zone.is_none() || !self.cron.is_empty(),
-                "--time-zone needs --cron",
-            ),
-            (
-                self.forge_api.is_none() || self.status_token.is_some(),
-                "--forge-api needs --status-token",
-            ),
+            (self.pull_requests || self.fork_images.is_empty(), "--fork-image needs --pull-requests"),
+            (self.time_zone.is_none() || !self.cron.is_empty(), "--time-zone needs --cron"),
+            (self.forge_api.is_none() || self.status_token.is_some(), "--forge-api needs --status-token"),
         ];
         if let Some((_, problem)) = rules.iter().find(|(holds, _)| !holds) {
             return Err((*problem).into());
@@ -166,11 +148,7 @@ pub fn schema() -> Schema {
         })
         .on::<OptionsUsed>(|tables, event| tables.put(&CONFIGURED_AT, event.subject, &event.at))
         .on::<Scheduled>(|tables, event| {
-            tables.put(
-                &LAST_SCHEDULED,
-                format!("{}/{}", event.subject, event.data.cron),
-                &event.at,
-            )
+            tables.put(&LAST_SCHEDULED, format!("{}/{}", event.subject, event.data.cron), &event.at)
         })
         .on::<Delivered>(|tables, event| {
             tables.put(&DELIVERIES, delivery_key(&event.subject, &event.data), &event.at)
@@ -208,11 +186,7 @@ impl Pipelines {
     }
 
     pub fn find(&self, name: &str) -> Result<Row, Failure> {
-        let row = self
-            .host
-            .state()
-            .read_local(&self.system)?
-            .get(&PIPELINES, name)?;
+        let row = self.host.state().read_local(&self.system)?.get(&PIPELINES, name)?;
         row.ok_or_else(|| Failure::new(NOT_FOUND, format!("pipeline {name:?} does not exist")))
     }
 
@@ -247,26 +221,14 @@ impl Pipelines {
                 url.starts_with('/') || (url.contains(':') && !url.starts_with('-') && !url.contains("::")),
                 "the repository must be a URL or an absolute path",
             ),
+            (!pipeline.branch.is_empty() && !pipeline.branch.starts_with('-'), "invalid branch"),
+            ((1..=86_400).contains(&pipeline.timeout_secs), "the timeout must be from a second to a day"),
             (
-                !pipeline.branch.is_empty() && !pipeline.branch.starts_with('-'),
-                "invalid branch",
-            ),
-            (
-                (1..=86_400).contains(&pipeline.timeout_secs),
-                "the timeout must be from a second to a day",
-            ),
-            (
-                self.list()?
-                    .iter()
-                    .filter(|other| other.name != pipeline.name)
-                    .count()
-                    < MAX_PIPELINES,
+                self.list()?.iter().filter(|other| other.name != pipeline.name).count() < MAX_PIPELINES,
                 "the limit of 200 pipelines is reached",
             ),
         ];
-        rules
-            .iter()
-            .try_for_each(|(holds, problem)| holds.then_some(()).ok_or_else(|| invalid(*problem)))
+        rules.iter().try_for_each(|(holds, problem)| holds.then_some(()).ok_or_else(|| invalid(*problem)))
     }
 
     /// Creates or replaces a pipeline, and returns its webhook secret, which a replacement keeps.
@@ -276,16 +238,12 @@ impl Pipelines {
         for name in pipeline.secret_names() {
             self.scheduler.secret(&self.system, name)?;
         }
-        let secret = self.find(&pipeline.name).map_or_else(
-            |_| Ok(hex::encode(context.rng.bytes::<24>())),
-            |row| self.webhook_secret(&row),
-        )?;
+        let secret = self
+            .find(&pipeline.name)
+            .map_or_else(|_| Ok(hex::encode(context.rng.bytes::<24>())), |row| self.webhook_secret(&row))?;
         let (name, row) = (
             pipeline.name.clone(),
-            Row {
-                pipeline,
-                secret: context.secrets.seal("webhook", &secret, &context.rng),
-            },
+            Row { pipeline, secret: context.secrets.seal("webhook", &secret, &context.rng) },
         );
         self.set(caller, &name, Some(row)).await.map(|()| secret)
     }
@@ -301,10 +259,8 @@ impl Pipelines {
 
     async fn next_number(&self, caller: &Caller, name: &str) -> Result<u64, Failure> {
         loop {
-            let (tables, mut transaction) = (
-                self.host.state().read(&self.system).await?,
-                self.host.state().transaction(caller),
-            );
+            let (tables, mut transaction) =
+                (self.host.state().read(&self.system).await?, self.host.state().transaction(caller));
             let number = tables.get(&NUMBERS, name)?.unwrap_or(0) + 1;
             transaction.expect(name, tables.revision(name)?);
             transaction.append(name, &Started {})?;
@@ -324,11 +280,7 @@ impl Pipelines {
         };
         let (name, reference) = (pipeline.name.clone(), trigger.reference());
         let (delivery, state) = (Delivered { reference, commit }, self.host.state());
-        if state
-            .read_local(&self.system)?
-            .get(&DELIVERIES, delivery_key(&name, &delivery))?
-            .is_some()
-        {
+        if state.read_local(&self.system)?.get(&DELIVERIES, delivery_key(&name, &delivery))?.is_some() {
             return Ok(None);
         }
         // It is recorded afterwards, so that the forge can repeat a delivery that has failed.
@@ -346,10 +298,7 @@ impl Pipelines {
         mut pipeline: Pipeline,
         trigger: Trigger,
     ) -> Result<String, Failure> {
-        let (number, mut queue) = (
-            self.next_number(caller, &pipeline.name).await?,
-            pipeline.name.clone(),
-        );
+        let (number, mut queue) = (self.next_number(caller, &pipeline.name).await?, pipeline.name.clone());
         let name = format!("{queue}-{number}");
         let summary = format!("{} by {}", trigger.describe(), caller.identity.principal.0);
         if trigger.is_fork() {
@@ -357,10 +306,8 @@ impl Pipelines {
             // Forks must not fill the queue that deployments wait in.
             queue += "/forks";
         }
-        let secret_environment = pipeline
-            .secret_names()
-            .map(|name| (format!("{SECRET_PREFIX}{name}"), name.clone()))
-            .collect();
+        let secret_environment =
+            pipeline.secret_names().map(|name| (format!("{SECRET_PREFIX}{name}"), name.clone())).collect();
         let assignment = serde_json::json!(Assignment {
             pipeline,
             number,
@@ -375,10 +322,7 @@ impl Pipelines {
         };
         let service = Service {
             replicas: 1,
-            needs: Needs {
-                cpu_millis: RESERVED_CPU_MILLIS,
-                ..Needs::default()
-            },
+            needs: Needs { cpu_millis: RESERVED_CPU_MILLIS, ..Needs::default() },
             ..Service::default()
         };
         let deployment = Deployment {
@@ -393,9 +337,6 @@ impl Pipelines {
             summary: Some(summary),
             dry_run: false,
         };
-        self.scheduler
-            .submit(&self.system, submission)
-            .await
-            .map(|_| name)
+        self.scheduler.submit(&self.system, submission).await.map(|_| name)
     }
 }

@@ -60,11 +60,7 @@ fn object_id(value: &Value) -> Option<String> {
 
 impl Trigger {
     pub fn on_branch(event: &str, branch: &str) -> Self {
-        Self {
-            event: event.into(),
-            branch: branch.into(),
-            ..Self::default()
-        }
+        Self { event: event.into(), branch: branch.into(), ..Self::default() }
     }
 
     /// For `refs/heads/NAME` or `refs/tags/NAME`. A tag always has the event `tag`.
@@ -72,11 +68,7 @@ impl Trigger {
         match reference.strip_prefix("refs/")?.split_once('/')? {
             (_, name) if !is_valid_name(name) => None,
             ("heads", branch) => Some(Self::on_branch(event, branch)),
-            ("tags", tag) => Some(Self {
-                event: TAG.into(),
-                tag: tag.into(),
-                ..Self::default()
-            }),
+            ("tags", tag) => Some(Self { event: TAG.into(), tag: tag.into(), ..Self::default() }),
             _ => None,
         }
     }
@@ -84,19 +76,12 @@ impl Trigger {
     fn from_push(body: &Value) -> Option<Self> {
         let commit = object_id(&body["after"]);
         let is_deleted = body["deleted"] == true
-            || (commit.is_none()
-                && body["after"]
-                    .as_str()
-                    .is_some_and(|id| id.starts_with("0000000000")));
+            || (commit.is_none() && body["after"].as_str().is_some_and(|id| id.starts_with("0000000000")));
         let trigger = Self::on_reference("push", body["ref"].as_str()?)?;
         // The events `create` and `delete` have a `ref_type`, and accompany a push.
         let is_valid =
             !is_deleted && body["ref_type"].is_null() && (trigger.event != TAG || commit.is_some());
-        is_valid.then(|| Self {
-            commit,
-            before: object_id(&body["before"]),
-            ..trigger
-        })
+        is_valid.then(|| Self { commit, before: object_id(&body["before"]), ..trigger })
     }
 
     fn from_pull_request(body: &Value) -> Option<Self> {
@@ -129,10 +114,7 @@ impl Trigger {
             true => Self::from_pull_request(body),
             false => Self::from_push(body),
         };
-        Some(Self {
-            sender: text(&body["sender"]["login"]),
-            ..trigger?
-        })
+        Some(Self { sender: text(&body["sender"]["login"]), ..trigger? })
     }
 
     pub fn is_fork(&self) -> bool {
@@ -141,17 +123,11 @@ impl Trigger {
 
     pub fn is_built_by(&self, pipeline: &Pipeline) -> bool {
         match self.event.as_str() {
-            TAG => pipeline
-                .tags
-                .iter()
-                .any(|pattern| matches_pattern(pattern, &self.tag)),
+            TAG => pipeline.tags.iter().any(|pattern| matches_pattern(pattern, &self.tag)),
             PULL_REQUEST => pipeline.pull_requests && !(self.is_fork() && pipeline.fork_images.is_empty()),
             _ => {
                 self.branch == pipeline.branch
-                    || pipeline
-                        .branches
-                        .iter()
-                        .any(|pattern| matches_pattern(pattern, &self.branch))
+                    || pipeline.branches.iter().any(|pattern| matches_pattern(pattern, &self.branch))
             }
         }
     }
@@ -166,9 +142,7 @@ impl Trigger {
 
     /// The commit that the run must build. A branch has none, because its head is built.
     pub fn pinned_commit(&self) -> Option<&str> {
-        self.commit
-            .as_deref()
-            .filter(|_| [TAG, PULL_REQUEST].contains(&self.event.as_str()))
+        self.commit.as_deref().filter(|_| [TAG, PULL_REQUEST].contains(&self.event.as_str()))
     }
 
     pub fn describe(&self) -> String {

@@ -25,9 +25,6 @@ pub fn prepare(data: &Path, directory: &Path) -> io::Result<Vec<(&'static str, P
     std::fs::write(&bundle, [system.unwrap_or_default(), cluster].join(&b'\n'))?;
     // The machine's own Git settings come later, so they take precedence.
     let quoted = bundle.to_string_lossy().replace('\\', r"\\").replace('"', "\\\"");
-    std::fs::write(
-        &config,
-        format!("[http]\nsslCAInfo = \"{quoted}\"\n[include]\npath = /etc/gitconfig\n"),
-    )?;
+    std::fs::write(&config, format!("[http]\nsslCAInfo = \"{quoted}\"\n[include]\npath = /etc/gitconfig\n"))?;
     Ok(vec![("SSL_CERT_FILE", bundle), (GIT_CONFIG, config)])
 }

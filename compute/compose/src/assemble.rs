@@ -48,29 +48,19 @@ fn directive<T: serde::de::DeserializeOwned>(key: &str, value: Value) -> Result<
 }
 
 fn remove(mapping: &mut Value, key: &str) -> Option<Value> {
-    mapping
-        .as_object_mut()?
-        .remove(key)
-        .filter(|value| !value.is_null())
+    mapping.as_object_mut()?.remove(key).filter(|value| !value.is_null())
 }
 
 fn deeper(depth: usize) -> Result<usize> {
     match depth < MAX_DEPTH {
         true => Ok(depth + 1),
-        false => Err(format!(
-            "the references form a cycle, or exceed {MAX_DEPTH} levels"
-        )),
+        false => Err(format!("the references form a cycle, or exceed {MAX_DEPTH} levels")),
     }
 }
 
 impl<'a> Assembler<'a> {
     pub fn new(source: &'a Source<'a>) -> Self {
-        Self {
-            source,
-            unset: BTreeSet::new(),
-            bytes: 0,
-            reads: 0,
-        }
+        Self { source, unset: BTreeSet::new(), bytes: 0, reads: 0 }
     }
 
     fn count(&mut self, bytes: usize) -> Result<()> {
@@ -92,10 +82,8 @@ impl<'a> Assembler<'a> {
 
     /// The directory and the variables of the main file.
     pub fn root_scope(&mut self) -> Result<Scope> {
-        let mut scope = Scope {
-            directory: self.source.directory.to_owned(),
-            variables: self.source.variables.clone(),
-        };
+        let mut scope =
+            Scope { directory: self.source.directory.to_owned(), variables: self.source.variables.clone() };
         let named = scope.setting("COMPOSE_ENV_FILES").unwrap_or_default();
         let files = Vec::from_iter(named.split_terminator(',').map(PathBuf::from));
         if !files.is_empty() || !matches!(scope.setting("COMPOSE_DISABLE_ENV_FILE"), Some("1" | "true")) {
@@ -106,10 +94,8 @@ impl<'a> Assembler<'a> {
 
     /// Adds the variables in `files`, or else in the scope's `.env`, that are not set yet. Later files take precedence.
     fn add_defaults(&mut self, scope: &mut Scope, files: &[PathBuf]) -> Result<()> {
-        let (outer, default) = (
-            scope.variables.clone(),
-            files.is_empty().then(|| scope.directory.join(".env")),
-        );
+        let (outer, default) =
+            (scope.variables.clone(), files.is_empty().then(|| scope.directory.join(".env")));
         for path in files.iter().chain(&default) {
             let name = self.source.label(path);
             let text = match self.read_text(path)? {
@@ -119,9 +105,7 @@ impl<'a> Assembler<'a> {
             let mut warn = |warning: &str| _ = self.unset.insert(format!("{name}: {warning}"));
             let found = parse_file(&text, &scope.variables, &mut warn)
                 .map_err(|problem| format!("{name}: {problem}"))?;
-            scope
-                .variables
-                .extend(found.into_iter().filter(|(name, _)| !outer.contains_key(name)));
+            scope.variables.extend(found.into_iter().filter(|(name, _)| !outer.contains_key(name)));
         }
         Ok(())
     }
@@ -129,19 +113,14 @@ impl<'a> Assembler<'a> {
     /// Parses another Compose file.
     pub fn read(&mut self, path: &Path) -> Result<Value> {
         let name = self.source.label(path);
-        let text = self
-            .read_text(path)?
-            .ok_or_else(|| format!("{name} does not exist"))?;
+        let text = self.read_text(path)?.ok_or_else(|| format!("{name} does not exist"))?;
         let mut lines = stead_text::strip_bom(&text).lines().map(str::trim);
         if lines.all(|line| line.is_empty() || line.starts_with('#')) {
             return Ok(Value::Null);
         }
-        let value = Document::parse(&text)
-            .map_err(|problem| format!("{name}: {problem}"))?
-            .value;
+        let value = Document::parse(&text).map_err(|problem| format!("{name}: {problem}"))?.value;
         // Aliases can make the value much larger than its text.
-        self.count(value.to_string().len().saturating_sub(text.len()))
-            .map(|()| value)
+        self.count(value.to_string().len().saturating_sub(text.len())).map(|()| value)
     }
 
     /// Merges a file and its overrides, in order.
@@ -189,10 +168,7 @@ impl<'a> Assembler<'a> {
 
     /// A service, with everything that it inherits.
     fn service(&mut self, services: &Value, name: &str, scope: &Scope, depth: usize) -> Result<Value> {
-        let mut own = services
-            .get(name)
-            .ok_or_else(|| format!("the service {name} does not exist"))?
-            .clone();
+        let mut own = services.get(name).ok_or_else(|| format!("the service {name} does not exist"))?.clone();
         let Some(extends) = remove(&mut own, "extends") else {
             return Ok(own);
         };

@@ -16,11 +16,7 @@ pub fn parse(context: &Context<'_>, service: &Item<'_>) -> Result<Option<Build>>
     if !item.exists() {
         return Ok(None);
     }
-    let path = if item.value.is_object() {
-        item.get("context")
-    } else {
-        item.clone()
-    };
+    let path = if item.value.is_object() { item.get("context") } else { item.clone() };
     let directory = path.text()?.unwrap_or_default();
     if is_remote(&directory) {
         if service.get("image").exists() {
@@ -31,9 +27,7 @@ pub fn parse(context: &Context<'_>, service: &Item<'_>) -> Result<Option<Build>>
     }
     for key in ["additional_contexts", "ssh"] {
         if item.get(key).exists() {
-            return item
-                .get(key)
-                .error("not supported, and the build would be incomplete without it");
+            return item.get(key).error("not supported, and the build would be incomplete without it");
         }
     }
     // Every build checks its base images for updates.
@@ -52,9 +46,7 @@ pub fn parse(context: &Context<'_>, service: &Item<'_>) -> Result<Option<Build>>
         build.args.extend(value.map(|value| (name, value)));
     }
     let labels = item.get("labels").pairs()?.into_iter();
-    build.labels = labels
-        .map(|(name, value)| (name, value.unwrap_or_default()))
-        .collect();
+    build.labels = labels.map(|(name, value)| (name, value.unwrap_or_default())).collect();
     build.target = item.get("target").text()?.filter(|name| !name.is_empty());
     build.no_cache = item.get("no_cache").flag()?;
     build.secrets = secrets(context, &item)?;
@@ -76,10 +68,7 @@ fn secrets(context: &Context<'_>, build: &Item<'_>) -> Result<BTreeMap<String, S
                 .get("secrets")
                 .error("a build cannot use an external secret; use `file` or `environment`");
         }
-        secrets.insert(
-            file.target.trim_start_matches("/run/secrets/").to_owned(),
-            file.content,
-        );
+        secrets.insert(file.target.trim_start_matches("/run/secrets/").to_owned(), file.content);
     }
     Ok(secrets)
 }

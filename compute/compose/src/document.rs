@@ -29,11 +29,7 @@ pub struct Item<'a> {
 }
 
 fn join(path: &str, key: &str) -> String {
-    if path.is_empty() {
-        key.to_owned()
-    } else {
-        format!("{path}.{key}")
-    }
+    if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") }
 }
 
 fn options() -> Options {
@@ -96,20 +92,11 @@ impl Document {
     }
 
     pub fn from_value(value: Value) -> Self {
-        Self {
-            value,
-            read: RefCell::default(),
-            opened: RefCell::default(),
-            warnings: RefCell::default(),
-        }
+        Self { value, read: RefCell::default(), opened: RefCell::default(), warnings: RefCell::default() }
     }
 
     pub fn root(&self) -> Item<'_> {
-        Item {
-            document: self,
-            value: &self.value,
-            path: String::new(),
-        }
+        Item { document: self, value: &self.value, path: String::new() }
     }
 
     /// The paths of the keys that nothing has read, except the extensions of other programs.
@@ -151,11 +138,7 @@ impl Document {
 
 impl<'a> Item<'a> {
     fn child(&self, key: &str, value: &'a Value) -> Self {
-        Self {
-            document: self.document,
-            value,
-            path: join(&self.path, key),
-        }
+        Self { document: self.document, value, path: join(&self.path, key) }
     }
 
     pub fn get(&self, key: &str) -> Self {
@@ -185,10 +168,7 @@ impl<'a> Item<'a> {
     }
 
     pub fn warn(&self, problem: &str) {
-        self.document
-            .warnings
-            .borrow_mut()
-            .push(format!("{}: {problem}", self.path));
+        self.document.warnings.borrow_mut().push(format!("{}: {problem}", self.path));
     }
 
     /// Any scalar, as text.
@@ -202,32 +182,19 @@ impl<'a> Item<'a> {
     }
 
     pub fn required(&self) -> Result<String> {
-        self.text()?
-            .filter(|text| !text.is_empty())
-            .map_or_else(|| self.error("a value is required"), Ok)
+        self.text()?.filter(|text| !text.is_empty()).map_or_else(|| self.error("a value is required"), Ok)
     }
 
     pub fn parse<T>(&self, parse: impl Fn(&str) -> Result<T>) -> Result<Option<T>> {
-        self.text()?
-            .map(|text| parse(&text).or_else(|problem| self.error(problem)))
-            .transpose()
+        self.text()?.map(|text| parse(&text).or_else(|problem| self.error(problem))).transpose()
     }
 
     pub fn number<T: std::str::FromStr>(&self) -> Result<Option<T>> {
-        self.parse(|text| {
-            text.parse()
-                .map_err(|_| "expected a whole number within range".into())
-        })
+        self.parse(|text| text.parse().map_err(|_| "expected a whole number within range".into()))
     }
 
     pub fn choice<T: Copy>(&self, choices: &[(&str, T)]) -> Result<Option<T>> {
-        let names = || {
-            choices
-                .iter()
-                .map(|(name, _)| *name)
-                .collect::<Vec<_>>()
-                .join(", ")
-        };
+        let names = || choices.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
         self.parse(|text| {
             choices
                 .iter()
@@ -238,39 +205,31 @@ impl<'a> Item<'a> {
     }
 
     pub fn flag(&self) -> Result<bool> {
-        Ok(self
-            .choice(&[("true", true), ("false", false), ("yes", true), ("no", false)])?
-            .unwrap_or(false))
+        Ok(self.choice(&[("true", true), ("false", false), ("yes", true), ("no", false)])?.unwrap_or(false))
     }
 
     /// The elements of a list. Any other value is a list of one.
     pub fn items(&self) -> Vec<Self> {
         match self.value {
             Value::Null => Vec::new(),
-            Value::Array(items) => items
-                .iter()
-                .enumerate()
-                .map(|(index, value)| self.child(&index.to_string(), value))
-                .collect(),
+            Value::Array(items) => {
+                items.iter().enumerate().map(|(index, value)| self.child(&index.to_string(), value)).collect()
+            }
             _ => vec![self.clone()],
         }
     }
 
     pub fn texts(&self) -> Result<Vec<String>> {
-        self.items()
-            .iter()
-            .map(|item| Ok(item.text()?.unwrap_or_default()))
-            .collect()
+        self.items().iter().map(|item| Ok(item.text()?.unwrap_or_default())).collect()
     }
 
     /// The entries of a mapping whose keys the user chooses.
     pub fn entries(&self) -> Result<Vec<(String, Self)>> {
         match self.value {
             Value::Null => Ok(Vec::new()),
-            Value::Object(entries) => Ok(entries
-                .iter()
-                .map(|(key, value)| (key.clone(), self.child(key, value)))
-                .collect()),
+            Value::Object(entries) => {
+                Ok(entries.iter().map(|(key, value)| (key.clone(), self.child(key, value))).collect())
+            }
             _ => self.error("expected a mapping"),
         }
     }
@@ -278,16 +237,11 @@ impl<'a> Item<'a> {
     /// A mapping, or a list of `KEY=VALUE`.
     pub fn pairs(&self) -> Result<BTreeMap<String, Option<String>>> {
         if self.value.is_object() {
-            return self
-                .entries()?
-                .into_iter()
-                .map(|(key, item)| Ok((key, item.text()?)))
-                .collect();
+            return self.entries()?.into_iter().map(|(key, item)| Ok((key, item.text()?))).collect();
         }
         let split = |text: String| {
-            text.split_once('=').map_or((text.clone(), None), |(key, value)| {
-                (key.to_owned(), Some(value.to_owned()))
-            })
+            text.split_once('=')
+                .map_or((text.clone(), None), |(key, value)| (key.to_owned(), Some(value.to_owned())))
         };
         Ok(self.texts()?.into_iter().map(split).collect())
     }
@@ -309,9 +263,9 @@ pub fn rewrite(value: &mut Value, path: &str, replace: &mut dyn FnMut(&str) -> R
             .iter_mut()
             .enumerate()
             .try_for_each(|(index, item)| rewrite(item, &join(path, &index.to_string()), replace))?,
-        Value::Object(entries) => entries
-            .iter_mut()
-            .try_for_each(|(key, item)| rewrite(item, &join(path, key), replace))?,
+        Value::Object(entries) => {
+            entries.iter_mut().try_for_each(|(key, item)| rewrite(item, &join(path, key), replace))?
+        }
         _ => {}
     }
     Ok(())
@@ -342,7 +296,5 @@ pub fn step_order(text: &str) -> Vec<String> {
         #[serde(deserialize_with = "keys")]
         steps: Vec<String>,
     }
-    serde_saphyr::from_str::<Steps>(stead_text::strip_bom(text))
-        .map(|file| file.steps)
-        .unwrap_or_default()
+    serde_saphyr::from_str::<Steps>(stead_text::strip_bom(text)).map(|file| file.steps).unwrap_or_default()
 }

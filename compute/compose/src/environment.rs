@@ -15,14 +15,8 @@ pub fn interpolate(text: &str, lookup: &mut Lookup<'_>) -> Result<String> {
 }
 
 fn split_name(text: &str) -> (&str, &str) {
-    let end = text
-        .find(|c: char| !c.is_ascii_alphanumeric() && c != '_')
-        .unwrap_or(text.len());
-    text.split_at(if text.starts_with(|c: char| c.is_ascii_digit()) {
-        0
-    } else {
-        end
-    })
+    let end = text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len());
+    text.split_at(if text.starts_with(|c: char| c.is_ascii_digit()) { 0 } else { end })
 }
 
 fn expand(mut text: &str, lookup: &mut Lookup<'_>, depth: usize) -> Result<String> {
@@ -36,9 +30,7 @@ fn expand(mut text: &str, lookup: &mut Lookup<'_>, depth: usize) -> Result<Strin
                 open += i32::from(c == '{') - i32::from(c == '}');
                 open == 0
             };
-            let end = inner
-                .find(is_end)
-                .ok_or("${ is not closed; write $$ for a literal $")?;
+            let end = inner.find(is_end).ok_or("${ is not closed; write $$ for a literal $")?;
             output += &substitute(&inner[..end], lookup, depth)?;
             &inner[end + 1..]
         } else if name.is_empty() {
@@ -60,9 +52,8 @@ fn expand(mut text: &str, lookup: &mut Lookup<'_>, depth: usize) -> Result<Strin
 
 fn substitute(expression: &str, lookup: &mut Lookup<'_>, depth: usize) -> Result<String> {
     let (name, rest) = split_name(expression);
-    let (operator, must_be_filled) = rest
-        .strip_prefix(':')
-        .map_or((rest, false), |operator| (operator, true));
+    let (operator, must_be_filled) =
+        rest.strip_prefix(':').map_or((rest, false), |operator| (operator, true));
     let value = lookup((name, rest.is_empty())).filter(|value| !(must_be_filled && value.is_empty()));
     match (operator.split_at_checked(1), value) {
         _ if name.is_empty() || depth > MAX_DEPTH => {
@@ -112,9 +103,7 @@ pub fn parse_file(
         let mut next = &rest[line.len()..];
         if !line.starts_with('#') {
             let separator = line.find(['=', ':']);
-            let name = line[..separator.unwrap_or(line.len())]
-                .trim_start_matches("export ")
-                .trim();
+            let name = line[..separator.unwrap_or(line.len())].trim_start_matches("export ").trim();
             if name.is_empty() || name.contains(char::is_whitespace) {
                 return Err(error("expected NAME=VALUE"));
             }
@@ -138,18 +127,13 @@ pub fn parse_file(
                     })
                 }
                 Some(tail) => {
-                    let value = tail
-                        .split('\n')
-                        .next()
-                        .and_then(|line| line.split(" #").next())
-                        .unwrap_or_default();
+                    let value =
+                        tail.split('\n').next().and_then(|line| line.split(" #").next()).unwrap_or_default();
                     Some(interpolate(value.trim_end(), &mut lookup).map_err(|problem| error(&problem))?)
                 }
             };
             if is_incomplete {
-                warn(&format!(
-                    "{name} uses a variable that is not set; write $$ for a literal $"
-                ));
+                warn(&format!("{name} uses a variable that is not set; write $$ for a literal $"));
             }
             bytes += value.as_ref().map_or(0, String::len);
             if bytes > MAX_FILE_BYTES {

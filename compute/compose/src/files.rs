@@ -8,12 +8,7 @@ use std::path::{Component, Path, PathBuf};
 
 /// The names of the main file and of its override, in Compose's order of preference.
 const DEFAULT_FILES: [[&str; 4]; 2] = [
-    [
-        "compose.yaml",
-        "compose.yml",
-        "docker-compose.yml",
-        "docker-compose.yaml",
-    ],
+    ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"],
     [
         "compose.override.yml",
         "compose.override.yaml",
@@ -51,18 +46,13 @@ impl Source<'_> {
             return Ok(files);
         }
         let exists = |name: &&str| (self.read)(&self.directory.join(name)) != Ok(None);
-        let found = DEFAULT_FILES
-            .into_iter()
-            .map_while(|names| names.into_iter().find(exists));
+        let found = DEFAULT_FILES.into_iter().map_while(|names| names.into_iter().find(exists));
         Ok(found.map(PathBuf::from).collect())
     }
 
     /// A file's name in messages.
     pub(crate) fn label(&self, path: &Path) -> String {
-        path.strip_prefix(self.directory)
-            .unwrap_or(path)
-            .display()
-            .to_string()
+        path.strip_prefix(self.directory).unwrap_or(path).display().to_string()
     }
 }
 
@@ -75,27 +65,18 @@ pub struct Scope {
 impl Scope {
     /// The same variables, in the directory of another file.
     pub fn beside(&self, file: &Path) -> Self {
-        Self {
-            directory: file.parent().unwrap_or(file).to_owned(),
-            variables: self.variables.clone(),
-        }
+        Self { directory: file.parent().unwrap_or(file).to_owned(), variables: self.variables.clone() }
     }
 
     /// A variable that is set and not empty.
     pub fn setting(&self, name: &str) -> Option<&str> {
-        self.variables
-            .get(name)
-            .map(String::as_str)
-            .filter(|value| !value.is_empty())
+        self.variables.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
     /// Makes a path absolute, without following links.
     pub fn resolve(&self, path: &str) -> PathBuf {
         let home = path.strip_prefix("~/").zip(self.variables.get("HOME"));
-        let path = home.map_or_else(
-            || self.directory.join(path),
-            |(rest, home)| Path::new(home).join(rest),
-        );
+        let path = home.map_or_else(|| self.directory.join(path), |(rest, home)| Path::new(home).join(rest));
         path.components().fold(PathBuf::new(), |mut resolved, component| {
             match component {
                 Component::ParentDir => _ = resolved.pop(),

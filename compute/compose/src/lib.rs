@@ -51,9 +51,6 @@ pub fn fuzz(input: &[u8]) {
         parse_ports(&text),
         environment::interpolate(&text, &mut |_| None),
     );
-    let _ = (
-        stead_workload::units::parse_millis(&text),
-        stead_workload::units::parse_bytes(&text),
-    );
+    let _ = (stead_workload::units::parse_millis(&text), stead_workload::units::parse_bytes(&text));
     pipeline::fuzz(&text);
 }

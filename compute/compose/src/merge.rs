@@ -102,10 +102,8 @@ fn identity(key: &str, entry: &Value) -> String {
         "ingress" => location.as_deref(),
         _ => None,
     };
-    identity.map_or_else(
-        || entry.to_string(),
-        |name| PathBuf::from_iter(Path::new(name)).display().to_string(),
-    )
+    identity
+        .map_or_else(|| entry.to_string(), |name| PathBuf::from_iter(Path::new(name)).display().to_string())
 }
 
 /// The elements of a list. Any other value is a list of one.

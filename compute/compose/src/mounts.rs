@@ -15,21 +15,15 @@ pub fn mounts(
 ) -> Result<Vec<Mount>> {
     let mut mounts = Vec::new();
     for item in service.get("volumes").items() {
-        let mut mount = if item.value.is_object() {
-            long_form(&item)?
-        } else {
-            short_form(&item)?
-        };
+        let mut mount = if item.value.is_object() { long_form(&item)? } else { short_form(&item)? };
         // Docker resolves a relative target from the root.
         if !mount.target.starts_with('/') {
             mount.target.insert(0, '/');
         }
         match mount.kind {
             MountKind::Volume if mount.source.is_empty() => {
-                mount.source = VolumeOrigin::Anonymous.name(
-                    &context.name,
-                    &format!("{name}{}", mount.target.trim_end_matches('/')),
-                );
+                mount.source = VolumeOrigin::Anonymous
+                    .name(&context.name, &format!("{name}{}", mount.target.trim_end_matches('/')));
             }
             MountKind::Volume => {
                 let volume = declaration(context, &item, "volumes", &mount.source)?;
@@ -37,16 +31,11 @@ pub fn mounts(
                 if let Some(bucket) = volume.section("x-stead")?.get("bucket").text()? {
                     let entry = options.buckets.entry(mount.target).or_default();
                     (entry.bucket, entry.read_only) = (bucket, mount.read_only);
-                    subpath.map_or(Ok(()), |_| {
-                        item.error("a bucket is mounted whole, without a subpath")
-                    })?;
+                    subpath.map_or(Ok(()), |_| item.error("a bucket is mounted whole, without a subpath"))?;
                     continue;
                 }
                 options.subpaths.extend(subpath.map(|path| {
-                    (
-                        mount.target.clone(),
-                        path.trim_start_matches("./").trim_matches('/').to_owned(),
-                    )
+                    (mount.target.clone(), path.trim_start_matches("./").trim_matches('/').to_owned())
                 }));
                 name_volume(context, &volume, &mut mount)?;
             }
@@ -64,11 +53,7 @@ pub fn mounts(
     for item in service.get("tmpfs").items() {
         let text = item.required()?;
         let (target, options) = text.split_once(':').unwrap_or((&text, ""));
-        let mut mount = Mount {
-            kind: MountKind::Tmpfs,
-            target: target.into(),
-            ..Mount::default()
-        };
+        let mut mount = Mount { kind: MountKind::Tmpfs, target: target.into(), ..Mount::default() };
         for option in options.split_terminator(',') {
             match option.strip_prefix("size=") {
                 Some(size) => {
@@ -80,10 +65,7 @@ pub fn mounts(
         mounts.push(mount);
     }
     let mut targets = BTreeSet::new();
-    let mut all = mounts
-        .iter()
-        .map(|mount| &mount.target)
-        .chain(options.buckets.keys());
+    let mut all = mounts.iter().map(|mount| &mount.target).chain(options.buckets.keys());
     match all.find(|target| !targets.insert(Path::new(*target))) {
         Some(target) => service.error(format!("two mounts have the target {target}")),
         None => Ok(mounts),
@@ -92,15 +74,8 @@ pub fn mounts(
 
 fn bind(context: &Context<'_>, item: &Item<'_>, mount: &mut Mount) {
     let is_relative = !mount.source.starts_with(['/', '~']);
-    mount.source = context
-        .scope
-        .resolve(&mount.source)
-        .to_string_lossy()
-        .into_owned();
-    context
-        .relative_paths
-        .borrow_mut()
-        .extend(is_relative.then(|| mount.source.clone()));
+    mount.source = context.scope.resolve(&mount.source).to_string_lossy().into_owned();
+    context.relative_paths.borrow_mut().extend(is_relative.then(|| mount.source.clone()));
     if is_engine_socket(&mount.source) {
         item.warn(NO_ENGINE_SOCKET);
     }
@@ -112,9 +87,7 @@ pub const NO_ENGINE_SOCKET: &str = "Stead has no Docker socket. Remove this moun
 
 /// Whether a host path is the socket of Docker or Podman.
 pub fn is_engine_socket(path: &str) -> bool {
-    ["docker.sock", "podman.sock"]
-        .iter()
-        .any(|name| Path::new(path).ends_with(name))
+    ["docker.sock", "podman.sock"].iter().any(|name| Path::new(path).ends_with(name))
 }
 
 fn short_form(item: &Item<'_>) -> Result<Mount> {
@@ -131,11 +104,7 @@ fn short_form(item: &Item<'_>) -> Result<Mount> {
     {
         item.warn(&format!("the option {option} is not supported"));
     }
-    let kind = if source.starts_with(['/', '.', '~']) {
-        MountKind::Bind
-    } else {
-        MountKind::Volume
-    };
+    let kind = if source.starts_with(['/', '.', '~']) { MountKind::Bind } else { MountKind::Volume };
     Ok(Mount {
         kind,
         source: source.into(),
@@ -146,11 +115,7 @@ fn short_form(item: &Item<'_>) -> Result<Mount> {
 }
 
 fn long_form(item: &Item<'_>) -> Result<Mount> {
-    let kinds = [
-        ("volume", MountKind::Volume),
-        ("bind", MountKind::Bind),
-        ("tmpfs", MountKind::Tmpfs),
-    ];
+    let kinds = [("volume", MountKind::Volume), ("bind", MountKind::Bind), ("tmpfs", MountKind::Tmpfs)];
     Ok(Mount {
         kind: item.get("type").choice(&kinds)?.unwrap_or_default(),
         source: item.get("source").text()?.unwrap_or_default(),
@@ -163,13 +128,7 @@ fn long_form(item: &Item<'_>) -> Result<Mount> {
 
 /// The top-level declaration that `user` refers to.
 fn declaration<'a>(context: &Context<'a>, user: &Item<'_>, section: &str, name: &str) -> Result<Item<'a>> {
-    match context
-        .root
-        .get(section)
-        .entries()?
-        .into_iter()
-        .find(|(key, _)| key == name)
-    {
+    match context.root.get(section).entries()?.into_iter().find(|(key, _)| key == name) {
         Some((_, item)) => item.entries().map(|_| item),
         None => user.error(format!("{name:?} is not declared in the top-level `{section}`")),
     }
@@ -178,28 +137,17 @@ fn declaration<'a>(context: &Context<'a>, user: &Item<'_>, section: &str, name: 
 fn name_volume(context: &Context<'_>, volume: &Item<'_>, mount: &mut Mount) -> Result<()> {
     let driver = &volume.value["driver_opts"];
     // This is how Compose names a host directory.
-    if driver["o"]
-        .as_str()
-        .is_some_and(|options| options.split(',').any(|option| option == "bind"))
-    {
+    if driver["o"].as_str().is_some_and(|options| options.split(',').any(|option| option == "bind")) {
         let driver = volume.get("driver_opts");
         (mount.kind, mount.source) = (MountKind::Bind, driver.get("device").required()?);
-        [
-            volume.get("driver"),
-            volume.get("name"),
-            driver.get("o"),
-            driver.get("type"),
-        ]
-        .iter()
-        .try_for_each(|item| item.text().map(drop))?;
+        [volume.get("driver"), volume.get("name"), driver.get("o"), driver.get("type")]
+            .iter()
+            .try_for_each(|item| item.text().map(drop))?;
         bind(context, volume, mount);
         return Ok(());
     }
     // These would put the data somewhere else, such as on an NFS server.
-    if volume
-        .get("driver")
-        .text()?
-        .is_some_and(|driver| driver != "local")
+    if volume.get("driver").text()?.is_some_and(|driver| driver != "local")
         || !volume.get("driver_opts").entries()?.is_empty()
     {
         return volume.error("volume drivers and their options are not supported");
@@ -218,11 +166,7 @@ pub fn files(context: &Context<'_>, service: &Item<'_>) -> Result<Vec<File>> {
     let mut files = Vec::new();
     for (section, directory) in [("secrets", "/run/secrets"), ("configs", "")] {
         for item in service.get(section).items() {
-            let name = if item.value.is_object() {
-                item.get("source").required()?
-            } else {
-                item.required()?
-            };
+            let name = if item.value.is_object() { item.get("source").required()? } else { item.required()? };
             let (source, target) = (
                 declaration(context, &item, section, &name)?,
                 item.get("target").text()?.unwrap_or(name.clone()),
@@ -233,27 +177,15 @@ pub fn files(context: &Context<'_>, service: &Item<'_>) -> Result<Vec<File>> {
                     .map_err(|_| "expected an octal mode".to_owned())
             };
             let mut file = File {
-                target: if target.starts_with('/') {
-                    target
-                } else {
-                    format!("{directory}/{target}")
-                },
-                mode: if mode.value.is_number() {
-                    mode.number()?
-                } else {
-                    mode.parse(octal)?
-                }
-                .unwrap_or(0o444),
+                target: if target.starts_with('/') { target } else { format!("{directory}/{target}") },
+                mode: if mode.value.is_number() { mode.number()? } else { mode.parse(octal)? }
+                    .unwrap_or(0o444),
                 uid: item.get("uid").number()?.unwrap_or(0),
                 gid: item.get("gid").number()?.unwrap_or(0),
                 ..File::default()
             };
             let (own_name, variable) = (source.get("name").text()?, source.get("environment").text()?);
-            match (
-                source.get("external").flag()?,
-                variable,
-                source.get("content").text()?,
-            ) {
+            match (source.get("external").flag()?, variable, source.get("content").text()?) {
                 (true, ..) => file.secret = Some(own_name.unwrap_or(name)),
                 (_, Some(variable), _) => {
                     file.content = context

@@ -31,10 +31,10 @@ fn mode(service: &Item<'_>) -> Result<Mode> {
             ("host", _) => Ok(Mode::Host),
             ("none", _) => Ok(Mode::None),
             (_, Some(("service", name))) => Ok(Mode::Service(name.to_owned())),
-            (_, Some(("container", _))) => Err(
-                "a container cannot be named; define both services in this app, and write service:NAME"
-                    .into(),
-            ),
+            (_, Some(("container", _))) => {
+                Err("a container cannot be named; define both services in this app, and write service:NAME"
+                    .into())
+            }
             _ => Err("expected bridge, host, none or service:NAME".into()),
         }
     });
@@ -63,9 +63,7 @@ fn effective_mode(context: &Context<'_>, service: &Item<'_>) -> Result<Mode> {
             next => current = next,
         }
     }
-    service
-        .get("network_mode")
-        .error("the services join each other's network in a cycle")
+    service.get("network_mode").error("the services join each other's network in a cycle")
 }
 
 /// Reads all network settings of a service.
@@ -125,9 +123,7 @@ fn routes(list: &Item<'_>) -> Result<Vec<Route>> {
 fn name_servers(service: &Item<'_>) -> Result<Vec<std::net::IpAddr>> {
     let list = service.get("dns");
     let addresses = list.texts()?.into_iter().filter(|text| !text.is_empty());
-    addresses
-        .map(|text| text.parse().or_else(|_| list.error("expected IP addresses")))
-        .collect()
+    addresses.map(|text| text.parse().or_else(|_| list.error("expected IP addresses"))).collect()
 }
 
 /// Reads the service's own names, and its settings for resolving others.
@@ -140,17 +136,13 @@ fn names(item: &Item<'_>, Definition { service, task }: &mut Definition) -> Resu
     }
     task.options.dns = name_servers(item)?;
     task.options.dns_search = item.get("dns_search").texts()?;
-    task.options
-        .dns_search
-        .retain(|domain| !["", "."].contains(&domain.as_str()));
+    task.options.dns_search.retain(|domain| !["", "."].contains(&domain.as_str()));
     // Otherwise it would count as a misspelling of `dns`.
     if item.get("uts").exists() {
         item.get("uts").warn("not supported");
     }
     let mut link = |alias: &str, name: &str| {
-        task.options
-            .links
-            .insert(alias.to_ascii_lowercase(), name.to_ascii_lowercase())
+        task.options.links.insert(alias.to_ascii_lowercase(), name.to_ascii_lowercase())
     };
     for key in ["links", "external_links"] {
         for text in item.get(key).texts()? {

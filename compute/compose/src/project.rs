@@ -46,19 +46,12 @@ impl Context<'_> {
             return false;
         };
         let own = crate::merge::to_list(service["profiles"].clone());
-        let mut enabled = self
-            .scope
-            .setting("COMPOSE_PROFILES")
-            .unwrap_or_default()
-            .split(',');
+        let mut enabled = self.scope.setting("COMPOSE_PROFILES").unwrap_or_default().split(',');
         own.is_empty()
             || enabled.any(|name| {
                 name == "*"
                     || own.iter().any(|profile| {
-                        profile
-                            .as_str()
-                            .map_or_else(|| profile.to_string(), str::to_owned)
-                            == name
+                        profile.as_str().map_or_else(|| profile.to_string(), str::to_owned) == name
                     })
             })
     }
@@ -75,12 +68,7 @@ impl Context<'_> {
 }
 
 fn name(files: &[Value], source: &Source<'_>, Scope { variables, .. }: &Scope) -> Result<String> {
-    let directory = source
-        .directory
-        .file_name()
-        .unwrap_or_default()
-        .to_string_lossy()
-        .to_lowercase();
+    let directory = source.directory.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
     let fallback = directory.replace(|c: char| !c.is_ascii_alphanumeric() && !"-_".contains(c), "");
     let declared = files
         .iter()
@@ -88,11 +76,7 @@ fn name(files: &[Value], source: &Source<'_>, Scope { variables, .. }: &Scope) -
         .find_map(|file| file["name"].as_str())
         .map(|name| interpolate(name, &mut |(name, _)| variables.get(name).cloned()))
         .transpose()?;
-    let name = source
-        .name
-        .map(str::to_owned)
-        .or(variables.get("COMPOSE_PROJECT_NAME").cloned())
-        .or(declared);
+    let name = source.name.map(str::to_owned).or(variables.get("COMPOSE_PROJECT_NAME").cloned()).or(declared);
     let name = name.unwrap_or(fallback.trim_start_matches(['-', '_']).to_owned());
     check_name(&name).map_err(|problem| format!("{problem}; set the app's name with --name"))?;
     Ok(name)
@@ -108,9 +92,7 @@ pub fn load(text: &str, source: &Source<'_>) -> Result<Application> {
         files.push(assembler.read(path)?);
     }
     let name = name(&files, source, &scope)?;
-    scope
-        .variables
-        .insert("COMPOSE_PROJECT_NAME".into(), name.clone());
+    scope.variables.insert("COMPOSE_PROJECT_NAME".into(), name.clone());
     document.value = assembler.combine(files, &scope, 0)?;
     let context = Context {
         source,
@@ -147,25 +129,17 @@ fn application(context: &Context<'_>) -> Result<Application> {
     for key in ["name", "version", "volumes", "secrets", "configs", "include"] {
         root.get(key);
     }
-    let timeout_secs = root
-        .section("x-stead")?
-        .get("timeout")
-        .parse(parse_millis)?
-        .map(|millis| millis / 1000);
+    let timeout_secs =
+        root.section("x-stead")?.get("timeout").parse(parse_millis)?.map(|millis| millis / 1000);
     let mut application = Application::default();
     application.deployment.timeout_secs = timeout_secs;
     for (name, item) in root.get("services").entries()? {
         item.entries()?;
-        let (service, build) = (
-            service::parse(context, &name, &item),
-            crate::build::parse(context, &item),
-        );
+        let (service, build) = (service::parse(context, &name, &item), crate::build::parse(context, &item));
         item.get("profiles").texts()?;
         if context.is_active(&name) {
             let definition = service?;
-            application
-                .builds
-                .extend(build?.map(|build| (name.clone(), build)));
+            application.builds.extend(build?.map(|build| (name.clone(), build)));
             application.deployment.services.insert(name, definition);
         }
     }

@@ -16,10 +16,7 @@ const MIN_LAYER_BYTES: u64 = 16 << 20;
 pub fn configure(service: &Item<'_>, options: &mut Options) -> Result<()> {
     options.init = service.get("init").flag()?;
     options.group_add = service.get("group_add").texts()?;
-    options.cpuset = service
-        .get("cpuset")
-        .parse(cpuset)?
-        .filter(|list| !list.is_empty());
+    options.cpuset = service.get("cpuset").parse(cpuset)?.filter(|list| !list.is_empty());
     options.layer_bytes = service.section("storage_opt")?.get("size").parse(layer_size)?;
     let start_interval = service.section("healthcheck")?.get("start_interval");
     options.health_start_interval_millis = start_interval.parse(parse_millis)?;
@@ -73,9 +70,7 @@ fn cdi_name(item: &Item<'_>) -> Option<String> {
     let name = item.value.as_str().or(item.value["source"].as_str())?;
     let is_plain = |text: &str, others: &str| {
         (1..=128).contains(&text.len())
-            && text
-                .chars()
-                .all(|c| c.is_ascii_alphanumeric() || others.contains(c))
+            && text.chars().all(|c| c.is_ascii_alphanumeric() || others.contains(c))
     };
     let (kind, device) = name.split_once('=')?;
     let (vendor, class) = kind.split_once('/')?;
@@ -85,11 +80,7 @@ fn cdi_name(item: &Item<'_>) -> Option<String> {
 /// The devices of an entry of `gpus` or `deploy.resources.reservations.devices`.
 fn reservation(item: &Item<'_>) -> Result<Vec<String>> {
     let (driver, capabilities) = (item.get("driver").text()?, item.get("capabilities").texts()?);
-    let count = if item.value.is_object() {
-        item.get("count")
-    } else {
-        item.clone()
-    };
+    let count = if item.value.is_object() { item.get("count") } else { item.clone() };
     let ids = item.get("device_ids").items();
     let kind = match driver.as_deref().unwrap_or_default() {
         "cdi" => {
@@ -116,19 +107,12 @@ fn reservation(item: &Item<'_>) -> Result<Vec<String>> {
 
 fn cdi_devices(service: &Item<'_>) -> Result<BTreeSet<String>> {
     let mut names = BTreeSet::from_iter(service.get("devices").items().iter().filter_map(cdi_name));
-    let reserved = service
-        .section("deploy")?
-        .section("resources")?
-        .section("reservations")?;
+    let reserved = service.section("deploy")?.section("resources")?.section("reservations")?;
     for item in [service.get("gpus").items(), reserved.get("devices").items()].concat() {
         names.extend(reservation(&item)?);
     }
     if names.is_empty() && service.value["runtime"] == "nvidia" {
-        let variable = service
-            .get("environment")
-            .pairs()?
-            .remove("NVIDIA_VISIBLE_DEVICES")
-            .flatten();
+        let variable = service.get("environment").pairs()?.remove("NVIDIA_VISIBLE_DEVICES").flatten();
         let visible = variable.as_deref().unwrap_or("all").split(',').map(str::trim);
         let visible = visible.filter(|name| !["", "none", "void"].contains(name));
         names.extend(
@@ -174,9 +158,7 @@ pub fn devices(service: &Item<'_>) -> Result<BTreeMap<String, String>> {
         let (target, source) = device(&item)?;
         let earlier = devices.insert(target, source.clone());
         if let Some(earlier) = earlier.filter(|earlier| *earlier != source) {
-            item.warn(&format!(
-                "it replaces {earlier}, which has the same path in the container"
-            ));
+            item.warn(&format!("it replaces {earlier}, which has the same path in the container"));
         }
     }
     Ok(devices)

@@ -16,10 +16,8 @@ const MAX_PIDS: u64 = 1 << 22;
 
 pub fn parse(context: &Context<'_>, name: &str, item: &Item<'_>) -> Result<Definition> {
     let (deploy, extension) = (item.section("deploy")?, item.section("x-stead")?);
-    let (task, resources) = (
-        task(context, name, item, &deploy),
-        deploy.section("resources")?.section("reservations")?,
-    );
+    let (task, resources) =
+        (task(context, name, item, &deploy), deploy.section("resources")?.section("reservations")?);
     let platform = item.get("platform").text()?;
     let needs = Needs {
         cpu_millis: resources.get("cpus").parse(parse_cores)?.unwrap_or(0),
@@ -44,11 +42,7 @@ pub fn parse(context: &Context<'_>, name: &str, item: &Item<'_>) -> Result<Defin
         .get("order")
         .choice(&[("start-first", false), ("stop-first", true)])?;
     let service = Service {
-        replicas: deploy
-            .get("replicas")
-            .or(item.get("scale"))
-            .number()?
-            .unwrap_or(1),
+        replicas: deploy.get("replicas").or(item.get("scale")).number()?.unwrap_or(1),
         needs,
         depends_on: dependencies(context, &item.get("depends_on"))?,
         stop_first: order.unwrap_or(false),
@@ -110,11 +104,7 @@ fn task(context: &Context<'_>, name: &str, item: &Item<'_>, deploy: &Item<'_>) -
         options,
         files: mounts::files(context, item)?,
         devices: crate::runtime::devices(item)?,
-        cpu_millis: limits
-            .get("cpus")
-            .or(item.get("cpus"))
-            .parse(parse_cores)?
-            .filter(|limit| *limit > 0),
+        cpu_millis: limits.get("cpus").or(item.get("cpus")).parse(parse_cores)?.filter(|limit| *limit > 0),
         memory_bytes: limits
             .get("memory")
             .or(item.get("mem_limit"))
@@ -156,10 +146,8 @@ fn environment(context: &Context<'_>, item: &Item<'_>) -> Result<BTreeMap<String
     let mut variables = BTreeMap::new();
     for file in item.get("env_file").items() {
         let text = match file.value.is_object() {
-            true => context.read(
-                &file.get("path"),
-                !file.get("required").exists() || file.get("required").flag()?,
-            )?,
+            true => context
+                .read(&file.get("path"), !file.get("required").exists() || file.get("required").flag()?)?,
             false => context.read(&file, true)?,
         };
         let mut visible = variables.clone();
@@ -180,29 +168,20 @@ fn environment(context: &Context<'_>, item: &Item<'_>) -> Result<BTreeMap<String
 
 fn restart(item: &Item<'_>, policy: &Item<'_>) -> Result<(Restart, Option<u32>)> {
     let short =
-        item.get("restart").parse(
-            |text| match (text, text.strip_prefix("on-failure:").map(str::parse)) {
-                ("no" | "false", _) => Ok((Restart::Never, None)),
-                ("always" | "unless-stopped", _) => Ok((Restart::Always, None)),
-                ("on-failure", _) => Ok((Restart::Failure, None)),
-                (_, Some(Ok(limit))) => Ok((Restart::Failure, Some(limit))),
-                _ => Err("expected no, always, unless-stopped or on-failure[:N]".into()),
-            },
-        )?;
+        item.get("restart").parse(|text| match (text, text.strip_prefix("on-failure:").map(str::parse)) {
+            ("no" | "false", _) => Ok((Restart::Never, None)),
+            ("always" | "unless-stopped", _) => Ok((Restart::Always, None)),
+            ("on-failure", _) => Ok((Restart::Failure, None)),
+            (_, Some(Ok(limit))) => Ok((Restart::Failure, Some(limit))),
+            _ => Err("expected no, always, unless-stopped or on-failure[:N]".into()),
+        })?;
     let condition = policy.get("condition").choice(&[
         ("none", Restart::Never),
         ("on-failure", Restart::Failure),
         ("any", Restart::Always),
     ])?;
-    let long = (
-        condition.unwrap_or(Restart::Always),
-        policy.get("max_attempts").number()?,
-    );
-    Ok(if policy.exists() {
-        long
-    } else {
-        short.unwrap_or_default()
-    })
+    let long = (condition.unwrap_or(Restart::Always), policy.get("max_attempts").number()?);
+    Ok(if policy.exists() { long } else { short.unwrap_or_default() })
 }
 
 fn health(item: &Item<'_>) -> Result<Option<HealthCheck>> {
@@ -226,13 +205,8 @@ fn health(item: &Item<'_>) -> Result<Option<HealthCheck>> {
 }
 
 fn ulimit(item: &Item<'_>) -> Result<[u64; 2]> {
-    let [soft, hard] = ["soft", "hard"].map(|key| {
-        if item.value.is_object() {
-            item.get(key)
-        } else {
-            item.clone()
-        }
-    });
+    let [soft, hard] =
+        ["soft", "hard"].map(|key| if item.value.is_object() { item.get(key) } else { item.clone() });
     // A negative limit means none.
     let read = |limit: Item<'_>| {
         limit.number::<i64>()?.map_or_else(
@@ -245,11 +219,7 @@ fn ulimit(item: &Item<'_>) -> Result<[u64; 2]> {
 
 fn dependencies(context: &Context<'_>, item: &Item<'_>) -> Result<BTreeMap<String, Condition>> {
     if !item.value.is_object() {
-        return Ok(item
-            .texts()?
-            .into_iter()
-            .map(|name| (name, Condition::Started))
-            .collect());
+        return Ok(item.texts()?.into_iter().map(|name| (name, Condition::Started)).collect());
     }
     let conditions = [
         ("service_started", Condition::Started),
@@ -280,18 +250,11 @@ fn constraint(text: &str) -> Result<Constraint> {
         "expected node.hostname or node.labels.site, rack, circuit or switch, then == or !=, and a value"
             .to_owned()
     };
-    let (key, value) = text
-        .split_once("==")
-        .or(text.split_once("!="))
-        .ok_or_else(invalid)?;
+    let (key, value) = text.split_once("==").or(text.split_once("!=")).ok_or_else(invalid)?;
     let label = match (key.trim(), key.trim().strip_prefix("node.labels.")) {
         ("node.hostname", _) => "name",
         (_, Some(label @ ("site" | "rack" | "circuit" | "switch"))) => label,
         _ => return Err(invalid()),
     };
-    Ok(Constraint {
-        label: label.into(),
-        value: value.trim().into(),
-        negated: !text.contains("=="),
-    })
+    Ok(Constraint { label: label.into(), value: value.trim().into(), negated: !text.contains("==") })
 }

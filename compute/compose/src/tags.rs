@@ -15,11 +15,8 @@ pub fn mark(plain: &mut Value, tagged: &Value) -> Result<()> {
     let entries = plain.as_object_mut().ok_or(problem)?;
     for (key, tagged) in tagged.as_object().ok_or(problem)? {
         let value = entries.get_mut(key).ok_or(problem)?;
-        let content = |tag: &str| {
-            tagged
-                .get(tag)
-                .filter(|inner| value.get(tag).is_none() || **inner == *value)
-        };
+        let content =
+            |tag: &str| tagged.get(tag).filter(|inner| value.get(tag).is_none() || **inner == *value);
         match (content("override"), content("reset")) {
             (Some(inner), _) => mark(value, inner)?,
             (_, Some(_)) => entries.retain(|other, _| other != key),

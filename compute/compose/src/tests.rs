@@ -34,27 +34,15 @@ volumes: {data: }
 #[test]
 fn steps_keep_the_order_of_the_file() {
     let parsed = pipeline::parse(PIPELINE, &[("CI_COMMIT_SHA".into(), "abcdef".into())].into()).unwrap();
-    let [_, test, deploy, alert] = &parsed.steps[..] else {
-        panic!("{parsed:?}")
-    };
-    assert_eq!(
-        [&test.depends_on[0], &deploy.depends_on[0], &alert.depends_on[0]],
-        ["db", "test", "deploy"]
-    );
+    let [_, test, deploy, alert] = &parsed.steps[..] else { panic!("{parsed:?}") };
+    assert_eq!([&test.depends_on[0], &deploy.depends_on[0], &alert.depends_on[0]], ["db", "test", "deploy"]);
     assert_eq!(test.commands, ["echo abcd ${HOME} ${OTHER}"]);
-    assert_eq!(
-        [&test.secrets["TOKEN"], &deploy.environment["PLUGIN_COPY"]],
-        ["token", "a,b"]
-    );
+    assert_eq!([&test.secrets["TOKEN"], &deploy.environment["PLUGIN_COPY"]], ["token", "a,b"]);
     let runs = |branch, has_failed| {
         [test, deploy, alert].map(|step| pipeline::admits(&step.when, branch, "push", has_failed))
     };
     assert_eq!(
-        [
-            runs("main", false),
-            runs("release/1", false),
-            runs("release/1", true)
-        ],
+        [runs("main", false), runs("release/1", false), runs("release/1", true)],
         [[true, false, false], [true, true, false], [false, false, true]]
     );
 }
@@ -72,31 +60,16 @@ steps:
     let parsed = pipeline::parse(text, &BTreeMap::new()).unwrap();
     assert_eq!(
         Vec::from_iter(parsed.steps[0].environment.values()),
-        [
-            "12e4567",
-            "3",
-            "0x1F",
-            r#"{"port":80}"#,
-            "1.20,latest",
-            "3.10",
-            "1e3"
-        ]
+        ["12e4567", "3", "0x1F", r#"{"port":80}"#, "1.20,latest", "3.10", "1e3"]
     );
 }
 
 #[test]
 fn misspelled_conditions_are_refused() {
     let parse = |when: &str| {
-        pipeline::parse(
-            &format!("steps: {{a: {{image: base, when: {when}}}}}"),
-            &BTreeMap::new(),
-        )
+        pipeline::parse(&format!("steps: {{a: {{image: base, when: {when}}}}}"), &BTreeMap::new())
     };
-    for when in [
-        "{event: psuh}",
-        "{status: [success, failed]}",
-        "{event: {exclude: manaul}}",
-    ] {
+    for when in ["{event: psuh}", "{status: [success, failed]}", "{event: {exclude: manaul}}"] {
         assert!(parse(when).unwrap_err().contains("; expected "), "{when}");
     }
     parse("{event: [push, tag, 'pull_*'], branch: any}").unwrap();
@@ -105,17 +78,9 @@ fn misspelled_conditions_are_refused() {
 #[test]
 fn expansion_is_bounded() {
     let doubling: String = (0..40).map(|n| format!("A{}=$A{n}$A{n}-\n", n + 1)).collect();
+    assert!(parse_file(&doubling, &BTreeMap::new(), &mut |_| ()).unwrap_err().starts_with("line 19"));
     assert!(
-        parse_file(&doubling, &BTreeMap::new(), &mut |_| ())
-            .unwrap_err()
-            .starts_with("line 19")
-    );
-    assert!(
-        interpolate(
-            &format!("{}{}", "${A:-".repeat(10_000), "}".repeat(10_000)),
-            &mut |_| None
-        )
-        .is_err()
+        interpolate(&format!("{}{}", "${A:-".repeat(10_000), "}".repeat(10_000)), &mut |_| None).is_err()
     );
 }
 

@@ -54,13 +54,8 @@ pub struct DeviceList {
 }
 
 pub fn route() -> Endpoint {
-    get(
-        "/api/v1/devices",
-        "compute",
-        "Lists the devices of all nodes, with their holders",
-        list,
-    )
-    .json::<DeviceList>()
+    get("/api/v1/devices", "compute", "Lists the devices of all nodes, with their holders", list)
+        .json::<DeviceList>()
 }
 
 fn describe(inventory: &Inventory, workload: &Workload, service: &str) -> DeviceHolder {
@@ -95,11 +90,7 @@ async fn list(Service(devices): Service<Devices>) -> Result<Json<DeviceList>, Ap
     let mut missing = Vec::new();
     for workload in &workloads {
         for (name, service) in workload.services() {
-            let lost = service
-                .needs
-                .leases
-                .iter()
-                .filter(|lease| inventory.find(lease, &leases).is_err());
+            let lost = service.needs.leases.iter().filter(|lease| inventory.find(lease, &leases).is_err());
             missing.extend(lost.map(|lease| MissingDevice {
                 id: lease.id.clone(),
                 holder: describe(&inventory, workload, name),
@@ -110,9 +101,6 @@ async fn list(Service(devices): Service<Devices>) -> Result<Json<DeviceList>, Ap
         devices: listed.collect(),
         missing,
         unavailable_nodes: inventory.unavailable.clone(),
-        usbip_problems: inventory
-            .usbip_problems()
-            .filter(|_| inventory.nodes.len() > 1)
-            .collect(),
+        usbip_problems: inventory.usbip_problems().filter(|_| inventory.nodes.len() > 1).collect(),
     }))
 }

@@ -58,10 +58,7 @@ fn print(list: DeviceList) {
     output::table(
         &["ID", "Kind", "Node", "File", "Holder", "Description"],
         "No devices.",
-        list.devices
-            .into_iter()
-            .map(row)
-            .chain(list.missing.into_iter().map(missing)),
+        list.devices.into_iter().map(row).chain(list.missing.into_iter().map(missing)),
     );
     for node in list.unavailable_nodes {
         output::notice(format_args!("Node {node} did not report its devices."));

@@ -36,10 +36,7 @@ pub async fn handle(devices: Arc<Devices>, request: DeviceExport) -> Result<Addr
     let refused = |reason| format!("refuses, because the device {reason}");
     let peer = devices.check_holder(&request.instance, &lease).map_err(refused)?;
     let (_, device) = devices.locate(&lease).await.map_err(refused)?;
-    let found = devices
-        .local(&device.location)
-        .await
-        .filter(|_| device.is_exportable());
+    let found = devices.local(&device.location).await.filter(|_| device.is_exportable());
     let found = found.ok_or("no longer has it")?;
     usbip::load(&devices.machine, usbip::EXPORTER).await?;
     match devices.exports.lock().entry(device.location.clone()) {
@@ -50,8 +47,7 @@ pub async fn handle(devices: Arc<Devices>, request: DeviceExport) -> Result<Addr
     let ((reply, response), this) = (oneshot::channel(), devices.clone());
     devices.host.spawn("USB export", async move {
         let tunnel = Tunnel::open(&this, &request.session, &peer);
-        this.serve(&found, tunnel, (request.instance.as_str(), &lease), reply)
-            .await;
+        this.serve(&found, tunnel, (request.instance.as_str(), &lease), reply).await;
         let reset = async {
             while usbip::is_serving(&found.directory) {
                 sleep(RESET_POLL).await;

@@ -49,18 +49,9 @@ mod tests {
     #[test]
     fn ids_never_change() {
         assert_eq!(by_serial("usb-0403-6001", "A5").unwrap(), "usb-0403-6001-A5");
-        assert_eq!(
-            by_serial("usb-303a-1001", "F4:12").unwrap(),
-            "usb-303a-1001-F412_312830b6"
-        );
-        assert_eq!(
-            by_location("usb-1a86-7523", "node", "port"),
-            "usb-1a86-7523@731e85f0"
-        );
-        assert_eq!(
-            ["", "0000", "0001"].map(|serial| by_serial("usb", serial)),
-            [None, None, None]
-        );
+        assert_eq!(by_serial("usb-303a-1001", "F4:12").unwrap(), "usb-303a-1001-F412_312830b6");
+        assert_eq!(by_location("usb-1a86-7523", "node", "port"), "usb-1a86-7523@731e85f0");
+        assert_eq!(["", "0000", "0001"].map(|serial| by_serial("usb", serial)), [None, None, None]);
     }
 
     proptest! {

@@ -47,9 +47,7 @@ impl Devices {
     ) -> Result<Import, String> {
         let failed = |problem: String| format!("is on node {}, but {problem}", owner.name);
         if !device.is_exportable() {
-            return Err(failed(
-                "only whole USB devices can be attached from another node".into(),
-            ));
+            return Err(failed("only whole USB devices can be attached from another node".into()));
         }
         let loaded = usbip::load(&self.machine, usbip::IMPORTER).await;
         loaded.map_err(|problem| failed(format!("the instance's node {problem}")))?;
@@ -59,10 +57,7 @@ impl Devices {
             session: hex::encode(self.host.context().rng.bytes::<16>()),
         };
         let tunnel = Tunnel::open(self, &request.session, &owner.node);
-        let address = self
-            .host
-            .request(&NodeId(owner.node.clone()), &request, EXPORT_TIMEOUT)
-            .await;
+        let address = self.host.request(&NodeId(owner.node.clone()), &request, EXPORT_TIMEOUT).await;
         let address = address.map_err(|error| match error {
             MemberError::Failed(problem) => failed(format!("that node {problem}")),
             other => failed(other.to_string()),
@@ -73,20 +68,15 @@ impl Devices {
         let (socket, port) = attached.map_err(|error| failed(format!("USB/IP failed: {error}")))?;
         let (id, disconnects) = (lease.id.clone(), self.monitor.disconnects.clone());
         let mut stop = self.host.tasks().shutdown_signal();
-        let task = self
-            .host
-            .tasks()
-            .spawn(TaskKind::Background, "USB import", async move {
-                let result = tokio::select! {
-                    result = tunnel.run(socket) => result,
-                    () = stop.wait() => return,
-                };
-                let reason = result
-                    .err()
-                    .map_or("the kernel detached it".into(), |error| error.to_string());
-                tracing::warn!(device = id, reason, "lost a USB device of another node");
-                disconnects.inc();
-            });
+        let task = self.host.tasks().spawn(TaskKind::Background, "USB import", async move {
+            let result = tokio::select! {
+                result = tunnel.run(socket) => result,
+                () = stop.wait() => return,
+            };
+            let reason = result.err().map_or("the kernel detached it".into(), |error| error.to_string());
+            tracing::warn!(device = id, reason, "lost a USB device of another node");
+            disconnects.inc();
+        });
         let tunnel = AbortOnDropHandle::new(task);
         let directory = self.enumerated(&port, &tunnel).await;
         Ok(Import {

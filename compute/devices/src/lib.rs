@@ -51,11 +51,7 @@ impl Module for DevicesModule {
             .settings::<Settings>()
             .routes([api::route()])
             .declare(stead_cli::Commands::new(cli::run))
-            .declare(ConsolePage {
-                title: "Devices",
-                icon: "cluster",
-                script: include_str!("../console.js"),
-            })
+            .declare(ConsolePage { title: "Devices", icon: "cluster", script: include_str!("../console.js") })
             .declare(ConsoleNeeds("may_manage_cluster"))
             .error_page(Page {
                 code: UNAVAILABLE,

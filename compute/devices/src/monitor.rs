@@ -30,45 +30,17 @@ pub fn start(devices: &Arc<Devices>) {
     let (host, monitor) = (&devices.host, &devices.monitor);
     host.context().metrics.register(NAME, |registry| {
         for (name, help, gauge) in [
-            (
-                "leased",
-                "Devices in the cluster that have a lease",
-                &monitor.leased,
-            ),
-            (
-                "missing",
-                "Devices that a service needs and no online node has",
-                &monitor.missing,
-            ),
-            (
-                "exported",
-                "USB devices that this node serves to others",
-                &monitor.exported,
-            ),
-            (
-                "imported",
-                "USB devices that this node uses from others",
-                &monitor.imported,
-            ),
+            ("leased", "Devices in the cluster that have a lease", &monitor.leased),
+            ("missing", "Devices that a service needs and no online node has", &monitor.missing),
+            ("exported", "USB devices that this node serves to others", &monitor.exported),
+            ("imported", "USB devices that this node uses from others", &monitor.imported),
         ] {
             registry.register(name, help, gauge.clone());
         }
         for (name, help, counter) in [
-            (
-                "disconnects",
-                "Imported USB devices that were lost",
-                &monitor.disconnects,
-            ),
-            (
-                "sent_bytes",
-                "USB/IP bytes sent to other nodes",
-                &monitor.sent_bytes,
-            ),
-            (
-                "received_bytes",
-                "USB/IP bytes received from other nodes",
-                &monitor.received_bytes,
-            ),
+            ("disconnects", "Imported USB devices that were lost", &monitor.disconnects),
+            ("sent_bytes", "USB/IP bytes sent to other nodes", &monitor.sent_bytes),
+            ("received_bytes", "USB/IP bytes received from other nodes", &monitor.received_bytes),
         ] {
             registry.register(name, help, counter.clone());
         }
@@ -110,10 +82,8 @@ async fn missing(devices: &Devices, state: &Snapshot) -> BTreeSet<String> {
                     Some(node) => format!("was not found, but node {node} did not respond in time"),
                     None => reason.to_owned(),
                 };
-                missing.insert(format!(
-                    "device {} of {} {} {reason}",
-                    lease.id, workload.kind, workload.name
-                ));
+                missing
+                    .insert(format!("device {} of {} {} {reason}", lease.id, workload.kind, workload.name));
             }
         }
     }
@@ -127,13 +97,7 @@ async fn update(devices: &Devices, state: &Snapshot) {
         _ => missing(devices, state).await,
     };
     let monitor = &devices.monitor;
-    let imported = devices
-        .imports
-        .lock()
-        .values()
-        .flatten()
-        .filter(|one| one.is_connected())
-        .count();
+    let imported = devices.imports.lock().values().flatten().filter(|one| one.is_connected()).count();
     monitor.leased.set(leased as i64);
     monitor.missing.set(problems.len() as i64);
     monitor.exported.set(devices.exports.lock().len() as i64);

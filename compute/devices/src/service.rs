@@ -85,22 +85,13 @@ impl Devices {
                 continue;
             };
             let imports = self.imports.lock();
-            let import = imports
-                .values()
-                .flatten()
-                .find(|one| one.directory == found.directory);
+            let import = imports.values().flatten().find(|one| one.directory == found.directory);
             let own = self.is_own(found).then_some(&found.device.location);
             let location = import.map(|import| &import.location).or(own);
-            report
-                .paths
-                .extend(location.map(|location| (path.clone(), (location.clone(), role))));
+            report.paths.extend(location.map(|location| (path.clone(), (location.clone(), role))));
         }
         for Found { mut device, .. } in all.into_iter().filter(|found| self.is_own(found)) {
-            device.kind = self
-                .exports
-                .lock()
-                .get(&device.location)
-                .map_or(device.kind, |old| old.kind);
+            device.kind = self.exports.lock().get(&device.location).map_or(device.kind, |old| old.kind);
             report.devices.push(device);
         }
         report.export_problem = usbip::problem(&self.machine, usbip::EXPORTER);
@@ -111,9 +102,7 @@ impl Devices {
     pub async fn inventory(&self, paths: BTreeSet<String>) -> Inventory {
         let (members, mut inventory) = (self.host.cluster().nodes().await, Inventory::default());
         for (node, response) in self.host.request_members(&DeviceScan(paths), SCAN_TIMEOUT).await {
-            let member = members
-                .iter()
-                .find(|one| one.node == node && !one.label.is_empty());
+            let member = members.iter().find(|one| one.node == node && !one.label.is_empty());
             let name = member.map_or_else(|| node.short().to_string(), |one| one.label.clone());
             match response {
                 Ok(mut report) => {
@@ -135,11 +124,8 @@ impl Devices {
     /// The node and the device of a lease. The error completes "device ID ...".
     pub async fn locate(&self, lease: &Lease) -> Result<(NodeDevices, Device), &'static str> {
         let inventory = self.inventory(BTreeSet::new()).await;
-        let leases = self
-            .scheduler
-            .snapshot()
-            .map_err(|_| "may be leased: the workloads are unreadable")?
-            .leases();
+        let leases =
+            self.scheduler.snapshot().map_err(|_| "may be leased: the workloads are unreadable")?.leases();
         let (node, device) = inventory.find(lease, &leases)?;
         Ok((node.clone(), device.clone()))
     }
@@ -156,17 +142,13 @@ impl Devices {
             let mut live = workload.instances.iter().filter(|one| one.is_live());
             let instance = live.find(|one| workload.instance_id(one) == id)?;
             let leases = &workload.service_of(instance)?.needs.leases;
-            leases
-                .contains(lease)
-                .then(|| (workload.kind, instance.node.clone()))
+            leases.contains(lease).then(|| (workload.kind, instance.node.clone()))
         })
     }
 
     /// The node of an instance, if the log gives it this lease. The error completes "device ID ...".
     pub fn check_holder(&self, instance: &str, lease: &Lease) -> Result<String, &'static str> {
-        let (_, node) = self
-            .holder(instance, lease)
-            .ok_or("is not leased to this instance")?;
+        let (_, node) = self.holder(instance, lease).ok_or("is not leased to this instance")?;
         Ok(node)
     }
 
@@ -184,28 +166,17 @@ impl Devices {
 
     async fn connect(self: &Arc<Self>, instance: &str, lease: &Lease) -> Result<Found, String> {
         const GONE: &str = "was disconnected";
-        let (kind, _) = self
-            .holder(instance, lease)
-            .ok_or("is not leased to this instance")?;
+        let (kind, _) = self.holder(instance, lease).ok_or("is not leased to this instance")?;
         if let Some(found) = self.imported(instance, lease).await {
             return Ok(found);
         }
         let (owner, device) = self.locate(lease).await?;
         if owner.node != self.machine.node {
             let import = self.import(instance, lease, (owner, device)).await?;
-            self.imports
-                .lock()
-                .entry(instance.to_owned())
-                .or_default()
-                .push(import);
+            self.imports.lock().entry(instance.to_owned()).or_default().push(import);
             return Ok(self.imported(instance, lease).await.ok_or(GONE)?);
         }
-        if self
-            .exports
-            .lock()
-            .keys()
-            .any(|location| device.overlaps(location))
-        {
+        if self.exports.lock().keys().any(|location| device.overlaps(location)) {
             return Err("is still attached to another node".into());
         }
         let found = self.local(&device.location).await.ok_or(GONE)?;
@@ -230,11 +201,9 @@ impl DeviceProvider for Provider {
         let connected = self.0.connect(instance, lease).await;
         match &connected {
             Ok(_) => self.0.failures.lock().remove(instance),
-            Err(reason) => self
-                .0
-                .failures
-                .lock()
-                .insert(instance.to_owned(), format!("device {} {reason}", lease.id)),
+            Err(reason) => {
+                self.0.failures.lock().insert(instance.to_owned(), format!("device {} {reason}", lease.id))
+            }
         };
         let (found, mut attachment) = (connected?, Attachment::default());
         attachment.token = sysfs::token(&found.directory).ok_or("was disconnected")?;
@@ -252,9 +221,8 @@ impl DeviceProvider for Provider {
         self.0.failures.lock().remove(instance);
         self.0.imports.lock().remove(instance);
         for token in tokens {
-            let Some(directory) = sysfs::connected(&token)
-                .filter(|one| !sysfs::is_imported(one))
-                .map(Path::to_owned)
+            let Some(directory) =
+                sysfs::connected(&token).filter(|one| !sysfs::is_imported(one)).map(Path::to_owned)
             else {
                 continue;
             };

@@ -49,9 +49,7 @@ pub fn file_name(path: &Path) -> String {
 
 /// Whether a device belongs to another machine, and is attached through USB/IP.
 pub fn is_imported(directory: &Path) -> bool {
-    directory
-        .iter()
-        .any(|part| part.to_string_lossy().starts_with("vhci_hcd"))
+    directory.iter().any(|part| part.to_string_lossy().starts_with("vhci_hcd"))
 }
 
 /// Identifies one connection of a device. A replug gives it a new directory and a new address.
@@ -134,12 +132,7 @@ impl Found {
 
     /// The serial ports of a USB device that has several. Different services can lease them.
     fn ports(&self) -> Vec<Self> {
-        let files = Vec::from_iter(
-            self.device
-                .files
-                .iter()
-                .filter(|file| file.starts_with("/dev/tty")),
-        );
+        let files = Vec::from_iter(self.device.files.iter().filter(|file| file.starts_with("/dev/tty")));
         let port = |(index, file): (usize, &&String)| {
             let (mut port, suffix) = (self.clone(), format!("{PORT_SUFFIX}{index}"));
             port.device.id += &suffix;
@@ -147,12 +140,7 @@ impl Found {
             port.device.files = vec![(*file).clone()];
             port
         };
-        files
-            .iter()
-            .enumerate()
-            .filter(|_| files.len() > 1)
-            .map(port)
-            .collect()
+        files.iter().enumerate().filter(|_| files.len() > 1).map(port).collect()
     }
 }
 
@@ -186,11 +174,7 @@ impl Machine {
                 all.extend([found].into_iter().chain(ports));
             }
         }
-        let classes = [
-            ("tty", DeviceKind::Serial),
-            ("drm", DeviceKind::Gpu),
-            ("sound", DeviceKind::Audio),
-        ];
+        let classes = [("tty", DeviceKind::Serial), ("drm", DeviceKind::Gpu), ("sound", DeviceKind::Audio)];
         for (class, kind) in classes {
             for entry in self.links(&format!("/sys/class/{class}")) {
                 if !all.iter().any(|found| entry.starts_with(&found.directory)) {
@@ -206,10 +190,7 @@ impl Machine {
         let (name, parent) = (file_name(entry), entry.join("device").canonicalize().ok()?);
         let (mut found, prefix) = if kind == DeviceKind::Serial {
             // The kernel creates ports that have no hardware. Their type is 0.
-            attribute(entry, "type")
-                .parse::<u32>()
-                .ok()
-                .filter(|uart| *uart > 0)?;
+            attribute(entry, "type").parse::<u32>().ok().filter(|uart| *uart > 0)?;
             (Found::new(entry, entry), format!("serial-{name}"))
         } else {
             name.strip_prefix("card")?.parse::<u32>().ok()?;
@@ -220,11 +201,7 @@ impl Machine {
                 _ => "platform".to_owned(),
             };
             // A GPU's render node is beside its card, and a sound card's files are inside it.
-            let files_in = if kind == DeviceKind::Gpu {
-                entry.parent()?
-            } else {
-                entry
-            };
+            let files_in = if kind == DeviceKind::Gpu { entry.parent()? } else { entry };
             (Found::new(&parent, files_in), format!("{kind}-{model}"))
         };
         let device = &mut found.device;
@@ -240,10 +217,8 @@ impl Machine {
         let metadata = self.path(path).metadata().ok();
         let number = metadata.filter(|file| file.file_type().is_char_device())?.rdev();
         all.iter().rev().find_map(|found| {
-            let (role, file) = found
-                .device
-                .roles()
-                .find(|(_, file)| found.numbers.get(*file) == Some(&number))?;
+            let (role, file) =
+                found.device.roles().find(|(_, file)| found.numbers.get(*file) == Some(&number))?;
             let is_shared = SHARED_DIRECTORIES.iter().any(|shared| file.starts_with(shared));
             (!is_shared).then_some((found, role))
         })

@@ -72,12 +72,7 @@ impl Tunnel {
         let (sender, queue) = mpsc::channel(QUEUED_CHUNKS);
         let inbox = Arc::new(Inbox(Mutex::new((0, sender))));
         devices.inboxes.insert(session, inbox);
-        Self {
-            devices: devices.clone(),
-            session: session.to_owned(),
-            peer: NodeId(peer.to_owned()),
-            queue,
-        }
+        Self { devices: devices.clone(), session: session.to_owned(), peer: NodeId(peer.to_owned()), queue }
     }
 
     /// Copies in both directions, until the socket closes or the peer is lost.
@@ -100,11 +95,8 @@ async fn send(devices: &Devices, peer: &NodeId, session: &str, mut socket: ReadH
             Ok(length) => length?,
             Err(_) => 0,
         };
-        let chunk = DeviceChunk {
-            session: session.to_owned(),
-            sequence,
-            data: BASE64.encode(&buffer[..length]),
-        };
+        let chunk =
+            DeviceChunk { session: session.to_owned(), sequence, data: BASE64.encode(&buffer[..length]) };
         let began = Instant::now();
         loop {
             match devices.host.request(peer, &chunk, REQUEST_TIMEOUT).await {

@@ -26,14 +26,8 @@ pub struct Driver {
     directory: &'static str,
 }
 
-pub const EXPORTER: Driver = Driver {
-    name: "usbip-host",
-    directory: EXPORT_DRIVER,
-};
-pub const IMPORTER: Driver = Driver {
-    name: "vhci-hcd",
-    directory: CONTROLLER,
-};
+pub const EXPORTER: Driver = Driver { name: "usbip-host", directory: EXPORT_DRIVER };
+pub const IMPORTER: Driver = Driver { name: "vhci-hcd", directory: CONTROLLER };
 
 /// The facts that the importer's kernel needs about an exported device.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -91,11 +85,7 @@ pub fn export(machine: &Machine, found: &Found) -> io::Result<(UnixStream, Addre
         write(directory.join("driver/unbind"), port)?;
     }
     write(exporter.join("bind"), port)?;
-    let number = |name| {
-        attribute(directory, name)
-            .parse::<u32>()
-            .map_err(io::Error::other)
-    };
+    let number = |name| attribute(directory, name).parse::<u32>().map_err(io::Error::other);
     let address = Address {
         device: (number("busnum")? << 16) | number("devnum")?,
         speed: match attribute(directory, "speed").as_str() {
@@ -117,10 +107,8 @@ pub fn is_serving(directory: &Path) -> bool {
 
 /// Returns the device at a port to its own driver.
 pub fn unexport(machine: &Machine, port: &str) -> io::Result<()> {
-    let (directory, exporter) = (
-        machine.path("/sys/bus/usb/devices").join(port),
-        machine.path(EXPORT_DRIVER),
-    );
+    let (directory, exporter) =
+        (machine.path("/sys/bus/usb/devices").join(port), machine.path(EXPORT_DRIVER));
     // The kernel's `rebind` uses the last device that it exported at this port, so that must still exist.
     if driver(&directory).is_some_and(|name| name == EXPORTER.name) {
         write(exporter.join("unbind"), port)?;
@@ -136,9 +124,7 @@ pub fn unexport(machine: &Machine, port: &str) -> io::Result<()> {
 /// Binds the drivers that a killed program, such as QEMU, has left detached from a device's interfaces.
 pub fn restore_drivers(machine: &Machine, directory: &Path) -> io::Result<()> {
     let prefix = format!("{}:", file_name(directory));
-    let interfaces = stead_engine::try_list(directory)?
-        .into_iter()
-        .filter(|name| name.starts_with(&prefix));
+    let interfaces = stead_engine::try_list(directory)?.into_iter().filter(|name| name.starts_with(&prefix));
     interfaces
         .filter(|name| driver(&directory.join(name)).is_none())
         .try_for_each(|name| write(machine.path(PROBE), &name))
@@ -170,10 +156,6 @@ pub fn import(machine: &Machine, Address { device, speed }: Address) -> io::Resu
 pub fn imported(machine: &Machine, port: &str) -> Option<PathBuf> {
     let mut ports = ports(machine).into_iter();
     let [.., name] = ports.find(|[_, number, state, _]| number == port && state == PORT_USED)?;
-    let directory = machine
-        .path("/sys/bus/usb/devices")
-        .join(name)
-        .canonicalize()
-        .ok()?;
+    let directory = machine.path("/sys/bus/usb/devices").join(name).canonicalize().ok()?;
     (!attribute(&directory, "bConfigurationValue").is_empty()).then_some(directory)
 }

@@ -27,9 +27,7 @@ fn address_records<'a>(owner: &Name<'a>, source: Option<&Record>) -> Vec<Resourc
         IpAddr::V6(address) => RData::AAAA(address.into()),
     };
     let addresses = source.into_iter().flat_map(|source| &source.addresses);
-    addresses
-        .map(|address| record(owner.clone(), data(address)))
-        .collect()
+    addresses.map(|address| record(owner.clone(), data(address))).collect()
 }
 
 /// No server copies the zone, so only the negative TTL matters.
@@ -68,27 +66,19 @@ fn from_zone<'a>(zone: &'a Zone, query: &Query) -> Option<Reply<'a>> {
     let mut reply = Reply::new(code);
     reply.flags = PacketFlag::AUTHORITATIVE_ANSWER;
     reply.answers = address_records(owner, found);
-    reply
-        .answers
-        .retain(|answer| asks_for(query, QTYPE::ANY) || asks_for(query, answer.rdata.type_code()));
+    reply.answers.retain(|answer| asks_for(query, QTYPE::ANY) || asks_for(query, answer.rdata.type_code()));
     let Some(apex) = apex else { return Some(reply) };
     if query.name == apex && asks_for(query, TYPE::SOA) {
-        reply
-            .answers
-            .push(record(owner.clone(), start_of_authority(apex)));
+        reply.answers.push(record(owner.clone(), start_of_authority(apex)));
     } else if query.name == apex && asks_for(query, TYPE::NS) {
         for server in &zone.name_servers {
             let name = Name::new_unchecked(server);
-            reply
-                .additional
-                .extend(address_records(&name, zone.records.get(server)));
+            reply.additional.extend(address_records(&name, zone.records.get(server)));
             reply.answers.push(record(owner.clone(), RData::NS(NS(name))));
         }
     }
     if reply.answers.is_empty() {
-        reply
-            .authority
-            .push(record(Name::new_unchecked(apex), start_of_authority(apex)));
+        reply.authority.push(record(Name::new_unchecked(apex), start_of_authority(apex)));
     }
     Some(reply)
 }
@@ -104,10 +94,7 @@ impl Server {
             let access = self.access.lock();
             // The overlay's resolver keeps containers on internal networks from sending queries out.
             let is_container = self.network.is_overlay(client);
-            (
-                access.may_query(client),
-                access.may_forward(client) && !is_container,
-            )
+            (access.may_query(client), access.may_forward(client) && !is_container)
         };
         let is_transfer = asks_for(&query, QTYPE::AXFR) || asks_for(&query, QTYPE::IXFR);
         let zone = self.zone();

@@ -51,9 +51,7 @@ pub struct DnsUpstream {
 }
 
 pub fn route() -> Endpoint {
-    get(PATH, NAME, "Lists the DNS records and servers", status)
-        .allow_stale()
-        .json::<DnsStatus>()
+    get(PATH, NAME, "Lists the DNS records and servers", status).allow_stale().json::<DnsStatus>()
 }
 
 fn texts(items: &[impl ToString]) -> Vec<String> {

@@ -48,32 +48,21 @@ fn print(status: &DnsStatus) {
         notice(format!("Other names are forwarded to {}.", upstreams.join(", ")));
     }
     if !status.mdns.is_empty() {
-        notice(format!(
-            "This node announces {} with mDNS.",
-            status.mdns.join(", ")
-        ));
+        notice(format!("This node announces {} with mDNS.", status.mdns.join(", ")));
     }
     for problem in &status.problems {
-        notice(format!(
-            "Warning: {problem}. Run `stead doctor` for the next step."
-        ));
+        notice(format!("Warning: {problem}. Run `stead doctor` for the next step."));
     }
 }
 
 fn router_hint(status: &DnsStatus) -> String {
-    let servers = status
-        .servers
-        .iter()
-        .filter_map(|server| server.parse::<SocketAddr>().ok());
+    let servers = status.servers.iter().filter_map(|server| server.parse::<SocketAddr>().ok());
     let usable = servers.filter(|server| server.port() == PORT && !server.ip().is_loopback());
     let addresses = Vec::from_iter(usable.map(|server| server.ip().to_string()));
     if addresses.is_empty() {
         return "No node answers other machines on port 53. Set dns.listen or cluster.listen_address.".into();
     }
-    let mut hint = format!(
-        "In your router's DHCP settings, enter as DNS servers: {}",
-        addresses.join(", ")
-    );
+    let mut hint = format!("In your router's DHCP settings, enter as DNS servers: {}", addresses.join(", "));
     if let Some(name) = &status.name {
         hint += &format!("\nIf the router can forward single domains, forward {name} to them instead.");
     }

@@ -70,9 +70,7 @@ pub fn probe_reply(query: &Query) -> Reply<'static> {
 }
 
 fn is_probe_reply(response: &[u8]) -> bool {
-    response
-        .windows(PROBE_TEXT.len())
-        .any(|text| text == PROBE_TEXT.as_bytes())
+    response.windows(PROBE_TEXT.len()).any(|text| text == PROBE_TEXT.as_bytes())
 }
 
 impl Forwarder {
@@ -97,11 +95,7 @@ impl Forwarder {
         let old = self.upstreams().unwrap_or_default();
         let upstream = |address| {
             let known = old.iter().find(|upstream| upstream.address == address);
-            known.copied().unwrap_or(Upstream {
-                address,
-                state: State::Usable,
-                probed: None,
-            })
+            known.copied().unwrap_or(Upstream { address, state: State::Usable, probed: None })
         };
         let others = addresses.into_iter().filter(|address| !own.contains(address));
         *self.upstreams.lock() = Some(others.take(MAX_UPSTREAMS).map(upstream).collect());
@@ -171,9 +165,7 @@ impl Forwarder {
             let is_used = self.is_used.swap(false, Ordering::Relaxed);
             let mut due = self.upstreams().unwrap_or_default();
             due.retain(|upstream| {
-                let is_recent = upstream
-                    .probed
-                    .is_some_and(|time| time.elapsed() < PROBE_INTERVAL);
+                let is_recent = upstream.probed.is_some_and(|time| time.elapsed() < PROBE_INTERVAL);
                 !is_recent && (is_used || upstream.state != State::Usable)
             });
             futures::future::join_all(due.iter().map(|upstream| self.probe(upstream.address))).await;

@@ -65,9 +65,7 @@ impl Module for DnsModule {
             forwarder: forward::Forwarder::new(host),
             queries: Default::default(),
         });
-        host.handle(&server, |server, members::DnsReport| async move {
-            Ok(members::report(&server).await)
-        });
+        host.handle(&server, |server, members::DnsReport| async move { Ok(members::report(&server).await) });
         monitor::register(&server);
         host.provide(server.clone());
         host.provide(server.certificate_names.clone());
@@ -121,9 +119,7 @@ impl Server {
         // The node has validated the setting.
         let lan: stead_scheduler::LanRoutes = self.host.settings().unwrap_or_default();
         let hosts = hosts.chain(lan.routes.iter().map(|route| route.host.as_str()));
-        Vec::from_iter(std::collections::BTreeSet::from_iter(
-            hosts.map(str::to_ascii_lowercase),
-        ))
+        Vec::from_iter(std::collections::BTreeSet::from_iter(hosts.map(str::to_ascii_lowercase)))
     }
 
     async fn update_zone(&self, members: &mut members::Members) {

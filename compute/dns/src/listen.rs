@@ -46,18 +46,13 @@ pub struct Sockets {
 
 /// Whether another module has created the interface, for the VPN or the overlay.
 pub fn is_tunnel(interface: &if_addrs::Interface) -> bool {
-    ["stead", "lo:vpn"]
-        .iter()
-        .any(|prefix| interface.name.starts_with(prefix))
+    ["stead", "lo:vpn"].iter().any(|prefix| interface.name.starts_with(prefix))
 }
 
 /// A specific address outside loopback also stands for the floating address and for the node's end of the
 /// VPN.
 fn wanted_addresses(server: &Server) -> io::Result<BTreeSet<IpAddr>> {
-    let (listen, floating) = (
-        server.network.listen.ip(),
-        settings::floating_address(&server.host),
-    );
+    let (listen, floating) = (server.network.listen.ip(), settings::floating_address(&server.host));
     let mut interfaces = match listen.is_loopback() {
         true => Vec::new(),
         false => if_addrs::get_if_addrs()?,
@@ -71,19 +66,12 @@ fn wanted_addresses(server: &Server) -> io::Result<BTreeSet<IpAddr>> {
         is_selected && !interface.is_link_local() && !server.network.is_overlay(address)
     });
     let specific = Some(listen).filter(|listen| !listen.is_unspecified());
-    Ok(interfaces
-        .iter()
-        .map(if_addrs::Interface::ip)
-        .chain(specific)
-        .collect())
+    Ok(interfaces.iter().map(if_addrs::Interface::ip).chain(specific).collect())
 }
 
 impl Sockets {
     pub fn new(port: u16) -> Self {
-        Self {
-            port,
-            bound: BTreeMap::new(),
-        }
+        Self { port, bound: BTreeMap::new() }
     }
 
     /// Opens and closes sockets to match the node's addresses. The next call retries those that fail.
@@ -105,20 +93,14 @@ impl Sockets {
             }
         }
         let listening = self.bound.keys().map(|ip| SocketAddr::new(*ip, self.port));
-        Status {
-            listening: listening.collect(),
-            failures,
-        }
+        Status { listening: listening.collect(), failures }
     }
 
     async fn open(&mut self, server: &Arc<Server>, address: SocketAddr) -> io::Result<()> {
         let socket = UdpSocket::bind(address).await?;
         let address = socket.local_addr()?;
         let (listener, tasks) = (Listener::bind(address).await?, server.host.tasks().group());
-        let (udp, mut shutdown) = (
-            serve_udp(server.clone(), Arc::new(socket)),
-            tasks.shutdown_signal(),
-        );
+        let (udp, mut shutdown) = (serve_udp(server.clone(), Arc::new(socket)), tasks.shutdown_signal());
         tasks.spawn(TaskKind::Listener, "dns udp", async move {
             tokio::select! {
                 () = udp => {}
@@ -130,10 +112,7 @@ impl Sockets {
             drain: Duration::ZERO,
             ..ListenOptions::new(NAME)
         };
-        let runtime = Runtime {
-            tasks: tasks.clone(),
-            ..server.host.runtime()
-        };
+        let runtime = Runtime { tasks: tasks.clone(), ..server.host.runtime() };
         let server = server.clone();
         let tcp = serve_raw_tcp(listener, options, runtime, move |stream, peer| {
             let connection = serve_connection(server.clone(), stream, peer);

@@ -27,11 +27,7 @@ impl Service {
         let has_tls = registry.endpoints().get(module)?.starts_with("https:");
         let addresses = Vec::from_iter(addresses.iter().copied().filter(|address| !address.is_loopback()));
         let service = Self {
-            service_type: if has_tls {
-                "_https._tcp.local."
-            } else {
-                "_http._tcp.local."
-            },
+            service_type: if has_tls { "_https._tcp.local." } else { "_http._tcp.local." },
             instance: format!("{instance:.MAX_INSTANCE_BYTES$}"),
             addresses,
             port: port_of(registry, module).unwrap_or(registry.listener_address(module)?.port()),

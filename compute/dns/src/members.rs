@@ -68,20 +68,11 @@ impl Machine {
             let is_internal = server.network.is_overlay(interface.ip()) || is_tunnel(interface);
             !is_internal && !interface.is_loopback() && !interface.is_link_local()
         });
-        let find = |address| {
-            interfaces
-                .iter()
-                .find(|interface| Some(interface.ip()) == address)
-        };
+        let find = |address| interfaces.iter().find(|interface| Some(interface.ip()) == address);
         // The default route can lead through a tunnel.
-        let first = || {
-            interfaces
-                .iter()
-                .min_by_key(|interface| (!interface.is_oper_up(), interface.ip().is_ipv6()))
-        };
-        let primary = find(primary_address())
-            .or_else(first)
-            .map(if_addrs::Interface::ip);
+        let first =
+            || interfaces.iter().min_by_key(|interface| (!interface.is_oper_up(), interface.ip().is_ipv6()));
+        let primary = find(primary_address()).or_else(first).map(if_addrs::Interface::ip);
         let main = find(primary).map(|interface| &interface.name);
         let ipv6 = interfaces.iter().filter_map(|interface| match interface.ip() {
             IpAddr::V6(address) if Some(&interface.name) == main => Some(address),
@@ -142,8 +133,7 @@ impl Members {
     pub async fn poll(&mut self, server: &Server) -> Vec<Member> {
         let host = &server.host;
         let responses = host.request_all(&DnsReport, TIMEOUT).await;
-        self.0
-            .retain(|id, _| responses.iter().any(|(member, _)| member == id));
+        self.0.retain(|id, _| responses.iter().any(|(member, _)| member == id));
         let mut unknown = Vec::new();
         for (id, response) in responses {
             match (response, self.0.get_mut(&id)) {
@@ -176,10 +166,7 @@ impl Members {
                 .filter_map(|address| Some(address.parse::<SocketAddr>().ok()?.ip()))
                 .filter(|address| !address.is_unspecified() && !server.network.is_overlay(*address))
                 .min_by_key(|address| (address.is_loopback(), address.is_ipv6()));
-            let report = Report {
-                node: Vec::from_iter(address),
-                ..Report::default()
-            };
+            let report = Report { node: Vec::from_iter(address), ..Report::default() };
             self.0.insert(id.clone(), (report, MAX_MISSES));
         }
     }

@@ -185,17 +185,12 @@ impl Query {
         if bytes.len() <= self.limit(transport) {
             return Some(bytes);
         }
-        self.encode(Reply {
-            flags: flags | PacketFlag::TRUNCATION,
-            ..Reply::new(code)
-        })
+        self.encode(Reply { flags: flags | PacketFlag::TRUNCATION, ..Reply::new(code) })
     }
 
     fn encode(&self, mut reply: Reply) -> Option<Vec<u8>> {
         let mut packet = Packet::new_reply(number_at(&self.bytes, 0)?);
-        reply
-            .flags
-            .set(PacketFlag::RECURSION_DESIRED, self.wants_recursion);
+        reply.flags.set(PacketFlag::RECURSION_DESIRED, self.wants_recursion);
         packet.set_flags(reply.flags);
         (*packet.rcode_mut(), *packet.opcode_mut()) = (reply.code, self.opcode);
         let question = Question::new(self.owner.clone(), TYPE::A.into(), CLASS::IN.into(), false);

@@ -47,19 +47,13 @@ pub fn problems(server: &Server) -> Vec<Check> {
         warn(format!("cannot answer DNS on {address}: {error}"), next);
     }
     let zone = server.zone();
-    let record = zone
-        .apex
-        .as_ref()
-        .and_then(|apex| zone.records.get_key_value(apex));
+    let record = zone.apex.as_ref().and_then(|apex| zone.records.get_key_value(apex));
     if server.cluster_name().is_none() {
         let next = "run `stead config set cluster.name NAME`, for example with stead.home.arpa";
         warn("the cluster has no DNS name".into(), next);
     } else if let Some((name, _)) = record.filter(|(_, record)| record.addresses.is_empty()) {
         let next = "set cluster.listen_address to 0.0.0.0, and restart the nodes";
-        warn(
-            format!("{name} has no address that other machines can reach"),
-            next,
-        );
+        warn(format!("{name} has no address that other machines can reach"), next);
     }
     if let Err(error) = &*server.announced.lock() {
         let next = "check the node's network, or set dns.mdns to false";
@@ -71,17 +65,11 @@ pub fn problems(server: &Server) -> Vec<Check> {
     let next = "set dns.upstreams to a working DNS server that does not forward to the cluster";
     for upstream in upstreams.iter().filter(|upstream| upstream.state == State::Loop) {
         let address = upstream.address;
-        warn(
-            format!("the upstream DNS server {address} forwards queries back to the cluster"),
-            next,
-        );
+        warn(format!("the upstream DNS server {address} forwards queries back to the cluster"), next);
     }
     if upstreams.is_empty() {
         warn("no upstream DNS server is configured".into(), next);
-    } else if upstreams
-        .iter()
-        .all(|upstream| upstream.state == State::Unreachable)
-    {
+    } else if upstreams.iter().all(|upstream| upstream.state == State::Unreachable) {
         warn("no upstream DNS server responds".into(), next);
     }
     checks

@@ -51,8 +51,7 @@ pub enum Lookup<'a> {
 
 /// Whether `name` is `domain` or below it.
 pub fn is_within(name: &str, domain: &str) -> bool {
-    name.strip_suffix(domain)
-        .is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+    name.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
 }
 
 /// A label that differs from those of all other nodes.
@@ -82,10 +81,7 @@ fn labels(members: &[Member]) -> BTreeMap<NodeId, String> {
 
 impl Zone {
     pub fn build(apex: Option<String>, members: &[Member], app_hosts: Vec<String>) -> Self {
-        let mut zone = Self {
-            labels: labels(members),
-            ..Self::default()
-        };
+        let mut zone = Self { labels: labels(members), ..Self::default() };
         let online = members.iter().filter(|member| member.is_online);
         for report in online.map(|member| &member.report) {
             for server in &report.servers {
@@ -142,9 +138,7 @@ impl Zone {
         let candidates = online.filter(|member| !addresses(&member.report).is_empty());
         let chosen = candidates.min_by_key(|member| {
             let (report, addresses) = (&member.report, addresses(&member.report));
-            let is_floating = report
-                .floating
-                .is_some_and(|address| addresses.contains(&address));
+            let is_floating = report.floating.is_some_and(|address| addresses.contains(&address));
             let is_loopback = addresses.iter().all(IpAddr::is_loopback);
             let rank = (is_loopback, !is_floating, !is_preferred(report));
             (rank, report.started_micros, member.id.clone())

@@ -23,19 +23,11 @@ pub fn proc_path(file: &File) -> PathBuf {
 
 /// Finds `path` as if `root` were the root directory, so that no link or `..` leaves it. Use it with [`proc_path`].
 pub fn locate(root: &Path, path: &Path) -> io::Result<File> {
-    let (flags, resolve) = (
-        OFlags::PATH | OFlags::CLOEXEC,
-        ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS,
-    );
+    let (flags, resolve) =
+        (OFlags::PATH | OFlags::CLOEXEC, ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS);
     loop {
         // The kernel asks for a retry if anything was renamed or mounted meanwhile.
-        match openat2(
-            File::open(root)?,
-            Path::new(".").join(path),
-            flags,
-            Mode::empty(),
-            resolve,
-        ) {
+        match openat2(File::open(root)?, Path::new(".").join(path), flags, Mode::empty(), resolve) {
             Err(rustix::io::Errno::AGAIN) => {}
             opened => return Ok(opened?.into()),
         }
@@ -49,10 +41,7 @@ pub fn read_text(root: &Path, path: &Path, limit: u64) -> io::Result<String> {
         metadata if metadata.is_file() && metadata.len() <= limit => {
             io::read_to_string(File::open(proc_path(&file))?.take(limit))
         }
-        _ => Err(io::Error::other(format!(
-            "not a regular file of at most {} KiB",
-            limit >> 10
-        ))),
+        _ => Err(io::Error::other(format!("not a regular file of at most {} KiB", limit >> 10))),
     }
 }
 
@@ -78,25 +67,16 @@ fn unpack_entry(entry: &mut tar::Entry<'_, impl Read>, stack: &mut Stack, is_lay
     match (name.strip_prefix(".wh.").filter(|_| is_layer), path.parent()) {
         _ if path == stack.root => return Ok(()),
         (Some(".wh..opq"), Some(parent)) => {
-            return Ok(setxattr(
-                parent,
-                "trusted.overlay.opaque",
-                b"y",
-                XattrFlags::empty(),
-            )?);
+            return Ok(setxattr(parent, "trusted.overlay.opaque", b"y", XattrFlags::empty())?);
         }
         (Some("" | "." | ".."), _) => return Err(io::Error::other("invalid whiteout")),
         // A whiteout hides only lower layers, so an entry of this layer stays.
-        (Some(hidden), _) => match mknodat(
-            CWD,
-            path.with_file_name(hidden),
-            FileType::CharacterDevice,
-            Mode::empty(),
-            0,
-        ) {
-            Ok(()) | Err(rustix::io::Errno::EXIST) => return Ok(()),
-            Err(error) => return Err(error.into()),
-        },
+        (Some(hidden), _) => {
+            match mknodat(CWD, path.with_file_name(hidden), FileType::CharacterDevice, Mode::empty(), 0) {
+                Ok(()) | Err(rustix::io::Errno::EXIST) => return Ok(()),
+                Err(error) => return Err(error.into()),
+            }
+        }
         _ => {}
     }
     if path.symlink_metadata().is_ok_and(|old| !old.is_dir()) {
@@ -127,9 +107,7 @@ pub(crate) fn unpack_onto(input: impl Read, stack: &mut Stack, is_layer: bool) -
         let mut entry = entry?;
         bytes = bytes.saturating_add(entry.size());
         if bytes > MAX_BYTES || count > MAX_ENTRIES {
-            return Err(io::Error::other(
-                "the archive exceeds 64 GiB or two million entries",
-            ));
+            return Err(io::Error::other("the archive exceeds 64 GiB or two million entries"));
         }
         if stead_runtime::free_bytes(&stack.root)? < entry.size() + RESERVE_BYTES {
             return Err(io::Error::new(
@@ -158,9 +136,7 @@ fn append(
     header.set_size(if metadata.is_file() { metadata.len() } else { 0 });
     if metadata.is_file() {
         // A file that shrinks meanwhile must still have the size in its header.
-        let content = File::open(proc_path(file))?
-            .chain(io::repeat(0))
-            .take(metadata.len());
+        let content = File::open(proc_path(file))?.chain(io::repeat(0)).take(metadata.len());
         builder.append_data(&mut header, name, content)
     } else if metadata.is_symlink() {
         header.set_entry_type(EntryType::Symlink);
@@ -194,10 +170,7 @@ fn append(
             append(builder, &opened, &name, times, rules)
         })
     } else {
-        Err(io::Error::other(format!(
-            "{} is a special file, or nested too deeply",
-            name.display()
-        )))
+        Err(io::Error::other(format!("{} is a special file, or nested too deeply", name.display())))
     }
 }
 

@@ -32,10 +32,7 @@ impl Set {
                 || has(&task.cap_add, name)
                 || (DEFAULT.split(' ').any(|own| own == name) && !has(&task.cap_drop, name))
         };
-        let granted = ALL
-            .split_whitespace()
-            .enumerate()
-            .filter(|(_, name)| is_granted(name));
+        let granted = ALL.split_whitespace().enumerate().filter(|(_, name)| is_granted(name));
         // A process cannot grant what the machine denies to Stead itself.
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         let available = status
@@ -46,9 +43,7 @@ impl Set {
 
     pub fn names(self) -> Vec<String> {
         let all = ALL.split_whitespace().enumerate();
-        all.filter(|(bit, _)| self.0 & (1 << bit) != 0)
-            .map(|(_, name)| format!("CAP_{name}"))
-            .collect()
+        all.filter(|(bit, _)| self.0 & (1 << bit) != 0).map(|(_, name)| format!("CAP_{name}")).collect()
     }
 
     /// Removes all other capabilities from a layer's programs, in a container's mounted `rootfs`. The kernel would
@@ -67,10 +62,7 @@ impl Set {
             }
             io::Result::Ok(())
         };
-        for name in attribute(layer, INDEX)
-            .split(|byte| *byte == 0)
-            .filter(|name| !name.is_empty())
-        {
+        for name in attribute(layer, INDEX).split(|byte| *byte == 0).filter(|name| !name.is_empty()) {
             // A higher layer may have deleted the file.
             let _ = restrict(name);
         }

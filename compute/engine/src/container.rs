@@ -68,9 +68,8 @@ impl Engine {
     /// The container with this id, which must be a plain file name.
     pub fn container(&self, id: &str) -> Container {
         // The runtime's name also names the cgroup, which all engines on the machine share.
-        let engine = hex::encode(<sha2::Sha256 as sha2::Digest>::digest(
-            self.root.as_os_str().as_encoded_bytes(),
-        ));
+        let engine =
+            hex::encode(<sha2::Sha256 as sha2::Digest>::digest(self.root.as_os_str().as_encoded_bytes()));
         Container {
             directory: self.root.join("containers").join(id),
             id: format!("stead-{engine:.8}-{id}"),
@@ -90,19 +89,13 @@ impl Container {
     /// The same container, with the options that [`Self::mount`] and [`Self::prepare`] apply.
     #[must_use]
     pub fn with_options(&self, options: Options) -> Self {
-        Self {
-            options: Arc::new(options),
-            ..self.clone()
-        }
+        Self { options: Arc::new(options), ..self.clone() }
     }
 
     /// The same container, whose processes may create user namespaces, as an image builder does.
     #[must_use]
     pub fn with_user_namespaces(&self) -> Self {
-        Self {
-            allows_user_namespaces: true,
-            ..self.clone()
-        }
+        Self { allows_user_namespaces: true, ..self.clone() }
     }
 
     /// Its options.
@@ -218,28 +211,20 @@ impl Container {
         let lacks_limit = task.memory_bytes.is_some() && !has_memory_cgroup();
         let problems = [
             (lacks_limit, NO_MEMORY_LIMITS),
-            (
-                lacks_init,
-                "`init` has no effect on this node; run `apt install tini`",
-            ),
+            (lacks_init, "`init` has no effect on this node; run `apt install tini`"),
             (
                 self.directory.join("upper").exists(),
                 "the writable layer has no size limit; a new instance gets one if the node has e2fsprogs and loop devices",
             ),
         ];
         let problems = problems.into_iter().filter(|(applies, _)| *applies);
-        problems
-            .map(|(_, text)| format!("stead: warning: {text}\n"))
-            .collect()
+        problems.map(|(_, text)| format!("stead: warning: {text}\n")).collect()
     }
 
     /// Writes the runtime's configuration, and returns the command that runs the container in the foreground.
     pub async fn prepare(&self, setup: &Setup<'_>) -> io::Result<Command> {
         self.delete().await;
-        fs::write(
-            self.directory.join("config.json"),
-            oci::configuration(self, setup)?.to_string(),
-        )?;
+        fs::write(self.directory.join("config.json"), oci::configuration(self, setup)?.to_string())?;
         // Older runtimes give a tmpfs the mode of its mount point, and create a missing one with 755. A restarted
         // container could then not write to it. The runtime reports a path that cannot be created.
         for mount in setup.task.mounts_of(MountKind::Tmpfs) {
@@ -249,12 +234,7 @@ impl Container {
         for layer in &layers::cached(&self.root, &setup.image.layers) {
             lower.push(self.root.join(layers::relative_path(layer)?));
         }
-        blocking(move || {
-            lower
-                .iter()
-                .for_each(|layer| granted.restrict_files(layer, &rootfs))
-        })
-        .await;
+        blocking(move || lower.iter().for_each(|layer| granted.restrict_files(layer, &rootfs))).await;
         fs::write(self.pid_file(), "")?;
         let mut run = self.runtime(&["run", "--bundle"]);
         run.arg(&self.directory)
@@ -269,9 +249,7 @@ impl Container {
     pub async fn pid(&self) -> io::Result<u32> {
         let state = output(&mut self.runtime(&["state", &self.id]), "").await?;
         let state: serde_json::Value = serde_json::from_str(&state)?;
-        let pid = state["pid"]
-            .as_u64()
-            .filter(|pid| *pid > 0 && state["status"] != "stopped");
+        let pid = state["pid"].as_u64().filter(|pid| *pid > 0 && state["status"] != "stopped");
         pid.and_then(|pid| pid.try_into().ok())
             .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the container is not running"))
     }
@@ -290,15 +268,8 @@ impl Container {
         ];
         // This path still works after an upgrade has replaced the program.
         let mut shim = Command::new("/proc/self/exe");
-        shim.arg0("stead")
-            .args(arguments)
-            .args(command.get_args())
-            .current_dir("/");
-        shim.env_clear().envs(
-            command
-                .get_envs()
-                .filter_map(|(name, value)| Some((name, value?))),
-        );
+        shim.arg0("stead").args(arguments).args(command.get_args()).current_dir("/");
+        shim.env_clear().envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
         shim.stdin(lock)
             .stdout(Stdio::null())
             .stderr(Stdio::null())
@@ -323,11 +294,7 @@ impl Container {
     }
 
     fn number(&self, file: &str) -> Option<i32> {
-        fs::read_to_string(self.directory.join(file))
-            .ok()?
-            .trim()
-            .parse()
-            .ok()
+        fs::read_to_string(self.directory.join(file)).ok()?.trim().parse().ok()
     }
 
     /// The exit code of its last run. `None` while it runs, and after a reboot.
@@ -345,10 +312,7 @@ impl Container {
         let mut pause = Duration::from_millis(5);
         // A shortage of descriptors or memory in this process does not mean that the shim has ended.
         let is_shortage = |error: io::Error| {
-            matches!(
-                Errno::from_io_error(&error),
-                Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM)
-            )
+            matches!(Errno::from_io_error(&error), Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM))
         };
         while self.is_locked().unwrap_or_else(is_shortage) {
             tokio::time::sleep(pause).await;
@@ -367,24 +331,14 @@ impl Container {
             // Unless the shim is known to run, the id may belong to another process.
             .filter(|_| self.is_locked().unwrap_or(false))
         {
-            let _ = kill_process(
-                pid,
-                if signal == "KILL" {
-                    Signal::KILL
-                } else {
-                    Signal::TERM
-                },
-            );
+            let _ = kill_process(pid, if signal == "KILL" { Signal::KILL } else { Signal::TERM });
         }
     }
 
     /// The command that runs a process inside it.
     pub fn exec(&self, arguments: &[String], terminal: bool) -> Command {
-        let mut exec = self.runtime(if terminal {
-            &["exec", "--tty", "--env", "TERM=xterm"]
-        } else {
-            &["exec"]
-        });
+        let mut exec =
+            self.runtime(if terminal { &["exec", "--tty", "--env", "TERM=xterm"] } else { &["exec"] });
         exec.arg(&self.id).args(arguments);
         exec
     }

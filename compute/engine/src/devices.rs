@@ -88,9 +88,7 @@ pub fn parse(text: &str) -> Result<Specification, String> {
 /// The valid files in order of precedence, lowest first. Like other runtimes, this skips invalid ones.
 fn specifications() -> Vec<Specification> {
     let files = DIRECTORIES.map(Path::new).into_iter().flat_map(|directory| {
-        BTreeSet::from_iter(crate::list(directory))
-            .into_iter()
-            .map(|name| directory.join(name))
+        BTreeSet::from_iter(crate::list(directory)).into_iter().map(|name| directory.join(name))
     });
     files
         .filter(|file| file.extension().is_some_and(|end| end == "json" || end == "yaml"))
@@ -127,11 +125,7 @@ fn merge<T: Clone + PartialEq>(list: &mut Vec<T>, more: &[T]) {
 impl Edits {
     /// The changes that these devices need.
     pub fn of(requests: &BTreeSet<String>) -> io::Result<Self> {
-        let all = if requests.is_empty() {
-            Vec::new()
-        } else {
-            specifications()
-        };
+        let all = if requests.is_empty() { Vec::new() } else { specifications() };
         let (mut edits, mut used) = (Self::default(), BTreeSet::new());
         for request in requests {
             let selected = select(&all, request);
@@ -164,10 +158,7 @@ impl Edits {
         for hook in &self.hooks {
             let mut fields =
                 json!({ "path": hook.path, "args": hook.args, "env": hook.env, "timeout": hook.timeout });
-            fields
-                .as_object_mut()
-                .into_iter()
-                .for_each(|fields| fields.retain(|_, value| !value.is_null()));
+            fields.as_object_mut().into_iter().for_each(|fields| fields.retain(|_, value| !value.is_null()));
             hooks.entry(&hook.hook_name).or_default().push(fields);
         }
         json!(hooks)
@@ -181,9 +172,8 @@ impl DeviceNode {
         if self.kind.is_none() || self.major.is_none() || Path::new(source).exists() {
             crate::oci::add_devices(source.as_ref(), self.path.as_ref(), &mut found)?;
         }
-        let mut device = found
-            .pop()
-            .unwrap_or_else(|| json!({ "path": self.path, "minor": 0, "fileMode": 0o666 }));
+        let mut device =
+            found.pop().unwrap_or_else(|| json!({ "path": self.path, "minor": 0, "fileMode": 0o666 }));
         // As in other runtimes, the container's user owns the node, so it needs no group of the host.
         (device["uid"], device["gid"]) = (user["uid"].clone(), user["gid"].clone());
         let own = [

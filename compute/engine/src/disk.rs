@@ -34,11 +34,7 @@ pub async fn mount(target: &Path, wanted: Option<u64>) -> io::Result<io::Result<
             return Ok(Err(io::Error::other("the node lacks the package e2fsprogs")));
         }
         File::create(&partial)?.set_len(size(wanted, stead_runtime::free_bytes(target)?))?;
-        programs::output(
-            ext4::mkfs().args(FORMAT_OPTIONS.split_whitespace()).arg(&partial),
-            "",
-        )
-        .await?;
+        programs::output(ext4::mkfs().args(FORMAT_OPTIONS.split_whitespace()).arg(&partial), "").await?;
         fs::rename(partial, &file)?;
     }
     // With `discard`, deleted files return their space to the node.

@@ -38,9 +38,7 @@ fn words(text: &str) -> Vec<&str> {
 
 /// The delimiter of a word such as `<<-"EOF"`.
 fn delimiter(word: &str) -> Option<&str> {
-    let name = word
-        .trim_start_matches(|c: char| c.is_ascii_digit())
-        .strip_prefix("<<")?;
+    let name = word.trim_start_matches(|c: char| c.is_ascii_digit()).strip_prefix("<<")?;
     let name = name.trim_start_matches('-').trim_matches(['"', '\'']);
     (name.starts_with(|c: char| c.is_alphabetic() || c == '_')).then_some(name)
 }
@@ -62,9 +60,7 @@ fn parse(text: &str, escape: char) -> Vec<Instruction> {
         }
         if ["RUN", "COPY", "ADD"].contains(&keyword.as_str()) {
             for end in words(rest).into_iter().filter_map(delimiter) {
-                let length = lines
-                    .clone()
-                    .position(|line| line.trim_start_matches('\t') == end);
+                let length = lines.clone().position(|line| line.trim_start_matches('\t') == end);
                 documents.extend(
                     lines
                         .by_ref()
@@ -76,26 +72,16 @@ fn parse(text: &str, escape: char) -> Vec<Instruction> {
         if keyword == "FROM" {
             stage = Some(stage.map_or(0, |index| index + 1));
         }
-        found.push(Instruction {
-            keyword,
-            flags,
-            rest: rest.trim().to_owned(),
-            documents,
-            stage,
-        });
+        found.push(Instruction { keyword, flags, rest: rest.trim().to_owned(), documents, stage });
     }
     found
 }
 
 /// Expands the text between `${` and `}`.
 fn expand_braces(text: &str, variables: &Variables, depth: usize) -> Option<String> {
-    let (name, modifier) = text.split_at(
-        text.find(|c: char| !c.is_alphanumeric() && c != '_')
-            .unwrap_or(text.len()),
-    );
-    let value = variables
-        .get(name)
-        .filter(|value| !value.is_empty() || !modifier.starts_with(':'));
+    let (name, modifier) =
+        text.split_at(text.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(text.len()));
+    let value = variables.get(name).filter(|value| !value.is_empty() || !modifier.starts_with(':'));
     match (modifier.trim_start_matches(':').split_at_checked(1), value) {
         (Some(("-", word)), None) | (Some(("+", word)), Some(_)) => expand(word, variables, depth + 1),
         (None | Some(("-" | "+", _)), _) | (Some(("?", _)), Some(_)) => {
@@ -116,16 +102,10 @@ fn expand(mut text: &str, variables: &Variables, depth: usize) -> Option<String>
                 open += i32::from(c == '{') - i32::from(c == '}');
                 open == 0
             })?;
-            result += &expand_braces(
-                inner,
-                variables,
-                Some(depth).filter(|depth| *depth < MAX_NESTING)?,
-            )?;
+            result += &expand_braces(inner, variables, Some(depth).filter(|depth| *depth < MAX_NESTING)?)?;
             text = rest;
         } else {
-            let end = rest
-                .find(|c: char| !c.is_alphanumeric() && c != '_')
-                .unwrap_or(rest.len());
+            let end = rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len());
             result += variables.get(&rest[..end]).map_or("", String::as_str);
             text = &rest[end..];
         }
@@ -147,16 +127,11 @@ impl Instruction {
             if let Some(image) = flag.strip_prefix("--from=") {
                 *flag = format!("--from={}", replace(image)?);
             } else if let Some(options) = flag.strip_prefix("--mount=") {
-                let options = options
-                    .split(',')
-                    .map(|option| match option.strip_prefix("from=") {
-                        Some(image) => Ok(format!("from={}", replace(image)?)),
-                        None => Ok(option.to_owned()),
-                    });
-                *flag = format!(
-                    "--mount={}",
-                    options.collect::<Result<Vec<_>, String>>()?.join(",")
-                );
+                let options = options.split(',').map(|option| match option.strip_prefix("from=") {
+                    Some(image) => Ok(format!("from={}", replace(image)?)),
+                    None => Ok(option.to_owned()),
+                });
+                *flag = format!("--mount={}", options.collect::<Result<Vec<_>, String>>()?.join(","));
             }
         }
         Ok(())
@@ -176,17 +151,13 @@ impl Instruction {
         if is_script {
             lines.pop();
             if self.rest.contains("<<-") {
-                lines
-                    .iter_mut()
-                    .for_each(|line| *line = line.trim_start_matches('\t'));
+                lines.iter_mut().for_each(|line| *line = line.trim_start_matches('\t'));
             }
         } else {
             lines.insert(0, &self.rest);
         }
         let escapes = [("\\", r"\\"), ("\n", r"\n"), ("'", r"\0047"), ("<", r"\0074")];
-        let text = escapes
-            .into_iter()
-            .fold(lines.join("\n"), |text, (from, to)| text.replace(from, to));
+        let text = escapes.into_iter().fold(lines.join("\n"), |text, (from, to)| text.replace(from, to));
         self.rest = format!("eval \"$(printf %b '{text}')\"");
     }
 
@@ -196,15 +167,10 @@ impl Instruction {
 
     fn declare(&self, arguments: &Variables, global: &Variables, variables: &mut Variables) {
         for word in words(&self.rest) {
-            let (name, default) = word
-                .split_once('=')
-                .map_or((word, None), |(name, value)| (name, Some(value)));
+            let (name, default) =
+                word.split_once('=').map_or((word, None), |(name, value)| (name, Some(value)));
             let default = default.and_then(|text| expand(text, variables, 0));
-            let value = arguments
-                .get(name)
-                .cloned()
-                .or(default)
-                .or(global.get(name).cloned());
+            let value = arguments.get(name).cloned().or(default).or(global.get(name).cloned());
             variables.extend(value.map(|value| (name.to_owned(), value)));
         }
     }
@@ -231,10 +197,7 @@ fn resolve(instructions: &mut [Instruction], arguments: &Variables) -> Result<Ve
             let name = expand(text, &local, 0)
                 .filter(|name| !name.is_empty() && !name.contains(char::is_whitespace));
             let name = name.ok_or_else(|| format!("{text:.200?} does not expand to an image or a stage"))?;
-            references
-                .last_mut()
-                .into_iter()
-                .for_each(|own| _ = own.insert(name.clone()));
+            references.last_mut().into_iter().for_each(|own| _ = own.insert(name.clone()));
             Ok(name)
         })?;
     }
@@ -252,9 +215,7 @@ pub fn replace_images(
     replace: &mut dyn FnMut(&str) -> String,
 ) -> Result<String, String> {
     let text = stead_text::strip_bom(text);
-    let mut directives = text
-        .lines()
-        .take_while(|line| line.starts_with('#') && line.contains('='));
+    let mut directives = text.lines().take_while(|line| line.starts_with('#') && line.contains('='));
     let has_backtick = directives.any(|line| line.replace(' ', "").eq_ignore_ascii_case("#escape=`"));
     let mut instructions = parse(text, if has_backtick { '`' } else { '\\' });
     let references = resolve(&mut instructions, arguments)?;
@@ -281,11 +242,7 @@ pub fn replace_images(
         let stage = one.stage.unwrap_or(0);
         if one.stage.is_some() && !needed.contains(&stage) {
             // Other stages may refer to later ones by number.
-            result += if one.keyword == "FROM" {
-                "FROM scratch\n"
-            } else {
-                ""
-            };
+            result += if one.keyword == "FROM" { "FROM scratch\n" } else { "" };
             continue;
         }
         one.visit(&mut |name| {
@@ -298,8 +255,7 @@ pub fn replace_images(
         if let Some(name) = names[stage].as_ref().filter(|_| one.keyword == "FROM") {
             one.rest = format!("{} AS {name}", words(&one.rest).first().unwrap_or(&""));
         }
-        one.flags
-            .retain(|flag| !matches!(flag.split('=').next(), Some("--link" | "--platform")));
+        one.flags.retain(|flag| !matches!(flag.split('=').next(), Some("--link" | "--platform")));
         one.inline_documents();
         let line = [vec![one.keyword], one.flags, vec![one.rest]].concat().join(" ");
         result += &format!("{line}\n{}", one.documents);

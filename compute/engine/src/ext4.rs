@@ -36,18 +36,12 @@ pub async fn mount(file: &Path, target: &Path, options: &str, loop_options: &str
 
 /// Whether a device is larger than its file system.
 pub async fn has_room_to_grow(device: &str) -> io::Result<bool> {
-    let superblock = output(
-        command("od", ["-An", "-v", "-tu4", "--endian=little", "-j1024", "-N1024"]).arg(device),
-        "",
-    )
-    .await?;
+    let superblock =
+        output(command("od", ["-An", "-v", "-tu4", "--endian=little", "-j1024", "-N1024"]).arg(device), "")
+            .await?;
     let sectors = std::fs::read_to_string(device.replace("/dev/", "/sys/block/") + "/size")?;
     let field = |offset: usize| {
-        superblock
-            .split_whitespace()
-            .nth(offset / 4)
-            .and_then(|text| text.parse().ok())
-            .unwrap_or(0_u64)
+        superblock.split_whitespace().nth(offset / 4).and_then(|text| text.parse().ok()).unwrap_or(0_u64)
     };
     let (blocks, sectors_per_block) = (field(0x4) | field(0x150) << 32, 2 << field(0x18).min(6));
     Ok(sectors.trim().parse::<u64>().map_err(io::Error::other)? / sectors_per_block > blocks)

@@ -31,11 +31,7 @@ fn class(rest: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Option<Token> {
     while rest.next_if_eq(&']').is_none() {
         rest.next_if_eq(&'\\');
         let first = rest.next()?;
-        let last = if rest.next_if_eq(&'-').is_some() {
-            rest.next()?
-        } else {
-            first
-        };
+        let last = if rest.next_if_eq(&'-').is_some() { rest.next()? } else { first };
         ranges.push((first, last));
     }
     Some(Token::Class(negated, ranges))
@@ -43,9 +39,7 @@ fn class(rest: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Option<Token> {
 
 impl Pattern {
     fn parse(line: &str) -> Option<Self> {
-        let (includes, line) = line
-            .strip_prefix('!')
-            .map_or((false, line), |rest| (true, rest.trim()));
+        let (includes, line) = line.strip_prefix('!').map_or((false, line), |rest| (true, rest.trim()));
         let mut parts = Vec::new();
         for part in line.split('/').filter(|part| !["", "."].contains(part)) {
             match part {
@@ -67,11 +61,7 @@ impl Pattern {
             });
         }
         let prefix = text.split(['*', '?', '[', '\\']).next()?.to_owned();
-        Some(Self {
-            includes,
-            prefix,
-            tokens,
-        })
+        Some(Self { includes, prefix, tokens })
     }
 
     /// Tracks every position that the tokens can reach, so no pattern takes exponential time.
@@ -85,9 +75,8 @@ impl Pattern {
                     Token::Anything => reached[index + 1] || any,
                     Token::Directories => reached[index + 1] || (any && character == '/'),
                     Token::Class(negated, ranges) => {
-                        let is_listed = ranges
-                            .iter()
-                            .any(|(first, last)| (*first..=*last).contains(&character));
+                        let is_listed =
+                            ranges.iter().any(|(first, last)| (*first..=*last).contains(&character));
                         reached[index] && is_listed != *negated && (is_listed || character != '/')
                     }
                 });
@@ -108,9 +97,7 @@ impl Rules {
         let mut patterns = Vec::new();
         for (index, line) in stead_text::strip_bom(text).lines().enumerate() {
             if line.len() > MAX_PATTERN_BYTES || patterns.len() >= MAX_PATTERNS {
-                return Err(format!(
-                    "the limit is {MAX_PATTERNS} patterns of {MAX_PATTERN_BYTES} bytes"
-                ));
+                return Err(format!("the limit is {MAX_PATTERNS} patterns of {MAX_PATTERN_BYTES} bytes"));
             }
             if !line.starts_with('#') && !line.trim().is_empty() {
                 let pattern = Pattern::parse(line.trim());
@@ -124,10 +111,7 @@ impl Rules {
     pub fn excludes(&self, path: &str) -> bool {
         let characters = Vec::from_iter(path.chars());
         let applies = |pattern: &&Pattern| path.starts_with(&pattern.prefix) && pattern.matches(&characters);
-        self.0
-            .iter()
-            .rfind(applies)
-            .is_some_and(|pattern| !pattern.includes)
+        self.0.iter().rfind(applies).is_some_and(|pattern| !pattern.includes)
     }
 
     /// Whether an exception can apply to something in an excluded directory.

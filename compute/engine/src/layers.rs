@@ -22,8 +22,7 @@ pub(crate) fn relative_path(layer: &Layer) -> io::Result<String> {
         .strip_prefix("sha256:")
         .and_then(|hex| hex.get(..24))
         .filter(|hex| hex.bytes().all(|c| c.is_ascii_hexdigit()));
-    name.map(|name| format!("layers/{name}"))
-        .ok_or_else(|| io::Error::other("invalid layer digest"))
+    name.map(|name| format!("layers/{name}")).ok_or_else(|| io::Error::other("invalid layer digest"))
 }
 
 /// The cache key of a layer whose files depend on the lower ones, and so would be wrong on another base.
@@ -125,9 +124,7 @@ impl Engine {
             fs::rename(scratch.path(), &target)
                 .or_else(|error| if target.exists() { Ok(()) } else { Err(error) })
         };
-        blocking(unpack)
-            .await
-            .map_err(context(format!("cannot unpack layer {:.19}", layer.digest)))
+        blocking(unpack).await.map_err(context(format!("cannot unpack layer {:.19}", layer.digest)))
     }
 
     /// Deletes the layers that no container has and that were not used for two days. Blocks.

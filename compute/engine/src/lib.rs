@@ -52,13 +52,7 @@ pub fn context(what: impl std::fmt::Display) -> impl FnOnce(io::Error) -> io::Er
 
 /// Treats a missing file as success.
 pub fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
-    result.or_else(|error| {
-        if error.kind() == io::ErrorKind::NotFound {
-            Ok(())
-        } else {
-            Err(error)
-        }
-    })
+    result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
 /// Whether the error proves that the path leads to no file.
@@ -91,9 +85,7 @@ pub fn try_list(directory: &Path) -> io::Result<Vec<String>> {
 /// Like [`try_list`], but skips what it cannot read.
 pub fn list(directory: &Path) -> Vec<String> {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    entries
-        .filter_map(|entry| entry.file_name().into_string().ok())
-        .collect()
+    entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
 }
 
 /// Runs every parser on `input`. No input may panic.

@@ -17,10 +17,7 @@ pub const MAX_LINE_BYTES: u64 = 16 << 10;
 const READ_BYTES: u64 = 256 << 10;
 
 fn offsets(directory: &Path) -> io::Result<Vec<u64>> {
-    let mut offsets: Vec<_> = try_list(directory)?
-        .iter()
-        .filter_map(|name| name.parse().ok())
-        .collect();
+    let mut offsets: Vec<_> = try_list(directory)?.iter().filter_map(|name| name.parse().ok()).collect();
     offsets.sort_unstable();
     Ok(offsets)
 }
@@ -38,10 +35,7 @@ pub struct Writer {
 }
 
 fn open(directory: &Path, start: u64) -> io::Result<File> {
-    File::options()
-        .append(true)
-        .create(true)
-        .open(directory.join(start.to_string()))
+    File::options().append(true).create(true).open(directory.join(start.to_string()))
 }
 
 impl Writer {
@@ -51,24 +45,14 @@ impl Writer {
         let (start, clock) = (offsets(directory)?.pop().unwrap_or(0), Clock::system());
         let file = open(directory, start)?;
         let (length, budget) = (file.metadata()?.len(), (BURST_BYTES, clock.instant()));
-        Ok(Self {
-            directory: directory.to_owned(),
-            file,
-            start,
-            length,
-            clock,
-            budget,
-            dropped: 0,
-        })
+        Ok(Self { directory: directory.to_owned(), file, start, length, clock, budget, dropped: 0 })
     }
 
     /// Adds a line. On a full disk or beyond the rate limit, it is counted as dropped.
     pub fn line(&mut self, text: &str) {
         let now = self.clock.instant();
-        self.budget = (
-            BURST_BYTES.min(self.budget.0 + (now - self.budget.1).as_secs_f64() * BYTES_PER_SECOND),
-            now,
-        );
+        self.budget =
+            (BURST_BYTES.min(self.budget.0 + (now - self.budget.1).as_secs_f64() * BYTES_PER_SECOND), now);
         let needed = if self.dropped > 0 { BYTES_PER_SECOND } else { 0.0 };
         if self.budget.0 < needed || self.flush().and_then(|()| self.append(text)).is_err() {
             self.dropped += 1;
@@ -89,10 +73,7 @@ impl Writer {
 
     fn append(&mut self, text: &str) -> io::Result<()> {
         if self.length >= FILE_BYTES {
-            for old in offsets(&self.directory)?
-                .into_iter()
-                .filter(|old| *old < self.start)
-            {
+            for old in offsets(&self.directory)?.into_iter().filter(|old| *old < self.start) {
                 fs::remove_file(self.directory.join(old.to_string()))?;
             }
             self.file = open(&self.directory, self.start + self.length)?;
@@ -116,10 +97,8 @@ pub fn read(directory: &Path, offset: Option<u64>) -> io::Result<(Vec<(i64, Stri
         return Ok((Vec::new(), offset.unwrap_or(0)));
     };
     let end = last + directory.join(last.to_string()).metadata()?.len();
-    let (mut offset, mut lines) = (
-        offset.unwrap_or(end.saturating_sub(READ_BYTES)).clamp(first, end),
-        Vec::new(),
-    );
+    let (mut offset, mut lines) =
+        (offset.unwrap_or(end.saturating_sub(READ_BYTES)).clamp(first, end), Vec::new());
     let limit = end.min(offset + READ_BYTES);
     for (index, &start) in starts.iter().enumerate() {
         if offset < start || starts.get(index + 1).is_some_and(|next| offset >= *next) {
@@ -127,9 +106,8 @@ pub fn read(directory: &Path, offset: Option<u64>) -> io::Result<(Vec<(i64, Stri
         }
         let mut bytes = vec![0; (limit - offset) as usize];
         let length = File::open(directory.join(start.to_string()))?.read_at(&mut bytes, offset - start)?;
-        for line in bytes[..length]
-            .split_inclusive(|byte| *byte == b'\n')
-            .filter(|line| line.ends_with(b"\n"))
+        for line in
+            bytes[..length].split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n"))
         {
             lines.extend(serde_json::from_slice(line).ok());
             offset += line.len() as u64;

@@ -47,12 +47,8 @@ pub struct Netlink(OwnedFd);
 impl Netlink {
     /// Opens a socket for one netlink protocol.
     pub fn open(protocol: Protocol) -> io::Result<Self> {
-        let socket = socket_with(
-            AddressFamily::NETLINK,
-            SocketType::RAW,
-            SocketFlags::CLOEXEC,
-            Some(protocol),
-        )?;
+        let socket =
+            socket_with(AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, Some(protocol))?;
         set_socket_timeout(&socket, Timeout::Recv, Some(Duration::from_secs(10)))?;
         Ok(Self(socket))
     }

@@ -67,32 +67,21 @@ fn user(rootfs: &Path, text: &str, added_groups: &[String]) -> io::Result<(Value
     };
     let is_member = |row: &&Vec<String>| {
         group.is_empty()
-            && account
-                .as_ref()
-                .is_some_and(|account| row[3].split(',').any(|member| member == account[0]))
+            && account.as_ref().is_some_and(|account| row[3].split(',').any(|member| member == account[0]))
     };
-    let mut others: Vec<u32> = groups
-        .iter()
-        .filter(is_member)
-        .filter_map(|row| row[2].parse().ok())
-        .chain([gid])
-        .collect();
+    let mut others: Vec<u32> =
+        groups.iter().filter(is_member).filter_map(|row| row[2].parse().ok()).chain([gid]).collect();
     for group in added_groups {
         others.push(id(find(&groups, group).as_ref(), 2, group)?);
     }
     let ids = json!({ "uid": id(account.as_ref(), 2, name)?, "gid": gid, "additionalGids": others, "umask": 0o022 });
-    Ok((
-        ids,
-        account.and_then(|row| row.get(5).cloned()).unwrap_or("/".into()),
-    ))
+    Ok((ids, account.and_then(|row| row.get(5).cloned()).unwrap_or("/".into())))
 }
 
 /// A statically linked init program of this machine, if the container needs one.
 pub fn init_program(container: &Container) -> Option<PathBuf> {
     let names = ["tini-static", "catatonit", "docker-init"].into_iter();
-    names
-        .filter(|_| container.options().init)
-        .find_map(programs::find)
+    names.filter(|_| container.options().init).find_map(programs::find)
 }
 
 fn process(
@@ -101,11 +90,7 @@ fn process(
     hostname: &str,
     edits: &Edits,
 ) -> io::Result<Value> {
-    let default_command = if task.entrypoint.is_some() {
-        &Vec::new()
-    } else {
-        &image.command
-    };
+    let default_command = if task.entrypoint.is_some() { &Vec::new() } else { &image.command };
     let mut arguments = [
         task.entrypoint.as_ref().unwrap_or(&image.entrypoint).as_slice(),
         task.command.as_ref().unwrap_or(default_command),
@@ -118,23 +103,10 @@ fn process(
         arguments = [vec![INIT.into(), "--".into()], arguments].concat();
     }
     let mut groups = container.options().group_add.clone();
-    groups.extend(
-        edits
-            .additional_gids
-            .iter()
-            .filter(|gid| **gid != 0)
-            .map(u32::to_string),
-    );
-    let (user, home) = user(
-        &container.rootfs(),
-        task.user.as_ref().unwrap_or(&image.user),
-        &groups,
-    )?;
+    groups.extend(edits.additional_gids.iter().filter(|gid| **gid != 0).map(u32::to_string));
+    let (user, home) = user(&container.rootfs(), task.user.as_ref().unwrap_or(&image.user), &groups)?;
     let mut variables = BTreeMap::from([
-        (
-            "PATH",
-            "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
-        ),
+        ("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"),
         ("HOME", &home),
         ("HOSTNAME", hostname),
     ]);
@@ -147,10 +119,8 @@ fn process(
     );
     variables.extend(edits.env.iter().filter_map(|pair| pair.split_once('=')));
     let capabilities = capabilities::Set::of(task).names();
-    let (mut limits, open_files) = (
-        task.ulimits.clone(),
-        getrlimit(Resource::Nofile).maximum.unwrap_or(1 << 20),
-    );
+    let (mut limits, open_files) =
+        (task.ulimits.clone(), getrlimit(Resource::Nofile).maximum.unwrap_or(1 << 20));
     let files = limits.entry("nofile".into()).or_insert([65_536, open_files]);
     *files = files.map(|limit| limit.min(open_files));
     let limit = |(name, [soft, hard]): (String, [u64; 2])| json!({ "type": format!("RLIMIT_{}", name.to_uppercase()), "soft": soft, "hard": hard });
@@ -193,80 +163,45 @@ fn mounts(container: &Container, setup: &Setup<'_>, hostname: &str, edits: &Edit
     let mut mounts = vec![
         mount("proc", "proc", "/proc", "nosuid noexec nodev"),
         mount("tmpfs", "tmpfs", "/dev", "nosuid mode=755 size=65536k"),
-        mount(
-            "devpts",
-            "devpts",
-            "/dev/pts",
-            "nosuid noexec newinstance ptmxmode=0666 mode=0620",
-        ),
+        mount("devpts", "devpts", "/dev/pts", "nosuid noexec newinstance ptmxmode=0666 mode=0620"),
         mount(
             "tmpfs",
             "shm",
             "/dev/shm",
-            &format!(
-                "nosuid nodev mode=1777 size={}",
-                task.shm_bytes.unwrap_or(64 << 20)
-            ),
+            &format!("nosuid nodev mode=1777 size={}", task.shm_bytes.unwrap_or(64 << 20)),
         ),
         mount("mqueue", "mqueue", "/dev/mqueue", "nosuid noexec nodev"),
         mount("sysfs", "sysfs", "/sys", &format!("nosuid noexec nodev {access}")),
-        mount(
-            "cgroup",
-            "cgroup",
-            "/sys/fs/cgroup",
-            &format!("nosuid noexec nodev {access}"),
-        ),
+        mount("cgroup", "cgroup", "/sys/fs/cgroup", &format!("nosuid noexec nodev {access}")),
     ];
     let mut own = Vec::from_iter(edits.mounts.iter().map(|mount| mount.to_oci()));
     own.extend(init_program(container).map(|path| mount("bind", path, INIT, "bind ro")));
     for entry in &task.mounts {
         let access = if entry.read_only { "ro" } else { "rw" };
         own.extend(match entry.kind {
-            MountKind::Bind if entry.read_only && has_recursive_read_only() => Some(mount(
-                "bind",
-                &entry.source,
-                &entry.target,
-                "rbind rprivate ro rro",
-            )),
-            MountKind::Bind => Some(mount(
-                "bind",
-                &entry.source,
-                &entry.target,
-                &format!("rbind rprivate {access}"),
-            )),
+            MountKind::Bind if entry.read_only && has_recursive_read_only() => {
+                Some(mount("bind", &entry.source, &entry.target, "rbind rprivate ro rro"))
+            }
+            MountKind::Bind => {
+                Some(mount("bind", &entry.source, &entry.target, &format!("rbind rprivate {access}")))
+            }
             MountKind::Volume => setup
                 .volumes
                 .get(&entry.target)
                 .or(setup.volumes.get(&entry.source))
-                .map(|path| {
-                    mount(
-                        "bind",
-                        path,
-                        &entry.target,
-                        &format!("bind nosuid nodev {access}"),
-                    )
-                }),
+                .map(|path| mount("bind", path, &entry.target, &format!("bind nosuid nodev {access}"))),
             MountKind::Tmpfs => Some(mount(
                 "tmpfs",
                 "tmpfs",
                 &entry.target,
-                &format!(
-                    "nosuid nodev mode=1777 size={}",
-                    entry.size_bytes.unwrap_or(256 << 20)
-                ),
+                &format!("nosuid nodev mode=1777 size={}", entry.size_bytes.unwrap_or(256 << 20)),
             )),
         });
     }
-    let hosts: String = task
-        .extra_hosts
-        .iter()
-        .map(|(name, address)| format!("{address} {name}\n"))
-        .collect();
+    let hosts: String =
+        task.extra_hosts.iter().map(|(name, address)| format!("{address} {name}\n")).collect();
     let standard = [
-        (
-            "/etc/hosts",
-            format!("127.0.0.1 localhost\n::1 localhost\n{hosts}"),
-        ),
+        ("/etc/hosts", format!("127.0.0.1 localhost\n::1 localhost\n{hosts}")),
         ("/etc/hostname", format!("{hostname}\n")),
         ("/etc/resolv.conf", setup.resolver.clone()),
     ];
@@ -301,10 +236,7 @@ pub fn add_devices(source: &Path, target: &Path, found: &mut Vec<Value>) -> io::
     let metadata = source.metadata().map_err(context(source.display()))?;
     let (kind, number) = (metadata.file_type(), metadata.rdev());
     if kind.is_char_device() || kind.is_block_device() {
-        let (kind, mode) = (
-            if kind.is_char_device() { "c" } else { "b" },
-            metadata.mode() & 0o777,
-        );
+        let (kind, mode) = (if kind.is_char_device() { "c" } else { "b" }, metadata.mode() & 0o777);
         found.push(json!({ "path": target, "type": kind, "major": major(number), "minor": minor(number), "fileMode": mode, "uid": metadata.uid(), "gid": metadata.gid() }));
     }
     for name in crate::try_list(source)?
@@ -324,9 +256,7 @@ fn resources(task: &Task, cpuset: Option<&str>, devices: &[(Value, &str)]) -> Va
         .into_iter()
         .chain(devices.iter().filter(|_| !task.privileged).map(allow))
         .collect();
-    let mut cpu = task
-        .cpu_millis
-        .map(|millis| json!({ "quota": millis * 100, "period": 100_000 }));
+    let mut cpu = task.cpu_millis.map(|millis| json!({ "quota": millis * 100, "period": 100_000 }));
     if let Some(cores) = cpuset {
         cpu.get_or_insert_default()["cpus"] = cores.into();
     }
@@ -365,11 +295,8 @@ fn seccomp(allows_user_namespaces: bool) -> Value {
 /// Each device with its cgroup permissions.
 fn devices<'a>(task: &Task, edits: &'a Edits, user: &Value) -> io::Result<Vec<(Value, &'a str)>> {
     let (mut found, all) = (Vec::new(), task.privileged.then_some(("/dev", "/dev")));
-    for (target, source) in task
-        .devices
-        .iter()
-        .map(|(target, source)| (target.as_str(), source.as_str()))
-        .chain(all)
+    for (target, source) in
+        task.devices.iter().map(|(target, source)| (target.as_str(), source.as_str())).chain(all)
     {
         add_devices(source.as_ref(), target.as_ref(), &mut found)?;
     }
@@ -399,11 +326,7 @@ pub fn configuration(container: &Container, setup: &Setup<'_>) -> io::Result<Val
             ("net.ipv4.ping_group_range", "0 2147483647"),
         ]);
     }
-    sysctls.extend(
-        task.sysctls
-            .iter()
-            .map(|(name, value)| (name.as_str(), value.as_str())),
-    );
+    sysctls.extend(task.sysctls.iter().map(|(name, value)| (name.as_str(), value.as_str())));
     let mut linux = json!({ "namespaces": namespaces, "cgroupsPath": format!("/stead/{}", container.name()), "sysctl": sysctls, "resources": resources, "devices": devices });
     if !task.privileged {
         (linux["maskedPaths"], linux["readonlyPaths"], linux["seccomp"]) = (

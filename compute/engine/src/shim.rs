@@ -29,19 +29,13 @@ pub fn run_if_requested() -> Option<ExitCode> {
 
 /// The exit code as a shell reports it.
 pub fn exit_code(status: ExitStatus) -> i32 {
-    status
-        .code()
-        .unwrap_or_else(|| 128 + status.signal().unwrap_or(0))
+    status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0))
 }
 
 fn run(directory: &Path, log: &Path, command: &mut Command) -> io::Result<()> {
     rustix::process::setsid()?;
     let (mut log, (reader, writer)) = (Writer::open(log)?, io::pipe()?);
-    let spawned = command
-        .stdin(Stdio::null())
-        .stdout(writer.try_clone()?)
-        .stderr(writer)
-        .spawn();
+    let spawned = command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer).spawn();
     // Closes this process's copies of the pipe.
     command.stdout(Stdio::null()).stderr(Stdio::null());
     let mut child =
@@ -58,9 +52,7 @@ fn run(directory: &Path, log: &Path, command: &mut Command) -> io::Result<()> {
     // The file already has its space, so this works on a full disk.
     let code = format!("{:<4}", exit_code(child.wait()?));
     io::Write::write_all(
-        &mut std::fs::File::options()
-            .write(true)
-            .open(directory.join("exit"))?,
+        &mut std::fs::File::options().write(true).open(directory.join("exit"))?,
         code.as_bytes(),
     )
 }

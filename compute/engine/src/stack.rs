@@ -22,11 +22,7 @@ pub struct Stack {
 
 impl Stack {
     pub fn new(root: &Path) -> Self {
-        Self {
-            root: root.to_owned(),
-            lower: None,
-            used_lower: false,
-        }
+        Self { root: root.to_owned(), lower: None, used_lower: false }
     }
 
     /// The visible file at a path whose parents are not links.

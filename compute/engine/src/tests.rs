@@ -65,46 +65,26 @@ fn a_log_is_bounded_and_can_be_followed_across_files() {
     for round in 0..4 {
         let mut writer = logs::Writer::open(directory.path()).unwrap();
         (0..300).for_each(|line| writer.line(&format!("{:<10000}", round * 300 + line)));
-        while let Some((lines, next)) = logs::read(directory.path(), Some(offset))
-            .ok()
-            .filter(|(lines, _)| !lines.is_empty())
+        while let Some((lines, next)) =
+            logs::read(directory.path(), Some(offset)).ok().filter(|(lines, _)| !lines.is_empty())
         {
             numbers.extend(lines.iter().map(|(_, text)| text.trim().parse::<u32>().unwrap()));
             offset = next;
         }
     }
-    assert_eq!(
-        (numbers, crate::list(directory.path()).len()),
-        (Vec::from_iter(0..1200), 2)
-    );
+    assert_eq!((numbers, crate::list(directory.path()).len()), (Vec::from_iter(0..1200), 2));
 }
 
 #[test]
 fn dockerignore_follows_dockers_rules() {
     let text = "\u{feff}# note\r\n/build/\r\n*.md\n!README*.md\n**/*.py[cod]\ndocs/**\n!docs/api/index\n./a/../t?p\n";
     let rules = ignore::Rules::parse(text).unwrap();
-    for path in [
-        "build",
-        "build/a/b",
-        "a.md",
-        "a.pyc",
-        "x/y/a.pyo",
-        "docs/a/b",
-        "tmp/x",
-    ] {
+    for path in ["build", "build/a/b", "a.md", "a.pyc", "x/y/a.pyo", "docs/a/b", "tmp/x"] {
         assert!(rules.excludes(path), "{path}");
     }
-    for path in [
-        "builder",
-        "x/build",
-        "x/a.md",
-        "README.md",
-        "a.py",
-        "docs",
-        "docs/api/index",
-        "t/p",
-        "# note",
-    ] {
+    for path in
+        ["builder", "x/build", "x/a.md", "README.md", "a.py", "docs", "docs/api/index", "t/p", "# note"]
+    {
         assert!(!rules.excludes(path), "{path}");
     }
     assert!(rules.may_include_below("docs/api") && !rules.may_include_below("build"));
@@ -126,13 +106,8 @@ fn a_dockerfile_names_only_the_images_that_its_target_needs() {
     let rest = "FROM scratch\nFROM scratch\nCOPY --from=build /a /a\nCOPY --from=<nginx:1> /b /b\n";
     assert_eq!(images(text, "build").unwrap(), build);
     assert_eq!(images(text, "").unwrap(), format!("{build}{rest}"));
-    for (text, target) in [
-        (text, "other"),
-        ("", ""),
-        ("RUN true", ""),
-        ("FROM $UNSET", ""),
-        ("FROM ${A", ""),
-    ] {
+    for (text, target) in [(text, "other"), ("", ""), ("RUN true", ""), ("FROM $UNSET", ""), ("FROM ${A", "")]
+    {
         assert!(images(text, target).is_err(), "{text}");
     }
 }
@@ -159,10 +134,7 @@ fn layers_are_kept_while_a_container_is_unreadable() {
     let engine = crate::Engine::new(root.path().to_owned());
     let layer = root.path().join("layers/old");
     fs::create_dir_all(&layer).unwrap();
-    fs::File::open(&layer)
-        .unwrap()
-        .set_modified(std::time::UNIX_EPOCH)
-        .unwrap();
+    fs::File::open(&layer).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
     // A directory in place of the file makes the read fail.
     let references = root.path().join("containers/app/layers");
     fs::create_dir_all(&references).unwrap();
@@ -182,14 +154,8 @@ fn an_unreadable_lock_does_not_mean_that_a_container_has_stopped() {
     fs::create_dir_all(&container.directory).unwrap();
     // Even root cannot open a socket as a file.
     let lock = container.directory.join("lock");
-    rustix::fs::mknodat(
-        rustix::fs::CWD,
-        &lock,
-        rustix::fs::FileType::Socket,
-        rustix::fs::Mode::RUSR,
-        0,
-    )
-    .unwrap();
+    rustix::fs::mknodat(rustix::fs::CWD, &lock, rustix::fs::FileType::Socket, rustix::fs::Mode::RUSR, 0)
+        .unwrap();
     assert!(container.is_running());
     assert!(container.try_is_running().is_err());
 }

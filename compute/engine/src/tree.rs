@@ -52,20 +52,14 @@ impl Write for Output {
 }
 
 fn problem<T>(path: &Path, text: &str) -> io::Result<T> {
-    Err(io::Error::other(format!(
-        "/{:.200} {text}",
-        path.to_string_lossy()
-    )))
+    Err(io::Error::other(format!("/{:.200} {text}", path.to_string_lossy())))
 }
 
 fn plain(path: &Path) -> io::Result<PathBuf> {
     if path.as_os_str().len() > MAX_PATH_BYTES || path.components().any(|part| part == Component::ParentDir) {
         return problem(path, "is too long, or contains `..`");
     }
-    Ok(path
-        .components()
-        .filter(|part| matches!(part, Component::Normal(_)))
-        .collect())
+    Ok(path.components().filter(|part| matches!(part, Component::Normal(_))).collect())
 }
 
 fn node(entry: &tar::Entry<'_, impl Read>) -> io::Result<Node> {
@@ -109,11 +103,7 @@ impl Tree {
     }
 
     fn insert(&mut self, path: PathBuf, node: Node) -> io::Result<()> {
-        let target = if let Node::Link(target) = &node {
-            target.as_os_str().len()
-        } else {
-            0
-        };
+        let target = if let Node::Link(target) = &node { target.as_os_str().len() } else { 0 };
         self.bytes += ENTRY_BYTES + path.as_os_str().len() + target;
         if self.bytes > MAX_BYTES {
             return Err(io::Error::other("the image has too many files"));
@@ -127,10 +117,7 @@ impl Tree {
 
     /// Removes what the lower layers have below `root`.
     fn hide(&mut self, root: &Path, includes_root: bool) {
-        let below = self
-            .nodes
-            .range(root.to_owned()..)
-            .take_while(|(path, _)| path.starts_with(root));
+        let below = self.nodes.range(root.to_owned()..).take_while(|(path, _)| path.starts_with(root));
         let hidden =
             below.filter(|(path, (layer, _))| *layer < self.layer && (includes_root || *path != root));
         for path in Vec::from_iter(hidden.map(|(path, _)| path.clone())) {
@@ -185,9 +172,7 @@ impl Tree {
 
     /// Follows the links in a path's parent.
     fn locate(&self, path: &Path) -> io::Result<PathBuf> {
-        Ok(self
-            .resolve(path.parent().unwrap_or(path))?
-            .join(path.file_name().unwrap_or_default()))
+        Ok(self.resolve(path.parent().unwrap_or(path))?.join(path.file_name().unwrap_or_default()))
     }
 
     fn is_directory(&self, path: &Path) -> bool {
@@ -221,11 +206,8 @@ impl Tree {
     }
 
     fn rewrite(&mut self, input: impl Read, output: impl Write) -> io::Result<()> {
-        let (mut archive, mut builder, mut written) = (
-            tar::Archive::new(input),
-            tar::Builder::new(output),
-            BTreeSet::new(),
-        );
+        let (mut archive, mut builder, mut written) =
+            (tar::Archive::new(input), tar::Builder::new(output), BTreeSet::new());
         self.layer += 1;
         for entry in archive.entries()? {
             let mut entry = entry?;

@@ -40,9 +40,7 @@ pub struct Usage {
 /// The number after `key` in a cgroup's file. A controller that is disabled counts as zero.
 fn counter(file: &Path, key: &str) -> u64 {
     let text = fs::read_to_string(file).unwrap_or_default();
-    text.lines()
-        .find_map(|line| line.strip_prefix(key)?.trim().parse().ok())
-        .unwrap_or(0)
+    text.lines().find_map(|line| line.strip_prefix(key)?.trim().parse().ok()).unwrap_or(0)
 }
 
 fn directory_bytes(root: &Path) -> u64 {
@@ -72,9 +70,7 @@ impl Container {
             hierarchy.join("stead").join(self.name())
         };
         let read = |controller, file, key| counter(&group(controller).join(file), key);
-        group("cpuacct")
-            .metadata()
-            .map_err(context("the container is not running"))?;
+        group("cpuacct").metadata().map_err(context("the container is not running"))?;
         let (cpu_micros, memory_bytes, cache_bytes) = match is_v2 {
             true => (
                 read("cpu", "cpu.stat", "usage_usec "),

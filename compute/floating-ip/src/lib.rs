@@ -76,14 +76,9 @@ impl Module for FloatingIpModule {
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
-        let keeper = Arc::new(Keeper {
-            host: host.clone(),
-            held: Mutex::default(),
-            outcome: Mutex::default(),
-        });
-        host.handle(&keeper, |keeper, HoldsFloatingAddress| async move {
-            Ok(keeper.holds())
-        });
+        let keeper =
+            Arc::new(Keeper { host: host.clone(), held: Mutex::default(), outcome: Mutex::default() });
+        host.handle(&keeper, |keeper, HoldsFloatingAddress| async move { Ok(keeper.holds()) });
         let this = keeper.clone();
         host.health_check(move || {
             let check = |outcome: Result<String, String>| {
@@ -92,12 +87,7 @@ impl Module for FloatingIpModule {
                     |text| health::ok(NAME, text),
                 )
             };
-            Vec::from_iter(
-                this.outcome
-                    .lock()
-                    .clone()
-                    .map(|outcome| (PROBLEM, check(outcome))),
-            )
+            Vec::from_iter(this.outcome.lock().clone().map(|outcome| (PROBLEM, check(outcome))))
         });
         host.spawn(NAME, keeper.run());
         Ok(())
@@ -121,36 +111,26 @@ fn interface(address: Ipv4Addr) -> Result<String, Failure> {
         return Err(problem(format!("this node {lack}")));
     }
     let interfaces = if_addrs::get_if_addrs().map_err(problem)?;
-    let networks = interfaces
-        .iter()
-        .filter_map(|interface| match (&interface.addr, interface.ip()) {
-            (if_addrs::IfAddr::V4(own), IpAddr::V4(ip)) if own.prefixlen < 32 && !ip.is_loopback() => {
-                Some((Ipv4Net::new(ip, own.prefixlen).ok()?, &interface.name))
-            }
-            _ => None,
-        });
-    match networks
-        .into_iter()
-        .find(|(network, _)| network.contains(&address))
-    {
+    let networks = interfaces.iter().filter_map(|interface| match (&interface.addr, interface.ip()) {
+        (if_addrs::IfAddr::V4(own), IpAddr::V4(ip)) if own.prefixlen < 32 && !ip.is_loopback() => {
+            Some((Ipv4Net::new(ip, own.prefixlen).ok()?, &interface.name))
+        }
+        _ => None,
+    });
+    match networks.into_iter().find(|(network, _)| network.contains(&address)) {
         Some((network, name))
             if ![network.addr(), network.network(), network.broadcast()].contains(&address) =>
         {
             Ok(name.clone())
         }
-        Some(_) => Err(problem(format!(
-            "{address} is this node's own address, or not that of a host"
-        ))),
+        Some(_) => Err(problem(format!("{address} is this node's own address, or not that of a host"))),
         None => Err(problem(format!("no network of this node has {address}"))),
     }
 }
 
 impl Keeper {
     fn holds(&self) -> bool {
-        self.held
-            .lock()
-            .as_ref()
-            .is_some_and(|(_, renewed, _)| renewed.elapsed().as_secs() < LIFETIME_SECS)
+        self.held.lock().as_ref().is_some_and(|(_, renewed, _)| renewed.elapsed().as_secs() < LIFETIME_SECS)
     }
 
     async fn release(&self) {
@@ -166,23 +146,16 @@ impl Keeper {
         // As a /32, it never becomes the source address of this node's own connections.
         let arguments = format!("{address}/32 dev {interface}");
         let previous = self.held.lock().clone().filter(|(old, ..)| *old == arguments);
-        let renewals = previous
-            .filter(|_| self.holds())
-            .map_or(0, |(.., renewals)| renewals);
+        let renewals = previous.filter(|_| self.holds()).map_or(0, |(.., renewals)| renewals);
         let arping = |mode| {
-            programs::command(
-                "arping",
-                [mode, "-q", "-c1", "-w1", "-I", interface, &address.to_string()],
-            )
+            programs::command("arping", [mode, "-q", "-c1", "-w1", "-I", interface, &address.to_string()])
         };
         if renewals == 0 && programs::output(&mut arping("-D"), "").await.is_err() {
             return Err(problem(format!("another machine answers at {address}")));
         }
-        ip(&format!(
-            "address replace {arguments} valid_lft {LIFETIME_SECS} preferred_lft {LIFETIME_SECS}"
-        ))
-        .await
-        .map_err(problem)?;
+        ip(&format!("address replace {arguments} valid_lft {LIFETIME_SECS} preferred_lft {LIFETIME_SECS}"))
+            .await
+            .map_err(problem)?;
         *self.held.lock() = Some((arguments, Instant::now(), renewals.saturating_add(1)));
         if renewals == 0 {
             tracing::info!(%address, interface, "acquired the floating address");
@@ -213,10 +186,7 @@ impl Keeper {
         drop(tables);
         if holder.as_ref() == Some(own) {
             *seen = (revision, Instant::now());
-            return self
-                .renew(address, &interface)
-                .await
-                .map(|()| format!("this node holds {address}"));
+            return self.renew(address, &interface).await.map(|()| format!("this node holds {address}"));
         }
         self.release().await;
         if let Some(holder) = &holder {

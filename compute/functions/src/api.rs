@@ -47,11 +47,7 @@ pub struct FunctionCall {
 
 impl Default for FunctionCall {
     fn default() -> Self {
-        Self {
-            method: "GET".into(),
-            path: "/".into(),
-            body: String::new(),
-        }
+        Self { method: "GET".into(), path: "/".into(), body: String::new() }
     }
 }
 
@@ -78,32 +74,32 @@ pub fn refusal(failure: Failure) -> ApiError {
 
 type Reply<T> = Result<Json<T>, ApiError>;
 
-#[rustfmt::skip]
 pub fn routes() -> Vec<Endpoint> {
     let (tag, one) = ("functions", "/api/v1/functions/{name}");
     vec![
         get("/api/v1/functions", tag, "Lists the functions", list).json::<Vec<FunctionInfo>>(),
         get(one, tag, "Describes a function, with its latest output", show).json::<FunctionInfo>(),
-        put(one, tag, "Compiles and deploys a component", deploy).reserved().query::<DeployQuery>().takes_bytes().json::<FunctionInfo>(),
+        put(one, tag, "Compiles and deploys a component", deploy)
+            .reserved()
+            .query::<DeployQuery>()
+            .takes_bytes()
+            .json::<FunctionInfo>(),
         delete(one, tag, "Deletes a function", remove).status(204),
-        post("/api/v1/functions/{name}/call", tag, "Calls a function with a text body", call).takes::<FunctionCall>().json::<FunctionResult>(),
+        post("/api/v1/functions/{name}/call", tag, "Calls a function with a text body", call)
+            .takes::<FunctionCall>()
+            .json::<FunctionResult>(),
     ]
 }
 
 pub fn serve_peers(functions: &Arc<Functions>) {
     functions.host.handle(functions, |this, GetActivity(wanted)| {
         let all = this.activity.lock();
-        let selected = all
-            .iter()
-            .filter(|(name, _)| wanted.as_ref().is_none_or(|wanted| wanted == *name));
+        let selected = all.iter().filter(|(name, _)| wanted.as_ref().is_none_or(|wanted| wanted == *name));
         let copy = |one: &FunctionActivity| {
             if wanted.is_some() {
                 one.clone()
             } else {
-                FunctionActivity {
-                    lines: Default::default(),
-                    ..*one
-                }
+                FunctionActivity { lines: Default::default(), ..*one }
             }
         };
         std::future::ready(Ok(selected
@@ -113,21 +109,13 @@ pub fn serve_peers(functions: &Arc<Functions>) {
 }
 
 async fn describe(functions: &Functions, wanted: Option<String>) -> Result<Vec<FunctionInfo>, Failure> {
-    let reports = functions
-        .host
-        .request_all(&GetActivity(wanted.clone()), Duration::from_secs(2))
-        .await;
+    let reports = functions.host.request_all(&GetActivity(wanted.clone()), Duration::from_secs(2)).await;
     let mut found = Vec::new();
-    for (name, function) in functions
-        .list()?
-        .into_iter()
-        .filter(|(name, _)| wanted.as_ref().is_none_or(|wanted| wanted == name))
+    for (name, function) in
+        functions.list()?.into_iter().filter(|(name, _)| wanted.as_ref().is_none_or(|wanted| wanted == name))
     {
         let mut activity = FunctionActivity::default();
-        for one in reports
-            .iter()
-            .filter_map(|(_, report)| report.as_ref().ok()?.get(&name))
-        {
+        for one in reports.iter().filter_map(|(_, report)| report.as_ref().ok()?.get(&name)) {
             (activity.calls, activity.failures) =
                 (activity.calls + one.calls, activity.failures + one.failures);
             activity.lines.extend(one.lines.clone());
@@ -150,12 +138,9 @@ async fn list(Service(functions): Service<Functions>) -> Reply<Vec<FunctionInfo>
 
 async fn show(Service(functions): Service<Functions>, Path(name): Path<String>) -> Reply<FunctionInfo> {
     let found = describe(&functions, Some(name.clone())).await?.pop();
-    found.map(Json).ok_or_else(|| {
-        refusal(Failure::new(
-            NOT_FOUND,
-            format!("function {name:?} does not exist"),
-        ))
-    })
+    found
+        .map(Json)
+        .ok_or_else(|| refusal(Failure::new(NOT_FOUND, format!("function {name:?} does not exist"))))
 }
 
 async fn deploy(
@@ -169,12 +154,8 @@ async fn deploy(
     let code = body::limited(&headers, code, MAX_CODE_BYTES).await?;
     let settings: FunctionSettings = serde_json::from_str(query.settings.as_deref().unwrap_or("{}"))
         .map_err(|error| invalid(format!("invalid settings: {error}")))?;
-    stead_workload::check_name(&name)
-        .map_err(invalid)
-        .and(settings.check())?;
-    functions
-        .secrets(&settings.secrets)
-        .map_err(|failure| invalid(failure.message))?;
+    stead_workload::check_name(&name).map_err(invalid).and(settings.check())?;
+    functions.secrets(&settings.secrets).map_err(|failure| invalid(failure.message))?;
     if let Some(key) = &settings.key {
         functions
             .host
@@ -183,13 +164,7 @@ async fn deploy(
             .find(key)
             .map_err(|_| invalid("--key must be a valid access key of the main tenant"))?;
     }
-    if functions
-        .list()?
-        .iter()
-        .filter(|(other, _)| *other != name)
-        .count()
-        >= MAX_FUNCTIONS
-    {
+    if functions.list()?.iter().filter(|(other, _)| *other != name).count() >= MAX_FUNCTIONS {
         return Err(invalid(format!("the limit of {MAX_FUNCTIONS} functions is reached")).into());
     }
     let settings = settings.resolve_calendar(functions.host.context().now())?;
@@ -233,12 +208,7 @@ async fn call(
     let body = Limited::new(body, MAX_RESULT_BYTES)
         .collect()
         .await
-        .map_err(|_| {
-            refusal(Failure::new(
-                FAILED,
-                "the response is incomplete or exceeds 1 MiB",
-            ))
-        })?;
+        .map_err(|_| refusal(Failure::new(FAILED, "the response is incomplete or exceeds 1 MiB")))?;
     Ok(Json(FunctionResult {
         status: response.status.as_u16(),
         body: String::from_utf8_lossy(&body.to_bytes()).into_owned(),

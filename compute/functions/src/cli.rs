@@ -109,21 +109,13 @@ async fn deploy(global: &Global, client: &Client, options: DeployOptions) -> Res
     if code.len() > MAX_CODE_BYTES {
         return Err(Failure::usage(format!("{} exceeds 64 MiB", file.display())));
     }
-    let name = options.name.unwrap_or_else(|| {
-        file.file_stem()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .to_lowercase()
-    });
+    let name =
+        options.name.unwrap_or_else(|| file.file_stem().unwrap_or_default().to_string_lossy().to_lowercase());
     let settings = FunctionSettings {
         timeout_millis: options.timeout,
         memory_bytes: options.memory,
         public: options.public,
-        origins: options
-            .allow
-            .iter()
-            .map(|origin| origin.trim_end_matches('/').to_owned())
-            .collect(),
+        origins: options.allow.iter().map(|origin| origin.trim_end_matches('/').to_owned()).collect(),
         key: options.key,
         environment: options.env.into_iter().collect(),
         secrets: options.secret.into_iter().collect(),
@@ -142,21 +134,8 @@ async fn deploy(global: &Global, client: &Client, options: DeployOptions) -> Res
     client::read(response?).await
 }
 
-fn row(
-    FunctionInfo {
-        name,
-        size_bytes,
-        settings,
-        activity,
-        ..
-    }: FunctionInfo,
-) -> Vec<String> {
-    let requests = if settings.public {
-        "public requests"
-    } else {
-        "requests"
-    }
-    .to_owned();
+fn row(FunctionInfo { name, size_bytes, settings, activity, .. }: FunctionInfo) -> Vec<String> {
+    let requests = if settings.public { "public requests" } else { "requests" }.to_owned();
     let triggers = [requests]
         .into_iter()
         .chain(
@@ -178,23 +157,17 @@ pub async fn run(global: &Global, Command::Fn(action): Command) -> Result<u8, Fa
     let client = find(global, Needs::Node).await?;
     match action {
         Action::Deploy(options) => report(global, deploy(global, &client, *options).await?, |info| {
-            output::line(format_args!(
-                "deployed function {} ({})",
-                info.name,
-                size(info.size_bytes)
-            ))
+            output::line(format_args!("deployed function {} ({})", info.name, size(info.size_bytes)))
         }),
-        Action::Ls => report(
-            global,
-            client.get(Url::new("/api/v1/functions")).await?,
-            |all: Vec<FunctionInfo>| {
+        Action::Ls => {
+            report(global, client.get(Url::new("/api/v1/functions")).await?, |all: Vec<FunctionInfo>| {
                 table(
                     &["Function", "Size", "Calls", "Failures", "Triggers"],
                     "no functions",
                     all.into_iter().map(row),
                 )
-            },
-        ),
+            })
+        }
         Action::Call { name, path, body } => {
             let call = FunctionCall {
                 method: if body.is_some() { "POST" } else { "GET" }.into(),
@@ -202,9 +175,7 @@ pub async fn run(global: &Global, Command::Fn(action): Command) -> Result<u8, Fa
                 body: body.unwrap_or_default(),
             };
             let result: FunctionResult = client.post(url(&name).segment("call"), &call).await?;
-            report(global, &result, |result| {
-                result.body.lines().for_each(output::line)
-            });
+            report(global, &result, |result| result.body.lines().for_each(output::line));
             if result.status >= 400 {
                 return Err(Failure::new(
                     crate::FAILED,
@@ -212,15 +183,11 @@ pub async fn run(global: &Global, Command::Fn(action): Command) -> Result<u8, Fa
                 ));
             }
         }
-        Action::Logs { name } => report(
-            global,
-            client.get::<FunctionInfo>(url(&name)).await?.activity.lines,
-            |lines| {
-                lines
-                    .iter()
-                    .for_each(|(at, text)| output::line(format_args!("{at:.19} {text}")))
-            },
-        ),
+        Action::Logs { name } => {
+            report(global, client.get::<FunctionInfo>(url(&name)).await?.activity.lines, |lines| {
+                lines.iter().for_each(|(at, text)| output::line(format_args!("{at:.19} {text}")))
+            })
+        }
         Action::Rm { name } => {
             client.call(Method::DELETE, url(&name)).await?;
             report(global, serde_json::json!({ "deleted": name }), |_| {

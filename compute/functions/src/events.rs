@@ -35,16 +35,8 @@ pub async fn deliver(functions: Arc<Functions>, name: String, deployed: Timestam
         if let Ok(function) = functions.find(name)
             && function.deployed == deployed
         {
-            let mut trigger = Trigger {
-                functions,
-                name,
-                cursor: function.cursor,
-                function,
-            };
-            functions.note(
-                name,
-                &delivery::run(&mut trigger, &functions.host.context().rng).await,
-            );
+            let mut trigger = Trigger { functions, name, cursor: function.cursor, function };
+            functions.note(name, &delivery::run(&mut trigger, &functions.host.context().rng).await);
         }
         sleep(RESTART_DELAY).await;
     }
@@ -60,17 +52,12 @@ fn is_wanted(function: &Function, kind: &str, stream: &str) -> bool {
 /// Keeps a put and a delete for each key of a renamed folder, in the buckets that trigger a function.
 pub fn follows_keys() -> FollowsKeys {
     FollowsKeys::new(|context, bucket| {
-        let (stream, tables) = (
-            format!("bucket/{bucket}"),
-            context.views.module(crate::NAME, &context.tenant),
-        );
+        let (stream, tables) =
+            (format!("bucket/{bucket}"), context.views.module(crate::NAME, &context.tenant));
         let all = tables.and_then(|tables| tables.scan(&FUNCTIONS, b"", None, usize::MAX));
         let all = all.map_err(|error| ObjectError::State(error.to_string()))?;
-        let follows = |function| {
-            ["object.put", "object.deleted"]
-                .iter()
-                .any(|kind| is_wanted(function, kind, &stream))
-        };
+        let follows =
+            |function| ["object.put", "object.deleted"].iter().any(|kind| is_wanted(function, kind, &stream));
         Ok(all.iter().any(|(_, function)| follows(function)))
     })
 }
@@ -78,9 +65,7 @@ pub fn follows_keys() -> FollowsKeys {
 /// Keeps the events that a trigger has not handled when their segment is archived.
 pub fn log_readers() -> LogReaders {
     LogReaders(|views, tenant| {
-        let all = views
-            .module(crate::NAME, tenant)?
-            .scan(&FUNCTIONS, b"", None, usize::MAX)?;
+        let all = views.module(crate::NAME, tenant)?.scan(&FUNCTIONS, b"", None, usize::MAX)?;
         let reader = |(_, function): (_, Function)| PendingReader {
             position: function.cursor,
             matches: Box::new(move |kind, stream| {
@@ -101,9 +86,7 @@ impl Consumer for Trigger<'_> {
     async fn next(&mut self) -> Result<Vec<Self::Message>, Failure> {
         let (context, cursor) = (self.functions.host.context().clone(), self.cursor);
         if cursor >= self.functions.find(self.name)?.cursor + MAX_UNSAVED {
-            self.functions
-                .append(self.name, None, &Delivered { cursor })
-                .await?;
+            self.functions.append(self.name, None, &Delivered { cursor }).await?;
         }
         sleep(BATCH_DELAY).await;
         context.tail.wait_past(&context.tenant, cursor).await;
@@ -122,31 +105,20 @@ impl Consumer for Trigger<'_> {
     }
 
     async fn send(&mut self, (_, line): &Self::Message, _: Duration) -> Result<Attempt, Failure> {
-        let call = self
-            .functions
-            .trigger(self.name, self.function.clone(), "event", line.clone());
-        Ok(call.await.map_or_else(
-            |failure| Attempt::Failed(failure.message),
-            |()| Attempt::Delivered,
-        ))
+        let call = self.functions.trigger(self.name, self.function.clone(), "event", line.clone());
+        Ok(call.await.map_or_else(|failure| Attempt::Failed(failure.message), |()| Attempt::Delivered))
     }
 
     async fn save(&mut self, &(cursor, _): &Self::Message, _: Option<&str>) -> Result<(), Failure> {
-        self.functions
-            .append(self.name, None, &Delivered { cursor })
-            .await
+        self.functions.append(self.name, None, &Delivered { cursor }).await
     }
 
     fn report(&self, error: Option<&str>) {
-        self.functions.note(
-            self.name,
-            &error.map_or(Ok(()), |error| Err(Failure::new(crate::FAILED, error))),
-        );
+        self.functions
+            .note(self.name, &error.map_or(Ok(()), |error| Err(Failure::new(crate::FAILED, error))));
     }
 
     fn is_current(&self) -> bool {
-        self.functions
-            .find(self.name)
-            .is_ok_and(|now| now.deployed == self.function.deployed)
+        self.functions.find(self.name).is_ok_and(|now| now.deployed == self.function.deployed)
     }
 }

@@ -51,20 +51,13 @@ impl Module for FunctionsModule {
             .listen("http", 7390)
             .declare(Requirement::ExecutableMemory)
             .state(state::schema())
-            .declare(stead_module::log_archive::RoutineKinds(&[
-                "delivered",
-                "scheduled",
-            ]))
+            .declare(stead_module::log_archive::RoutineKinds(&["delivered", "scheduled"]))
             .declare(events::follows_keys())
             .declare(events::log_readers())
             .routes(api::routes())
             .declare(PolicyActions(&[server::INVOKE]))
             .declare(stead_cli::Commands::new(cli::run))
-            .declare(ConsolePage {
-                title: "Functions",
-                icon: "file",
-                script: include_str!("../console.js"),
-            })
+            .declare(ConsolePage { title: "Functions", icon: "file", script: include_str!("../console.js") })
             .declare(ConsoleNeeds("may_manage_cluster"));
         PAGES.into_iter().fold(manifest, Manifest::error_page)
     }
@@ -76,12 +69,7 @@ impl Module for FunctionsModule {
         host.provide(functions.clone());
         host.serve(
             NAME,
-            net::serve(
-                host.listener()?,
-                server::Server(functions),
-                host.listen_options(),
-                host.runtime(),
-            ),
+            net::serve(host.listener()?, server::Server(functions), host.listen_options(), host.runtime()),
         );
         Ok(())
     }

@@ -26,23 +26,14 @@ pub fn boxed(body: Body) -> WasiBody {
 
 impl Grants {
     pub fn new(host: &Host, settings: FunctionSettings) -> Self {
-        Self {
-            host: host.clone(),
-            origins: settings.origins,
-            key: settings.key,
-        }
+        Self { host: host.clone(), origins: settings.origins, key: settings.key }
     }
 
     async fn send(self, request: Request<WasiBody>) -> Result<Response<Body>, Error> {
         let (mut request, body) = request.into_parts();
         let endpoint =
             TcpEndpoint::from_url(&request.uri.to_string()).map_err(|_| Error::HttpRequestUriInvalid)?;
-        request.uri = request
-            .uri
-            .path_and_query()
-            .cloned()
-            .map(Into::into)
-            .unwrap_or_default();
+        request.uri = request.uri.path_and_query().cloned().map(Into::into).unwrap_or_default();
         let request = Request::from_parts(request, Body::new(body));
         if endpoint.authority == API_HOST {
             let identity = self
@@ -56,24 +47,15 @@ impl Grants {
                 .ok_or(Error::DestinationUnavailable)?;
             // Without an address, it would count as the local socket.
             return Ok(api
-                .call(
-                    identity,
-                    Peer {
-                        remote: Some(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0))),
-                    },
-                    request,
-                )
+                .call(identity, Peer { remote: Some(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0))) }, request)
                 .await);
         }
         if !self.origins.contains(&endpoint.origin()) {
             return Err(Error::HttpRequestDenied);
         }
-        let response = HttpClient::new(Endpoint::Tcp(endpoint), self.host.tasks().clone())
-            .send(request)
-            .await;
-        Ok(response
-            .map_err(|error| Error::InternalError(Some(error.to_string())))?
-            .map(Body::new))
+        let response =
+            HttpClient::new(Endpoint::Tcp(endpoint), self.host.tasks().clone()).send(request).await;
+        Ok(response.map_err(|error| Error::InternalError(Some(error.to_string())))?.map(Body::new))
     }
 }
 

@@ -6,18 +6,23 @@ use stead_module::Manifest;
 use stead_module::api::ApiError;
 use stead_module::resources::{Item, Kind, Resource, Restore, Result, Retained, Scope, Stage, View};
 
-#[rustfmt::skip]
 pub fn declare(manifest: Manifest) -> Manifest {
     manifest
-        .resource(Kind::new("fn", Stage::Consumer, FunctionKind).actions("functions")
-            .tables(&[("functions", Retained::Live)]))
+        .resource(
+            Kind::new("fn", Stage::Consumer, FunctionKind)
+                .actions("functions")
+                .tables(&[("functions", Retained::Live)]),
+        )
         .declare(Confirmation::destroys("fn rm", "This permanently deletes function {name}."))
-        .sentences("fn/{subject}", &[
-            ("deployed", "deployed function {subject} ({code.size:size})"),
-            ("delivered", "~passed the events up to position {cursor} to function {subject}"),
-            ("scheduled", "~called function {subject} on its schedule"),
-            ("deleted", "deleted function {subject}"),
-        ])
+        .sentences(
+            "fn/{subject}",
+            &[
+                ("deployed", "deployed function {subject} ({code.size:size})"),
+                ("delivered", "~passed the events up to position {cursor} to function {subject}"),
+                ("scheduled", "~called function {subject} on its schedule"),
+                ("deleted", "deleted function {subject}"),
+            ],
+        )
 }
 
 struct FunctionKind;
@@ -25,28 +30,15 @@ struct FunctionKind;
 #[stead_module::async_trait]
 impl Resource for FunctionKind {
     fn list(&self, view: &View) -> Result<Vec<Item>> {
-        Ok(view
-            .rows(&FUNCTIONS)?
-            .into_iter()
-            .map(|(name, _)| Item::named(name))
-            .collect())
+        Ok(view.rows(&FUNCTIONS)?.into_iter().map(|(name, _)| Item::named(name)).collect())
     }
 
     async fn restore(&self, scope: &Scope, backup: &Restore, item: &Item, name: &str) -> Result {
         stead_workload::check_name(name).map_err(ApiError::invalid)?;
-        let (old, mut transaction) = (
-            backup.view(scope).row(&FUNCTIONS, &item.name)?,
-            scope.transaction(),
-        );
+        let (old, mut transaction) = (backup.view(scope).row(&FUNCTIONS, &item.name)?, scope.transaction());
         backup.copy(scope, vec![old.code.cid]).await?;
         transaction.reuse(name, scope.view().tables()?.revision(name)?, [old.code.cid]);
-        transaction.append(
-            name,
-            &Deployed {
-                code: old.code,
-                settings: old.settings,
-            },
-        )?;
+        transaction.append(name, &Deployed { code: old.code, settings: old.settings })?;
         backup.stage(transaction).await
     }
 }

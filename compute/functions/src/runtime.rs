@@ -77,20 +77,13 @@ pub struct Call {
 
 impl WasiView for Call {
     fn ctx(&mut self) -> WasiCtxView<'_> {
-        WasiCtxView {
-            ctx: &mut self.wasi,
-            table: &mut self.table,
-        }
+        WasiCtxView { ctx: &mut self.wasi, table: &mut self.table }
     }
 }
 
 impl WasiHttpView for Call {
     fn http(&mut self) -> WasiHttpCtxView<'_> {
-        WasiHttpCtxView {
-            ctx: &mut self.http,
-            table: &mut self.table,
-            hooks: &mut self.grants,
-        }
+        WasiHttpCtxView { ctx: &mut self.http, table: &mut self.table, hooks: &mut self.grants }
     }
 }
 
@@ -140,16 +133,10 @@ async fn run(
     store.limiter(|call| call);
     store.set_fuel(u64::MAX)?;
     store.fuel_async_yield_interval(Some(YIELD_FUEL))?;
-    let request = store
-        .data_mut()
-        .http()
-        .new_incoming_request(Scheme::Http, request)?;
+    let request = store.data_mut().http().new_incoming_request(Scheme::Http, request)?;
     let reply = store.data_mut().http().new_response_outparam(sender)?;
     let instance = linked.instantiate_async(&mut *store).await?;
-    instance
-        .wasi_http_incoming_handler()
-        .call_handle(store, request, reply)
-        .await
+    instance.wasi_http_incoming_handler().call_handle(store, request, reply).await
 }
 
 impl Functions {
@@ -169,11 +156,7 @@ impl Functions {
     }
 
     pub fn list(&self) -> Result<Vec<(String, Function)>, Failure> {
-        let rows = self
-            .host
-            .state()
-            .read_local(&self.system)?
-            .scan(&FUNCTIONS, b"", None, usize::MAX)?;
+        let rows = self.host.state().read_local(&self.system)?.scan(&FUNCTIONS, b"", None, usize::MAX)?;
         Ok(rows
             .into_iter()
             .map(|(name, function)| (String::from_utf8_lossy(&name).into_owned(), function))
@@ -181,11 +164,7 @@ impl Functions {
     }
 
     pub fn find(&self, name: &str) -> Result<Function, Failure> {
-        let function = self
-            .host
-            .state()
-            .read_local(&self.system)?
-            .get(&FUNCTIONS, name)?;
+        let function = self.host.state().read_local(&self.system)?.get(&FUNCTIONS, name)?;
         function.ok_or_else(|| Failure::new(NOT_FOUND, format!("function {name:?} does not exist")))
     }
 
@@ -210,10 +189,8 @@ impl Functions {
         let this = self.clone();
         let compile = move || {
             let linked = this.link(|engine| Component::from_binary(engine, &code))?;
-            let (machine_code, path) = (
-                linked.instance_pre().component().serialize()?,
-                this.cache().join(cid.to_string()),
-            );
+            let (machine_code, path) =
+                (linked.instance_pre().component().serialize()?, this.cache().join(cid.to_string()));
             let stored = std::fs::create_dir_all(this.cache()).and_then(|()| {
                 stead_module::files::write_private(&stead_module::Mirror::NONE, &path, &machine_code)
             });
@@ -222,10 +199,7 @@ impl Functions {
         };
         let _turn = self.compiler.acquire().await;
         blocking(compile).await.map_err(|error: wasmtime::Error| {
-            invalid(format!(
-                "the file is not a usable wasi:http component: {:.500}",
-                format!("{error:#}")
-            ))
+            invalid(format!("the file is not a usable wasi:http component: {:.500}", format!("{error:#}")))
         })
     }
 
@@ -238,11 +212,7 @@ impl Functions {
     }
 
     pub async fn load(self: &Arc<Self>, code: Blob) -> Result<ProxyPre<Call>, Failure> {
-        let loaded = self
-            .loaded
-            .lock()
-            .get(&code.cid)
-            .map(|(linked, _)| linked.clone());
+        let loaded = self.loaded.lock().get(&code.cid).map(|(linked, _)| linked.clone());
         let mut linked = loaded.or_else(|| self.load_cached(code.cid));
         if linked.is_none() {
             // Another call may be compiling it.
@@ -251,29 +221,19 @@ impl Functions {
         }
         let linked = match linked {
             Some(linked) => linked,
-            None => {
-                self.compile(code.cid, self.host.state().read_blob(code, None).await?)
-                    .await?
-            }
+            None => self.compile(code.cid, self.host.state().read_blob(code, None).await?).await?,
         };
-        self.loaded
-            .lock()
-            .insert(code.cid, (linked.clone(), Instant::now()));
+        self.loaded.lock().insert(code.cid, (linked.clone(), Instant::now()));
         Ok(linked)
     }
 
     /// Unmaps idle code, and forgets what was deleted.
     pub fn tidy(&self, all: &[(String, Function)]) {
-        self.loaded
-            .lock()
-            .retain(|_, (_, used)| used.elapsed() < IDLE_TIMEOUT);
-        self.activity
-            .lock()
-            .retain(|name, _| all.iter().any(|(known, _)| known == name));
+        self.loaded.lock().retain(|_, (_, used)| used.elapsed() < IDLE_TIMEOUT);
+        self.activity.lock().retain(|name, _| all.iter().any(|(known, _)| known == name));
         for file in std::fs::read_dir(self.cache()).into_iter().flatten().flatten() {
-            let is_used = all
-                .iter()
-                .any(|(_, function)| file.file_name() == function.code.cid.to_string().as_str());
+            let is_used =
+                all.iter().any(|(_, function)| file.file_name() == function.code.cid.to_string().as_str());
             // A deployment compiles before it commits. At worst, the code is compiled again.
             if !is_used && self.compiler.available_permits() > 0 {
                 let _ = std::fs::remove_file(file.path());
@@ -285,35 +245,24 @@ impl Functions {
         let output = secrets
             .iter()
             .filter(|secret| !secret.is_empty())
-            .fold(output.to_owned(), |output, secret| {
-                output.replace(secret, "********")
-            });
+            .fold(output.to_owned(), |output, secret| output.replace(secret, "********"));
         let (mut all, at) = (self.activity.lock(), self.host.context().now());
         let activity = all.entry(name.to_owned()).or_default();
-        (activity.calls, activity.failures) = (
-            activity.calls + 1,
-            activity.failures + u64::from(failure.is_some()),
+        (activity.calls, activity.failures) =
+            (activity.calls + 1, activity.failures + u64::from(failure.is_some()));
+        activity.lines.extend(
+            output
+                .lines()
+                .chain(failure)
+                .map(|line| (at.to_string(), line[..line.floor_char_boundary(MAX_LINE_BYTES)].to_owned())),
         );
-        activity.lines.extend(output.lines().chain(failure).map(|line| {
-            (
-                at.to_string(),
-                line[..line.floor_char_boundary(MAX_LINE_BYTES)].to_owned(),
-            )
-        }));
-        activity
-            .lines
-            .drain(..activity.lines.len().saturating_sub(LOG_LINES));
+        activity.lines.drain(..activity.lines.len().saturating_sub(LOG_LINES));
     }
 
     pub fn secrets(&self, names: &BTreeMap<String, String>) -> Result<Vec<String>, Failure> {
         names
             .values()
-            .map(|name| {
-                Ok(self
-                    .host
-                    .require::<Accounts>()?
-                    .secret(&self.system, None, name)?)
-            })
+            .map(|name| Ok(self.host.require::<Accounts>()?.secret(&self.system, None, name)?))
             .collect()
     }
 
@@ -325,9 +274,7 @@ impl Functions {
         function: Function,
         request: Request<WasiBody>,
     ) -> Result<Response<WasiBody>, Failure> {
-        self.start(name, function, request)
-            .await
-            .map(|(response, _)| response)
+        self.start(name, function, request).await.map(|(response, _)| response)
     }
 
     /// Like [`Self::call`], and also returns the task that runs the function.
@@ -347,23 +294,15 @@ impl Functions {
         );
         let permit = timeout(
             limit,
-            self.memory
-                .clone()
-                .acquire_many_owned((settings.memory_bytes >> 20).max(8) as u32),
+            self.memory.clone().acquire_many_owned((settings.memory_bytes >> 20).max(8) as u32),
         )
         .await;
         let permit = permit.map_err(|_| {
             Failure::new(codes::UNAVAILABLE, "too many function calls are running").next("try again")
         })?;
-        let (output, mut wasi, mut table) = (
-            MemoryOutputPipe::new(MAX_OUTPUT_BYTES),
-            WasiCtx::builder(),
-            ResourceTable::new(),
-        );
-        wasi.stdout(output.clone())
-            .stderr(output.clone())
-            .allow_tcp(false)
-            .allow_udp(false);
+        let (output, mut wasi, mut table) =
+            (MemoryOutputPipe::new(MAX_OUTPUT_BYTES), WasiCtx::builder(), ResourceTable::new());
+        wasi.stdout(output.clone()).stderr(output.clone()).allow_tcp(false).allow_udp(false);
         settings
             .environment
             .iter()
@@ -380,53 +319,37 @@ impl Functions {
         let (mut store, (sender, response)) = (Store::new(linked.engine(), state), oneshot::channel());
         let (this, own_name) = (self.clone(), name.to_owned());
         let (report_failure, mut failure) = oneshot::channel();
-        let task = self
-            .host
-            .tasks()
-            .spawn(TaskKind::Connection, "function", async move {
-                let who = request
-                    .extensions()
-                    .get::<Arc<Identity>>()
-                    .unwrap_or(&this.system.identity)
-                    .clone();
-                let call = timeout(limit, run(&linked, &mut store, request, sender));
-                let result = match this.host.context().until_revoked(&who, call).await {
-                    Ok(Ok(result)) => result.map_err(|error| error.root_cause().to_string()),
-                    Ok(Err(_)) => Err("it exceeded its time limit".to_owned()),
-                    Err(_) => Err("its caller's credential was revoked".to_owned()),
-                };
-                // Dropping the store ends the response's body as if it were complete.
-                if result.is_err() {
-                    let _ = report_failure.send(wasmtime_wasi_http::Error::ConnectionTerminated);
-                }
-                drop(store);
-                drop(permit);
-                this.record(
-                    &own_name,
-                    &String::from_utf8_lossy(&output.contents()),
-                    &secrets,
-                    result.as_ref().err().map(String::as_str),
-                );
-                result
-            });
+        let task = self.host.tasks().spawn(TaskKind::Connection, "function", async move {
+            let who = request.extensions().get::<Arc<Identity>>().unwrap_or(&this.system.identity).clone();
+            let call = timeout(limit, run(&linked, &mut store, request, sender));
+            let result = match this.host.context().until_revoked(&who, call).await {
+                Ok(Ok(result)) => result.map_err(|error| error.root_cause().to_string()),
+                Ok(Err(_)) => Err("it exceeded its time limit".to_owned()),
+                Err(_) => Err("its caller's credential was revoked".to_owned()),
+            };
+            // Dropping the store ends the response's body as if it were complete.
+            if result.is_err() {
+                let _ = report_failure.send(wasmtime_wasi_http::Error::ConnectionTerminated);
+            }
+            drop(store);
+            drop(permit);
+            this.record(
+                &own_name,
+                &String::from_utf8_lossy(&output.contents()),
+                &secrets,
+                result.as_ref().err().map(String::as_str),
+            );
+            result
+        });
         let problem = match response.await {
             Ok(Ok(response)) => {
                 let outcome = async move { failure.try_recv().ok().map(Err) };
-                return Ok((
-                    response.map(|body| body.with_trailers(outcome).boxed_unsync()),
-                    task,
-                ));
+                return Ok((response.map(|body| body.with_trailers(outcome).boxed_unsync()), task));
             }
             Ok(Err(code)) => format!("it returned the error {code}"),
-            Err(_) => task
-                .await
-                .ok()
-                .and_then(Result::err)
-                .unwrap_or("it sent no response".into()),
+            Err(_) => task.await.ok().and_then(Result::err).unwrap_or("it sent no response".into()),
         };
-        Err(
-            Failure::new(FAILED, format!("function {name} has failed: {problem}"))
-                .next(format!("run `stead fn logs {name}`")),
-        )
+        Err(Failure::new(FAILED, format!("function {name} has failed: {problem}"))
+            .next(format!("run `stead fn logs {name}`")))
     }
 }

@@ -21,10 +21,8 @@ pub struct Claim {
 }
 
 fn job_of(name: &str, function: &Function, claim: Option<&Claim>, now: Timestamp) -> Option<Job> {
-    let (every_secs, calendar) = (
-        function.settings.every_secs?,
-        function.settings.calendar.clone().unwrap_or_default(),
-    );
+    let (every_secs, calendar) =
+        (function.settings.every_secs?, function.settings.calendar.clone().unwrap_or_default());
     // A cron expression does not apply to the time before its deployment.
     let since = match calendar.cron {
         Some(_) if function.deployed <= now => function.scheduled.max(function.deployed),
@@ -52,9 +50,7 @@ impl Functions {
         }
         let accounts = self.host.require::<Accounts>().ok()?;
         let series = format!("function {name} {}", period.start);
-        let granted = accounts
-            .is_first_use(&series, due.as_micros() as u64, period.end)
-            .await?;
+        let granted = accounts.is_first_use(&series, due.as_micros() as u64, period.end).await?;
         let mut claims = self.claims.lock();
         claims.retain(|_, claim| now < claim.at.plus_secs(2 * LOG_INTERVAL_SECS));
         claims.insert(name.to_owned(), Claim { at: now, granted });

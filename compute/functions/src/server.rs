@@ -25,20 +25,14 @@ impl Service for Server {
 
     async fn call(&self, peer: Peer, request: Request<listen::Body>) -> Response<Body> {
         let context = self.0.host.context();
-        let (started, mut response) = (
-            context.clock.instant(),
-            Box::pin(self.handle(peer, request)).await.into_response(),
-        );
+        let (started, mut response) =
+            (context.clock.instant(), Box::pin(self.handle(peer, request)).await.into_response());
         if response.status() == StatusCode::UNAUTHORIZED
-            && response
-                .headers()
-                .get(header::WWW_AUTHENTICATE)
-                .is_some_and(|scheme| scheme == "Bearer")
+            && response.headers().get(header::WWW_AUTHENTICATE).is_some_and(|scheme| scheme == "Bearer")
         {
-            response.headers_mut().insert(
-                header::WWW_AUTHENTICATE,
-                HeaderValue::from_static("Basic realm=\"Stead\""),
-            );
+            response
+                .headers_mut()
+                .insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"Stead\""));
         }
         context.metrics.record_request(CompletedRequest {
             gateway: NAME,
@@ -70,18 +64,15 @@ impl Server {
                 )
             };
             let caller = host.authenticate(peer, &request, &[]).await?.ok_or_else(denied)?;
-            host.context()
-                .authorize_granted(&caller, Operation::write(INVOKE, name))?;
+            host.context().authorize_granted(&caller, Operation::write(INVOKE, name))?;
             // The function must not learn the caller's secret.
             request.headers.remove(header::AUTHORIZATION);
             user = HeaderValue::try_from(&caller.identity.principal.0).ok();
             request.extensions.insert(caller.identity);
         }
         let function = self.0.find(name).map_err(refusal)?;
-        let authority = request
-            .uri
-            .authority()
-            .and_then(|authority| HeaderValue::try_from(authority.as_str()).ok());
+        let authority =
+            request.uri.authority().and_then(|authority| HeaderValue::try_from(authority.as_str()).ok());
         request
             .headers
             .entry(header::HOST)
@@ -90,20 +81,10 @@ impl Server {
             .parse()
             .map_err(|_| ApiError::invalid("invalid path"))?;
         request.headers.remove(USER);
-        request
-            .headers
-            .extend(user.map(|user| (header::HeaderName::from_static(USER), user)));
-        request
-            .headers
-            .insert(TRIGGER, HeaderValue::from_static("request"));
-        let response = self
-            .0
-            .call(
-                name,
-                function,
-                Request::from_parts(request, boxed(Body::new(body))),
-            )
-            .await;
+        request.headers.extend(user.map(|user| (header::HeaderName::from_static(USER), user)));
+        request.headers.insert(TRIGGER, HeaderValue::from_static("request"));
+        let response =
+            self.0.call(name, function, Request::from_parts(request, boxed(Body::new(body)))).await;
         Ok(response.map_err(refusal)?.map(Body::new))
     }
 }

@@ -62,9 +62,7 @@ impl FunctionSettings {
             return Ok(self);
         };
         if calendar.cron.is_none() || calendar.extra_snapshots() > 0 {
-            return Err(invalid(
-                "a function's calendar needs a cron expression, and has no retention rules",
-            ));
+            return Err(invalid("a function's calendar needs a cron expression, and has no retention rules"));
         }
         let (every_secs, calendar) = Calendar::resolve((0, Some(calendar)), None, now).map_err(invalid)?;
         (self.every_secs, self.calendar) = (Some(every_secs), calendar);
@@ -87,10 +85,7 @@ impl FunctionSettings {
             _ => true,
         };
         let rules = [
-            (
-                self.events.iter().all(has_bucket),
-                "the stream of an object's event is bucket/NAME".to_owned(),
-            ),
+            (self.events.iter().all(has_bucket), "the stream of an object's event is bucket/NAME".to_owned()),
             (
                 (1..=300_000).contains(&self.timeout_millis),
                 "the timeout must be from 1 ms to 5 minutes".to_owned(),
@@ -103,18 +98,13 @@ impl FunctionSettings {
                 self.origins.iter().all(is_origin),
                 "an origin must be https://HOST[:PORT] or http://HOST[:PORT], without a path".into(),
             ),
-            (
-                self.every_secs != Some(0),
-                "the interval must be at least a second".into(),
-            ),
+            (self.every_secs != Some(0), "the interval must be at least a second".into()),
             (
                 self.events.iter().all(is_kind),
                 format!("the event kinds are {}", stead_event::Body::KINDS.join(", ")),
             ),
         ];
-        rules
-            .into_iter()
-            .try_for_each(|(holds, problem)| holds.then_some(()).ok_or_else(|| invalid(problem)))
+        rules.into_iter().try_for_each(|(holds, problem)| holds.then_some(()).ok_or_else(|| invalid(problem)))
     }
 }
 
@@ -173,10 +163,7 @@ pub fn schema() -> Schema {
             Some(function) => tables.put(
                 &FUNCTIONS,
                 event.subject,
-                &Function {
-                    cursor: event.data.cursor.max(function.cursor),
-                    ..function
-                },
+                &Function { cursor: event.data.cursor.max(function.cursor), ..function },
             ),
             None => Ok(()),
         })
@@ -184,11 +171,7 @@ pub fn schema() -> Schema {
             Some(function) => tables.put(
                 &FUNCTIONS,
                 event.subject,
-                &Function {
-                    scheduled: event.at,
-                    has_run: true,
-                    ..function
-                },
+                &Function { scheduled: event.at, has_run: true, ..function },
             ),
             None => Ok(()),
         })

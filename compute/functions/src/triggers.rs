@@ -22,19 +22,14 @@ const ELECTION_INTERVAL: Duration = Duration::from_secs(2);
 const TIDY_INTERVAL: Duration = Duration::from_secs(60);
 
 pub fn matches(pattern: &str, text: &str) -> bool {
-    pattern
-        .strip_suffix('*')
-        .map_or(pattern == text, |prefix| text.starts_with(prefix))
+    pattern.strip_suffix('*').map_or(pattern == text, |prefix| text.starts_with(prefix))
 }
 
 pub fn start(functions: &Arc<Functions>) {
     let (this, schedules) = (functions.clone(), functions.host.run_jobs(functions.clone()));
     functions.host.health_check(move || {
         let warn = |(name, problem): (&String, &String)| {
-            (
-                FAILED,
-                health::warn(NAME, problem, format!("run `stead fn logs {name}`")),
-            )
+            (FAILED, health::warn(NAME, problem, format!("run `stead fn logs {name}`")))
         };
         let mut problems = this.problems.lock().clone();
         let mut checks = Vec::new();
@@ -48,17 +43,12 @@ pub fn start(functions: &Arc<Functions>) {
         checks.extend(problems.iter().map(warn));
         checks
     });
-    functions
-        .host
-        .spawn("function triggers", functions.clone().supervise());
+    functions.host.spawn("function triggers", functions.clone().supervise());
 }
 
 impl Functions {
     pub async fn is_elected(&self) -> bool {
-        let responses = self
-            .host
-            .request_all(&GetActivity(Some(String::new())), ELECTION_INTERVAL / 2)
-            .await;
+        let responses = self.host.request_all(&GetActivity(Some(String::new())), ELECTION_INTERVAL / 2).await;
         let candidates = responses.iter().filter(|(_, response)| response.is_ok());
         self.election.elect(candidates.map(|(node, _)| node)) == Some(&self.host.context().node)
     }
@@ -77,22 +67,13 @@ impl Functions {
                 }
             };
             self.tidy(&all);
-            let triggered: Vec<_> = all
-                .iter()
-                .filter(|(_, function)| !function.settings.events.is_empty())
-                .collect();
-            let own = if !triggered.is_empty() && self.is_elected().await {
-                &triggered[..]
-            } else {
-                &[]
-            };
+            let triggered: Vec<_> =
+                all.iter().filter(|(_, function)| !function.settings.events.is_empty()).collect();
+            let own = if !triggered.is_empty() && self.is_elected().await { &triggered[..] } else { &[] };
             workers.retain(|(name, deployed), _| {
-                own.iter()
-                    .any(|(own, function)| own == name && function.deployed == *deployed)
+                own.iter().any(|(own, function)| own == name && function.deployed == *deployed)
             });
-            self.problems
-                .lock()
-                .retain(|name, _| workers.keys().any(|(own, _)| own == name));
+            self.problems.lock().retain(|name, _| workers.keys().any(|(own, _)| own == name));
             for (name, function) in own {
                 let work = || {
                     AbortOnDropHandle::new(self.host.tasks().spawn(
@@ -101,9 +82,7 @@ impl Functions {
                         crate::events::deliver(self.clone(), name.clone(), function.deployed),
                     ))
                 };
-                workers
-                    .entry((name.clone(), function.deployed))
-                    .or_insert_with(work);
+                workers.entry((name.clone(), function.deployed)).or_insert_with(work);
             }
             if triggered.is_empty() {
                 let _ = timeout(TIDY_INTERVAL, context.tail.wait_past(&context.tenant, head)).await;
@@ -117,9 +96,7 @@ impl Functions {
             Err(failure) if !failure.is(codes::PRECONDITION) => {
                 // The message may quote the function's output, so only the health check has it.
                 tracing::warn!(function = name, "a trigger failed");
-                self.problems
-                    .lock()
-                    .insert(name.to_owned(), failure.message.clone());
+                self.problems.lock().insert(name.to_owned(), failure.message.clone());
             }
             _ => drop(self.problems.lock().remove(name)),
         }
@@ -132,9 +109,7 @@ impl Functions {
         event: &(impl EventKind + Sync),
     ) -> Result<(), Failure> {
         let mut transaction = self.host.state().transaction(&self.system);
-        revision
-            .into_iter()
-            .for_each(|revision| transaction.expect(name, revision));
+        revision.into_iter().for_each(|revision| transaction.expect(name, revision));
         transaction.append(name, event)?;
         Ok(transaction.commit().await.map(drop)?)
     }
@@ -154,10 +129,7 @@ impl Functions {
             .body(boxed(body.into()))
             .map_err(|error| Failure::new(codes::INTERNAL, error.to_string()))?;
         let failed = |problem: &dyn std::fmt::Display| {
-            Failure::new(
-                FAILED,
-                format!("function {name} returned {problem} to its {reason} trigger"),
-            )
+            Failure::new(FAILED, format!("function {name} returned {problem} to its {reason} trigger"))
         };
         let (response, task) = self.start(name, function, request).await?;
         let (response, mut body) = response.into_parts();
@@ -168,10 +140,6 @@ impl Functions {
         task.await
             .unwrap_or_else(|error| Err(error.to_string()))
             .map_err(|error| failed(&format_args!("the error {error:?}")))?;
-        response
-            .status
-            .is_success()
-            .then_some(())
-            .ok_or_else(|| failed(&response.status))
+        response.status.is_success().then_some(()).ok_or_else(|| failed(&response.status))
     }
 }

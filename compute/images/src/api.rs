@@ -60,13 +60,9 @@ impl Images {
             (DIGEST_MISMATCH, StatusCode::BAD_REQUEST),
             (UPSTREAM, StatusCode::BAD_GATEWAY),
         ];
-        let (status, error) = (
-            statuses.into_iter().find(|(code, _)| failure.is(*code)),
-            ApiError::from(failure),
-        );
-        status
-            .into_iter()
-            .fold(error, |error, (_, status)| error.status(status))
+        let (status, error) =
+            (statuses.into_iter().find(|(code, _)| failure.is(*code)), ApiError::from(failure));
+        status.into_iter().fold(error, |error, (_, status)| error.status(status))
     }
 }
 
@@ -93,18 +89,10 @@ async fn list(Service(images): Service<Images>, caller: Caller) -> Reply<Vec<Tag
         let tables = images.tables().await?;
         let all = BTreeMap::from_iter(contents(&tables, &repository)?);
         for (tag, digest) in tags(&tables, &repository)? {
-            let size_bytes = reachable(&all, vec![digest.clone()])
-                .iter()
-                .map(|digest| all[digest].blob.size)
-                .sum();
+            let size_bytes =
+                reachable(&all, vec![digest.clone()]).iter().map(|digest| all[digest].blob.size).sum();
             let pushed = all.get(&digest).map(|content| content.at).unwrap_or_default();
-            found.push(TaggedImage {
-                repository: repository.clone(),
-                tag,
-                digest,
-                size_bytes,
-                pushed,
-            });
+            found.push(TaggedImage { repository: repository.clone(), tag, digest, size_bytes, pushed });
         }
     }
     Ok(Json(found))
@@ -116,10 +104,7 @@ async fn remove(
     Query(query): Query<ImageQuery>,
 ) -> Result<StatusCode, ApiError> {
     let (repository, version) = split(&query.reference)?;
-    images
-        .delete(&caller, repository, version)
-        .await
-        .map_err(Images::to_api)?;
+    images.delete(&caller, repository, version).await.map_err(Images::to_api)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -129,9 +114,7 @@ async fn resolve(
     Query(query): Query<ImageQuery>,
 ) -> Reply<Image> {
     let architecture = query.architecture.unwrap_or(stead_engine::architecture().into());
-    let resolved = images
-        .resolve(&caller, &query.reference, &[architecture.clone()].into())
-        .await;
+    let resolved = images.resolve(&caller, &query.reference, &[architecture.clone()].into()).await;
     let image = resolved.and_then(|mut images| {
         images
             .remove(&architecture)
@@ -146,14 +129,8 @@ async fn blob(
     Query(query): Query<ImageQuery>,
 ) -> Result<([(&'static str, &'static str); 1], Body), ApiError> {
     let (repository, digest) = split(&query.reference)?;
-    let blob = images
-        .blob(&caller, repository, digest)
-        .await
-        .map_err(Images::to_api)?;
-    Ok((
-        [("content-type", "application/octet-stream")],
-        Body::from_stream(images.stream(blob, None).await?),
-    ))
+    let blob = images.blob(&caller, repository, digest).await.map_err(Images::to_api)?;
+    Ok(([("content-type", "application/octet-stream")], Body::from_stream(images.stream(blob, None).await?)))
 }
 
 async fn store_blob(

@@ -29,21 +29,13 @@ pub struct BuildQuery {
 }
 
 fn push(list: &mut Value, item: Value) {
-    *list = list
-        .as_array()
-        .into_iter()
-        .flatten()
-        .cloned()
-        .chain([item])
-        .collect();
+    *list = list.as_array().into_iter().flatten().cloned().chain([item]).collect();
 }
 
 pub fn as_oci_layer(link: Descriptor) -> Descriptor {
     let docker = "application/vnd.docker.image.rootfs.diff.tar";
-    let media_type = link
-        .media_type
-        .replace(&format!("{docker}."), &format!("{LAYER}+"))
-        .replace(docker, LAYER);
+    let media_type =
+        link.media_type.replace(&format!("{docker}."), &format!("{LAYER}+")).replace(docker, LAYER);
     Descriptor { media_type, ..link }
 }
 
@@ -59,11 +51,7 @@ async fn store_fitted(
         let mut hash = Sha256::new();
         while let Some(part) = archive.next().await {
             let part = part.inspect(|bytes| hash.update(bytes));
-            if sender
-                .send(part.map_err(|error| std::io::Error::other(error.to_string())))
-                .await
-                .is_err()
-            {
+            if sender.send(part.map_err(|error| std::io::Error::other(error.to_string()))).await.is_err() {
                 break;
             }
         }
@@ -91,21 +79,12 @@ impl Images {
         let mut configuration =
             json!({ "architecture": query.architecture, "os": "linux", "rootfs": { "type": "layers" } });
         if query.from != "scratch" {
-            let base = self
-                .variants(caller, &query.from, &[query.architecture.clone()].into())
-                .await?
-                .pop();
+            let base = self.variants(caller, &query.from, &[query.architecture.clone()].into()).await?.pop();
             let base = base.filter(|base| base.configuration["rootfs"].is_object());
-            let Variant {
-                repository: from,
-                manifest,
-                configuration: own,
-                ..
-            } = base.ok_or_else(|| invalid("the base image has no root file system"))?;
+            let Variant { repository: from, manifest, configuration: own, .. } =
+                base.ok_or_else(|| invalid("the base image has no root file system"))?;
             for link in manifest.layers.unwrap_or_default() {
-                let content = self
-                    .stream(self.blob(caller, &from, &link.digest).await?, None)
-                    .await?;
+                let content = self.stream(self.blob(caller, &from, &link.digest).await?, None).await?;
                 let added = Tree::add_layer(tree.take().unwrap_or_default(), content).await;
                 tree = Some(added.map_err(|error| invalid(format!("cannot read the base image: {error}")))?);
                 self.mount(caller, repository, &from, &link.digest).await?;
@@ -122,29 +101,16 @@ impl Images {
         };
         push(&mut configuration["rootfs"]["diff_ids"], json!(added.digest));
         if configuration["history"].is_array() {
-            push(
-                &mut configuration["history"],
-                json!({ "created_by": "stead image build" }),
-            );
+            push(&mut configuration["history"], json!({ "created_by": "stead image build" }));
         }
-        layers.push(Descriptor {
-            media_type: LAYER.into(),
-            ..added
-        });
+        layers.push(Descriptor { media_type: LAYER.into(), ..added });
         let mut upload = self.upload(caller, repository)?;
-        upload
-            .write(futures::stream::iter([Ok::<_, BodyError>(
-                configuration.to_string().into(),
-            )]))
-            .await?;
+        upload.write(futures::stream::iter([Ok::<_, BodyError>(configuration.to_string().into())])).await?;
         let config = Descriptor {
             media_type: "application/vnd.oci.image.config.v1+json".into(),
             ..upload.finish(None).await?
         };
         let manifest = json!({ "schemaVersion": 2, "mediaType": IMAGE, "config": config, "layers": layers });
-        Ok(self
-            .put_manifest(caller, repository, tag, manifest.to_string().as_bytes())
-            .await?
-            .0)
+        Ok(self.put_manifest(caller, repository, tag, manifest.to_string().as_bytes()).await?.0)
     }
 }

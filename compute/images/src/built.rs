@@ -45,23 +45,14 @@ impl Images {
         architecture: &'a str,
     ) -> BoxFuture<'a, Result<BaseImage, Failure>> {
         Box::pin(async move {
-            let found = self
-                .variants(caller, reference, &[architecture.to_owned()].into())
-                .await?
-                .pop();
+            let found = self.variants(caller, reference, &[architecture.to_owned()].into()).await?.pop();
             let found = found.filter(|found| found.configuration["architecture"] == architecture);
             let found =
                 found.ok_or_else(|| invalid(format!("{reference} is not an image for {architecture}")))?;
             Ok(BaseImage {
                 repository: found.repository,
                 configuration: found.manifest.config.unwrap_or_default().digest,
-                layers: found
-                    .manifest
-                    .layers
-                    .into_iter()
-                    .flatten()
-                    .map(as_oci_layer)
-                    .collect(),
+                layers: found.manifest.layers.into_iter().flatten().map(as_oci_layer).collect(),
             })
         })
     }
@@ -85,10 +76,7 @@ impl Images {
                     continue;
                 }
                 if let Some(tag) = tag
-                    && self
-                        .find(repository, tag)
-                        .await?
-                        .is_none_or(|(current, _)| current != digest)
+                    && self.find(repository, tag).await?.is_none_or(|(current, _)| current != digest)
                 {
                     self.put_manifest(caller, repository, tag, &bytes).await?;
                 }

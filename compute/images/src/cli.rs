@@ -77,9 +77,7 @@ pub async fn run(global: &Global, Command::Image(action): Command) -> Result<u8,
             table.print();
         }),
         Action::Rm { reference } => {
-            client
-                .call(Method::DELETE, all.with("reference", &reference))
-                .await?;
+            client.call(Method::DELETE, all.with("reference", &reference)).await?;
             report(global, json!({ "deleted": reference }), |_| {
                 output::line(format_args!("deleted {reference}"))
             });
@@ -92,9 +90,7 @@ pub async fn run(global: &Global, Command::Image(action): Command) -> Result<u8,
         }
         Action::Gc { untagged } => report(
             global,
-            client
-                .post(url("gc").with("untagged", &untagged.to_string()), &json!({}))
-                .await?,
+            client.post(url("gc").with("untagged", &untagged.to_string()), &json!({})).await?,
             |done: ImageCollection| {
                 output::line(format_args!(
                     "removed {} ({}), and marked {} for a run after the grace period",

@@ -27,17 +27,13 @@ pub async fn pack(root: &Path, paths: Vec<(PathBuf, PathBuf)>, times: bool) -> R
         let length = file.stream_position()?;
         file.rewind().map(|()| (file, length))
     };
-    let (file, length) = blocking(pack)
-        .await
-        .map_err(|error| Failure::io("cannot pack the files", &error))?;
+    let (file, length) =
+        blocking(pack).await.map_err(|error| Failure::io("cannot pack the files", &error))?;
     Ok((file_body(file), length))
 }
 
 fn file_body(file: std::fs::File) -> Body {
-    client::streamed(ReaderStream::with_capacity(
-        tokio::fs::File::from_std(file),
-        1 << 20,
-    ))
+    client::streamed(ReaderStream::with_capacity(tokio::fs::File::from_std(file), 1 << 20))
 }
 
 fn blob_url(repository: &str, digest: &str) -> Url {
@@ -52,9 +48,7 @@ pub async fn read_blob(
 ) -> Result<BoxStream<'static, io::Result<Bytes>>, Failure> {
     let request = client::request(Method::GET, blob_url(repository, digest), client::empty())?;
     let content = client.send(request).await?.into_body().into_data_stream();
-    Ok(content
-        .map_err(|error| io::Error::other(error.to_string()))
-        .boxed())
+    Ok(content.map_err(|error| io::Error::other(error.to_string())).boxed())
 }
 
 /// Uploads the rest of a file as a blob. The node verifies the digest.
@@ -70,9 +64,7 @@ pub async fn store_blob(
 
 /// Adds a blob of the repository `from` to another one, without copying it.
 pub async fn link_blob(client: &Client, repository: &str, digest: &str, from: &str) -> Result<(), Failure> {
-    client
-        .call(Method::PUT, blob_url(repository, digest).with("from", from))
-        .await
+    client.call(Method::PUT, blob_url(repository, digest).with("from", from)).await
 }
 
 /// Stores a manifest as `NAME:TAG`, and returns its digest.
@@ -94,39 +86,23 @@ pub async fn build(
     tag: &str,
 ) -> Result<String, Failure> {
     let split = |copy: &String| {
-        copy.rsplit_once(':')
-            .filter(|(_, to)| to.starts_with('/'))
-            .map(|(from, to)| (from.into(), to.into()))
+        copy.rsplit_once(':').filter(|(_, to)| to.starts_with('/')).map(|(from, to)| (from.into(), to.into()))
     };
     let paths = copies
         .iter()
         .map(split)
         .collect::<Option<_>>()
         .ok_or_else(|| Failure::usage("a copy must be SOURCE:/DESTINATION"))?;
-    let url = url("build")
-        .with("from", from)
-        .with("tag", tag)
-        .with("architecture", stead_engine::architecture());
-    client::read(
-        client
-            .send(client::request(
-                Method::POST,
-                url,
-                pack(root, paths, false).await?.0,
-            )?)
-            .await?,
-    )
-    .await
+    let url =
+        url("build").with("from", from).with("tag", tag).with("architecture", stead_engine::architecture());
+    client::read(client.send(client::request(Method::POST, url, pack(root, paths, false).await?.0)?).await?)
+        .await
 }
 
 /// Unpacks an image for this machine.
 pub async fn pull(client: &Client, engine: &Engine, reference: &str) -> Result<Image, Failure> {
     let image: Image = client
-        .get(
-            url("resolve")
-                .with("reference", reference)
-                .with("architecture", stead_engine::architecture()),
-        )
+        .get(url("resolve").with("reference", reference).with("architecture", stead_engine::architecture()))
         .await?;
     for (index, layer) in image.layers.iter().enumerate() {
         let lower = &image.layers[..index];
@@ -134,10 +110,7 @@ pub async fn pull(client: &Client, engine: &Engine, reference: &str) -> Result<I
             continue;
         }
         let content = read_blob(client, &image.repository, &layer.digest).await?;
-        engine
-            .add_layer(lower, layer, content)
-            .await
-            .map_err(|error| Failure::io(reference, &error))?;
+        engine.add_layer(lower, layer, content).await.map_err(|error| Failure::io(reference, &error))?;
     }
     Ok(image)
 }

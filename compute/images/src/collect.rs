@@ -41,22 +41,13 @@ pub async fn run(images: Arc<Images>) {
 pub fn reachable(all: &BTreeMap<String, Content>, mut roots: Vec<String>) -> BTreeSet<String> {
     let (mut found, mut referrers) = (BTreeSet::new(), BTreeMap::<_, Vec<_>>::new());
     for (digest, content) in all {
-        if let Some(subject) = content
-            .manifest
-            .as_ref()
-            .and_then(|manifest| manifest.subject.as_ref())
-        {
+        if let Some(subject) = content.manifest.as_ref().and_then(|manifest| manifest.subject.as_ref()) {
             referrers.entry(subject).or_default().push(digest.clone());
         }
     }
     while let Some(digest) = roots.pop() {
         if let Some(content) = all.get(&digest).filter(|_| found.insert(digest.clone())) {
-            roots.extend(
-                content
-                    .manifest
-                    .iter()
-                    .flat_map(|manifest| manifest.references.clone()),
-            );
+            roots.extend(content.manifest.iter().flat_map(|manifest| manifest.references.clone()));
             roots.extend(referrers.get(&digest).into_iter().flatten().cloned());
         }
     }
@@ -78,20 +69,13 @@ impl Images {
                 content.condemned.is_none()
                     && (!is_old(content.at) || (content.manifest.is_some() && !untagged))
             };
-            let roots = all
-                .iter()
-                .filter(|(_, content)| is_root(content))
-                .map(|(digest, _)| digest.clone());
+            let roots = all.iter().filter(|(_, content)| is_root(content)).map(|(digest, _)| digest.clone());
             let live = reachable(
                 &all,
-                roots
-                    .chain(tags(&tables, &repository)?.into_iter().map(|(_, digest)| digest))
-                    .collect(),
+                roots.chain(tags(&tables, &repository)?.into_iter().map(|(_, digest)| digest)).collect(),
             );
             // A condemned manifest can still be revived, so its references must last as long.
-            let waiting = all
-                .iter()
-                .filter(|(_, content)| !content.condemned.is_some_and(is_old));
+            let waiting = all.iter().filter(|(_, content)| !content.condemned.is_some_and(is_old));
             let kept = reachable(&all, waiting.map(|(digest, _)| digest.clone()).collect());
             let mut garbage: Vec<_> = all.iter().filter(|(digest, _)| !live.contains(*digest)).collect();
             // If a batch is cut short, no manifest that remains has lost a blob.

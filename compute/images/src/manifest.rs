@@ -68,24 +68,17 @@ impl Document {
                 "invalid manifest: it needs schemaVersion 2, either config or manifests, and at most {MAX_REFERENCES} references"
             )));
         }
-        document
-            .references()
-            .chain(&document.subject)
-            .try_for_each(|link| check_digest(&link.digest))?;
+        document.references().chain(&document.subject).try_for_each(|link| check_digest(&link.digest))?;
         Ok(document)
     }
 
     pub fn references(&self) -> impl Iterator<Item = &Descriptor> {
-        self.config
-            .iter()
-            .chain(self.layers.iter().chain(&self.manifests).flatten())
+        self.config.iter().chain(self.layers.iter().chain(&self.manifests).flatten())
     }
 
     pub fn links(&self) -> Result<state::Manifest, Failure> {
         let media_type =
-            self.media_type
-                .as_deref()
-                .unwrap_or(if self.config.is_some() { IMAGE } else { INDEX });
+            self.media_type.as_deref().unwrap_or(if self.config.is_some() { IMAGE } else { INDEX });
         if !MEDIA_TYPES.contains(&media_type) {
             return Err(invalid(format!("unsupported manifest type {media_type:.100}")));
         }

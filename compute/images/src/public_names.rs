@@ -63,11 +63,7 @@ impl Images {
             Ok(Err(problem)) => Failure::from(problem).message,
             Err(elapsed) => elapsed.to_string(),
         };
-        tracing::warn!(
-            repository,
-            error,
-            "cannot check whether a new repository hides a public image"
-        );
+        tracing::warn!(repository, error, "cannot check whether a new repository hides a public image");
         Ok(false)
     }
 }

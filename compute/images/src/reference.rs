@@ -14,9 +14,7 @@ pub fn check_digest(digest: &str) -> Result<(), Failure> {
         .strip_prefix("sha256:")
         .is_some_and(|hex| hex.len() == 64 && hex.bytes().all(|c| matches!(c, b'0'..=b'9' | b'a'..=b'f')));
     is_valid.then_some(()).ok_or_else(|| {
-        invalid(format!(
-            "invalid digest {digest:.80}: expected sha256: and 64 hexadecimal digits"
-        ))
+        invalid(format!("invalid digest {digest:.80}: expected sha256: and 64 hexadecimal digits"))
     })
 }
 
@@ -30,9 +28,7 @@ pub fn check_repository(name: &str) -> Result<(), Failure> {
     };
     let is_valid = name.len() <= 255 && name.split('/').all(is_segment);
     is_valid.then_some(()).ok_or_else(|| {
-        invalid(format!(
-            "invalid repository name {name:.255}: use lowercase letters, digits and . _ - /"
-        ))
+        invalid(format!("invalid repository name {name:.255}: use lowercase letters, digits and . _ - /"))
     })
 }
 
@@ -44,28 +40,20 @@ pub fn is_digest(version: &str) -> bool {
 pub fn check_version(version: &str) -> Result<(), Failure> {
     let is_tag = (1..=128).contains(&version.len())
         && !version.starts_with(['.', '-'])
-        && version
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+        && version.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
     match is_digest(version) {
         true => check_digest(version),
         false => is_tag.then_some(()).ok_or_else(|| {
-            invalid(format!(
-                "invalid tag \"{version:.128}\": use 1 to 128 letters, digits and . _ -"
-            ))
+            invalid(format!("invalid tag \"{version:.128}\": use 1 to 128 letters, digits and . _ -"))
         }),
     }
 }
 
 /// Splits `NAME[:TAG][@DIGEST]` into the name and the digest or tag. The name may start with a host and port.
 pub fn split(reference: &str) -> Result<(&str, &str), Failure> {
-    let (rest, digest) = reference
-        .split_once('@')
-        .map_or((reference, None), |(rest, digest)| (rest, Some(digest)));
-    let (name, tag) = rest
-        .rsplit_once(':')
-        .filter(|(_, tag)| !tag.contains('/'))
-        .unwrap_or((rest, "latest"));
+    let (rest, digest) =
+        reference.split_once('@').map_or((reference, None), |(rest, digest)| (rest, Some(digest)));
+    let (name, tag) = rest.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).unwrap_or((rest, "latest"));
     let version = digest.unwrap_or(tag);
     check_version(version).map(|()| (name, version))
 }

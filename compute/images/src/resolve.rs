@@ -34,12 +34,7 @@ pub struct Summary {
 }
 
 fn texts(value: &Value) -> Vec<String> {
-    value
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(|text| Some(text.as_str()?.to_owned()))
-        .collect()
+    value.as_array().into_iter().flatten().filter_map(|text| Some(text.as_str()?.to_owned())).collect()
 }
 
 impl Images {
@@ -65,9 +60,8 @@ impl Images {
             "" if self.upstream(&hub)?.is_some() || exists(&hub)? => hub,
             "" => return Err(not_found(format_args!("image {name:.255}"))),
             _ => {
-                return Err(not_found(format_args!("image {path:.255}")).next(format!(
-                    "push it to the cluster, or add {host:.255} to images.upstreams"
-                )));
+                return Err(not_found(format_args!("image {path:.255}"))
+                    .next(format!("push it to the cluster, or add {host:.255} to images.upstreams")));
             }
         })
     }
@@ -103,10 +97,8 @@ impl Images {
     ) -> Result<Vec<Variant>, Failure> {
         let (name, version) = split(reference)?;
         let repository = self.readable_repository(caller, name).await?;
-        let (mut manifests, mut variants) = (
-            vec![self.document(caller, &repository, version).await?],
-            Vec::new(),
-        );
+        let (mut manifests, mut variants) =
+            (vec![self.document(caller, &repository, version).await?], Vec::new());
         if let Some(children) = manifests[0].1.manifests.take() {
             manifests.clear();
             for architecture in wanted {
@@ -120,24 +112,15 @@ impl Images {
             }
         }
         for (digest, manifest) in manifests {
-            let link = manifest
-                .config
-                .as_ref()
-                .ok_or_else(|| invalid(format!("{reference} has a nested index")))?;
-            let bytes = self
-                .read_small(self.blob(caller, &repository, &link.digest).await?)
-                .await?;
+            let link =
+                manifest.config.as_ref().ok_or_else(|| invalid(format!("{reference} has a nested index")))?;
+            let bytes = self.read_small(self.blob(caller, &repository, &link.digest).await?).await?;
             let configuration = serde_json::from_slice::<Value>(&bytes)
                 .ok()
                 .filter(|configuration| configuration["os"] == "linux");
             let configuration =
                 configuration.ok_or_else(|| invalid(format!("{reference} is not a Linux image")))?;
-            variants.push(Variant {
-                repository: repository.clone(),
-                digest,
-                manifest,
-                configuration,
-            });
+            variants.push(Variant { repository: repository.clone(), digest, manifest, configuration });
         }
         match variants.is_empty() {
             true => Err(not_found(format_args!(
@@ -155,15 +138,8 @@ impl Images {
         reference: &'a str,
         architectures: &'a BTreeSet<String>,
     ) -> BoxFuture<'a, Result<BTreeMap<String, Summary>, Failure>> {
-        let summarize = |Variant {
-                             digest,
-                             configuration,
-                             ..
-                         }| {
-            let volumes = configuration["config"]["Volumes"]
-                .as_object()
-                .into_iter()
-                .flatten();
+        let summarize = |Variant { digest, configuration, .. }| {
+            let volumes = configuration["config"]["Volumes"].as_object().into_iter().flatten();
             let volumes = volumes.map(|(path, _)| path.clone()).collect();
             let architecture = configuration["architecture"].as_str().unwrap_or_default();
             (architecture.to_owned(), Summary { digest, volumes })
@@ -192,45 +168,28 @@ impl Images {
     ) -> BoxFuture<'a, Result<BTreeMap<String, Image>, Failure>> {
         Box::pin(async move {
             let mut images = BTreeMap::new();
-            for Variant {
-                repository,
-                digest,
-                manifest,
-                configuration,
-            } in self.variants(caller, reference, architectures).await?
+            for Variant { repository, digest, manifest, configuration } in
+                self.variants(caller, reference, architectures).await?
             {
                 let (links, mut layers) = (manifest.layers.unwrap_or_default(), Vec::new());
                 if links.len() > MAX_LAYERS {
-                    return Err(invalid(format!(
-                        "{reference} exceeds the limit of {MAX_LAYERS} layers"
-                    )));
+                    return Err(invalid(format!("{reference} exceeds the limit of {MAX_LAYERS} layers")));
                 }
                 for link in links {
                     let Blob { cid, size } = self.blob(caller, &repository, &link.digest).await?;
-                    layers.push(Layer {
-                        digest: link.digest,
-                        cid: cid.to_string(),
-                        size,
-                    });
+                    layers.push(Layer { digest: link.digest, cid: cid.to_string(), size });
                 }
-                let (settings, text) = (&configuration["config"], |value: &Value| {
-                    value.as_str().unwrap_or_default().to_owned()
-                });
+                let (settings, text) =
+                    (&configuration["config"], |value: &Value| value.as_str().unwrap_or_default().to_owned());
                 let (check, variables) = (&settings["Healthcheck"], texts(&settings["Env"]));
-                let millis = |key| {
-                    check[key]
-                        .as_u64()
-                        .filter(|nanos| *nanos > 0)
-                        .map(|nanos| nanos / 1_000_000)
-                };
+                let millis =
+                    |key| check[key].as_u64().filter(|nanos| *nanos > 0).map(|nanos| nanos / 1_000_000);
                 let health = HealthCheck {
                     command: HealthCheck::command_of(&texts(&check["Test"])).ok(),
                     interval_millis: millis("Interval"),
                     timeout_millis: millis("Timeout"),
                     start_millis: millis("StartPeriod"),
-                    retries: check["Retries"]
-                        .as_u64()
-                        .and_then(|retries| retries.try_into().ok()),
+                    retries: check["Retries"].as_u64().and_then(|retries| retries.try_into().ok()),
                 };
                 let image = Image {
                     repository,

@@ -5,20 +5,25 @@ use stead_cli::Confirmation;
 use stead_module::Manifest;
 use stead_module::resources::{Item, Kind, Resource, Restore, Result, Retained, Scope, Stage, View};
 
-#[rustfmt::skip]
 pub fn declare(manifest: Manifest) -> Manifest {
     manifest
         .resource(Kind::new("image", Stage::Foundation, Repositories).tables(&[("content", Retained::Live)]))
         .declare(Confirmation::destroys("image rm", "This permanently deletes {reference}."))
-        .declare(Confirmation::destroys("image gc --untagged", "This permanently deletes all images without a tag."))
-        .sentences("image/{subject}", &[
-            ("stored?manifest", "stored image {subject}@{digest}"),
-            ("stored", "~stored a layer of image {subject} ({blob.size:size})"),
-            ("tagged?digest", "tagged {digest} as {subject}:{tag}"),
-            ("tagged", "deleted the tag {subject}:{tag}"),
-            ("condemned", "~found unused layers of image {subject}"),
-            ("removed", "removed layers or manifests of image {subject}"),
-        ])
+        .declare(Confirmation::destroys(
+            "image gc --untagged",
+            "This permanently deletes all images without a tag.",
+        ))
+        .sentences(
+            "image/{subject}",
+            &[
+                ("stored?manifest", "stored image {subject}@{digest}"),
+                ("stored", "~stored a layer of image {subject} ({blob.size:size})"),
+                ("tagged?digest", "tagged {digest} as {subject}:{tag}"),
+                ("tagged", "deleted the tag {subject}:{tag}"),
+                ("condemned", "~found unused layers of image {subject}"),
+                ("removed", "removed layers or manifests of image {subject}"),
+            ],
+        )
 }
 
 struct Repositories;
@@ -26,20 +31,14 @@ struct Repositories;
 #[stead_module::async_trait]
 impl Resource for Repositories {
     fn list(&self, view: &View) -> Result<Vec<Item>> {
-        Ok(view
-            .rows(&REPOSITORIES)?
-            .into_iter()
-            .map(|(name, _)| Item::named(name))
-            .collect())
+        Ok(view.rows(&REPOSITORIES)?.into_iter().map(|(name, _)| Item::named(name)).collect())
     }
 
     async fn restore(&self, scope: &Scope, backup: &Restore, item: &Item, name: &str) -> Result {
         crate::reference::check_repository(name)?;
         let (view, revision) = (backup.view(scope), scope.view().tables()?.revision(name)?);
         for (row, content) in view.rows(&CONTENT)? {
-            let Some(digest) = row
-                .strip_prefix(&key(&item.name, ""))
-                .filter(|_| content.condemned.is_none())
+            let Some(digest) = row.strip_prefix(&key(&item.name, "")).filter(|_| content.condemned.is_none())
             else {
                 continue;
             };
@@ -48,29 +47,17 @@ impl Resource for Repositories {
             transaction.reuse(name, revision, [content.blob.cid]);
             transaction.append(
                 name,
-                &Stored {
-                    digest: digest.to_owned(),
-                    blob: content.blob,
-                    manifest: content.manifest,
-                },
+                &Stored { digest: digest.to_owned(), blob: content.blob, manifest: content.manifest },
             )?;
             backup.stage(transaction).await?;
         }
         for (row, digest) in view.rows(&TAGS)? {
-            let Some((_, tag)) = row
-                .rsplit_once(':')
-                .filter(|(repository, _)| *repository == item.name)
+            let Some((_, tag)) = row.rsplit_once(':').filter(|(repository, _)| *repository == item.name)
             else {
                 continue;
             };
             let mut transaction = scope.transaction();
-            transaction.append(
-                name,
-                &Tagged {
-                    tag: tag.to_owned(),
-                    digest: Some(digest),
-                },
-            )?;
+            transaction.append(name, &Tagged { tag: tag.to_owned(), digest: Some(digest) })?;
             backup.stage(transaction).await?;
         }
         Ok(())

@@ -47,11 +47,7 @@ pub fn key(repository: &str, digest: &str) -> String {
 }
 
 fn count(tables: &mut Writer<'_, '_>, repository: &str, change: i64) -> Result<(), StateError> {
-    match tables
-        .get(&REPOSITORIES, repository)?
-        .unwrap_or(0)
-        .saturating_add_signed(change)
-    {
+    match tables.get(&REPOSITORIES, repository)?.unwrap_or(0).saturating_add_signed(change) {
         0 => tables.remove(&REPOSITORIES, repository),
         count => tables.put(&REPOSITORIES, repository, &count),
     }
@@ -62,12 +58,7 @@ fn revive(tables: &mut Writer<'_, '_>, repository: &str, mut digests: Vec<String
     while let Some(digest) = digests.pop() {
         let key = key(repository, &digest);
         if let Some(mut content) = tables.get(&CONTENT, &key)?.filter(|_| visited.insert(digest)) {
-            digests.extend(
-                content
-                    .manifest
-                    .iter()
-                    .flat_map(|manifest| manifest.references.clone()),
-            );
+            digests.extend(content.manifest.iter().flat_map(|manifest| manifest.references.clone()));
             if content.condemned.take().is_some() {
                 tables.put(&CONTENT, key, &content)?;
             }
@@ -79,26 +70,14 @@ fn revive(tables: &mut Writer<'_, '_>, repository: &str, mut digests: Vec<String
 pub fn schema() -> Schema {
     Schema::new(1)
         .on::<Stored>(|tables, event| {
-            let (
-                repository,
-                Stored {
-                    digest,
-                    blob,
-                    manifest,
-                },
-            ) = (&event.subject, event.data);
+            let (repository, Stored { digest, blob, manifest }) = (&event.subject, event.data);
             let old = tables.get(&CONTENT, key(repository, &digest))?;
             count(tables, repository, old.is_none().into())?;
             let manifest = manifest.or(old.and_then(|old| old.manifest));
             tables.put(
                 &CONTENT,
                 key(repository, &digest),
-                &Content {
-                    blob,
-                    manifest,
-                    at: event.at,
-                    condemned: None,
-                },
+                &Content { blob, manifest, at: event.at, condemned: None },
             )?;
             revive(tables, repository, vec![digest])
         })
@@ -110,21 +89,9 @@ pub fn schema() -> Schema {
             }
         })
         .on::<Condemned>(|tables, event| {
-            for key in event
-                .data
-                .digests
-                .iter()
-                .map(|digest| key(&event.subject, digest))
-            {
+            for key in event.data.digests.iter().map(|digest| key(&event.subject, digest)) {
                 if let Some(content) = tables.get(&CONTENT, &key)? {
-                    tables.put(
-                        &CONTENT,
-                        key,
-                        &Content {
-                            condemned: Some(event.at),
-                            ..content
-                        },
-                    )?;
+                    tables.put(&CONTENT, key, &Content { condemned: Some(event.at), ..content })?;
                 }
             }
             Ok(())
@@ -137,12 +104,7 @@ pub fn schema() -> Schema {
                     tables.remove(&TAGS, tag)?;
                 }
             }
-            for key in event
-                .data
-                .digests
-                .iter()
-                .map(|digest| key(&event.subject, digest))
-            {
+            for key in event.data.digests.iter().map(|digest| key(&event.subject, digest)) {
                 if tables.get(&CONTENT, &key)?.is_some() {
                     tables.remove(&CONTENT, key)?;
                     count(tables, &event.subject, -1)?;

@@ -48,10 +48,7 @@ pub fn not_found(what: impl std::fmt::Display) -> Failure {
 
 pub fn check_content(expected: &str, actual: &str) -> Result<(), Failure> {
     (expected == actual).then_some(()).ok_or_else(|| {
-        Failure::new(
-            DIGEST_MISMATCH,
-            format!("the content has the digest {actual}, not {expected:.80}"),
-        )
+        Failure::new(DIGEST_MISMATCH, format!("the content has the digest {actual}, not {expected:.80}"))
     })
 }
 
@@ -90,24 +87,11 @@ impl Upload {
         let actual = format!("sha256:{}", hex::encode(self.hash.finalize()));
         check_content(digest.unwrap_or(&actual), &actual)?;
         drop(self.sender);
-        let (mut transaction, blob) = self
-            .writer
-            .await
-            .map_err(|error| Failure::new(codes::INTERNAL, error.to_string()))??;
-        transaction.append(
-            &self.repository,
-            &Stored {
-                digest: actual.clone(),
-                blob,
-                manifest: None,
-            },
-        )?;
+        let (mut transaction, blob) =
+            self.writer.await.map_err(|error| Failure::new(codes::INTERNAL, error.to_string()))??;
+        transaction.append(&self.repository, &Stored { digest: actual.clone(), blob, manifest: None })?;
         transaction.commit().await?;
-        Ok(Descriptor {
-            digest: actual,
-            size: blob.size,
-            ..Descriptor::default()
-        })
+        Ok(Descriptor { digest: actual, size: blob.size, ..Descriptor::default() })
     }
 }
 
@@ -125,17 +109,13 @@ impl Images {
     }
 
     pub(crate) fn authorize_read(&self, caller: &Caller, repository: &str) -> Result<(), Failure> {
-        self.host
-            .context()
-            .authorize_granted(caller, Operation::read(READ, repository))?;
+        self.host.context().authorize_granted(caller, Operation::read(READ, repository))?;
         check_repository(repository)
     }
 
     /// Fails unless the caller may change the repository. Only its upstream adds to a cached one.
     pub fn authorize_write(&self, caller: &Caller, repository: &str, adds: bool) -> Result<(), Failure> {
-        self.host
-            .context()
-            .authorize_granted(caller, Operation::write(WRITE, repository))?;
+        self.host.context().authorize_granted(caller, Operation::write(WRITE, repository))?;
         match self.upstream(repository)?.filter(|_| adds) {
             Some(_) => Err(Failure::new(
                 codes::ACCESS_DENIED,
@@ -168,8 +148,7 @@ impl Images {
 
     /// Looks up a blob, and fetches it first if the repository is a cache.
     pub async fn blob(&self, caller: &Caller, repository: &str, digest: &str) -> Result<Blob, Failure> {
-        self.authorize_read(caller, repository)
-            .and(check_digest(digest))?;
+        self.authorize_read(caller, repository).and(check_digest(digest))?;
         if self.find(repository, digest).await?.is_none()
             && let Some(upstream) = self.upstream(repository)?
         {
@@ -190,13 +169,10 @@ impl Images {
         repository: &str,
         version: &str,
     ) -> Result<(String, Content), Failure> {
-        self.authorize_read(caller, repository)
-            .and(check_version(version))?;
+        self.authorize_read(caller, repository).and(check_version(version))?;
         let is_manifest = |(_, content): &(String, Content)| content.manifest.is_some();
         let mut found = self.find(repository, version).await?.filter(is_manifest);
-        if let Some(upstream) = self
-            .upstream(repository)?
-            .filter(|_| found.is_none() || !is_digest(version))
+        if let Some(upstream) = self.upstream(repository)?.filter(|_| found.is_none() || !is_digest(version))
         {
             match self
                 .fetch_manifest(
@@ -245,31 +221,20 @@ impl Images {
 
     /// Starts receiving a blob.
     pub fn upload(&self, caller: &Caller, repository: &str) -> Result<Upload, Failure> {
-        self.authorize_write(caller, repository, true)
-            .map(|()| self.start_upload(caller, repository))
+        self.authorize_write(caller, repository, true).map(|()| self.start_upload(caller, repository))
     }
 
     pub(crate) fn start_upload(&self, caller: &Caller, repository: &str) -> Upload {
         let ((sender, receiver), mut transaction) =
             (mpsc::channel(16), self.host.state().transaction(caller));
         let write = async move {
-            let blob = transaction
-                .put_blob(StreamReader::new(receiver.map(Ok::<Bytes, std::io::Error>)))
-                .await?;
+            let blob =
+                transaction.put_blob(StreamReader::new(receiver.map(Ok::<Bytes, std::io::Error>))).await?;
             Ok((transaction, blob))
         };
-        let writer = AbortOnDropHandle::new(self.host.tasks().spawn(
-            TaskKind::Background,
-            "image upload",
-            write,
-        ));
-        Upload {
-            sender,
-            writer,
-            repository: repository.to_owned(),
-            hash: Sha256::new(),
-            size: 0,
-        }
+        let writer =
+            AbortOnDropHandle::new(self.host.tasks().spawn(TaskKind::Background, "image upload", write));
+        Upload { sender, writer, repository: repository.to_owned(), hash: Sha256::new(), size: 0 }
     }
 
     /// Links a blob of another repository, without copying it.
@@ -280,22 +245,13 @@ impl Images {
         from: &str,
         digest: &str,
     ) -> Result<(), Failure> {
-        self.authorize_write(caller, repository, true)
-            .and(self.authorize_read(caller, from))?;
+        self.authorize_write(caller, repository, true).and(self.authorize_read(caller, from))?;
         loop {
             let (tables, mut transaction) = (self.tables().await?, self.host.state().transaction(caller));
-            let Content { blob, .. } = tables
-                .get(&CONTENT, key(from, digest))?
-                .ok_or_else(|| not_found(digest))?;
+            let Content { blob, .. } =
+                tables.get(&CONTENT, key(from, digest))?.ok_or_else(|| not_found(digest))?;
             transaction.reuse(from, tables.revision(from)?, [blob.cid]);
-            transaction.append(
-                repository,
-                &Stored {
-                    digest: digest.to_owned(),
-                    blob,
-                    manifest: None,
-                },
-            )?;
+            transaction.append(repository, &Stored { digest: digest.to_owned(), blob, manifest: None })?;
             match transaction.commit().await {
                 Err(StateError::Conflict) => {}
                 result => return Ok(result.map(drop)?),
@@ -311,11 +267,9 @@ impl Images {
         version: &str,
         bytes: &[u8],
     ) -> Result<(String, Option<String>), Failure> {
-        self.authorize_write(caller, repository, true)
-            .and(check_version(version))?;
+        self.authorize_write(caller, repository, true).and(check_version(version))?;
         self.check_public_name(caller, repository, version).await?;
-        self.store_manifest(caller, repository, version, bytes, true)
-            .await
+        self.store_manifest(caller, repository, version, bytes, true).await
     }
 
     pub(crate) fn store_manifest<'a>(
@@ -332,10 +286,7 @@ impl Images {
             let links = document.links()?;
             loop {
                 let (tables, mut transaction) = (self.tables().await?, self.host.state().transaction(caller));
-                for link in document
-                    .references()
-                    .filter(|link| is_complete && link.urls.is_none())
-                {
+                for link in document.references().filter(|link| is_complete && link.urls.is_none()) {
                     let content = tables
                         .get(&CONTENT, key(repository, &link.digest))?
                         .filter(|content| document.config.is_some() || content.manifest.is_some());
@@ -357,19 +308,12 @@ impl Images {
                 let blob = transaction.put_blob(bytes).await?;
                 transaction.append(
                     repository,
-                    &Stored {
-                        digest: digest.clone(),
-                        blob,
-                        manifest: Some(links.clone()),
-                    },
+                    &Stored { digest: digest.clone(), blob, manifest: Some(links.clone()) },
                 )?;
                 if !is_digest(version) {
                     transaction.append(
                         repository,
-                        &Tagged {
-                            tag: version.to_owned(),
-                            digest: Some(digest.clone()),
-                        },
+                        &Tagged { tag: version.to_owned(), digest: Some(digest.clone()) },
                     )?;
                 }
                 match transaction.commit().await {
@@ -382,23 +326,14 @@ impl Images {
 
     /// Deletes a tag, or content that no manifest refers to.
     pub async fn delete(&self, caller: &Caller, repository: &str, version: &str) -> Result<(), Failure> {
-        self.authorize_write(caller, repository, false)
-            .and(check_version(version))?;
-        let (revision, mut transaction) = (
-            self.tables().await?.revision(repository)?,
-            self.host.state().transaction(caller),
-        );
+        self.authorize_write(caller, repository, false).and(check_version(version))?;
+        let (revision, mut transaction) =
+            (self.tables().await?.revision(repository)?, self.host.state().transaction(caller));
         self.find(repository, version)
             .await?
             .ok_or_else(|| not_found(format_args!("{version} of {repository}")))?;
         if !is_digest(version) {
-            transaction.append(
-                repository,
-                &Tagged {
-                    tag: version.to_owned(),
-                    digest: None,
-                },
-            )?;
+            transaction.append(repository, &Tagged { tag: version.to_owned(), digest: None })?;
             return Ok(transaction.commit().await.map(drop)?);
         }
         let refers = |content: &Content| {
@@ -407,20 +342,14 @@ impl Images {
                 .as_ref()
                 .is_some_and(|manifest| manifest.references.iter().any(|digest| digest == version))
         };
-        if let Some((user, _)) = contents(&self.tables().await?, repository)?
-            .iter()
-            .find(|(_, content)| refers(content))
+        if let Some((user, _)) =
+            contents(&self.tables().await?, repository)?.iter().find(|(_, content)| refers(content))
         {
             return Err(invalid(format!("the manifest {user} refers to {version}"))
                 .next("delete that manifest first"));
         }
         transaction.expect(repository, revision);
-        transaction.append(
-            repository,
-            &Removed {
-                digests: vec![version.to_owned()],
-            },
-        )?;
+        transaction.append(repository, &Removed { digests: vec![version.to_owned()] })?;
         Ok(transaction.commit().await.map(drop)?)
     }
 
@@ -433,9 +362,7 @@ impl Images {
             .scan(&REPOSITORIES, b"", None, usize::MAX)?
             .into_iter()
             .map(|(name, _)| String::from_utf8_lossy(&name).into_owned());
-        Ok(names
-            .filter(|name| self.authorize_read(caller, name).is_ok())
-            .collect())
+        Ok(names.filter(|name| self.authorize_read(caller, name).is_ok()).collect())
     }
 
     /// A repository's tags and their digests, in order.
@@ -455,28 +382,14 @@ impl Images {
         repository: &str,
         digest: &str,
     ) -> Result<Vec<Descriptor>, Failure> {
-        self.authorize_read(caller, repository)
-            .and(check_digest(digest))?;
+        self.authorize_read(caller, repository).and(check_digest(digest))?;
         let (mut found, all) = (Vec::new(), contents(&self.tables().await?, repository)?);
-        for (
-            own,
-            Content {
-                blob,
-                manifest,
-                condemned,
-                ..
-            },
-        ) in all
-        {
+        for (own, Content { blob, manifest, condemned, .. }) in all {
             if let Some(manifest) =
                 manifest.filter(|manifest| manifest.subject.as_deref() == Some(digest) && condemned.is_none())
             {
-                let Document {
-                    artifact_type,
-                    config,
-                    annotations,
-                    ..
-                } = Document::parse(&self.read_small(blob).await?)?;
+                let Document { artifact_type, config, annotations, .. } =
+                    Document::parse(&self.read_small(blob).await?)?;
                 let artifact_type = artifact_type.or(config.map(|config| config.media_type));
                 found.push(Descriptor {
                     media_type: manifest.media_type,
@@ -494,25 +407,14 @@ impl Images {
 
 fn suffixes<V>(rows: Vec<(impl AsRef<[u8]>, V)>, repository: &str) -> Vec<(String, V)> {
     rows.into_iter()
-        .map(|(key, row)| {
-            (
-                String::from_utf8_lossy(&key.as_ref()[repository.len() + 1..]).into_owned(),
-                row,
-            )
-        })
+        .map(|(key, row)| (String::from_utf8_lossy(&key.as_ref()[repository.len() + 1..]).into_owned(), row))
         .collect()
 }
 
 pub fn tags(tables: &Reader, repository: &str) -> Result<Vec<(String, String)>, Failure> {
-    Ok(suffixes(
-        tables.scan(&TAGS, format!("{repository}:").as_bytes(), None, usize::MAX)?,
-        repository,
-    ))
+    Ok(suffixes(tables.scan(&TAGS, format!("{repository}:").as_bytes(), None, usize::MAX)?, repository))
 }
 
 pub fn contents(tables: &Reader, repository: &str) -> Result<Vec<(String, Content)>, Failure> {
-    Ok(suffixes(
-        tables.scan(&CONTENT, key(repository, "").as_bytes(), None, usize::MAX)?,
-        repository,
-    ))
+    Ok(suffixes(tables.scan(&CONTENT, key(repository, "").as_bytes(), None, usize::MAX)?, repository))
 }

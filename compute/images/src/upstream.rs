@@ -66,11 +66,7 @@ impl Upstream {
             && TcpEndpoint::from_url(&url).is_ok();
         let url = Url::parse(&url).ok().filter(|_| is_valid);
         let url = url.ok_or("images.upstreams: each entry must be a host name with a dot, optionally followed by =https://HOST[:PORT]")?;
-        Ok(Self {
-            name: name.to_owned(),
-            url,
-            is_private: entry.contains('='),
-        })
+        Ok(Self { name: name.to_owned(), url, is_private: entry.contains('=') })
     }
 
     fn failure(&self, problem: impl std::fmt::Display) -> Failure {
@@ -79,11 +75,7 @@ impl Upstream {
 }
 
 fn header<B>(response: &Response<B>, name: impl header::AsHeaderName) -> &str {
-    response
-        .headers()
-        .get(name)
-        .and_then(|value| value.to_str().ok())
-        .unwrap_or_default()
+    response.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
 /// A parameter of a `WWW-Authenticate` challenge, with or without quotes.
@@ -111,10 +103,7 @@ pub(crate) struct Problem {
 
 impl From<Failure> for Problem {
     fn from(failure: Failure) -> Self {
-        Self {
-            failure,
-            is_temporary: true,
-        }
+        Self { failure, is_temporary: true }
     }
 }
 
@@ -125,10 +114,7 @@ impl From<Problem> for Failure {
 }
 
 fn permanent(failure: Failure) -> Problem {
-    Problem {
-        failure,
-        is_temporary: false,
-    }
+    Problem { failure, is_temporary: false }
 }
 
 impl Images {
@@ -136,11 +122,8 @@ impl Images {
     pub(crate) fn upstream(&self, repository: &str) -> Result<Option<Upstream>, Failure> {
         let entries = self.host.settings::<Settings>()?.upstreams;
         let mut upstreams = entries.iter().filter_map(|entry| Upstream::parse(entry).ok());
-        Ok(upstreams.find(|upstream| {
-            repository
-                .split_once('/')
-                .is_some_and(|(first, _)| first == upstream.name)
-        }))
+        Ok(upstreams
+            .find(|upstream| repository.split_once('/').is_some_and(|(first, _)| first == upstream.name)))
     }
 
     /// Follows redirects. Credentials go only to their own origin. Returns the last URL too.
@@ -157,31 +140,24 @@ impl Images {
             let mut endpoint =
                 TcpEndpoint::from_url(url.as_str()).map_err(|error| upstream.failure(error))?;
             endpoint.allow_private = upstream.is_private;
-            proxies
-                .apply(&mut endpoint)
-                .map_err(|error| upstream.failure(error))?;
+            proxies.apply(&mut endpoint).map_err(|error| upstream.failure(error))?;
             if !endpoint.tls && upstream.url.scheme() == "https" {
                 return Err(upstream.failure("it redirects to plain HTTP"));
             }
-            let mut request = Request::builder()
-                .method(method)
-                .uri(&url[Position::BeforePath..Position::AfterQuery]);
-            request = request
-                .header(header::ACCEPT, MEDIA_TYPES.join(", "))
-                .header(header::USER_AGENT, "stead");
+            let mut request =
+                Request::builder().method(method).uri(&url[Position::BeforePath..Position::AfterQuery]);
+            request =
+                request.header(header::ACCEPT, MEDIA_TYPES.join(", ")).header(header::USER_AGENT, "stead");
             if offset > 0 {
                 request = request.header(header::RANGE, format!("bytes={offset}-"));
             }
             if let Some((_, value)) = authorization.filter(|(origin, _)| url.origin() == *origin) {
                 request = request.header(header::AUTHORIZATION, value);
             }
-            let request = request
-                .body(Full::default())
-                .map_err(|error| upstream.failure(error))?;
+            let request = request.body(Full::default()).map_err(|error| upstream.failure(error))?;
             let client: HttpClient = HttpClient::new(Endpoint::Tcp(endpoint), self.host.tasks().clone());
-            let response = timeout(TIMEOUT, client.send(request))
-                .await
-                .map_err(|_| upstream.failure("timeout"))?;
+            let response =
+                timeout(TIMEOUT, client.send(request)).await.map_err(|_| upstream.failure("timeout"))?;
             let response = response.map_err(|error| upstream.failure(error))?;
             if response.status() == StatusCode::TOO_MANY_REQUESTS {
                 return Err(upstream.failure(format_args!(
@@ -193,9 +169,7 @@ impl Images {
             if !response.status().is_redirection() {
                 return Ok((url, response));
             }
-            url = url
-                .join(header(&response, header::LOCATION))
-                .map_err(|error| upstream.failure(error))?;
+            url = url.join(header(&response, header::LOCATION)).map_err(|error| upstream.failure(error))?;
         }
         Err(upstream.failure("too many redirects"))
     }
@@ -217,18 +191,16 @@ impl Images {
         path: &str,
     ) -> Result<Option<String>, Failure> {
         let accounts = self.host.registry().service::<Accounts>();
-        let credentials = accounts
-            .filter(|_| url.origin() == upstream.url.origin())
-            .and_then(|accounts| {
-                accounts
-                    .secret(&self.system, None, &format!("registry-{}", upstream.name))
-                    .inspect_err(|error| {
-                        if error.status.is_server_error() {
-                            tracing::warn!(%error, "cannot read registry credentials; pulling anonymously");
-                        }
-                    })
-                    .ok()
-            });
+        let credentials = accounts.filter(|_| url.origin() == upstream.url.origin()).and_then(|accounts| {
+            accounts
+                .secret(&self.system, None, &format!("registry-{}", upstream.name))
+                .inspect_err(|error| {
+                    if error.status.is_server_error() {
+                        tracing::warn!(%error, "cannot read registry credentials; pulling anonymously");
+                    }
+                })
+                .ok()
+        });
         let basic = credentials.map(|text| format!("Basic {}", BASE64_STANDARD.encode(text.trim())));
         let Some(realm) =
             parameter(challenge, "realm").filter(|_| challenge.to_ascii_lowercase().starts_with("bearer"))
@@ -247,12 +219,8 @@ impl Images {
             return Err(upstream.failure(format_args!("its token server returned {}", response.status())));
         }
         let answer: Value = serde_json::from_slice(&self.read(upstream, response).await?).unwrap_or_default();
-        let mut tokens = ["token", "access_token"]
-            .into_iter()
-            .filter_map(|key| answer[key].as_str());
-        Ok(tokens
-            .find(|token| !token.is_empty())
-            .map(|token| format!("Bearer {token}")))
+        let mut tokens = ["token", "access_token"].into_iter().filter_map(|key| answer[key].as_str());
+        Ok(tokens.find(|token| !token.is_empty()).map(|token| format!("Bearer {token}")))
     }
 
     fn cached_token(&self, repository: &str) -> Option<Authorization> {
@@ -321,24 +289,16 @@ impl Images {
         // Docker Hub does not count a HEAD request against its rate limit.
         if let Some(cached) = cached
             && header(
-                &self
-                    .get(upstream, Method::HEAD, repository, ("manifests", version), 0)
-                    .await?,
+                &self.get(upstream, Method::HEAD, repository, ("manifests", version), 0).await?,
                 "docker-content-digest",
             ) == cached
         {
             return Ok(());
         }
         let bytes = self
-            .read(
-                upstream,
-                self.get(upstream, Method::GET, repository, ("manifests", version), 0)
-                    .await?,
-            )
+            .read(upstream, self.get(upstream, Method::GET, repository, ("manifests", version), 0).await?)
             .await?;
-        self.store_manifest(&self.system, repository, version, &bytes, false)
-            .await
-            .map(drop)
+        self.store_manifest(&self.system, repository, version, &bytes, false).await.map(drop)
     }
 
     /// Lists all tags of a repository. An incomplete list is an error, because it may lack the newest tag.
@@ -374,19 +334,12 @@ impl Images {
         digest: &str,
         upload: &mut Upload,
     ) -> Result<(), Problem> {
-        let response = self
-            .get(upstream, Method::GET, repository, ("blobs", digest), upload.size)
-            .await?;
+        let response = self.get(upstream, Method::GET, repository, ("blobs", digest), upload.size).await?;
         // A server without ranges starts again.
-        let mut repeated = if response.status() == StatusCode::OK {
-            upload.size
-        } else {
-            0
-        };
+        let mut repeated = if response.status() == StatusCode::OK { upload.size } else { 0 };
         let mut content = response.into_body().into_data_stream();
-        while let Some(part) = timeout(TIMEOUT, content.next())
-            .await
-            .map_err(|_| upstream.failure("timeout"))?
+        while let Some(part) =
+            timeout(TIMEOUT, content.next()).await.map_err(|_| upstream.failure("timeout"))?
         {
             let mut part = part
                 .map_err(|error| upstream.failure(format_args!("the download was interrupted: {error}")))?;
@@ -405,10 +358,8 @@ impl Images {
         digest: &str,
     ) -> Result<(), Failure> {
         let (mut upload, mut attempts, mut received) = (self.start_upload(&self.system, repository), 0, 0);
-        while let Err(Problem {
-            failure,
-            is_temporary,
-        }) = Box::pin(self.download(upstream, repository, digest, &mut upload)).await
+        while let Err(Problem { failure, is_temporary }) =
+            Box::pin(self.download(upstream, repository, digest, &mut upload)).await
         {
             if upload.matches(digest) {
                 break;
@@ -418,13 +369,7 @@ impl Images {
             if !is_temporary || attempts >= MAX_ATTEMPTS {
                 return Err(failure);
             }
-            tracing::info!(
-                repository,
-                digest,
-                received,
-                error = failure.message,
-                "retrying a download"
-            );
+            tracing::info!(repository, digest, received, error = failure.message, "retrying a download");
             sleep(RETRY.delay(attempts, &self.host.context().rng)).await;
         }
         upload.finish(Some(digest)).await.map(drop)

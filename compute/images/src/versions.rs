@@ -22,8 +22,7 @@ impl Images {
         if let Some(upstream) = self.upstream(&repository)? {
             let cached = self.find(&repository, version).await?;
             let cached = cached.as_ref().map(|(digest, _)| digest.as_str());
-            self.fetch_manifest(&upstream, &repository, version, cached)
-                .await?;
+            self.fetch_manifest(&upstream, &repository, version, cached).await?;
         }
         let found = self.find(&repository, version).await?;
         let (digest, _) = found.ok_or_else(|| not_found(format_args!("image {repository}:{version}")))?;
@@ -112,9 +111,7 @@ mod tests {
     fn random_tags_are_ordered_consistently() {
         let rng = stead_runtime::Rng::seeded(1);
         for _ in 0..5000 {
-            let text = rng
-                .bytes::<40>()
-                .map(|byte| b"0129..v-  \xff"[usize::from(byte) % 11]);
+            let text = rng.bytes::<40>().map(|byte| b"0129..v-  \xff"[usize::from(byte) % 11]);
             super::fuzz_tags(&String::from_utf8_lossy(&text));
         }
     }

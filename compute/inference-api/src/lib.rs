@@ -37,13 +37,7 @@ pub struct Model {
 impl Model {
     /// A model that runs in the cluster.
     pub fn new(name: String, purpose: Purpose, fingerprint: String, context_tokens: u32) -> Self {
-        Self {
-            name,
-            purpose,
-            fingerprint,
-            context_tokens,
-            external: false,
-        }
+        Self { name, purpose, fingerprint, context_tokens, external: false }
     }
 }
 

@@ -22,21 +22,13 @@ const FAMILIES: [Prefixes; 4] = [
         query: "task: search result | query: ",
         passage: "title: none | text: ",
     },
-    Prefixes {
-        family: "nomic-embed-text",
-        query: "search_query: ",
-        passage: "search_document: ",
-    },
+    Prefixes { family: "nomic-embed-text", query: "search_query: ", passage: "search_document: " },
     Prefixes {
         family: "qwen3-embedding",
         query: "Instruct: Find the passages that answer the query\nQuery:",
         passage: "",
     },
-    Prefixes {
-        family: "e5",
-        query: "query: ",
-        passage: "passage: ",
-    },
+    Prefixes { family: "e5", query: "query: ", passage: "passage: " },
 ];
 
 impl Prefixes {
@@ -49,9 +41,7 @@ impl Prefixes {
 
     /// Adds the prefixes to the fingerprint of an embedding model, given its file name or remote name.
     pub fn add_to(model: &mut Model, origin: &str) {
-        let words = origin
-            .to_lowercase()
-            .replace(|one: char| !one.is_alphanumeric(), "-");
+        let words = origin.to_lowercase().replace(|one: char| !one.is_alphanumeric(), "-");
         let is_named = |known: &&Self| format!("-{words}-").contains(&format!("-{}-", known.family));
         if let Some(known) = FAMILIES.iter().find(is_named) {
             model.fingerprint += &format!("{SEPARATOR}{}", known.family);

@@ -50,11 +50,9 @@ impl Models {
 /// Makes `stead access check` agree with [`Models::authorize`].
 pub fn register(models: &Arc<Models>) {
     let this = models.clone();
-    models
-        .host
-        .provide(Arc::new(ModuleGrant::new(move |who, action, name| {
-            let model = this.find(name).ok().filter(|_| action == INVOKE)?;
-            let caller = Caller::new(who.clone(), Default::default());
-            this.authorize(&caller, name, &model).ok().map(str::to_owned)
-        })));
+    models.host.provide(Arc::new(ModuleGrant::new(move |who, action, name| {
+        let model = this.find(name).ok().filter(|_| action == INVOKE)?;
+        let caller = Caller::new(who.clone(), Default::default());
+        this.authorize(&caller, name, &model).ok().map(str::to_owned)
+    })));
 }

@@ -106,10 +106,7 @@ fn refusal(failure: Failure) -> ApiError {
         (REJECTED, StatusCode::BAD_REQUEST),
         (UNAVAILABLE, StatusCode::SERVICE_UNAVAILABLE),
     ];
-    let (status, error) = (
-        statuses.into_iter().find(|(code, _)| failure.is(*code)),
-        ApiError::from(failure),
-    );
+    let (status, error) = (statuses.into_iter().find(|(code, _)| failure.is(*code)), ApiError::from(failure));
     match status {
         Some((_, status)) => error.status(status),
         None => error,
@@ -154,24 +151,15 @@ fn describe(models: &Models, name: String, model: Model) -> Result<ModelInfo> {
 }
 
 async fn list(Service(models): Service<Models>) -> Result<Json<Vec<ModelInfo>>> {
-    let all = models
-        .list()?
-        .into_iter()
-        .map(|(name, model)| describe(&models, name, model));
+    let all = models.list()?.into_iter().map(|(name, model)| describe(&models, name, model));
     all.collect::<Result<_>>().map(Json)
 }
 
 async fn show(Service(models): Service<Models>, Path(name): Path<String>) -> Result<Json<ModelInfo>> {
     let (model, scheduler) = (models.find(&name)?, &models.scheduler);
-    let (mut info, snapshot) = (
-        describe(&models, name.clone(), model.clone())?,
-        scheduler.snapshot()?,
-    );
+    let (mut info, snapshot) = (describe(&models, name.clone(), model.clone())?, scheduler.snapshot()?);
     let server = snapshot.find(Kind::App, &model_app(&name)).ok();
-    info.problem = match (
-        &model.source,
-        server.filter(|app| server::is_current(app, &name, &model)),
-    ) {
+    info.problem = match (&model.source, server.filter(|app| server::is_current(app, &name, &model))) {
         (Source::External(server), _) => models.check_external(server).err().map(|failure| failure.message),
         (Source::File(file), None) => {
             let mut deployment = server::deployment(&name, &model, file);
@@ -183,10 +171,7 @@ async fn show(Service(models): Service<Models>, Path(name): Path<String>) -> Res
             let instance = app.instances.pop().map(|one| (one.node_name, one.message));
             let (node, message) = instance.unzip();
             info.node = node;
-            message
-                .into_iter()
-                .chain([app.message])
-                .find(|message| !message.is_empty())
+            message.into_iter().chain([app.message]).find(|message| !message.is_empty())
         }
     };
     Ok(Json(info))
@@ -206,13 +191,8 @@ async fn upload(
     let content = body::stream(content).map_err(std::io::Error::other).boxed();
     let start = read_header(query.origin()?, content).await.map_err(refusal)?;
     let mut transaction = models.host.state().transaction(&caller);
-    let file = query
-        .store(&mut transaction, start, signed)
-        .await
-        .map_err(refusal)?;
-    models
-        .add(transaction, (&name, slot), Source::File(file), &changes)
-        .await?;
+    let file = query.store(&mut transaction, start, signed).await.map_err(refusal)?;
+    models.add(transaction, (&name, slot), Source::File(file), &changes).await?;
     show(Service(models), Path(name)).await
 }
 
@@ -224,13 +204,8 @@ async fn connect(
 ) -> Result<Json<ModelInfo>> {
     let slot = models.slot(&name, new.replace)?;
     models.check_external(&new.endpoint)?;
-    let (transaction, source) = (
-        models.host.state().transaction(&caller),
-        Source::External(new.endpoint),
-    );
-    models
-        .add(transaction, (&name, slot), source, &new.settings)
-        .await?;
+    let (transaction, source) = (models.host.state().transaction(&caller), Source::External(new.endpoint));
+    models.add(transaction, (&name, slot), source, &new.settings).await?;
     show(Service(models), Path(name)).await
 }
 
@@ -249,10 +224,7 @@ async fn remove(
     caller: Caller,
     Path(name): Path<String>,
 ) -> Result<StatusCode> {
-    models
-        .delete(&caller, &name)
-        .await
-        .map(|()| StatusCode::NO_CONTENT)
+    models.delete(&caller, &name).await.map(|()| StatusCode::NO_CONTENT)
 }
 
 async fn stop(Service(models): Service<Models>, Path(name): Path<String>) -> Result<StatusCode> {

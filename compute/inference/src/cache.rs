@@ -32,10 +32,7 @@ fn file_name(blob: Blob) -> String {
 impl Cache {
     pub fn new(host: &Host) -> Self {
         let data = std::path::absolute(host.data()).unwrap_or_else(|_| host.data().to_owned());
-        Self {
-            directory: data.join("inference"),
-            added: Notify::new(),
-        }
+        Self { directory: data.join("inference"), added: Notify::new() }
     }
 
     /// The path of a complete copy, which is made if necessary.
@@ -44,16 +41,10 @@ impl Cache {
         if path.metadata().is_ok_and(|file| file.len() == blob.size) {
             return Ok(path);
         }
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&self.directory)?;
+        DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
         let needed = blob.size + RESERVED_BYTES;
         if stead_runtime::free_bytes(&self.directory)? < needed {
-            let message = format!(
-                "this node needs {} of free disk space for the model",
-                size(needed)
-            );
+            let message = format!("this node needs {} of free disk space for the model", size(needed));
             return Err(io::Error::other(message));
         }
         let (file, partial) = tempfile::NamedTempFile::with_prefix_in(PARTIAL, &self.directory)?.into_parts();
@@ -95,19 +86,13 @@ fn prune(models: &Models) -> bool {
     let Ok(all) = models.list() else {
         return true;
     };
-    let used = Vec::from_iter(
-        all.iter()
-            .filter_map(|(_, model)| Some(file_name(model.file()?.blob))),
-    );
+    let used = Vec::from_iter(all.iter().filter_map(|(_, model)| Some(file_name(model.file()?.blob))));
     let is_unused = |name: &str| !name.starts_with(PARTIAL) && !used.iter().any(|other| other == name);
     models.cache.remove(is_unused)
 }
 
 pub fn start(models: &Arc<Models>) {
-    let (this, mut has_files) = (
-        models.clone(),
-        models.cache.remove(|name| name.starts_with(PARTIAL)),
-    );
+    let (this, mut has_files) = (models.clone(), models.cache.remove(|name| name.starts_with(PARTIAL)));
     models.host.spawn("model cache", async move {
         loop {
             if !has_files {

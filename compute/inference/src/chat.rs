@@ -67,12 +67,8 @@ impl Models {
 fn no_answer(name: &str, was_cut: bool) -> ApiError {
     let error = |message| ApiError::new(StatusCode::BAD_GATEWAY, REJECTED, message);
     match was_cut {
-        true => error(format!(
-            "model {name} used all its tokens for thinking, and gave no answer"
-        ))
-        .next(format!(
-            "raise `stead model set {name} --context-size`, or use another model"
-        )),
+        true => error(format!("model {name} used all its tokens for thinking, and gave no answer"))
+            .next(format!("raise `stead model set {name} --context-size`, or use another model")),
         false => error(format!("model {name} gave an empty answer"))
             .next("rephrase the text, or use another model"),
     }

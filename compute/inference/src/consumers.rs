@@ -41,10 +41,7 @@ impl Models {
     }
 
     async fn vectors(&self, name: &str, model: &Model, inputs: Vec<Value>) -> Result<Vec<Vec<f32>>> {
-        let (count, request) = (
-            inputs.len(),
-            json!({ "input": inputs, "encoding_format": "float" }),
-        );
+        let (count, request) = (inputs.len(), json!({ "input": inputs, "encoding_format": "float" }));
         let response = self.ask(name, model, Operation::Embedding, request).await?;
         let mut found = Vec::<Embedding>::deserialize(&response["data"]).unwrap_or_default();
         found.sort_by_key(|one| one.index);
@@ -77,14 +74,9 @@ impl Models {
     async fn embed_external(&self, name: &str, model: &Model, texts: &[String]) -> Result<Vec<Vec<f32>>> {
         let limit = model.settings.context_tokens as usize * 4;
         let is_too_long = |result: &Result<_>| {
-            let statuses = [
-                StatusCode::BAD_REQUEST,
-                StatusCode::PAYLOAD_TOO_LARGE,
-                StatusCode::UNPROCESSABLE_ENTITY,
-            ];
-            result
-                .as_ref()
-                .is_err_and(|error| statuses.contains(&error.status))
+            let statuses =
+                [StatusCode::BAD_REQUEST, StatusCode::PAYLOAD_TOO_LARGE, StatusCode::UNPROCESSABLE_ENTITY];
+            result.as_ref().is_err_and(|error| statuses.contains(&error.status))
         };
         let inputs = texts.iter().map(|text| prefix(text, limit).into()).collect();
         let result = self.vectors(name, model, inputs).await;
@@ -157,11 +149,8 @@ impl api::LanguageModels for Consumers {
         let model = self.0.find(name)?;
         self.0.authorize_indirect(caller, name, &model)?;
         let system = (!instructions.is_empty()).then(|| json!({ "role": "system", "content": instructions }));
-        let messages = Vec::from_iter(
-            system
-                .into_iter()
-                .chain([json!({ "role": "user", "content": message })]),
-        );
+        let messages =
+            Vec::from_iter(system.into_iter().chain([json!({ "role": "user", "content": message })]));
         Ok(self.0.reply(name, &model, messages, max_tokens).await?)
     }
 }

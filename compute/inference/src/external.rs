@@ -26,9 +26,7 @@ impl ExternalServer {
     /// The server, and the path of its API.
     fn address(&self) -> Result<(TcpEndpoint, String), Failure> {
         // The URL is stored as plain text, so it must have no place for a key.
-        let url = Url::parse(&self.url)
-            .ok()
-            .filter(|url| url.query().or(url.fragment()).is_none());
+        let url = Url::parse(&self.url).ok().filter(|url| url.query().or(url.fragment()).is_none());
         let address = url.and_then(|url| {
             let endpoint = TcpEndpoint::from_url(url.as_str()).ok()?;
             Some((endpoint, url.path().trim_end_matches('/').to_owned()))
@@ -56,10 +54,7 @@ impl Models {
             )));
         }
         server.address()?;
-        server
-            .secret
-            .iter()
-            .try_for_each(|secret| self.authorization(secret).map(drop))
+        server.secret.iter().try_for_each(|secret| self.authorization(secret).map(drop))
     }
 
     /// Forwards a request with the server's own key and model name. None of the client's headers is sent.
@@ -77,19 +72,16 @@ impl Models {
             .header(CONTENT_TYPE, "application/json")
             .header(USER_AGENT, "stead");
         if let Some(secret) = &server.secret {
-            let value = self
-                .authorization(secret)
-                .map_err(|failure| fail(&failure.message))?;
+            let value = self.authorization(secret).map_err(|failure| fail(&failure.message))?;
             request = request.header(AUTHORIZATION, value);
         }
         let request = request.body(Full::new(Bytes::from(body.to_string())));
         let client = HttpClient::new(Endpoint::Tcp(endpoint), self.host.tasks().clone());
         let response = timeout(TIMEOUT, client.send(request.map_err(|error| fail(&error))?)).await;
         let response = response.map_err(|_| fail(&"its server did not respond"))?;
-        let parts = stream::unfold(
-            parts_of(response.map_err(|error| fail(&error))?),
-            |mut parts| async { Some((timeout(TIMEOUT, parts.next()).await.ok()??, parts)) },
-        );
+        let parts = stream::unfold(parts_of(response.map_err(|error| fail(&error))?), |mut parts| async {
+            Some((timeout(TIMEOUT, parts.next()).await.ok()??, parts))
+        });
         let reply = Reply::start(name, parts.boxed()).await;
         reply.map_err(|_| fail(&"its response is incomplete"))
     }

@@ -25,15 +25,11 @@ stead_module::requests! {
 }
 
 pub fn start(models: &Arc<Models>) {
-    models
-        .host
-        .handle(models, |this, ModelRetire { instance, idle }| async move {
-            Ok(this.activity.retire(&instance, idle))
-        });
+    models.host.handle(models, |this, ModelRetire { instance, idle }| async move {
+        Ok(this.activity.retire(&instance, idle))
+    });
     let this = models.clone();
-    models
-        .host
-        .spawn_on_leader("idle models", move || run(this.clone()));
+    models.host.spawn_on_leader("idle models", move || run(this.clone()));
 }
 
 async fn run(models: Arc<Models>) {
@@ -71,29 +67,18 @@ async fn check(models: &Models, server: &Workload, used: &mut Instant, has_press
     if let Some(model) = model.filter(|model| server::is_current(server, name, model)) {
         let idle = Duration::from_secs(model.settings.idle_secs);
         // During a move, requests go to the ready instance.
-        let live = server
-            .instances
-            .iter()
-            .filter(|one| one.is_live() && !one.stopping);
+        let live = server.instances.iter().filter(|one| one.is_live() && !one.stopping);
         let verdict = match live.max_by_key(|one| (one.ready, one.serial)) {
             None => None,
             Some(instance) => {
                 let request = ModelRetire {
                     instance: server.instance_id(instance),
-                    idle: if has_pressure {
-                        idle.min(IDLE_UNDER_PRESSURE)
-                    } else {
-                        idle
-                    },
+                    idle: if has_pressure { idle.min(IDLE_UNDER_PRESSURE) } else { idle },
                 };
                 let node = NodeId(instance.node.clone());
                 let response = models.host.request(&node, &request, REQUEST_TIMEOUT).await;
                 if let Err(error) = &response {
-                    tracing::warn!(
-                        ?error,
-                        app = server.name,
-                        "cannot ask whether a model's server is idle"
-                    );
+                    tracing::warn!(?error, app = server.name, "cannot ask whether a model's server is idle");
                 }
                 response.ok()
             }

@@ -96,11 +96,7 @@ impl Module for InferenceModule {
             .routes(openai::routes())
             .declare(PolicyActions(&[access::INVOKE]))
             .declare(stead_cli::Commands::new(cli::run))
-            .declare(ConsolePage {
-                title: "Models",
-                icon: "file",
-                script: include_str!("../console.js"),
-            })
+            .declare(ConsolePage { title: "Models", icon: "file", script: include_str!("../console.js") })
             .declare(ConsoleNeeds("may_manage_cluster"));
         PAGES.into_iter().fold(manifest, Manifest::error_page)
     }

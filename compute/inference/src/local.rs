@@ -54,17 +54,11 @@ pub fn parts_of<B>(response: Response<B>) -> Parts
 where
     B: BodyExt<Data = Bytes, Error: std::fmt::Display> + Send + 'static,
 {
-    let kind = response
-        .headers()
-        .get(CONTENT_TYPE)
-        .and_then(|value| value.to_str().ok());
+    let kind = response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let head = Part::Head(response.status().as_u16(), kind.unwrap_or_default().to_owned());
     let data = response.into_body().into_data_stream();
     let data = data.map(|chunk| chunk.map_or_else(|error| Part::Failed(error.to_string()), Part::Data));
-    stream::iter([head])
-        .chain(data)
-        .chain(stream::iter([Part::End]))
-        .boxed()
+    stream::iter([head]).chain(data).chain(stream::iter([Part::End])).boxed()
 }
 
 struct Usage {

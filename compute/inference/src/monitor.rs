@@ -81,19 +81,12 @@ fn checks(models: &Models) -> Vec<(Code, Check)> {
         at.elapsed() < FAILURE_LIFETIME && all.iter().any(is_unchanged)
     });
     let warn = |(name, (_, _, message)): (&String, &(_, _, String))| {
-        health::warn(
-            "models",
-            message.clone(),
-            format!("run `stead model show {name}`"),
-        )
+        health::warn("models", message.clone(), format!("run `stead model show {name}`"))
     };
     let mut checks = Vec::from_iter(failures.iter().map(warn));
     if checks.is_empty() && !all.is_empty() {
         let models = count(all.len() as u64, "model");
-        checks.push(health::ok(
-            "models",
-            format!("{models}, and no recent failure on this node"),
-        ));
+        checks.push(health::ok("models", format!("{models}, and no recent failure on this node")));
     }
     checks.into_iter().map(|check| (UNAVAILABLE, check)).collect()
 }

@@ -30,11 +30,8 @@ pub fn routes() -> Vec<Endpoint> {
         let handler = move |context, request| respond(context, request, Some(operation));
         post(operation.path(), "openai", summary, handler).takes::<Value>()
     };
-    let describe = |path, summary| {
-        get(path, "openai", summary, |context, request| {
-            respond(context, request, None)
-        })
-    };
+    let describe =
+        |path, summary| get(path, "openai", summary, |context, request| respond(context, request, None));
     let routes = [
         describe("/v1/models", "Lists the models that the caller may use"),
         describe("/v1/models/{name}", "Describes a model"),
@@ -42,25 +39,16 @@ pub fn routes() -> Vec<Endpoint> {
         forward(Operation::Completion, "Continues a text"),
         forward(Operation::Embedding, "Computes embeddings"),
         forward(Operation::Response, "Creates a response"),
-        forward(
-            Operation::Message,
-            "Continues a conversation, in Anthropic's format",
-        ),
+        forward(Operation::Message, "Continues a conversation, in Anthropic's format"),
         forward(Operation::CountTokens, "Counts the tokens of a conversation"),
         forward(Operation::Rerank, "Orders texts by their relevance to a query"),
     ];
     // The handler waits for a current view, so that a missing quorum is also reported in OpenAI's format.
     let open = |route: Endpoint| route.access(Access::Public).allow_stale().label("OpenAI");
     let summary = "Reports an unsupported route";
-    let others = [
-        get(OTHER, "openai", summary, unsupported),
-        post(OTHER, "openai", summary, unsupported),
-    ];
+    let others = [get(OTHER, "openai", summary, unsupported), post(OTHER, "openai", summary, unsupported)];
     let routes = routes.map(Endpoint::any_json).into_iter();
-    routes
-        .chain(others.map(|route| route.status(404)))
-        .map(open)
-        .collect()
+    routes.chain(others.map(|route| route.status(404))).map(open).collect()
 }
 
 /// Without it, clients would report the API's refusal of their key.
@@ -90,37 +78,24 @@ fn error_body(error: &ApiError) -> Value {
 }
 
 async fn respond(context: ApiContext, request: Request<Body>, operation: Option<Operation>) -> Response {
-    Box::pin(serve(context, request, operation))
-        .await
-        .unwrap_or_else(|error| {
-            let challenge =
-                (error.status == StatusCode::UNAUTHORIZED).then_some([(WWW_AUTHENTICATE, "Bearer")]);
-            (error.status, challenge, Json(error_body(&error))).into_response()
-        })
+    Box::pin(serve(context, request, operation)).await.unwrap_or_else(|error| {
+        let challenge = (error.status == StatusCode::UNAUTHORIZED).then_some([(WWW_AUTHENTICATE, "Bearer")]);
+        (error.status, challenge, Json(error_body(&error))).into_response()
+    })
 }
 
 /// Accepts `ACCESS_KEY:SECRET_KEY`, or a token.
 fn authenticate(context: &ApiContext, request: &Parts) -> Result<(Caller, Option<TokenExpiry>)> {
     let refused = || {
-        ApiError::new(
-            StatusCode::UNAUTHORIZED,
-            codes::ACCESS_DENIED,
-            "the API key is missing or invalid",
-        )
-        .next("use ACCESS_KEY:SECRET_KEY from `stead key create` as the API key")
+        ApiError::new(StatusCode::UNAUTHORIZED, codes::ACCESS_DENIED, "the API key is missing or invalid")
+            .next("use ACCESS_KEY:SECRET_KEY from `stead key create` as the API key")
     };
-    let header = request
-        .headers
-        .get(AUTHORIZATION)
-        .and_then(|value| value.to_str().ok()?.split_once(' '));
+    let header = request.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.split_once(' '));
     let bearer = header.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
     // Anthropic's clients use a header of their own.
     let other = || request.headers.get("x-api-key")?.to_str().ok();
     let key = bearer.map(|(_, key)| key).or_else(other).ok_or_else(refused)?;
-    let (context, via) = (
-        context.read(),
-        request.extensions.get::<Via>().cloned().unwrap_or_default(),
-    );
+    let (context, via) = (context.read(), request.extensions.get::<Via>().cloned().unwrap_or_default());
     let (caller, expiry) = match key.trim().split_once(':') {
         Some((key, secret)) => match context.authenticate(key, secret, via) {
             Err(ObjectError::Denied { .. }) => return Err(refused()),
@@ -171,9 +146,7 @@ fn describe(models: &Models, caller: &Caller, name: Option<&str>) -> Result<Valu
         return Ok(entry(name, &models.find_for(caller, name)?));
     }
     let all = models.list()?;
-    let allowed = all
-        .iter()
-        .filter(|(name, model)| models.authorize(caller, name, model).is_ok());
+    let allowed = all.iter().filter(|(name, model)| models.authorize(caller, name, model).is_ok());
     let data = Vec::from_iter(allowed.map(|(name, model)| entry(name, model)));
     Ok(json!({ "object": "list", "data": data }))
 }
@@ -187,11 +160,7 @@ fn forward(reply: Reply) -> Response {
     });
     let mut response = Response::new(Body::from_stream(content));
     // The server's own type could make a browser run its response as a page of this origin.
-    let kind = if is_stream {
-        EVENT_STREAM
-    } else {
-        "application/json"
-    };
+    let kind = if is_stream { EVENT_STREAM } else { "application/json" };
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));

@@ -62,21 +62,11 @@ async fn expire(models: Arc<Models>, id: String) {
 
 async fn poll(models: Arc<Models>, ModelPoll { session: id, call }: ModelPoll) -> Result<Vec<Part>, String> {
     if let Some(call) = call {
-        models
-            .sessions
-            .insert(&id, Arc::new(Outbox::new(models.call_local(call))));
-        models
-            .host
-            .spawn("model session", expire(models.clone(), id.clone()));
+        models.sessions.insert(&id, Arc::new(Outbox::new(models.call_local(call))));
+        models.host.spawn("model session", expire(models.clone(), id.clone()));
     }
-    let outbox = models
-        .sessions
-        .touch(&id, |_| true)
-        .ok_or("the request has expired")?;
-    let mut parts = outbox
-        .poll(POLL_TIMEOUT, size)
-        .await
-        .ok_or("the response is incomplete")?;
+    let outbox = models.sessions.touch(&id, |_| true).ok_or("the request has expired")?;
+    let mut parts = outbox.poll(POLL_TIMEOUT, size).await.ok_or("the response is incomplete")?;
     if let Some(last) = parts.iter().position(is_last) {
         parts.truncate(last + 1);
         models.sessions.remove(&id);
@@ -86,12 +76,10 @@ async fn poll(models: Arc<Models>, ModelPoll { session: id, call }: ModelPoll) -
 
 pub fn serve_peers(models: &Arc<Models>) {
     models.host.handle(models, poll);
-    models
-        .host
-        .handle(models, |this, ModelCancel { session }| async move {
-            this.sessions.remove(&session);
-            Ok(())
-        });
+    models.host.handle(models, |this, ModelCancel { session }| async move {
+        this.sessions.remove(&session);
+        Ok(())
+    });
 }
 
 /// The requesting node's end of a session.
@@ -108,12 +96,8 @@ impl Drop for Remote {
         if !self.has_ended {
             let (host, node, session) = (self.host.clone(), self.node.clone(), self.session.clone());
             // If this fails, the session expires.
-            let cancel = async move {
-                drop(
-                    host.request(&node, &ModelCancel { session }, REQUEST_TIMEOUT)
-                        .await,
-                )
-            };
+            let cancel =
+                async move { drop(host.request(&node, &ModelCancel { session }, REQUEST_TIMEOUT).await) };
             self.host.spawn("model cancellation", cancel);
         }
     }
@@ -130,19 +114,13 @@ pub fn call_remote(host: &Host, node: NodeId, call: Call) -> Parts {
     };
     let polls = stream::unfold(Some(remote), |remote| async move {
         let mut remote = remote?;
-        let request = ModelPoll {
-            session: remote.session.clone(),
-            call: remote.call.take(),
-        };
+        let request = ModelPoll { session: remote.session.clone(), call: remote.call.take() };
         match remote.host.request(&remote.node, &request, REQUEST_TIMEOUT).await {
             Ok(parts) => {
                 remote.has_ended = parts.last().is_some_and(is_last);
                 Some((parts, (!remote.has_ended).then_some(remote)))
             }
-            Err(error) => Some((
-                vec![Part::NotReady(format!("its node is unavailable: {error}"))],
-                None,
-            )),
+            Err(error) => Some((vec![Part::NotReady(format!("its node is unavailable: {error}"))], None)),
         }
     });
     polls.flat_map(stream::iter).boxed()

@@ -11,17 +11,19 @@ use stead_module::resources::{
 
 pub const KIND: &str = "model";
 
-#[rustfmt::skip]
 pub fn declare(manifest: Manifest) -> Manifest {
     manifest
         .resource(Kind::new(KIND, Stage::Data, ModelKind).reversible().tables(&[("models", Retained::Live)]))
         .declare(Confirmation::trashes("model delete", KIND))
-        .sentences("model/{subject}", &[
-            ("added?source.file", "added model {subject} ({source.file.blob.size:size})"),
-            ("added", "added model {subject} at {source.external.url}"),
-            ("changed", "changed the settings of model {subject}"),
-            ("deleted", "deleted model {subject}"),
-        ])
+        .sentences(
+            "model/{subject}",
+            &[
+                ("added?source.file", "added model {subject} ({source.file.blob.size:size})"),
+                ("added", "added model {subject} at {source.external.url}"),
+                ("changed", "changed the settings of model {subject}"),
+                ("deleted", "deleted model {subject}"),
+            ],
+        )
 }
 
 struct ModelKind;
@@ -64,10 +66,7 @@ impl Resource for ModelKind {
     }
 
     async fn restore(&self, scope: &Scope, backup: &Restore, item: &Item, name: &str) -> Result {
-        let (old, revision) = (
-            backup.view(scope).row(&MODELS, &item.name)?,
-            free_name(scope, name)?,
-        );
+        let (old, revision) = (backup.view(scope).row(&MODELS, &item.name)?, free_name(scope, name)?);
         let blocks = Vec::from_iter(old.file().map(|file| file.blob.cid));
         backup.copy(scope, blocks.clone()).await?;
         if let Source::External(server) = &old.source

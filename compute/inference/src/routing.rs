@@ -69,9 +69,8 @@ pub struct Reply {
 
 pub fn unavailable(name: &str, reason: impl std::fmt::Display) -> ApiError {
     let message = format!("model {name} is unavailable: {reason}");
-    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, UNAVAILABLE, message).next(format!(
-        "run `stead model show {name}`, and see docs/reference/language-models.md"
-    ))
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, UNAVAILABLE, message)
+        .next(format!("run `stead model show {name}`, and see docs/reference/language-models.md"))
 }
 
 impl Reply {
@@ -118,11 +117,7 @@ impl Reply {
         let mut messages = [&body["error"]["message"], &body["error"], &body["message"]].into_iter();
         let message = messages.find_map(Value::as_str).unwrap_or("no details");
         let reject = |status, message: &str| {
-            ApiError::new(
-                status,
-                REJECTED,
-                format!("model {name} rejected the request: {message:.500}"),
-            )
+            ApiError::new(status, REJECTED, format!("model {name} rejected the request: {message:.500}"))
         };
         let fail = |reason: &str| unavailable(name, reason).status(StatusCode::BAD_GATEWAY);
         Err(match status.as_u16() {
@@ -212,15 +207,8 @@ impl Models {
         }
         *model = current;
         let Ok(workload) = snapshot.find(Kind::App, &model_app(name)) else {
-            let (summary, deployment) = (
-                server::summary(name, model),
-                server::deployment(name, model, file),
-            );
-            match self
-                .scheduler
-                .deploy_model_server(name, summary, deployment)
-                .await
-            {
+            let (summary, deployment) = (server::summary(name, model), server::deployment(name, model, file));
+            match self.scheduler.deploy_model_server(name, summary, deployment).await {
                 Ok(()) => self.monitor.started(),
                 // Another request has deployed it.
                 Err(failure) if failure.is(codes::CONFLICT) => {}
@@ -235,10 +223,7 @@ impl Models {
             let next = format!("read `stead app logs {}`", workload.name);
             return Err(unavailable(name, &status.message).next(next));
         }
-        let running = workload
-            .instances
-            .iter()
-            .filter(|one| one.is_live() && !one.stopping);
+        let running = workload.instances.iter().filter(|one| one.is_live() && !one.stopping);
         let best = running.max_by_key(|one| (one.ready, one.serial));
         Ok(best
             .map(|one| (NodeId(one.node.clone()), workload.instance_id(one)))

@@ -32,9 +32,7 @@ pub fn summary(name: &str, model: &Model) -> String {
 
 /// Whether an app runs a model as it is now. `stead app stop` leaves one without replicas.
 pub fn is_current(workload: &Workload, name: &str, model: &Model) -> bool {
-    workload
-        .current()
-        .is_some_and(|revision| revision.summary == summary(name, model))
+    workload.current().is_some_and(|revision| revision.summary == summary(name, model))
         && workload.services().all(|(_, service)| service.replicas > 0)
 }
 
@@ -53,11 +51,7 @@ fn arguments(name: &str, model: &Model, file: &ModelFile) -> Vec<String> {
     );
     if settings.purpose == Purpose::Embedding {
         text += &format!(" --embeddings --batch-size {context} --ubatch-size {context}");
-        text += if file.summary.has_pooling {
-            ""
-        } else {
-            " --pooling mean"
-        };
+        text += if file.summary.has_pooling { "" } else { " --pooling mean" };
     }
     text.extend(settings.threads.map(|threads| format!(" --threads {threads}")));
     text.split(' ').map(str::to_owned).collect()
@@ -76,22 +70,11 @@ pub fn deployment(name: &str, model: &Model, file: &ModelFile) -> Deployment {
         image: settings.image.clone().unwrap_or_default(),
         command: Some(arguments(name, model, file)),
         // By default, llama.cpp keeps up to 8 GiB of earlier prompts. Older versions ignore the variable.
-        environment: [
-            ("LLAMA_ARG_CACHE_RAM".into(), "0".into()),
-            ("HOME".into(), "/tmp".into()),
-        ]
-        .into(),
+        environment: [("LLAMA_ARG_CACHE_RAM".into(), "0".into()), ("HOME".into(), "/tmp".into())].into(),
         user: Some(format!("{USER}:{USER}")),
-        mounts: vec![Mount {
-            kind: MountKind::Tmpfs,
-            target: "/tmp".into(),
-            ..Mount::default()
-        }],
+        mounts: vec![Mount { kind: MountKind::Tmpfs, target: "/tmp".into(), ..Mount::default() }],
         // The check of llama.cpp's images expects a TCP port.
-        health: Some(HealthCheck {
-            command: Some(Vec::new()),
-            ..HealthCheck::default()
-        }),
+        health: Some(HealthCheck { command: Some(Vec::new()), ..HealthCheck::default() }),
         restart: Restart::Always,
         // It has no data, and while it loads a model as process 1, it ignores other signals.
         stop_signal: Some("KILL".into()),
@@ -99,16 +82,9 @@ pub fn deployment(name: &str, model: &Model, file: &ModelFile) -> Deployment {
         cap_drop: vec!["ALL".into()],
         ..Task::default()
     };
-    let mut service = Service {
-        replicas: 1,
-        ..Service::default()
-    };
+    let mut service = Service { replicas: 1, ..Service::default() };
     // A GPU holds the weights in its own memory.
-    service.needs.memory_bytes = if settings.gpu {
-        OVERHEAD_BYTES
-    } else {
-        memory_bytes(model, file)
-    };
+    service.needs.memory_bytes = if settings.gpu { OVERHEAD_BYTES } else { memory_bytes(model, file) };
     task.options = Options {
         no_network: true,
         no_new_privileges: true,
@@ -137,10 +113,7 @@ fn bind(source: &Path, target: &Path, read_only: bool) -> Mount {
 fn use_node_program(task: &mut Task) -> io::Result<()> {
     let program = programs::find(PROGRAM).ok_or_else(|| io::Error::other("this node has no llama-server"))?;
     let program = program.canonicalize()?;
-    if let Some(directory) = program
-        .parent()
-        .filter(|directory| !directory.starts_with("/usr"))
-    {
+    if let Some(directory) = program.parent().filter(|directory| !directory.starts_with("/usr")) {
         let directories = [directory.to_owned(), directory.with_file_name("lib")].into_iter();
         let present = directories.filter(|path| path.is_dir());
         task.mounts.extend(present.map(|path| bind(&path, &path, true)));
@@ -153,10 +126,7 @@ fn use_node_program(task: &mut Task) -> io::Result<()> {
 impl ModelServers for Models {
     async fn prepare(&self, workload: &Workload, container: &Container, task: &mut Task) -> io::Result<()> {
         let name = model_of(&workload.name).unwrap_or_default();
-        let model = self
-            .find(name)
-            .ok()
-            .filter(|model| is_current(workload, name, model));
+        let model = self.find(name).ok().filter(|model| is_current(workload, name, model));
         let file = model.as_ref().and_then(Model::file);
         let file = file.ok_or_else(|| io::Error::other("its model was changed or deleted"))?;
         if task.image.is_empty() {
@@ -171,8 +141,7 @@ impl ModelServers for Models {
         fs::set_permissions(&directory, Permissions::from_mode(0o700))?;
         std::os::unix::fs::chown(&directory, Some(USER), Some(USER))?;
         task.mounts.push(bind(&weights, MODEL_PATH.as_ref(), true));
-        task.mounts
-            .push(bind(&directory, SOCKET_DIRECTORY.as_ref(), false));
+        task.mounts.push(bind(&directory, SOCKET_DIRECTORY.as_ref(), false));
         Ok(())
     }
 

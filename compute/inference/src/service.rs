@@ -36,27 +36,21 @@ pub fn not_found(name: &str) -> ApiError {
 }
 
 pub fn already_exists(name: &str) -> ApiError {
-    conflict(
-        format!("model {name} already exists"),
-        "choose another name, or add --replace",
-    )
+    conflict(format!("model {name} already exists"), "choose another name, or add --replace")
 }
 
 /// Like the names of apps, and with the dots of version numbers.
 pub fn check_name(name: &str) -> Result<(), Failure> {
     let is_valid = stead_workload::check_name(&name.replace('.', "-")).is_ok();
     let rule = "use up to 40 lowercase letters, digits, dots, hyphens and underscores";
-    is_valid
-        .then_some(())
-        .ok_or_else(|| invalid(format!("invalid model name {name:?}: {rule}")))
+    is_valid.then_some(()).ok_or_else(|| invalid(format!("invalid model name {name:?}: {rule}")))
 }
 
 async fn commit(transaction: Transaction, name: &str) -> Result {
     match transaction.commit().await {
-        Err(StateError::Conflict) => Err(conflict(
-            format!("model {name} was changed at the same time"),
-            "repeat the command",
-        )),
+        Err(StateError::Conflict) => {
+            Err(conflict(format!("model {name} was changed at the same time"), "repeat the command"))
+        }
         result => Ok(result.map(drop)?),
     }
 }
@@ -78,9 +72,7 @@ impl Models {
     pub fn list(&self) -> Result<Vec<(String, Model)>> {
         let tables = self.host.state().read_local(&self.system)?;
         let rows = tables.scan(&MODELS, b"", None, usize::MAX)?.into_iter();
-        Ok(Vec::from_iter(rows.map(|(name, model)| {
-            (String::from_utf8_lossy(&name).into_owned(), model)
-        })))
+        Ok(Vec::from_iter(rows.map(|(name, model)| (String::from_utf8_lossy(&name).into_owned(), model))))
     }
 
     /// A model if it exists, and the revision of its name.
@@ -110,10 +102,7 @@ impl Models {
 
     async fn keep_in_trash(&self, transaction: &mut Transaction, name: &str, model: &Model) -> Result {
         if trash::is_available(&self.host).await {
-            trash::keep(
-                transaction,
-                &trash::Entry::new(resource::KIND, name, model.size_bytes()),
-            )?;
+            trash::keep(transaction, &trash::Entry::new(resource::KIND, name, model.size_bytes()))?;
         }
         Ok(())
     }

@@ -159,11 +159,7 @@ impl ModelSettings {
             idle_secs: changes.idle_secs.unwrap_or(self.idle_secs),
             parallel: changes.parallel.unwrap_or(self.parallel),
             threads: changes.threads.or(self.threads).filter(|threads| *threads > 0),
-            image: changes
-                .image
-                .clone()
-                .or(self.image)
-                .filter(|image| !image.is_empty()),
+            image: changes.image.clone().or(self.image).filter(|image| !image.is_empty()),
             gpu: changes.gpu.unwrap_or(self.gpu),
         };
         let longest = match file {
@@ -179,20 +175,10 @@ impl ModelSettings {
             None => MAX_CONTEXT_TOKENS,
         };
         let limits: [(_, u64, u64, u64); 4] = [
-            (
-                "the context size",
-                settings.context_tokens.into(),
-                16,
-                longest.into(),
-            ),
+            ("the context size", settings.context_tokens.into(), 16, longest.into()),
             ("the idle time in seconds", settings.idle_secs, 1, 365 * 86_400),
             ("the number of parallel requests", settings.parallel.into(), 1, 64),
-            (
-                "the number of threads",
-                settings.threads.unwrap_or(1).into(),
-                1,
-                1024,
-            ),
+            ("the number of threads", settings.threads.unwrap_or(1).into(), 1, 1024),
         ];
         for (name, value, least, most) in limits {
             if !(least..=most).contains(&value) {

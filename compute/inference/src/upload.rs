@@ -47,10 +47,7 @@ pub fn check_size(origin: &str, header: &Header, actual: u64) -> Result<(), Fail
     if actual >= expected {
         return Ok(());
     }
-    let reason = format!(
-        "is truncated: it has {actual} of {expected} bytes ({})",
-        size(expected)
-    );
+    let reason = format!("is truncated: it has {actual} of {expected} bytes ({})", size(expected));
     Err(refuse(origin, &reason).next("download or copy the file again"))
 }
 
@@ -59,11 +56,7 @@ pub async fn read_header(origin: &str, mut content: Content) -> Result<(Header, 
     let (mut start, mut wanted, mut has_ended) = (Vec::new(), 4096, false);
     loop {
         while !has_ended && start.len() < wanted {
-            match content
-                .try_next()
-                .await
-                .map_err(|error| Failure::io(origin, &error))?
-            {
+            match content.try_next().await.map_err(|error| Failure::io(origin, &error))? {
                 Some(chunk) => start.extend_from_slice(&chunk),
                 None => has_ended = true,
             }

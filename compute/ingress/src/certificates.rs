@@ -42,10 +42,7 @@ pub fn attach(proxy: &Proxy, listener: Listener) -> Listener {
     let (this, served) = (proxy.clone(), own.clone());
     host.health_check(move || {
         let routes = this.0.routes.load();
-        let uncovered = routes
-            .hosts
-            .keys()
-            .filter(|name| served.certificate_for(name).is_none());
+        let uncovered = routes.hosts.keys().filter(|name| served.certificate_for(name).is_none());
         let warn = |name| {
             health::warn(
                 NAME,

@@ -48,12 +48,7 @@ impl Module for IngressModule {
             changed: Default::default(),
         }));
         let listener = certificates::attach(&proxy, host.listener()?);
-        redirect::start(
-            &proxy,
-            &scheduler,
-            &listener,
-            host.settings::<Settings>()?.redirect_port,
-        );
+        redirect::start(&proxy, &scheduler, &listener, host.settings::<Settings>()?.redirect_port);
         host.provide::<Box<dyn AppProxy>>(Arc::new(Box::new(standard_ports::SharedProxy {
             proxy: proxy.clone(),
             allowed: listener.allow_list().clone(),
@@ -62,10 +57,7 @@ impl Module for IngressModule {
         host.health_check(move || this.0.routes.load().warnings());
         let lan = host.watch_settings()?;
         host.spawn("ingress routes", routes::follow(proxy.clone(), scheduler, lan));
-        host.serve(
-            NAME,
-            net::serve(listener, proxy, host.listen_options(), host.runtime()),
-        );
+        host.serve(NAME, net::serve(listener, proxy, host.listen_options(), host.runtime()));
         Ok(())
     }
 }

@@ -21,14 +21,8 @@ use stead_module::net::listen::{self, SECURE_TRANSPORT, Upgrade};
 use stead_module::net::{Peer, Service};
 use tokio::io::AsyncWriteExt;
 
-const HOP_BY_HOP: [&str; 6] = [
-    "connection",
-    "keep-alive",
-    "proxy-connection",
-    "te",
-    "transfer-encoding",
-    "upgrade",
-];
+const HOP_BY_HOP: [&str; 6] =
+    ["connection", "keep-alive", "proxy-connection", "te", "transfer-encoding", "upgrade"];
 /// Instances that one request may try.
 const MAX_ATTEMPTS: usize = 3;
 /// Marks each pass to a LAN host, whose address may lead back to an ingress.
@@ -48,9 +42,7 @@ pub struct Inner {
 pub fn plain(status: StatusCode, message: &'static str) -> Response<Body> {
     let mut response = Response::new(Body::from(format!("{message}\n")));
     *response.status_mut() = status;
-    response
-        .headers_mut()
-        .insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
     response
 }
 
@@ -86,19 +78,12 @@ fn is_forged(name: &str) -> bool {
 fn upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
     let is_http = |protocol: &&str| {
         let name = protocol.split('/').next().unwrap_or_default();
-        ["h2c", "h2", "http", "tls"]
-            .iter()
-            .any(|known| name.eq_ignore_ascii_case(known))
+        ["h2c", "h2", "http", "tls"].iter().any(|known| name.eq_ignore_ascii_case(known))
     };
-    let lists = headers
-        .get_all(header::UPGRADE)
-        .iter()
-        .filter_map(|value| value.to_str().ok());
+    let lists = headers.get_all(header::UPGRADE).iter().filter_map(|value| value.to_str().ok());
     let protocols = lists.flat_map(|list| list.split(',')).map(str::trim);
     let protocols = Vec::from_iter(protocols.filter(|protocol| !protocol.is_empty() && !is_http(protocol)));
-    HeaderValue::try_from(protocols.join(", "))
-        .ok()
-        .filter(|value| !value.is_empty())
+    HeaderValue::try_from(protocols.join(", ")).ok().filter(|value| !value.is_empty())
 }
 
 /// The request's authority, and the host name in it.
@@ -121,17 +106,13 @@ fn rewrite(request: &mut Parts, peer: Peer, authority: HeaderValue) {
     let (scheme, headers) = (listen::scheme(&request.headers), &mut request.headers);
     let protocols = upgrade(headers);
     strip(headers, |name| is_forged(name) || name == SECURE_TRANSPORT);
-    if let Some(address) = peer
-        .remote
-        .and_then(|remote| HeaderValue::try_from(remote.ip().to_canonical().to_string()).ok())
+    if let Some(address) =
+        peer.remote.and_then(|remote| HeaderValue::try_from(remote.ip().to_canonical().to_string()).ok())
     {
         headers.insert(HeaderName::from_static("x-forwarded-for"), address.clone());
         headers.insert(HeaderName::from_static("x-real-ip"), address);
     }
-    headers.insert(
-        HeaderName::from_static("x-forwarded-proto"),
-        HeaderValue::from_static(scheme),
-    );
+    headers.insert(HeaderName::from_static("x-forwarded-proto"), HeaderValue::from_static(scheme));
     headers.insert(HeaderName::from_static("x-forwarded-host"), authority.clone());
     headers.insert(header::HOST, authority);
     if let Some(protocols) = protocols.filter(|_| request.version == Version::HTTP_11) {
@@ -148,16 +129,9 @@ fn rewrite(request: &mut Parts, peer: Peer, authority: HeaderValue) {
             .map(HeaderValue::as_bytes)
             .collect::<Vec<_>>()
             .join(&b"; "[..]);
-        HeaderValue::try_from(cookies)
-            .ok()
-            .map(|cookies| headers.insert(header::COOKIE, cookies));
+        HeaderValue::try_from(cookies).ok().map(|cookies| headers.insert(header::COOKIE, cookies));
     }
-    request.uri = request
-        .uri
-        .path_and_query()
-        .cloned()
-        .map(Into::into)
-        .unwrap_or_default();
+    request.uri = request.uri.path_and_query().cloned().map(Into::into).unwrap_or_default();
     request.version = Version::HTTP_11;
     request.extensions.clear();
 }
@@ -165,9 +139,7 @@ fn rewrite(request: &mut Parts, peer: Peer, authority: HeaderValue) {
 /// Removes a prefix that the request's path has, and names it in `X-Forwarded-Prefix`.
 fn strip_path(request: &mut Parts, prefix: &str) -> Option<()> {
     let rest = request.uri.path_and_query()?.as_str().strip_prefix(prefix)?;
-    request.uri = format!("/{}", rest.strip_prefix('/').unwrap_or(rest))
-        .parse()
-        .ok()?;
+    request.uri = format!("/{}", rest.strip_prefix('/').unwrap_or(rest)).parse().ok()?;
     request.headers.insert("x-forwarded-prefix", prefix.parse().ok()?);
     Some(())
 }
@@ -233,22 +205,15 @@ impl Proxy {
             return plain(StatusCode::BAD_REQUEST, "The path is invalid.");
         }
         if target.backends.is_empty() {
-            return plain(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "The app has no instance that is ready.",
-            );
+            return plain(StatusCode::SERVICE_UNAVAILABLE, "The app has no instance that is ready.");
         }
         // A body can be sent only once.
-        let (mut body, first) = (
-            (!body.is_end_stream()).then(|| Body::new(body)),
-            target.next.fetch_add(1, Ordering::Relaxed),
-        );
+        let (mut body, first) =
+            ((!body.is_end_stream()).then(|| Body::new(body)), target.next.fetch_add(1, Ordering::Relaxed));
         for attempt in 0..if body.is_some() { 1 } else { MAX_ATTEMPTS } {
             let backend = &target.backends[(first % target.backends.len() + attempt) % target.backends.len()];
-            let sent = backend.client.send(Request::from_parts(
-                request.clone(),
-                body.take().unwrap_or_default(),
-            ));
+            let sent =
+                backend.client.send(Request::from_parts(request.clone(), body.take().unwrap_or_default()));
             let outcome = tokio::select! {
                 outcome = backend.gone.run_until_cancelled(sent) => outcome,
                 () = ended(&mut session) => return plain(StatusCode::FORBIDDEN, "The session has ended."),
@@ -285,34 +250,26 @@ impl Proxy {
             });
         }
         if !may_upgrade {
-            return plain(
-                StatusCode::BAD_GATEWAY,
-                "The app switched protocols without a request.",
-            );
+            return plain(StatusCode::BAD_GATEWAY, "The app switched protocols without a request.");
         }
-        let (upgraded, gone, mut shutdown) = (
-            hyper::upgrade::on(&mut response),
-            backend.gone.clone(),
-            self.0.host.tasks().shutdown_signal(),
-        );
-        response
-            .extensions_mut()
-            .insert(Upgrade::new(move |mut client, read| {
-                let relay = async move {
-                    let mut app = TokioIo::new(upgraded.await.map_err(std::io::Error::other)?);
-                    app.write_all(&read).await?;
-                    tokio::io::copy_bidirectional(&mut client, &mut app).await
-                };
-                async move {
-                    tokio::select! {
-                        _ = relay => {}
-                        () = gone.cancelled() => {}
-                        () = ended(&mut session) => {}
-                        () = shutdown.wait() => {}
-                    }
+        let (upgraded, gone, mut shutdown) =
+            (hyper::upgrade::on(&mut response), backend.gone.clone(), self.0.host.tasks().shutdown_signal());
+        response.extensions_mut().insert(Upgrade::new(move |mut client, read| {
+            let relay = async move {
+                let mut app = TokioIo::new(upgraded.await.map_err(std::io::Error::other)?);
+                app.write_all(&read).await?;
+                tokio::io::copy_bidirectional(&mut client, &mut app).await
+            };
+            async move {
+                tokio::select! {
+                    _ = relay => {}
+                    () = gone.cancelled() => {}
+                    () = ended(&mut session) => {}
+                    () = shutdown.wait() => {}
                 }
-                .boxed()
-            }));
+            }
+            .boxed()
+        }));
         response.map(|_| Body::empty())
     }
 }

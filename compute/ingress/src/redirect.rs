@@ -53,19 +53,14 @@ impl Service for Redirect {
 impl Redirect {
     fn is_wanted(&self, scheduler: &Scheduler, port: u16) -> bool {
         let snapshot = scheduler.snapshot().unwrap_or_default();
-        let mut ports = snapshot
-            .active()
-            .flat_map(Workload::services)
-            .flat_map(|(_, service)| &service.ports);
+        let mut ports =
+            snapshot.active().flat_map(Workload::services).flat_map(|(_, service)| &service.ports);
         !self.proxy.0.routes.load().hosts.is_empty()
             && !ports.any(|other| (other.protocol, other.published) == (Protocol::Tcp, port))
     }
 
     async fn open(&self, address: SocketAddr) -> io::Result<OptionalPort> {
-        let options = ListenOptions {
-            drain: Duration::ZERO,
-            ..ListenOptions::new("ingress-redirect")
-        };
+        let options = ListenOptions { drain: Duration::ZERO, ..ListenOptions::new("ingress-redirect") };
         OptionalPort::open(&self.proxy.0.host, address, options, identity, self.clone()).await
     }
 
@@ -84,8 +79,7 @@ impl Redirect {
                 (false, running) => drop(running),
             }
             *failure.lock() = error;
-            self.challenges
-                .set_port(server.is_some().then_some(address.port()));
+            self.challenges.set_port(server.is_some().then_some(address.port()));
             let _ = tokio::time::timeout(RETRY, changed.changed()).await;
         }
     }
@@ -114,10 +108,8 @@ pub fn start(proxy: &Proxy, scheduler: &Arc<Scheduler>, https: &Listener, port: 
         redirect.run(scheduler.clone(), (address.ip(), port).into(), failure.clone()),
     );
     host.health_check(move || {
-        let message = failure
-            .lock()
-            .as_ref()
-            .map(|error| format!("cannot redirect port {port} to HTTPS: {error}"));
+        let message =
+            failure.lock().as_ref().map(|error| format!("cannot redirect port {port} to HTTPS: {error}"));
         let next = "stop the program that listens there, or set ingress.redirect_port = 0";
         Vec::from_iter(message.map(|message| (NO_NODE, health::warn(NAME, message, next))))
     });

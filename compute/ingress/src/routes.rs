@@ -83,13 +83,7 @@ impl Routes {
             tracing::warn!(route = %location, "ingress.routes overrides the route of an app");
             return;
         }
-        targets.push(Target {
-            location,
-            is_lan,
-            backends,
-            sign_in,
-            next: AtomicUsize::new(0),
-        });
+        targets.push(Target { location, is_lan, backends, sign_in, next: AtomicUsize::new(0) });
         targets.sort_by_key(|target| std::cmp::Reverse(target.location.path.len()));
     }
 
@@ -122,16 +116,13 @@ fn build(proxy: &Proxy, scheduler: &Scheduler, snapshot: &Snapshot, lan: &LanRou
             routes.add(location, route.sign_in.clone(), vec![backend], true);
         }
     }
-    for (workload, (name, service)) in snapshot
-        .active()
-        .flat_map(|workload| workload.services().map(move |service| (workload, service)))
+    for (workload, (name, service)) in
+        snapshot.active().flat_map(|workload| workload.services().map(move |service| (workload, service)))
     {
         for route in &service.routes {
             let mut backends = Vec::new();
-            for instance in workload
-                .instances
-                .iter()
-                .filter(|instance| instance.service == *name && instance.is_live())
+            for instance in
+                workload.instances.iter().filter(|instance| instance.service == *name && instance.is_live())
             {
                 let port = port(workload, instance, route);
                 let key = format!("{}:{port}", workload.instance_id(instance));

@@ -52,10 +52,7 @@ impl Check {
         let api = self.proxy.0.host.registry().service::<Box<dyn InProcessApi>>();
         match (api, request.body(Body::empty())) {
             (Some(api), Ok(request)) => api.call(Identity::anonymous(), self.peer, request).await,
-            _ => plain(
-                StatusCode::SERVICE_UNAVAILABLE,
-                "Sign-in is unavailable on this node.",
-            ),
+            _ => plain(StatusCode::SERVICE_UNAVAILABLE, "Sign-in is unavailable on this node."),
         }
     }
 

@@ -67,47 +67,21 @@ pub fn routes() -> Vec<Endpoint> {
     const SPEAKER: &str = "/api/v1/speakers/{name}";
     const DISPLAY: &str = "/api/v1/displays/{name}";
     let exchange = |path| {
-        post(
-            path,
-            TAG,
-            "Sends input to a session, or waits for its output",
-            exchange,
-        )
-        .takes::<SessionInput>()
-        .json::<SessionOutput>()
+        post(path, TAG, "Sends input to a session, or waits for its output", exchange)
+            .takes::<SessionInput>()
+            .json::<SessionOutput>()
     };
     let for_users = [
-        get(
-            "/api/v1/media",
-            TAG,
-            "Lists the caller's speakers and displays",
-            list,
-        )
-        .json::<MediaShares>(),
-        put(
-            "/api/v1/speakers/{name}/volume",
-            TAG,
-            "Sets a speaker's volume",
-            set_volume,
-        )
-        .takes::<SpeakerVolume>()
-        .status(204),
-        post(
-            "/api/v1/speakers/{name}/sessions",
-            TAG,
-            "Starts to play on comma-separated speakers",
-            play,
-        )
-        .takes::<AudioFormat>()
-        .json::<String>(),
-        post(
-            "/api/v1/displays/{name}/sessions",
-            TAG,
-            "Opens a VNC connection to a display",
-            connect,
-        )
-        .takes::<DisplaySession>()
-        .json::<String>(),
+        get("/api/v1/media", TAG, "Lists the caller's speakers and displays", list).json::<MediaShares>(),
+        put("/api/v1/speakers/{name}/volume", TAG, "Sets a speaker's volume", set_volume)
+            .takes::<SpeakerVolume>()
+            .status(204),
+        post("/api/v1/speakers/{name}/sessions", TAG, "Starts to play on comma-separated speakers", play)
+            .takes::<AudioFormat>()
+            .json::<String>(),
+        post("/api/v1/displays/{name}/sessions", TAG, "Opens a VNC connection to a display", connect)
+            .takes::<DisplaySession>()
+            .json::<String>(),
         exchange("/api/v1/speakers/{name}/sessions/{session}"),
         exchange("/api/v1/displays/{name}/sessions/{session}"),
     ];
@@ -170,35 +144,22 @@ async fn list(Service(media): Service<Media>, caller: Caller) -> Result<Json<Med
                 && (kind == Kind::Speaker || display::offers(&share, *mode == Mode::Control))
                 && media.authorize(&caller, *mode, &share.name).is_ok()
         };
-        let modes = Vec::from_iter(
-            Mode::ALL
-                .into_iter()
-                .filter(is_usable)
-                .map(|mode| mode.name().to_owned()),
-        );
+        let modes =
+            Vec::from_iter(Mode::ALL.into_iter().filter(is_usable).map(|mode| mode.name().to_owned()));
         if modes.is_empty() {
             continue;
         }
-        let unavailable = |problem| Status {
-            problem: Some(problem),
-            ..Status::default()
-        };
+        let unavailable = |problem| Status { problem: Some(problem), ..Status::default() };
         let Status { users, problem } = match responses.iter_mut().find(|(node, _)| *node == share.node) {
             Some((_, Ok(statuses))) => statuses.remove(&share.subject()).unwrap_or_default(),
             Some((_, Err(cause))) => unavailable(rpc::describe(cause)),
             None => unavailable("the node is not a member".to_owned()),
         };
-        let member = members
-            .iter()
-            .find(|member| member.node == share.node && !member.label.is_empty());
+        let member = members.iter().find(|member| member.node == share.node && !member.label.is_empty());
         let entry = MediaShare {
-            node: member.map_or_else(
-                || NodeId::short_of(&share.node.0).to_owned(),
-                |member| member.label.clone(),
-            ),
-            volume: (kind == Kind::Speaker)
-                .then(|| shares.volume(&share))
-                .transpose()?,
+            node: member
+                .map_or_else(|| NodeId::short_of(&share.node.0).to_owned(), |member| member.label.clone()),
+            volume: (kind == Kind::Speaker).then(|| shares.volume(&share)).transpose()?,
             name: share.name,
             modes,
             users,
@@ -226,19 +187,12 @@ async fn share(
     let members = media.host.cluster().nodes().await;
     let member = select(&members, &new.node, |member| (&member.node.0, &member.label));
     let member = member.map_err(|problem| ApiError::invalid(problem).next("run `stead node list`"))?;
-    let share = Share {
-        name,
-        node: member.node.clone(),
-        device: new.device,
-        run_as: new.run_as,
-    };
+    let share = Share { name, node: member.node.clone(), device: new.device, run_as: new.run_as };
     if share.kind() != kind {
         return Err(ApiError::invalid(format!("the device is not a {kind}")));
     }
     share.validate()?;
-    media
-        .request(&share.node, &MediaCheck(share.clone()), rpc::TIMEOUT)
-        .await?;
+    media.request(&share.node, &MediaCheck(share.clone()), rpc::TIMEOUT).await?;
     media.append(&caller, &share, &share).await
 }
 
@@ -260,9 +214,7 @@ async fn set_volume(
 ) -> Result<StatusCode> {
     media.authorize(&caller, Mode::Play, &name)?;
     if volume.percent > MAX_VOLUME {
-        return Err(ApiError::invalid(format!(
-            "the volume must be from 0 to {MAX_VOLUME}"
-        )));
+        return Err(ApiError::invalid(format!("the volume must be from 0 to {MAX_VOLUME}")));
     }
     let speaker = Shares::read(&media.host)?.get(Kind::Speaker, &name)?;
     media.append(&caller, &speaker, &volume).await
@@ -278,23 +230,13 @@ async fn play(
     let format = AudioFormat::new(format.rate, 16, format.channels)?;
     let (shares, unique) = (Shares::read(&media.host)?, BTreeSet::from_iter(names.split(',')));
     if unique.len() > MAX_SPEAKERS {
-        return Err(ApiError::invalid(format!(
-            "a playback has at most {MAX_SPEAKERS} speakers"
-        )));
+        return Err(ApiError::invalid(format!("a playback has at most {MAX_SPEAKERS} speakers")));
     }
     let speakers = Result::<Vec<_>>::from_iter(unique.iter().map(|name| shares.get(Kind::Speaker, name)))?;
     drop(shares);
     // The server runs beside a speaker, so other nodes need no engine. `split` yields at least one name.
     let node = speakers[0].node.clone();
-    media
-        .start(
-            &caller,
-            Mode::Play,
-            &names,
-            &node,
-            Work::Playback { speakers, format },
-        )
-        .await
+    media.start(&caller, Mode::Play, &names, &node, Work::Playback { speakers, format }).await
 }
 
 async fn connect(
@@ -307,9 +249,7 @@ async fn connect(
     media.authorize(&caller, mode, &name)?;
     let share = Shares::read(&media.host)?.get(Kind::Display, &name)?;
     let node = share.node.clone();
-    media
-        .start(&caller, mode, &name, &node, Work::Display { share, control })
-        .await
+    media.start(&caller, mode, &name, &node, Work::Display { share, control }).await
 }
 
 async fn exchange(
@@ -322,9 +262,7 @@ async fn exchange(
     let mode = Mode::ALL.into_iter().find(|known| known.name() == mode);
     let binding = media.authorize_session(&caller, mode.unwrap_or(Mode::View), &names)?;
     mode.ok_or_else(|| ApiError::invalid("invalid session"))?;
-    let output = media
-        .exchange_on(&NodeId(node.to_owned()), &binding, id, input)
-        .await?;
+    let output = media.exchange_on(&NodeId(node.to_owned()), &binding, id, input).await?;
     // The caller may have lost its access during the wait.
     media.host.context().check_not_revoked(&caller.identity)?;
     Ok(Json(output))

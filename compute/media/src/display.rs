@@ -27,16 +27,9 @@ pub fn offers(share: &Share, wants_control: bool) -> bool {
 
 pub async fn serve(host: Host, share: Share, wants_control: bool, channel: Channel) -> Result {
     match (&share.device, wants_control) {
-        (
-            Device::X11 {
-                display, xauthority, ..
-            },
-            _,
-        ) if offers(&share, wants_control) => {
+        (Device::X11 { display, xauthority, .. }, _) if offers(&share, wants_control) => {
             let mut command = engine::command("x11vnc", share.run_as.as_deref()).await?;
-            command
-                .args(X11VNC_OPTIONS.split(' '))
-                .args(["-display", display]);
+            command.args(X11VNC_OPTIONS.split(' ')).args(["-display", display]);
             command.args(xauthority.iter().flat_map(|file| ["-auth", file]));
             if !wants_control {
                 // The clipboard is not part of the picture.
@@ -44,24 +37,15 @@ pub async fn serve(host: Host, share: Share, wants_control: bool, channel: Chann
             }
             run_x11vnc(&host, command, channel).await
         }
-        (Device::Vnc { view: Some(path), .. }, false)
-        | (
-            Device::Vnc {
-                control: Some(path), ..
-            },
-            true,
-        ) => {
+        (Device::Vnc { view: Some(path), .. }, false) | (Device::Vnc { control: Some(path), .. }, true) => {
             let stream = UnixStream::connect(path).await;
             let stream = stream.map_err(failed("connect to the VNC server"))?;
             relay(stream, channel).await.map_err(failed("use the VNC server"))
         }
         (_, true) => Err(error(NOT_SHARED, format!("display {} is view-only", share.name))
             .next("connect without --control")),
-        (_, false) => Err(error(
-            NOT_SHARED,
-            format!("display {} has no view-only socket", share.name),
-        )
-        .next("connect with --control")),
+        (_, false) => Err(error(NOT_SHARED, format!("display {} has no view-only socket", share.name))
+            .next("connect with --control")),
     }
 }
 

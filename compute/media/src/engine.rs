@@ -103,16 +103,12 @@ impl Engine {
         let mut exit = self.0.clone();
         let reason = exit.wait_for(Option::is_some).await.ok();
         let reason = reason.and_then(|reason| reason.clone());
-        error(
-            UNAVAILABLE,
-            reason.unwrap_or_else(|| "the engine was stopped".to_owned()),
-        )
+        error(UNAVAILABLE, reason.unwrap_or_else(|| "the engine was stopped".to_owned()))
     }
 
     /// The error for a lost connection to the program. Its own message is better, if it is exiting.
     pub async fn disconnected(&self) -> ApiError {
-        self.exit_or(error(UNAVAILABLE, "the engine closed its connection"))
-            .await
+        self.exit_or(error(UNAVAILABLE, "the engine closed its connection")).await
     }
 
     /// The reason for the program's exit, if that follows soon, and otherwise `symptom`.
@@ -164,14 +160,7 @@ pub async fn command(program: &str, run_as: Option<&str>) -> Result<Command> {
     let mut command = programs::command("setpriv", ["--pdeathsig=KILL", "--no-new-privs"]);
     if let Some(name) = run_as {
         let [user, group] = account(name).await?;
-        command.args([
-            "--reuid",
-            &user,
-            "--regid",
-            &group,
-            "--init-groups",
-            "--reset-env",
-        ]);
+        command.args(["--reuid", &user, "--regid", &group, "--init-groups", "--reset-env"]);
         // PulseAudio and PipeWire have their sockets there.
         command.args(["env", &format!("XDG_RUNTIME_DIR=/run/user/{user}")]);
     }

@@ -21,11 +21,7 @@ pub struct Metrics {
 pub fn start(host: &Host) -> Metrics {
     let metrics = Metrics::default();
     host.context().metrics.register(NAME, |registry| {
-        let Metrics {
-            sessions,
-            received,
-            sent,
-        } = &metrics;
+        let Metrics { sessions, received, sent } = &metrics;
         registry.register("sessions", "Sessions on this node", sessions.clone());
         registry.register("received_bytes", "Bytes that sessions received", received.clone());
         registry.register("sent_bytes", "Bytes that sessions sent", sent.clone());
@@ -90,11 +86,7 @@ pub async fn check_new(share: &Share) -> Result {
 /// A node that shares nothing needs no engine, and has no finding.
 fn health(host: &Host) -> Option<Check> {
     let shares = local_shares(host).ok().filter(|shares| !shares.is_empty())?;
-    let problems = Vec::from_iter(
-        shares
-            .iter()
-            .filter_map(|share| Some(check(share).err()?.body.detail)),
-    );
+    let problems = Vec::from_iter(shares.iter().filter_map(|share| Some(check(share).err()?.body.detail)));
     Some(match problems.is_empty() {
         true => {
             let shares = count(shares.len() as u64, "share");

@@ -45,11 +45,7 @@ pub async fn serve(
     let mut command = engine::command("snapserver", None).await?;
     let AudioFormat { rate, channels } = format;
     command
-        .args([
-            "--config=/dev/null",
-            "--http.enabled=false",
-            "--logging.sink=stderr",
-        ])
+        .args(["--config=/dev/null", "--http.enabled=false", "--logging.sink=stderr"])
         .args(["--server.threads=0", "--stream.codec=pcm"])
         .arg(format!("--stream.buffer={BUFFER_MS}"))
         .arg(format!("--stream.sampleformat={rate}:16:{channels}"))
@@ -61,15 +57,10 @@ pub async fn serve(
     let namespace = Namespace::new(host).await?;
     let engine = namespace.start(host, "snapserver", command).await?;
     let relays = speakers.iter().map(|speaker| async {
-        relay(&media, &namespace, &owner, speaker)
-            .await
-            .map_err(|mut error| {
-                error
-                    .body
-                    .detail
-                    .insert_str(0, &format!("cannot play on {}: ", speaker.name));
-                error
-            })
+        relay(&media, &namespace, &owner, speaker).await.map_err(|mut error| {
+            error.body.detail.insert_str(0, &format!("cannot play on {}: ", speaker.name));
+            error
+        })
     });
     let volumes = async {
         let mut volumes = vec![None; speakers.len()];
@@ -129,28 +120,18 @@ impl Drop for Remote<'_> {
     fn drop(&mut self) {
         let (media, node) = (self.media.clone(), self.speaker.node.clone());
         let (binding, id) = (self.binding.to_owned(), self.id.clone());
-        self.media
-            .host
-            .tasks()
-            .spawn(TaskKind::Background, "release speaker", async move {
-                let close = SessionInput {
-                    input: None,
-                    close: true,
-                };
-                // If this fails, the session expires.
-                let _ = media.exchange_on(&node, &binding, &id, close).await;
-            });
+        self.media.host.tasks().spawn(TaskKind::Background, "release speaker", async move {
+            let close = SessionInput { input: None, close: true };
+            // If this fails, the session expires.
+            let _ = media.exchange_on(&node, &binding, &id, close).await;
+        });
     }
 }
 
 /// Carries the connection between the server and a speaker's client. Returns only with an error.
 async fn relay(media: &Arc<Media>, namespace: &Namespace, owner: &Owner, speaker: &Share) -> Result {
     let failed = failed("reach snapserver");
-    let (mut reader, mut writer) = namespace
-        .connect(STREAM_PORT)
-        .await
-        .map_err(&failed)?
-        .into_split();
+    let (mut reader, mut writer) = namespace.connect(STREAM_PORT).await.map_err(&failed)?.into_split();
     let (node, work) = (&speaker.node, Work::Speaker(speaker.clone()));
     let remote = Remote {
         media,
@@ -158,21 +139,12 @@ async fn relay(media: &Arc<Media>, namespace: &Namespace, owner: &Owner, speaker
         binding: &owner.binding,
         id: media.open_on(node, owner.clone(), work).await?,
     };
-    let exchange = |input| {
-        media.exchange_on(
-            node,
-            remote.binding,
-            &remote.id,
-            SessionInput { input, close: false },
-        )
-    };
+    let exchange =
+        |input| media.exchange_on(node, remote.binding, &remote.id, SessionInput { input, close: false });
     let send = async {
         let mut buffer = vec![0; 64 << 10];
         while let length @ 1.. = reader.read(&mut buffer).await.map_err(&failed)? {
-            while exchange(Some(BASE64_STANDARD.encode(&buffer[..length])))
-                .await?
-                .busy
-            {}
+            while exchange(Some(BASE64_STANDARD.encode(&buffer[..length]))).await?.busy {}
         }
         Ok::<_, ApiError>(())
     };
@@ -204,10 +176,7 @@ async fn update_volumes(
         let percent = Shares::read(&media.host)?.volume(speaker)?;
         if applied.replace(percent) != Some(percent) {
             let failed = failed("set the volume");
-            while !set_volume(namespace, &speaker.name, percent)
-                .await
-                .map_err(&failed)?
-            {
+            while !set_volume(namespace, &speaker.name, percent).await.map_err(&failed)? {
                 sleep(RETRY).await;
             }
         }

@@ -27,10 +27,7 @@ pub enum Work {
     /// A VNC connection.
     Display { share: Share, control: bool },
     /// A Snapcast server, which takes samples and opens a session on each speaker.
-    Playback {
-        speakers: Vec<Share>,
-        format: AudioFormat,
-    },
+    Playback { speakers: Vec<Share>, format: AudioFormat },
     /// The connection of a Snapcast client.
     Speaker(Share),
 }
@@ -56,21 +53,16 @@ fn reply<T>(result: Result<T>) -> std::result::Result<Reply<T>, String> {
 
 pub fn handle(media: &Arc<Media>) {
     let host = &media.host;
-    host.handle(&(), |(), MediaCheck(share)| async move {
-        reply(monitor::check_new(&share).await)
-    });
+    host.handle(&(), |(), MediaCheck(share)| async move { reply(monitor::check_new(&share).await) });
     host.handle(media, |media, MediaStatus| async move {
         monitor::status(&media).map_err(|error| error.to_string())
     });
-    host.handle(media, |media, MediaOpen { owner, work }| async move {
-        reply(open(media, owner, work).await)
-    });
+    host.handle(
+        media,
+        |media, MediaOpen { owner, work }| async move { reply(open(media, owner, work).await) },
+    );
     host.handle(media, |media, request: MediaExchange| async move {
-        reply(
-            media
-                .exchange(&request.binding, &request.session, request.input)
-                .await,
-        )
+        reply(media.exchange(&request.binding, &request.session, request.input).await)
     });
 }
 
@@ -124,8 +116,7 @@ impl Media {
 
     /// Opens a session on any node, and returns its id.
     pub async fn open_on(&self, node: &NodeId, owner: Owner, work: Work) -> Result<String> {
-        self.request(node, &MediaOpen { owner, work }, START_TIMEOUT)
-            .await
+        self.request(node, &MediaOpen { owner, work }, START_TIMEOUT).await
     }
 
     pub async fn exchange_on(
@@ -135,11 +126,7 @@ impl Media {
         session: &str,
         input: SessionInput,
     ) -> Result<SessionOutput> {
-        let request = MediaExchange {
-            binding: binding.to_owned(),
-            session: session.to_owned(),
-            input,
-        };
+        let request = MediaExchange { binding: binding.to_owned(), session: session.to_owned(), input };
         self.request(node, &request, POLL_TIMEOUT).await
     }
 }

@@ -105,10 +105,7 @@ impl Sessions {
         let subject = Some(share.subject());
         let mut sessions = self.0.list();
         sessions.retain(|session| session.uses == subject && session.outcome().is_none());
-        sessions
-            .iter()
-            .map(|session| session.owner.user.clone())
-            .collect()
+        sessions.iter().map(|session| session.owner.user.clone()).collect()
     }
 
     fn insert(&self, id: &str, session: &Arc<Session>, uses: Option<&Share>) -> Result {
@@ -160,25 +157,23 @@ impl Media {
             started: Started(session.phase.clone()),
         });
         let (media, own, key) = (self.clone(), session.clone(), id.clone());
-        self.host
-            .tasks()
-            .spawn(TaskKind::Background, "media session", async move {
-                let mut stop = media.host.tasks().shutdown_signal();
-                media.metrics.sessions.inc();
-                let outcome = tokio::select! {
-                    outcome = work => outcome,
-                    reason = media.watch(&key, &own, uses.as_ref()) => Err(reason),
-                    reason = media.revoked(&own.owner) => Err(reason),
-                    () = own.closed.cancelled() => Ok(()),
-                    () = stop.wait() => Err(error(ENDED, "the media module stopped")),
-                };
-                media.metrics.sessions.dec();
-                own.phase.send_replace(Phase::Ended(outcome));
-                // A waiting poll returns now, and finds the outcome. Later polls find it for a while.
-                drop(outputs);
-                let _ = timeout(IDLE_TIMEOUT, own.closed.run_until_cancelled(stop.wait())).await;
-                media.sessions.0.remove(&key);
-            });
+        self.host.tasks().spawn(TaskKind::Background, "media session", async move {
+            let mut stop = media.host.tasks().shutdown_signal();
+            media.metrics.sessions.inc();
+            let outcome = tokio::select! {
+                outcome = work => outcome,
+                reason = media.watch(&key, &own, uses.as_ref()) => Err(reason),
+                reason = media.revoked(&own.owner) => Err(reason),
+                () = own.closed.cancelled() => Ok(()),
+                () = stop.wait() => Err(error(ENDED, "the media module stopped")),
+            };
+            media.metrics.sessions.dec();
+            own.phase.send_replace(Phase::Ended(outcome));
+            // A waiting poll returns now, and finds the outcome. Later polls find it for a while.
+            drop(outputs);
+            let _ = timeout(IDLE_TIMEOUT, own.closed.run_until_cancelled(stop.wait())).await;
+            media.sessions.0.remove(&key);
+        });
         let mut phase = session.phase.subscribe();
         // The session holds the sender, so the wait cannot fail.
         let _ = phase.wait_for(|phase| !matches!(phase, Phase::Starting)).await;
@@ -197,10 +192,7 @@ impl Media {
                     }
                     Ok(true) => {
                         let (kind, name) = (share.kind(), &share.name);
-                        return error(
-                            ENDED,
-                            format!("the share of {kind} {name} was changed or removed"),
-                        );
+                        return error(ENDED, format!("the share of {kind} {name} was changed or removed"));
                     }
                 }
             }
@@ -231,10 +223,7 @@ impl Media {
     }
 
     pub async fn exchange(&self, binding: &str, id: &str, request: SessionInput) -> Result<SessionOutput> {
-        let session = self
-            .sessions
-            .0
-            .touch(id, |session| session.owner.binding == binding);
+        let session = self.sessions.0.touch(id, |session| session.owner.binding == binding);
         let session = session.ok_or_else(|| error(ENDED, "the session has ended"))?;
         let mut response = SessionOutput::default();
         if request.close {

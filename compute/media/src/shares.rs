@@ -57,10 +57,7 @@ pub enum Device {
         control: bool,
     },
     /// The Unix sockets of running VNC servers. The server at `view` must ignore input.
-    Vnc {
-        view: Option<String>,
-        control: Option<String>,
-    },
+    Vnc { view: Option<String>, control: Option<String> },
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -147,9 +144,7 @@ fn require(is_valid: bool, problem: &str) -> Result {
 fn is_word(text: &str) -> bool {
     text.len() <= MAX_NAME_BYTES
         && text.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_')
-        && text
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
 }
 
 fn is_text(text: &str) -> bool {
@@ -176,25 +171,16 @@ impl Share {
     /// Checks everything that does not depend on the node. The values become arguments of the engines.
     pub fn validate(&self) -> Result {
         let rule = "a name has up to 63 letters, digits and the characters . _ -, and starts with no . or -";
-        require(
-            is_word(&self.name) && self.run_as.as_deref().is_none_or(is_word),
-            rule,
-        )?;
+        require(is_word(&self.name) && self.run_as.as_deref().is_none_or(is_word), rule)?;
         match &self.device {
-            Device::Alsa { soundcard } | Device::Pulse { soundcard } => require(
-                soundcard.as_deref().is_none_or(is_text),
-                "invalid sound card name",
-            ),
+            Device::Alsa { soundcard } | Device::Pulse { soundcard } => {
+                require(soundcard.as_deref().is_none_or(is_text), "invalid sound card name")
+            }
             Device::File { path } => {
                 check_path(Some(path))?;
-                require(
-                    !path.contains(','),
-                    "Snapcast cannot write to a path with a comma",
-                )
+                require(!path.contains(','), "Snapcast cannot write to a path with a comma")
             }
-            Device::X11 {
-                display, xauthority, ..
-            } => {
+            Device::X11 { display, xauthority, .. } => {
                 let is_number = |part: &str| part.parse::<u16>().is_ok();
                 let numbers = display.strip_prefix(':');
                 let is_local = numbers.is_some_and(|numbers| numbers.splitn(2, '.').all(is_number));
@@ -204,10 +190,7 @@ impl Share {
             Device::Vnc { view, control } => {
                 let rule = "name a view socket, a control socket, or two different sockets";
                 require(view != control, rule)?;
-                require(
-                    self.run_as.is_none(),
-                    "an existing VNC server needs no account to run as",
-                )?;
+                require(self.run_as.is_none(), "an existing VNC server needs no account to run as")?;
                 check_path(view.as_deref()).and(check_path(control.as_deref()))
             }
         }

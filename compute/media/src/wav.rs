@@ -26,10 +26,7 @@ pub struct AudioFormat {
 
 impl Default for AudioFormat {
     fn default() -> Self {
-        Self {
-            rate: 48_000,
-            channels: 2,
-        }
+        Self { rate: 48_000, channels: 2 }
     }
 }
 
@@ -104,10 +101,7 @@ pub fn read_header(input: &mut impl Read) -> Result<(AudioFormat, Option<u64>)> 
         let (name, length) = (read::<4>(input)?, u32::from_le_bytes(read(input)?));
         if &name == b"data" {
             let format = format.ok_or_else(|| unsupported("the WAV file has no format"))?;
-            return Ok((
-                format,
-                (1..UNKNOWN_LENGTH).contains(&length).then_some(length.into()),
-            ));
+            return Ok((format, (1..UNKNOWN_LENGTH).contains(&length).then_some(length.into())));
         }
         let mut chunk = input.by_ref().take(u64::from(length).next_multiple_of(2));
         if &name == b"fmt " {
@@ -130,13 +124,7 @@ mod tests {
     use stead_runtime::Rng;
 
     fn chunk(name: &[u8], body: &[u8]) -> Vec<u8> {
-        [
-            name,
-            &(body.len() as u32).to_le_bytes(),
-            body,
-            &[0][..body.len() % 2],
-        ]
-        .concat()
+        [name, &(body.len() as u32).to_le_bytes(), body, &[0][..body.len() % 2]].concat()
     }
 
     #[test]
@@ -147,13 +135,7 @@ mod tests {
                 AudioFormat::new(8000 + rng.below(184_001) as u32, 16, 1 + rng.below(2) as u16).unwrap();
             let code = [PCM, EXTENSIBLE][rng.below(2) as usize];
             let mut fields = [code.to_le_bytes(), format.channels.to_le_bytes()].concat();
-            fields.extend(
-                format
-                    .rate
-                    .to_le_bytes()
-                    .into_iter()
-                    .chain([0, 0, 0, 0, 0, 0, 16, 0]),
-            );
+            fields.extend(format.rate.to_le_bytes().into_iter().chain([0, 0, 0, 0, 0, 0, 16, 0]));
             if code == EXTENSIBLE {
                 fields.extend([0; 8].into_iter().chain([1]).chain([0; 15]));
             }

@@ -144,8 +144,7 @@ pub fn refusal(failure: Failure) -> ApiError {
 }
 
 fn time(text: &str) -> Result<Timestamp, Failure> {
-    text.parse()
-        .map_err(|_| invalid(format!("{text:?} is not a time such as 2026-11-20T09:00:00Z")))
+    text.parse().map_err(|_| invalid(format!("{text:?} is not a time such as 2026-11-20T09:00:00Z")))
 }
 
 async fn describe(
@@ -154,22 +153,13 @@ async fn describe(
 ) -> Result<PostgresInfo, ApiError> {
     let (lineage, mut status) = (&settings.lineage, workload.status);
     // Without a quorum or disk space, only the node's report shows that a server is down.
-    let reported = servers
-        .scheduler
-        .info(Kind::App, &workload.name)
-        .await?
-        .0
-        .instances;
-    if let Some(down) = reported
-        .into_iter()
-        .find(|one| one.ready && one.state != Some(State::Ready))
+    let reported = servers.scheduler.info(Kind::App, &workload.name).await?.0.instances;
+    if let Some(down) = reported.into_iter().find(|one| one.ready && one.state != Some(State::Ready))
         && status.phase == Phase::Running
     {
         let fallback = || "its node does not respond".to_owned();
-        (status.phase, status.message) = (
-            Phase::Degraded,
-            down.state.map_or_else(fallback, |_| down.message),
-        );
+        (status.phase, status.message) =
+            (Phase::Degraded, down.state.map_or_else(fallback, |_| down.message));
     }
     let view = servers.view();
     let history = history_in(&view, lineage)?;
@@ -182,13 +172,8 @@ async fn describe(
     let instance = workload.instances.iter().find(|instance| instance.is_live());
     // The health check reports a missing bucket.
     let wal = Archive::new(&servers.host, lineage).list().unwrap_or_default();
-    let clients = servers
-        .scheduler
-        .snapshot()?
-        .clients_of(&settings.name)
-        .into_iter()
-        .map(str::to_owned)
-        .collect();
+    let clients =
+        servers.scheduler.snapshot()?.clients_of(&settings.name).into_iter().map(str::to_owned).collect();
     Ok(PostgresInfo {
         engine: "postgres",
         created,
@@ -202,9 +187,7 @@ async fn describe(
         image,
         major,
         memory_bytes: settings.memory_bytes,
-        size_bytes: history
-            .current()
-            .map_or(0, |stored| stored.volume.allocated_bytes),
+        size_bytes: history.current().map_or(0, |stored| stored.volume.allocated_bytes),
         history_secs: history_secs_in(&view, lineage)?,
         oldest: history.bases().next().map_or(created, |(_, base)| base.at),
         history_bytes: wal.iter().map(|entry| entry.bytes).sum(),
@@ -215,9 +198,7 @@ async fn describe(
 }
 
 async fn info(servers: &Servers, name: &str) -> Reply<PostgresInfo> {
-    describe(servers, servers.open(name).await.map_err(refusal)?)
-        .await
-        .map(Json)
+    describe(servers, servers.open(name).await.map_err(refusal)?).await.map(Json)
 }
 
 async fn list(Service(servers): Service<Servers>, caller: Caller) -> Reply<Vec<PostgresInfo>> {
@@ -242,13 +223,7 @@ async fn create(
     Path(name): Name,
     JsonBody(request): JsonBody<CreatePostgres>,
 ) -> Reply<PostgresInfo> {
-    let CreatePostgres {
-        image,
-        major,
-        memory_bytes,
-        from,
-        at,
-    } = request;
+    let CreatePostgres { image, major, memory_bytes, from, at } = request;
     let has_settings = image.is_some() || major.is_some() || memory_bytes.is_some();
     let created = match (from, at.as_deref().map(time).transpose()?) {
         (None, Some(_)) => Err(invalid("`at` requires `from`")),
@@ -259,12 +234,7 @@ async fn create(
             Box::pin(servers.branch(&caller, &from, &name, at)).await
         }
         (None, None) => {
-            let choices = Choices {
-                image,
-                major,
-                memory_bytes,
-                ..Choices::default()
-            };
+            let choices = Choices { image, major, memory_bytes, ..Choices::default() };
             Box::pin(servers.create(&caller, &name, &choices)).await
         }
     };
@@ -278,26 +248,10 @@ async fn change(
     Path(name): Name,
     JsonBody(request): JsonBody<ChangePostgres>,
 ) -> Reply<PostgresInfo> {
-    let ChangePostgres {
-        history_secs,
-        memory_bytes,
-        new_password,
-        reset_settings,
-        upgrade,
-        image,
-    } = request;
-    let choices = Choices {
-        image,
-        major: None,
-        memory_bytes,
-        history_secs,
-        new_password,
-        reset_settings,
-        upgrade,
-    };
-    Box::pin(servers.change(&caller, &name, &choices))
-        .await
-        .map_err(refusal)?;
+    let ChangePostgres { history_secs, memory_bytes, new_password, reset_settings, upgrade, image } = request;
+    let choices =
+        Choices { image, major: None, memory_bytes, history_secs, new_password, reset_settings, upgrade };
+    Box::pin(servers.change(&caller, &name, &choices)).await.map_err(refusal)?;
     info(&servers, &name).await
 }
 
@@ -308,9 +262,7 @@ async fn rewind(
     JsonBody(request): JsonBody<RewindPostgres>,
 ) -> Reply<PostgresRewound> {
     let undo_at = Box::pin(servers.rewind(&caller, &name, time(&request.at)?)).await;
-    Ok(Json(PostgresRewound {
-        undo_at: undo_at.map_err(refusal)?.to_string(),
-    }))
+    Ok(Json(PostgresRewound { undo_at: undo_at.map_err(refusal)?.to_string() }))
 }
 
 async fn remove(
@@ -321,12 +273,8 @@ async fn remove(
     // A task of its own, so that a client that disconnects does not leave the volumes behind.
     let tasks = servers.host.tasks().clone();
     let deletion = Box::pin(async move { servers.delete(&caller, &name).await });
-    let result = tasks
-        .spawn(TaskKind::Background, "delete a PostgreSQL database", deletion)
-        .await;
-    result
-        .map_err(|error| Failure::new(codes::INTERNAL, error.to_string()))?
-        .map_err(refusal)?;
+    let result = tasks.spawn(TaskKind::Background, "delete a PostgreSQL database", deletion).await;
+    result.map_err(|error| Failure::new(codes::INTERNAL, error.to_string()))?.map_err(refusal)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -336,11 +284,7 @@ async fn credentials(
     Path(name): Name,
 ) -> Reply<PostgresCredentials> {
     let settings = servers.open(&name).await.map_err(refusal)?.settings;
-    tracing::info!(
-        user = caller.identity.principal.0,
-        database = name,
-        "read the password of a database"
-    );
+    tracing::info!(user = caller.identity.principal.0, database = name, "read the password of a database");
     Ok(Json(PostgresCredentials {
         user: name.clone(),
         password: settings.password,

@@ -65,11 +65,7 @@ impl Archive {
 
     /// Creates the bucket unless it exists.
     pub async fn create(&self) -> Result<(), Failure> {
-        match self
-            .objects
-            .create_bucket(&self.bucket, Default::default(), self.caller.clone())
-            .await
-        {
+        match self.objects.create_bucket(&self.bucket, Default::default(), self.caller.clone()).await {
             Err(ObjectError::BucketExists(_)) => Ok(()),
             result => Ok(result?),
         }
@@ -78,19 +74,13 @@ impl Archive {
     /// The objects, now or at a past position. Blocking.
     fn list_at(&self, at: Option<Position>) -> Result<Vec<Entry>, ObjectError> {
         let (reader, who, mut entries) = (self.objects.reader(), &self.caller.identity, Vec::new());
-        let mut query = ListQuery {
-            max: PAGE,
-            ..ListQuery::default()
-        };
+        let mut query = ListQuery { max: PAGE, ..ListQuery::default() };
         loop {
             let page = match at {
                 Some(at) => reader.list_at(who, &self.bucket, &query, at)?,
                 None => reader.list(who, &self.bucket, &query)?.0,
             };
-            entries.extend(page.objects.into_iter().map(|(key, record)| Entry {
-                key,
-                bytes: record.size,
-            }));
+            entries.extend(page.objects.into_iter().map(|(key, record)| Entry { key, bytes: record.size }));
             query.after = page.next;
             if query.after.is_none() {
                 return Ok(entries);
@@ -113,11 +103,7 @@ impl Archive {
             .zip(end)
             .and_then(|(start, end)| (start..=end).find(|one| !stored.contains(one)));
         Ok(gap.map(|number| {
-            format!(
-                "{first:.8}{:08X}{:08X}",
-                number / SEGMENTS_PER_GROUP,
-                number % SEGMENTS_PER_GROUP
-            )
+            format!("{first:.8}{:08X}{:08X}", number / SEGMENTS_PER_GROUP, number % SEGMENTS_PER_GROUP)
         }))
     }
 
@@ -162,15 +148,10 @@ impl Archive {
         base: &Base,
     ) -> Result<(), Failure> {
         let entries = source.list()?;
-        let keys = entries
-            .iter()
-            .filter(|entry| entry.is_archived_by(old))
-            .filter_map(|entry| {
-                let segment = entry
-                    .segment()
-                    .filter(|segment| *segment >= base.first_segment.as_str())?;
-                Some((entry.key.clone(), format!("{}-{RESTORE}{segment}.gz", new.key())))
-            });
+        let keys = entries.iter().filter(|entry| entry.is_archived_by(old)).filter_map(|entry| {
+            let segment = entry.segment().filter(|segment| *segment >= base.first_segment.as_str())?;
+            Some((entry.key.clone(), format!("{}-{RESTORE}{segment}.gz", new.key())))
+        });
         Box::pin(self.copy(source, None, keys.collect())).await
     }
 
@@ -191,13 +172,8 @@ impl Archive {
                 expect: None,
                 bypass: false,
             }));
-            let results = self
-                .objects
-                .delete_many(&self.bucket, targets, self.caller.clone());
-            Box::pin(results)
-                .await?
-                .into_iter()
-                .try_for_each(|result| result.map(drop))?;
+            let results = self.objects.delete_many(&self.bucket, targets, self.caller.clone());
+            Box::pin(results).await?.into_iter().try_for_each(|result| result.map(drop))?;
         }
         Ok(())
     }
@@ -209,9 +185,7 @@ impl Archive {
             result => result?,
         }
         self.delete(|_| true).await?;
-        self.objects
-            .delete_bucket(&self.bucket, self.caller.clone())
-            .await?;
+        self.objects.delete_bucket(&self.bucket, self.caller.clone()).await?;
         Ok(())
     }
 }

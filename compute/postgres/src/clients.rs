@@ -39,9 +39,7 @@ pub fn register(servers: &Arc<Servers>) {
     let host = &servers.host;
     host.provide::<Arc<dyn Databases>>(Arc::new(Arc::new(Clients(servers.clone()))));
     host.provide::<Arc<dyn Upstreams>>(Arc::new(Arc::new(Clients(servers.clone()))));
-    host.handle(servers, |this, PostgresAddress| async move {
-        Ok(this.own_address().await)
-    });
+    host.handle(servers, |this, PostgresAddress| async move { Ok(this.own_address().await) });
 }
 
 impl Servers {
@@ -50,27 +48,16 @@ impl Servers {
         let listening = listening.filter(|_| self.scheduler.is_on_overlay())?;
         let mut host = listening.address.ip();
         if host.is_unspecified() {
-            host = self
-                .scheduler
-                .node_ip()
-                .await
-                .unwrap_or(IpAddr::from([127, 0, 0, 1]));
+            host = self.scheduler.node_ip().await.unwrap_or(IpAddr::from([127, 0, 0, 1]));
         }
-        Some(Address {
-            host: host.to_string(),
-            port: listening.address.port(),
-            tls: listening.has_tls,
-        })
+        Some(Address { host: host.to_string(), port: listening.address.port(), tls: listening.has_tls })
     }
 
     /// The ports of the online nodes, starting with this one.
     pub async fn addresses(&self) -> Vec<Address> {
         let mut responses = self.host.request_members(&PostgresAddress, REQUEST_TIMEOUT).await;
         responses.sort_by_key(|(node, _)| *node != self.host.context().node);
-        responses
-            .into_iter()
-            .filter_map(|(_, response)| response.ok()?)
-            .collect()
+        responses.into_iter().filter_map(|(_, response)| response.ok()?).collect()
     }
 }
 
@@ -116,16 +103,11 @@ impl Databases for Clients {
         let server = self.0.load(find(&*self.0.scheduler.snapshot()?, name)?).await?;
         let (workload, status) = (&server.workload, &server.workload.status);
         if workload.ready(SERVICE).next().is_none() || status.stable != Some(status.current) {
-            return Err(Failure::new(
-                codes::UNAVAILABLE,
-                format!("waiting for database {name}"),
-            ));
+            return Err(Failure::new(codes::UNAVAILABLE, format!("waiting for database {name}")));
         }
         for (part, variable, value) in connection(&server.settings) {
             let placeholder = format!("{{postgres.{part}}}");
-            task.environment
-                .values_mut()
-                .for_each(|text| *text = text.replace(&placeholder, &value));
+            task.environment.values_mut().for_each(|text| *text = text.replace(&placeholder, &value));
             task.environment.entry(variable.to_owned()).or_insert(value);
         }
         Ok(())
@@ -135,10 +117,7 @@ impl Databases for Clients {
 #[async_trait]
 impl Upstreams for Clients {
     fn exists(&self, name: &str) -> bool {
-        self.0
-            .scheduler
-            .snapshot()
-            .is_ok_and(|snapshot| find(&snapshot, name).is_ok())
+        self.0.scheduler.snapshot().is_ok_and(|snapshot| find(&snapshot, name).is_ok())
     }
 
     async fn connect(&self, name: &str) -> Result<Upstream, String> {
@@ -177,10 +156,7 @@ impl Upstreams for Clients {
 /// If an instance's node has failed, nothing else would end its connections.
 async fn wait_until_gone(scheduler: &stead_scheduler::Scheduler, app: u64, serial: u32) {
     while let Ok(snapshot) = scheduler.snapshot() {
-        let mut instances = snapshot
-            .active()
-            .filter(|one| one.id == app)
-            .flat_map(|one| &one.instances);
+        let mut instances = snapshot.active().filter(|one| one.id == app).flat_map(|one| &one.instances);
         if !instances.any(|one| one.serial == serial && one.is_live()) {
             return;
         }

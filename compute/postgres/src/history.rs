@@ -108,10 +108,7 @@ pub struct History {
 
 impl History {
     pub fn new(current: &Lineage, volumes: Vec<VolumeSummary>) -> Self {
-        Self {
-            lineages: volumes.into_iter().filter_map(Stored::new).collect(),
-            current: current.clone(),
-        }
+        Self { lineages: volumes.into_iter().filter_map(Stored::new).collect(), current: current.clone() }
     }
 
     /// The lineage that the server runs on. Its volume does not exist before the first start.
@@ -137,31 +134,21 @@ impl History {
     /// The data of a past time.
     pub fn source_at(&self, at: Timestamp) -> Result<Source<'_>, Failure> {
         self.latest()?;
-        let served = self
-            .lineages
-            .iter()
-            .filter(|one| !one.bases.is_empty() || one.lineage == self.current);
+        let served = self.lineages.iter().filter(|one| !one.bases.is_empty() || one.lineage == self.current);
         let begun = Vec::from_iter(served.take_while(|one| one.volume.created <= at));
-        let base = begun
-            .last()
-            .and_then(|last| last.bases.iter().rfind(|base| base.at <= at));
+        let base = begun.last().and_then(|last| last.bases.iter().rfind(|base| base.at <= at));
         match (&begun[..], base) {
             ([.., last], Some(base)) if base.at == at => Ok(Source::Base(last, base)),
             ([.., last], Some(base)) => Ok(Source::Replay(last, base, at)),
             // The time of a rewind stands for all that it has replaced.
             ([.., replaced, last], None) if last.volume.created == at => Ok(Source::Latest(replaced)),
             ([.., _, last], None) => {
-                let after = last
-                    .bases
-                    .first()
-                    .map(|base| format!(", or {} for the one after it", base.at));
-                Err(
-                    invalid(format!("the database was being rewound at {at}")).next(format!(
-                        "use {} for the state before that rewind{}",
-                        last.volume.created,
-                        after.unwrap_or_default()
-                    )),
-                )
+                let after = last.bases.first().map(|base| format!(", or {} for the one after it", base.at));
+                Err(invalid(format!("the database was being rewound at {at}")).next(format!(
+                    "use {} for the state before that rewind{}",
+                    last.volume.created,
+                    after.unwrap_or_default()
+                )))
             }
             _ => {
                 let oldest = self.bases().next().map(|(_, base)| base.at).unwrap_or_default();

@@ -44,10 +44,7 @@ pub struct ManagedPostgresModule;
 #[async_trait]
 impl Module for ManagedPostgresModule {
     fn manifest(&self) -> Manifest {
-        let manifest = Manifest::new(
-            "managed-postgres",
-            "Runs PostgreSQL servers on replicated volumes",
-        );
+        let manifest = Manifest::new("managed-postgres", "Runs PostgreSQL servers on replicated volumes");
         let manifest = resource::declare(manifest)
             .always_on()
             .outbound()

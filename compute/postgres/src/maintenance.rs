@@ -40,17 +40,10 @@ struct Checked {
 }
 
 pub fn start(servers: &Arc<Servers>) {
-    let (host, results, [running, failing]) = (
-        &servers.host,
-        Arc::new(Results::default()),
-        <[Gauge; 2]>::default(),
-    );
+    let (host, results, [running, failing]) =
+        (&servers.host, Arc::new(Results::default()), <[Gauge; 2]>::default());
     host.context().metrics.register(host.name(), |registry| {
-        registry.register(
-            "servers",
-            "PostgreSQL servers that are ready on this node",
-            running.clone(),
-        );
+        registry.register("servers", "PostgreSQL servers that are ready on this node", running.clone());
         registry.register(
             "failing_histories",
             "Those of them whose history is not being recorded",
@@ -60,18 +53,11 @@ pub fn start(servers: &Arc<Servers>) {
     let checked = results.clone();
     host.health_check(move || {
         let results = checked.lock();
-        let checks = Vec::from_iter(results.values().filter_map(
-            |Checked {
-                 database, problem, ..
-             }| {
-                let summary = format!(
-                    "the history of database {database} is incomplete: {}",
-                    problem.as_ref()?
-                );
-                let next = format!("free disk space, and read `stead app logs PG-{database}`");
-                Some((HISTORY, health::warn("postgres-history", summary, next)))
-            },
-        ));
+        let checks = Vec::from_iter(results.values().filter_map(|Checked { database, problem, .. }| {
+            let summary = format!("the history of database {database} is incomplete: {}", problem.as_ref()?);
+            let next = format!("free disk space, and read `stead app logs PG-{database}`");
+            Some((HISTORY, health::warn("postgres-history", summary, next)))
+        }));
         running.set(results.len() as i64);
         failing.set(checks.len() as i64);
         checks
@@ -96,19 +82,12 @@ async fn run(servers: Arc<Servers>, results: Arc<Results>) {
         results.lock().retain(|id, _| own.contains_key(id));
         let mut checks = Vec::new();
         for (id, (database, workload)) in &own {
-            if results
-                .lock()
-                .get(id)
-                .is_none_or(|last| last.next <= Instant::now())
-            {
+            if results.lock().get(id).is_none_or(|last| last.next <= Instant::now()) {
                 checks.push(async {
                     let result = Box::pin(maintain(&servers, workload)).await;
                     let (delay, problem) = result.unwrap_or_else(|failure| (RETRY, Some(failure.message)));
-                    let checked = Checked {
-                        database: database.to_string(),
-                        next: Instant::now() + delay,
-                        problem,
-                    };
+                    let checked =
+                        Checked { database: database.to_string(), next: Instant::now() + delay, problem };
                     results.lock().insert(id.clone(), checked);
                 });
             }
@@ -131,10 +110,8 @@ async fn maintain(servers: &Servers, workload: &Workload) -> Result<(Duration, O
         return Err(Failure::new(HISTORY, "its server's status is unreadable"));
     };
     context.caught_up().await?;
-    let (history, secs) = (
-        history_in(&servers.view(), lineage)?,
-        history_secs_in_force(&servers.view(), lineage)?,
-    );
+    let (history, secs) =
+        (history_in(&servers.view(), lineage)?, history_secs_in_force(&servers.view(), lineage)?);
     let interval = (secs / BASES_PER_HISTORY).min(MAX_BASE_INTERVAL_SECS);
     let last = history.current().and_then(|stored| stored.bases.last());
     let archive = Archive::new(&servers.host, lineage);
@@ -143,27 +120,17 @@ async fn maintain(servers: &Servers, workload: &Workload) -> Result<(Duration, O
     // A new base makes the times after a gap recoverable.
     if last.is_none_or(is_old) || last.map(gap_after).transpose()?.flatten().is_some() {
         let (volume, snapshot) = (lineage.volume(), base_name(segment, context.now()));
-        servers
-            .volumes
-            .snapshot(&servers.system, &volume, &snapshot)
-            .await?;
+        servers.volumes.snapshot(&servers.system, &volume, &snapshot).await?;
     }
     let cutoff = context.retention_now().plus_secs(-(secs as i64));
     expire(servers, &server, &history, cutoff).await?;
-    let needed = history
-        .oldest_needed(cutoff)
-        .filter(|(stored, _)| stored.lineage == *lineage);
-    let oldest = needed
-        .map(|(_, base)| base)
-        .or(history.current().and_then(|stored| stored.bases.first()));
+    let needed = history.oldest_needed(cutoff).filter(|(stored, _)| stored.lineage == *lineage);
+    let oldest = needed.map(|(_, base)| base).or(history.current().and_then(|stored| stored.bases.first()));
     let problem = match oldest.map(gap_after).transpose()?.flatten() {
         _ if is_failing != "f" => Some("its server cannot archive WAL".to_owned()),
-        gap => gap.map(|segment| {
-            format!(
-                "WAL segment {segment} is missing from bucket {}",
-                lineage.bucket()
-            )
-        }),
+        gap => {
+            gap.map(|segment| format!("WAL segment {segment} is missing from bucket {}", lineage.bucket()))
+        }
     };
     Ok((CHECK_INTERVAL.min(Duration::from_secs(interval)), problem))
 }
@@ -187,22 +154,15 @@ async fn expire(
             volumes.delete(&servers.system, &volume.name, true).await?;
             continue;
         }
-        let bases = stored
-            .bases
-            .iter()
-            .take_while(|base| base.snapshot != oldest.snapshot);
-        let bases = bases
-            .filter(|_| stored.lineage == first.lineage)
-            .map(|base| &base.snapshot);
+        let bases = stored.bases.iter().take_while(|base| base.snapshot != oldest.snapshot);
+        let bases = bases.filter(|_| stored.lineage == first.lineage).map(|base| &base.snapshot);
         // The scheduler takes these before each restart, and needs them only until that has succeeded.
         let rollbacks = volume
             .snapshots
             .iter()
             .filter(|(name, at)| name.starts_with(ROLLBACK_SNAPSHOT_PREFIX) && *at <= cutoff);
         for snapshot in Vec::from_iter(bases.chain(rollbacks.map(|(name, _)| name))) {
-            volumes
-                .delete_snapshot(&servers.system, &volume.name, snapshot)
-                .await?;
+            volumes.delete_snapshot(&servers.system, &volume.name, snapshot).await?;
         }
     }
     let staging_since = servers.host.context().retention_now().as_micros() / 1000 - STAGING_MILLIS;

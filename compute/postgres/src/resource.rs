@@ -29,22 +29,24 @@ const KIND: &str = "postgres";
 /// The time for a node to start a module that the same file enables.
 const START_TIMEOUT: Duration = Duration::from_secs(15);
 
-#[rustfmt::skip]
 pub fn declare(manifest: Manifest) -> Manifest {
     manifest
         .resource(Kind::new(KIND, Stage::Data, Databases).reversible().actions(KIND))
         .declare(Assessor(assess))
-        .sentences("postgres/{subject}", &[
-            ("created?at", "created PostgreSQL database {subject} from {from} as of {at}"),
-            ("created?from", "created PostgreSQL database {subject} from {from}"),
-            ("created", "created PostgreSQL database {subject}"),
-            ("configured", "limited the history of PostgreSQL database {subject} to {history_secs} s"),
-            ("history-held", "~delayed a lower limit on the history of PostgreSQL database {subject}"),
-            ("changed", "restarted PostgreSQL database {subject} with {what}"),
-            ("rewound", "began to rewind PostgreSQL database {subject} to {to}"),
-            ("deleted", "deleted PostgreSQL database {subject}"),
-            ("restored", "restored postgres/{subject} from the trash"),
-        ])
+        .sentences(
+            "postgres/{subject}",
+            &[
+                ("created?at", "created PostgreSQL database {subject} from {from} as of {at}"),
+                ("created?from", "created PostgreSQL database {subject} from {from}"),
+                ("created", "created PostgreSQL database {subject}"),
+                ("configured", "limited the history of PostgreSQL database {subject} to {history_secs} s"),
+                ("history-held", "~delayed a lower limit on the history of PostgreSQL database {subject}"),
+                ("changed", "restarted PostgreSQL database {subject} with {what}"),
+                ("rewound", "began to rewind PostgreSQL database {subject} to {to}"),
+                ("deleted", "deleted PostgreSQL database {subject}"),
+                ("restored", "restored postgres/{subject} from the trash"),
+            ],
+        )
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -87,9 +89,7 @@ fn assess<'a>(host: &'a Host, proposal: &'a Proposal) -> Losses<'a> {
         if new.0 >= old.0 {
             return Ok(Vec::new());
         }
-        Ok(vec![
-            shorter_history(host, format!("{KIND}/{name}"), new.to_string(), HistoryHeld::KIND).await?,
-        ])
+        Ok(vec![shorter_history(host, format!("{KIND}/{name}"), new.to_string(), HistoryHeld::KIND).await?])
     })
 }
 
@@ -106,10 +106,7 @@ fn as_app(scope: &Scope, entry: &Entry) -> Result<(Kind, Scope, Entry)> {
 }
 
 fn lineage_of(entry: &Entry) -> Option<Lineage> {
-    let mut volumes = entry
-        .needs
-        .iter()
-        .filter_map(|needed| needed.strip_prefix("volume/"));
+    let mut volumes = entry.needs.iter().filter_map(|needed| needed.strip_prefix("volume/"));
     volumes.find_map(Lineage::parse)
 }
 
@@ -117,10 +114,7 @@ fn lineage_of(entry: &Entry) -> Option<Lineage> {
 fn entries_of(scope: &Scope, kind: &str, matches: impl Fn(&str) -> bool) -> Result<Vec<(Kind, Entry)>> {
     let kind = scope.kind(kind)?;
     let entries = kind.resource.trashed(&scope.of(&kind).view())?.into_iter();
-    Ok(entries
-        .filter(|entry| matches(&entry.name))
-        .map(|entry| (kind.clone(), entry))
-        .collect())
+    Ok(entries.filter(|entry| matches(&entry.name)).map(|entry| (kind.clone(), entry)).collect())
 }
 
 struct Databases;
@@ -129,13 +123,7 @@ struct Databases;
 impl Resource for Databases {
     fn list(&self, view: &View) -> Result<Vec<Item>> {
         let items = servers_in(view)?.into_iter().map(|(_, deployment)| {
-            let Settings {
-                name,
-                program,
-                memory_bytes,
-                lineage,
-                ..
-            } = Settings::of(&deployment)?;
+            let Settings { name, program, memory_bytes, lineage, .. } = Settings::of(&deployment)?;
             let definition = Definition {
                 image: match program {
                     Program::Image(image, _) => Some(image),
@@ -145,10 +133,7 @@ impl Resource for Databases {
                 history: Some(Period(history_secs_in(view, &lineage)?)),
             };
             let (mut item, history) = (Item::defined(name, definition), history_in(view, &lineage)?);
-            let volumes = history
-                .lineages
-                .iter()
-                .map(|stored| format!("volume/{}", stored.volume.name));
+            let volumes = history.lineages.iter().map(|stored| format!("volume/{}", stored.volume.name));
             item.manages = volumes.chain([format!("bucket/{}", lineage.bucket())]).collect();
             Ok(item)
         });
@@ -164,19 +149,13 @@ impl Resource for Databases {
     async fn check(&self, scope: &Scope, change: &Change, plan: &Plan) -> Result {
         let (servers, choices) = (service(scope)?, change.wanted::<Definition>()?.choices());
         let result = match change.current::<Definition>()? {
-            None => servers
-                .plan(&scope.caller, &change.name, &choices)
-                .await
-                .map(drop),
+            None => servers.plan(&scope.caller, &change.name, &choices).await.map(drop),
             Some(current) if current.image.is_some() && choices.image.is_none() => {
                 return change.require_unchanged(&["image"]);
             }
             Some(_) => {
                 let server = servers.open(&change.name).await?;
-                servers
-                    .plan_change(&scope.caller, &server, &choices)
-                    .await
-                    .map(drop)
+                servers.plan_change(&scope.caller, &server, &choices).await.map(drop)
             }
         };
         let enables_modules = plan.changes("settings").any(|(section, _)| section == "modules");
@@ -189,10 +168,7 @@ impl Resource for Databases {
     async fn apply(&self, scope: &Scope, change: &Change) -> Result {
         let (servers, choices) = (service(scope)?, change.wanted::<Definition>()?.choices());
         if !change.is_new() {
-            return servers
-                .change(&scope.caller, &change.name, &choices)
-                .await
-                .map_err(refusal);
+            return servers.change(&scope.caller, &change.name, &choices).await.map_err(refusal);
         }
         let deadline = Instant::now() + START_TIMEOUT;
         loop {
@@ -220,10 +196,7 @@ impl Resource for Databases {
         let entries = apps.filter_map(|mut entry| {
             (entry.kind, entry.name) = (KIND.to_owned(), database_of(&entry.name)?.to_owned());
             let prefix = lineage_of(&entry)?.volume_prefix();
-            for volume in volumes
-                .iter()
-                .filter(|one| one.name.starts_with(&prefix) && one.id > entry.id)
-            {
+            for volume in volumes.iter().filter(|one| one.name.starts_with(&prefix) && one.id > entry.id) {
                 entry.incomplete |= volume.incomplete;
                 if !entry.needs.contains(&volume.resource()) {
                     entry.needs.push(volume.resource());
@@ -236,10 +209,8 @@ impl Resource for Databases {
 
     async fn check_untrash(&self, scope: &Scope, entry: &Entry, name: &str) -> Result {
         if name != entry.name {
-            return Err(
-                ApiError::invalid("a PostgreSQL database returns from the trash under its own name")
-                    .next("omit --as, and then use `stead db branch`"),
-            );
+            return Err(ApiError::invalid("a PostgreSQL database returns from the trash under its own name")
+                .next("omit --as, and then use `stead db branch`"));
         }
         service(scope)?.check_new(name).await?;
         let (apps, scope, entry) = as_app(scope, entry)?;
@@ -250,26 +221,15 @@ impl Resource for Databases {
         let lineage = lineage_of(entry).ok_or_else(|| entry.gone())?;
         let archive = Archive::new(&scope.host, &lineage);
         if let Some((buckets, bucket)) = entries_of(scope, "bucket", |name| name == lineage.bucket())?.pop() {
-            buckets
-                .resource
-                .untrash(&scope.of(&buckets), &bucket, &bucket.name)
-                .await?;
+            buckets.resource.untrash(&scope.of(&buckets), &bucket, &bucket.name).await?;
         }
         archive.create().await?;
-        let deleted_at = scope
-            .view()
-            .tables()?
-            .get(&ARCHIVES, &lineage.id)?
-            .and_then(|row| row.deleted_at);
+        let deleted_at = scope.view().tables()?.get(&ARCHIVES, &lineage.id)?.and_then(|row| row.deleted_at);
         // The current data does not depend on the WAL, whose history may have been discarded.
         if let Some(position) = deleted_at
             && let Err(failure) = archive.undelete(position).await
         {
-            tracing::warn!(
-                name,
-                error = failure.message,
-                "a restored database lacks its earlier WAL"
-            );
+            tracing::warn!(name, error = failure.message, "a restored database lacks its earlier WAL");
         }
         let (apps, app_scope, app) = as_app(scope, entry)?;
         apps.resource.untrash(&app_scope, &app, &app.name).await?;
@@ -281,9 +241,8 @@ impl Resource for Databases {
         let (apps, app_scope, app) = as_app(scope, entry)?;
         apps.resource.purge(&app_scope, &app).await?;
         let volumes = entries_of(scope, "volume", |name| name.starts_with(&lineage.volume_prefix()))?;
-        for (kind, part) in volumes
-            .into_iter()
-            .chain(entries_of(scope, "bucket", |name| name == lineage.bucket())?)
+        for (kind, part) in
+            volumes.into_iter().chain(entries_of(scope, "bucket", |name| name == lineage.bucket())?)
         {
             kind.resource.purge(&scope.of(&kind), &part).await?;
         }
@@ -294,9 +253,7 @@ impl Resource for Databases {
         let (servers, view, volumes) = (service(scope)?, backup.view(scope), scope.kind("volume")?);
         servers.check_new(name).await?;
         let all = tokio::task::block_in_place(|| servers_in(&view))?;
-        let found = all
-            .iter()
-            .find(|(workload, _)| workload.name == database_app(&item.name));
+        let found = all.iter().find(|(workload, _)| workload.name == database_app(&item.name));
         let old = Settings::of(&found.ok_or_else(|| not_found(item.name.clone()))?.1)?;
         let mut settings = servers.new_settings(name, old.program.clone(), old.memory_bytes);
         if name == item.name {
@@ -305,26 +262,14 @@ impl Resource for Databases {
         let settings = servers.resolve(&scope.caller, &settings).await.map_err(refusal)?;
         if let Program::Image(_, images) = &old.program {
             let layers = images.values().flat_map(|image| &image.layers);
-            backup
-                .copy(scope, layers.filter_map(|layer| layer.cid.parse().ok()).collect())
-                .await?;
+            backup.copy(scope, layers.filter_map(|layer| layer.cid.parse().ok()).collect()).await?;
         }
         let history = history_in(&view, &old.lineage)?;
         let volume = backup.find(&volumes, &history.latest()?.volume.name).await?;
-        backup
-            .prepare(scope, &volumes, &volume, &settings.lineage.volume())
-            .await?;
+        backup.prepare(scope, &volumes, &volume, &settings.lineage.volume()).await?;
         backup.note(format!("the history of postgres/{name} starts now"));
-        let (event, secs) = (
-            Created { from: None, at: None },
-            history_secs_in(&view, &old.lineage)?,
-        );
-        backup
-            .stage(servers.describe(&scope.caller, &settings, &event, Some(secs))?)
-            .await?;
-        servers
-            .deploy(&scope.caller, &settings, 0, &backup.take_events())
-            .await
-            .map_err(refusal)
+        let (event, secs) = (Created { from: None, at: None }, history_secs_in(&view, &old.lineage)?);
+        backup.stage(servers.describe(&scope.caller, &settings, &event, Some(secs))?).await?;
+        servers.deploy(&scope.caller, &settings, 0, &backup.take_events()).await.map_err(refusal)
     }
 }

@@ -63,16 +63,11 @@ pub struct Recovery {
 impl Recovery {
     pub fn replay(target: Timestamp, base: Timestamp) -> Self {
         let text = target.to_string().replace('T', " ");
-        let (seconds, fraction) = text
-            .trim_end_matches('Z')
-            .split_once('.')
-            .unwrap_or((text.trim_end_matches('Z'), ""));
+        let (seconds, fraction) =
+            text.trim_end_matches('Z').split_once('.').unwrap_or((text.trim_end_matches('Z'), ""));
         let fraction = fraction.trim_end_matches('0');
         Self {
-            target: format!(
-                "{seconds}{}{fraction}+00",
-                if fraction.is_empty() { "" } else { "." }
-            ),
+            target: format!("{seconds}{}{fraction}+00", if fraction.is_empty() { "" } else { "." }),
             base: base.to_string(),
             settings: None,
         }
@@ -125,10 +120,7 @@ impl Settings {
             })
         };
         read().ok_or_else(|| {
-            Failure::new(
-                codes::MODULE_STATE,
-                "this release cannot read the database's settings",
-            )
+            Failure::new(codes::MODULE_STATE, "this release cannot read the database's settings")
         })
     }
 
@@ -149,27 +141,18 @@ impl Settings {
             variables.push(("STEAD_PACKAGE", major.to_string()));
             variables.push(("PATH", format!("{POSTGRES_DIRECTORY}{major}/bin:/usr/bin:/bin")));
         }
-        variables
-            .into_iter()
-            .map(|(name, value)| (name.to_owned(), value))
-            .collect()
+        variables.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
     }
 
     fn task(&self) -> Task {
         let words = |words: &[&str]| Some(words.iter().map(|word| word.to_string()).collect());
-        let file = |target: &str, content| File {
-            target: target.into(),
-            content,
-            mode: 0o444,
-            ..File::default()
-        };
+        let file =
+            |target: &str, content| File { target: target.into(), content, mode: 0o444, ..File::default() };
         let (image, images) = match &self.program {
             Program::Package(_) => Default::default(),
             Program::Image(name, images) => (name.clone(), images.clone()),
         };
-        let buffers = self
-            .memory_bytes
-            .map(|bytes| format!("--shared-buffers={}MB", bytes >> 22));
+        let buffers = self.memory_bytes.map(|bytes| format!("--shared-buffers={}MB", bytes >> 22));
         Task {
             image,
             images,
@@ -185,23 +168,14 @@ impl Settings {
                     size_bytes: Some(VOLUME_BYTES),
                     ..Mount::default()
                 },
-                Mount {
-                    kind: MountKind::Tmpfs,
-                    target: "/tmp".into(),
-                    ..Mount::default()
-                },
+                Mount { kind: MountKind::Tmpfs, target: "/tmp".into(), ..Mount::default() },
             ],
             files: [
                 file("/stead/server.sh", include_str!("server.sh").into()),
                 file("/etc/passwd", format!("postgres:x:{USER}:{USER}::/tmp:/bin/sh\n")),
             ]
             .into_iter()
-            .chain(
-                self.recovery
-                    .settings
-                    .clone()
-                    .map(|text| file(SETTINGS_FILE, text)),
-            )
+            .chain(self.recovery.settings.clone().map(|text| file(SETTINGS_FILE, text)))
             .collect(),
             memory_bytes: self.memory_bytes,
             shm_bytes: Some(SHARED_MEMORY_BYTES),
@@ -223,17 +197,10 @@ impl Settings {
     /// The app that runs the server.
     pub fn deployment(&self) -> Deployment {
         let mut task = self.task();
-        let mut service = Service {
-            replicas: 1,
-            aliases: vec![host_name(&self.name)],
-            ..Service::default()
-        };
+        let mut service = Service { replicas: 1, aliases: vec![host_name(&self.name)], ..Service::default() };
         service.needs.architectures = task.images.keys().cloned().collect();
 
-        let archive = BucketMount {
-            bucket: self.lineage.bucket(),
-            read_only: false,
-        };
+        let archive = BucketMount { bucket: self.lineage.bucket(), read_only: false };
         task.options = Options {
             buckets: [("/stead/wal".into(), archive)].into(),
             networks: [database_app(&self.name)].into(),

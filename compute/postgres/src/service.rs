@@ -78,24 +78,16 @@ pub struct Choices {
 impl Choices {
     pub fn check(&self) -> Result<(), Failure> {
         let problem = match self {
-            Self {
-                image: Some(_),
-                major: Some(_),
-                ..
-            } => "choose an image or the major version of a package, not both",
-            Self {
-                major: Some(major), ..
-            } if !MAJORS.contains(major) => "the major version must be 14 or later",
-            _ if self
-                .memory_bytes
-                .is_some_and(|bytes| bytes > 0 && !MEMORY_BYTES.contains(&bytes)) =>
-            {
+            Self { image: Some(_), major: Some(_), .. } => {
+                "choose an image or the major version of a package, not both"
+            }
+            Self { major: Some(major), .. } if !MAJORS.contains(major) => {
+                "the major version must be 14 or later"
+            }
+            _ if self.memory_bytes.is_some_and(|bytes| bytes > 0 && !MEMORY_BYTES.contains(&bytes)) => {
                 "the memory limit must be from 128 MiB to 16 TiB"
             }
-            _ if self
-                .history_secs
-                .is_some_and(|secs| !HISTORY_SECS.contains(&secs)) =>
-            {
+            _ if self.history_secs.is_some_and(|secs| !HISTORY_SECS.contains(&secs)) => {
                 "the history must last from one minute to one year"
             }
             _ => return Ok(()),
@@ -124,11 +116,7 @@ pub fn history_secs_in_force(view: &View, lineage: &Lineage) -> Result<u64, Fail
 }
 
 pub fn history_secs_in(view: &View, lineage: &Lineage) -> Result<u64, Failure> {
-    Ok(view
-        .tables()?
-        .get(&ARCHIVES, &lineage.id)?
-        .unwrap_or_default()
-        .history_secs)
+    Ok(view.tables()?.get(&ARCHIVES, &lineage.id)?.unwrap_or_default().history_secs)
 }
 
 impl Servers {
@@ -196,29 +184,21 @@ impl Servers {
     /// Fails unless a database can be created under a name.
     pub async fn check_new(&self, name: &str) -> Result<(), Failure> {
         check_database_name(name).map_err(invalid)?;
-        let (snapshot, scope) = (
-            self.scheduler.current().await?,
-            Scope::new(&self.host, &self.system),
-        );
+        let (snapshot, scope) = (self.scheduler.current().await?, Scope::new(&self.host, &self.system));
         let is_embedded = match scope.kind("db") {
             Ok(kind) => name == "system" || scope.view().find(&kind, name).await?.is_some(),
             Err(_) => false,
         };
         match is_embedded || snapshot.find(Kind::App, &database_app(name)).is_ok() {
-            true => Err(
-                Failure::new(codes::CONFLICT, format!("database {name} already exists"))
-                    .next("choose another name"),
-            ),
+            true => Err(Failure::new(codes::CONFLICT, format!("database {name} already exists"))
+                .next("choose another name")),
             false => Ok(()),
         }
     }
 
     /// The latest of the major versions that the most nodes have installed.
     async fn common_major(&self) -> Result<u32, Failure> {
-        let counts = self
-            .scheduler
-            .count_nodes_with(MAJORS.map(package_program).collect())
-            .await;
+        let counts = self.scheduler.count_nodes_with(MAJORS.map(package_program).collect()).await;
         let count = |major: &u32| counts.get(&package_program(*major)).copied().unwrap_or(0);
         MAJORS.filter(|major| count(major) > 0).max_by_key(count).ok_or_else(|| {
             Failure::new(NO_NODE, "no node both runs apps and has PostgreSQL 14 or later").next(
@@ -243,8 +223,7 @@ impl Servers {
             (None, Some(major)) => Program::Package(major),
             (None, None) => Program::Package(self.common_major().await?),
         };
-        self.resolve(caller, &self.new_settings(name, program, choices.memory_bytes))
-            .await
+        self.resolve(caller, &self.new_settings(name, program, choices.memory_bytes)).await
     }
 
     /// Starts a transaction with an event, and with the length of the history if that is given.
@@ -273,38 +252,23 @@ impl Servers {
     ) -> Result<(), Failure> {
         let archive = Archive::new(&self.host, &settings.lineage);
         archive.create().await?;
-        let names = (
-            settings.name.as_str(),
-            format!("PostgreSQL, {}", settings.program),
-        );
-        self.scheduler
-            .deploy_server(caller, names, settings.deployment(), replaces, events)
-            .await
+        let names = (settings.name.as_str(), format!("PostgreSQL, {}", settings.program));
+        self.scheduler.deploy_server(caller, names, settings.deployment(), replaces, events).await
     }
 
     /// Removes the bucket of a new database that was refused. After other errors, it may yet be committed.
     async fn undo_creation(&self, settings: &Settings, result: Result<(), Failure>) -> Result<(), Failure> {
         let refusals = [codes::CONFLICT, codes::INVALID, codes::PRECONDITION];
-        if result
-            .as_ref()
-            .is_err_and(|failure| refusals.iter().any(|code| failure.is(*code)))
-        {
+        if result.as_ref().is_err_and(|failure| refusals.iter().any(|code| failure.is(*code))) {
             Archive::new(&self.host, &settings.lineage).remove().await?;
         }
         result
     }
 
     pub async fn create(&self, caller: &Caller, name: &str, choices: &Choices) -> Result<(), Failure> {
-        let (settings, event) = (
-            self.plan(caller, name, choices).await?,
-            Created { from: None, at: None },
-        );
-        let events = self
-            .describe(caller, &settings, &event, choices.history_secs)?
-            .into_events()
-            .await?;
-        self.undo_creation(&settings, self.deploy(caller, &settings, 0, &events).await)
-            .await
+        let (settings, event) = (self.plan(caller, name, choices).await?, Created { from: None, at: None });
+        let events = self.describe(caller, &settings, &event, choices.history_secs)?.into_events().await?;
+        self.undo_creation(&settings, self.deploy(caller, &settings, 0, &events).await).await
     }
 
     /// Makes the WAL up to a time available, if the server runs. Otherwise, a recovery has only what is archived.
@@ -312,22 +276,14 @@ impl Servers {
         if server.workload.ready(SERVICE).next().is_none() {
             return Ok(());
         }
-        match self
-            .run(&server.workload, FLUSH)
-            .await
-            .map(|output| output.parse::<i64>())
-        {
+        match self.run(&server.workload, FLUSH).await.map(|output| output.parse::<i64>()) {
             Ok(Ok(micros)) if micros < at.as_micros() => {
-                return Err(invalid(format!(
-                    "{at} is in the future, by the clock of the server's node"
-                )));
+                return Err(invalid(format!("{at} is in the future, by the clock of the server's node")));
             }
             Ok(_) => {}
-            Err(failure) => tracing::warn!(
-                server.settings.name,
-                error = failure.message,
-                "cannot archive WAL"
-            ),
+            Err(failure) => {
+                tracing::warn!(server.settings.name, error = failure.message, "cannot archive WAL")
+            }
         }
         Ok(self.host.context().caught_up().await?)
     }
@@ -357,9 +313,7 @@ impl Servers {
         }
         let (stored, snapshot) = match source {
             Source::Latest(stored) => {
-                self.volumes
-                    .sync_for_snapshots(&[stored.volume.name.clone()].into())
-                    .await?;
+                self.volumes.sync_for_snapshots(&[stored.volume.name.clone()].into()).await?;
                 (stored, None)
             }
             Source::Base(stored, base) => (stored, Some(base.snapshot.as_str())),
@@ -384,9 +338,7 @@ impl Servers {
         }
         let (volume, mut attempts) = (settings.lineage.volume(), 0);
         loop {
-            let clone = self
-                .volumes
-                .prepare_clone(caller, &stored.volume.name, snapshot, &volume);
+            let clone = self.volumes.prepare_clone(caller, &stored.volume.name, snapshot, &volume);
             let events = [clone.await?.into_events().await?, description.clone()].concat();
             attempts += 1;
             match self.deploy(caller, settings, replaces, &events).await {
@@ -405,15 +357,9 @@ impl Servers {
     ) -> Result<(), Failure> {
         self.check_new(name).await?;
         let original = self.open(from).await?;
-        let Settings {
-            program,
-            memory_bytes,
-            lineage,
-            ..
-        } = &original.settings;
-        let mut settings = self
-            .resolve(caller, &self.new_settings(name, program.clone(), *memory_bytes))
-            .await?;
+        let Settings { program, memory_bytes, lineage, .. } = &original.settings;
+        let mut settings =
+            self.resolve(caller, &self.new_settings(name, program.clone(), *memory_bytes)).await?;
         let (from, history_secs) = (Some(from.to_owned()), history_secs_in(&self.view(), lineage)?);
         let description = self.describe(caller, &settings, &Created { from, at }, Some(history_secs))?;
         let result = Box::pin(self.deploy_copy(caller, (&original, at), &mut settings, 0, description)).await;
@@ -423,9 +369,7 @@ impl Servers {
     /// Returns the time that undoes it.
     pub async fn rewind(&self, caller: &Caller, name: &str, to: Timestamp) -> Result<Timestamp, Failure> {
         let original = self.open(name).await?;
-        let newest = history_in(&self.view(), &original.settings.lineage)?
-            .lineages
-            .pop();
+        let newest = history_in(&self.view(), &original.settings.lineage)?.lineages.pop();
         let mut settings = Settings {
             recovery: Recovery::default(),
             nonce: self.random::<8>(),
@@ -434,24 +378,13 @@ impl Servers {
         // Names give lineages their order, whatever the clock does.
         let earliest = newest.map_or(0, |stored| stored.lineage.millis + 1);
         settings.lineage.millis = earliest.max(self.host.context().now().as_micros() / 1000);
-        let (description, replaces) = (
-            self.describe(caller, &settings, &Rewound { to }, None)?,
-            original.workload.status.current,
-        );
-        Box::pin(self.deploy_copy(
-            caller,
-            (&original, Some(to)),
-            &mut settings,
-            replaces,
-            description,
-        ))
-        .await?;
+        let (description, replaces) =
+            (self.describe(caller, &settings, &Rewound { to }, None)?, original.workload.status.current);
+        Box::pin(self.deploy_copy(caller, (&original, Some(to)), &mut settings, replaces, description))
+            .await?;
         self.host.context().caught_up().await?;
         let history = history_in(&self.view(), &settings.lineage)?;
-        Ok(history
-            .current()
-            .map(|stored| stored.volume.created)
-            .unwrap_or_default())
+        Ok(history.current().map(|stored| stored.volume.created).unwrap_or_default())
     }
 
     /// The settings after a change, and its description. That is empty if the server need not restart.
@@ -465,10 +398,8 @@ impl Servers {
         let (mut settings, mut changes) = (server.settings.clone(), Vec::new());
         match (&mut settings.program, &choices.image) {
             (Program::Package(_), Some(_)) => {
-                return Err(
-                    invalid("the database runs from a package, and cannot move to an image")
-                        .next("create a new database, and copy the data with pg_dump"),
-                );
+                return Err(invalid("the database runs from a package, and cannot move to an image")
+                    .next("create a new database, and copy the data with pg_dump"));
             }
             (Program::Image(name, images), new)
                 if choices.upgrade || new.as_ref().is_some_and(|new| new != name) =>
@@ -478,9 +409,7 @@ impl Servers {
             }
             _ => changes.extend(choices.upgrade.then(|| "the installed package".to_owned())),
         }
-        if let Some(bytes) = choices
-            .memory_bytes
-            .filter(|bytes| *bytes != settings.memory_bytes.unwrap_or(0))
+        if let Some(bytes) = choices.memory_bytes.filter(|bytes| *bytes != settings.memory_bytes.unwrap_or(0))
         {
             settings.memory_bytes = Some(bytes).filter(|bytes| *bytes > 0);
             changes.push("a new memory limit".into());
@@ -526,15 +455,10 @@ impl Servers {
         if !what.is_empty() {
             let description = self.describe(caller, &settings, &Changed { what }, choices.history_secs)?;
             let events = description.into_events().await?;
-            return self
-                .deploy(caller, &settings, server.workload.status.current, &events)
-                .await;
+            return self.deploy(caller, &settings, server.workload.status.current, &events).await;
         }
         if let Some(history_secs) = choices.history_secs {
-            let event = Configured {
-                id: settings.lineage.id.clone(),
-                history_secs,
-            };
+            let event = Configured { id: settings.lineage.id.clone(), history_secs };
             self.describe(caller, &settings, &event, None)?.commit().await?;
         }
         Ok(())
@@ -543,15 +467,9 @@ impl Servers {
     /// Fails while an app that is not in `leaving` uses the database.
     pub async fn check_unused(&self, name: &str, leaving: &[&str]) -> Result<(), Failure> {
         let snapshot = self.scheduler.current().await?;
-        match snapshot
-            .clients_of(name)
-            .into_iter()
-            .find(|app| !leaving.contains(app))
-        {
-            Some(app) => Err(
-                Failure::new(codes::CONFLICT, format!("app {app} uses database {name}"))
-                    .next(format!("run `stead app down {app}` first")),
-            ),
+        match snapshot.clients_of(name).into_iter().find(|app| !leaving.contains(app)) {
+            Some(app) => Err(Failure::new(codes::CONFLICT, format!("app {app} uses database {name}"))
+                .next(format!("run `stead app down {app}` first"))),
             None => Ok(()),
         }
     }
@@ -563,9 +481,7 @@ impl Servers {
         let scope = Scope::new(&self.host, &stead_scheduler::managed::elevated(caller));
         let apps = scope.kind("app")?;
         apps.resource.delete(&scope.of(&apps), &workload.name).await?;
-        let event = Deleted {
-            id: settings.lineage.id.clone(),
-        };
+        let event = Deleted { id: settings.lineage.id.clone() };
         self.describe(caller, &settings, &event, None)?.commit().await?;
         for stored in history_in(&self.view(), &settings.lineage)?.lineages {
             self.volumes.delete(caller, &stored.volume.name, true).await?;

@@ -25,11 +25,7 @@ pub struct Archive {
 
 impl Default for Archive {
     fn default() -> Self {
-        Self {
-            history_secs: DEFAULT_HISTORY_SECS,
-            holds: Holds::default(),
-            deleted_at: None,
-        }
+        Self { history_secs: DEFAULT_HISTORY_SECS, holds: Holds::default(), deleted_at: None }
     }
 }
 
@@ -59,17 +55,13 @@ pub fn schema() -> Schema {
         .on::<Changed>(|_, _| Ok(()))
         .on::<Rewound>(|_, _| Ok(()))
         .on::<Configured>(|tables, event| {
-            change(tables, &event.data.id, |row| {
-                row.history_secs = event.data.history_secs
-            })
+            change(tables, &event.data.id, |row| row.history_secs = event.data.history_secs)
         })
         .on::<HistoryHeld>(|tables, event| {
             change(tables, &event.data.id, |row| row.holds = event.data.holds.clone())
         })
         .on::<Deleted>(|tables, event| {
-            change(tables, &event.data.id, |row| {
-                row.deleted_at = Some(event.position)
-            })
+            change(tables, &event.data.id, |row| row.deleted_at = Some(event.position))
         })
         .on::<Restored>(|tables, event| change(tables, &event.data.id, |row| row.deleted_at = None))
 }

@@ -19,16 +19,9 @@ impl Module for RegistryModule {
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
         stead_runtime::keep_large_buffers();
-        let server = server::Server {
-            host: host.clone(),
-            images: host.require()?,
-            uploads: Arc::default(),
-        };
+        let server = server::Server { host: host.clone(), images: host.require()?, uploads: Arc::default() };
         host.spawn("registry uploads", server.uploads.clone().expire());
-        host.serve(
-            NAME,
-            net::serve(host.listener()?, server, host.listen_options(), host.runtime()),
-        );
+        host.serve(NAME, net::serve(host.listener()?, server, host.listen_options(), host.runtime()));
         Ok(())
     }
 }

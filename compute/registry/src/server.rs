@@ -25,11 +25,8 @@ pub type Reply = Result<Response<Body>, Refusal>;
 
 impl From<Failure> for Refusal {
     fn from(failure: Failure) -> Self {
-        let (is_missing, is_damaged, message) = (
-            failure.is(NOT_FOUND),
-            failure.is(DIGEST_MISMATCH),
-            failure.message.clone(),
-        );
+        let (is_missing, is_damaged, message) =
+            (failure.is(NOT_FOUND), failure.is(DIGEST_MISMATCH), failure.message.clone());
         let status = Images::to_api(failure).status;
         let code = match status {
             _ if is_missing => "BLOB_UNKNOWN",
@@ -69,19 +66,11 @@ fn missing_is(code: &'static str) -> impl Fn(Failure) -> Refusal {
 fn respond(status: StatusCode, headers: &[(&'static str, &str)], body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     *response.status_mut() = status;
-    let standard = [
-        ("docker-distribution-api-version", "registry/2.0"),
-        ("x-content-type-options", "nosniff"),
-    ];
-    for (name, value) in headers
-        .iter()
-        .chain(&standard)
-        .filter(|(_, value)| !value.is_empty())
-    {
+    let standard =
+        [("docker-distribution-api-version", "registry/2.0"), ("x-content-type-options", "nosniff")];
+    for (name, value) in headers.iter().chain(&standard).filter(|(_, value)| !value.is_empty()) {
         response.headers_mut().extend(
-            HeaderValue::from_str(value)
-                .ok()
-                .map(|value| (header::HeaderName::from_static(name), value)),
+            HeaderValue::from_str(value).ok().map(|value| (header::HeaderName::from_static(name), value)),
         );
     }
     response
@@ -114,18 +103,11 @@ impl Service for Server {
         let started = context.clock.instant();
         let response = Box::pin(self.handle(peer, &parts, body)).await.unwrap_or_else(
             |Refusal(status, code, message)| {
-                let challenge = if status == StatusCode::UNAUTHORIZED {
-                    "Basic realm=\"Stead\""
-                } else {
-                    ""
-                };
+                let challenge = if status == StatusCode::UNAUTHORIZED { "Basic realm=\"Stead\"" } else { "" };
                 let errors = json!({ "errors": [{ "code": code, "message": message }] });
                 respond(
                     status,
-                    &[
-                        ("content-type", "application/json"),
-                        ("www-authenticate", challenge),
-                    ],
+                    &[("content-type", "application/json"), ("www-authenticate", challenge)],
                     errors.to_string().into(),
                 )
             },
@@ -143,11 +125,7 @@ impl Service for Server {
 
 impl Server {
     async fn handle(&self, peer: Peer, request: &Parts, body: listen::Body) -> Reply {
-        let caller = self
-            .host
-            .authenticate(peer, request, &[])
-            .await
-            .map_err(Failure::from)?;
+        let caller = self.host.authenticate(peer, request, &[]).await.map_err(Failure::from)?;
         let caller = caller.ok_or_else(|| {
             Refusal(
                 StatusCode::UNAUTHORIZED,
@@ -157,11 +135,7 @@ impl Server {
         })?;
         let who = caller.identity.clone();
         let reply = self.route(caller, request, body);
-        self.host
-            .context()
-            .until_revoked(&who, reply)
-            .await
-            .map_err(Failure::from)?
+        self.host.context().until_revoked(&who, reply).await.map_err(Failure::from)?
     }
 
     async fn route(&self, caller: Caller, request: &Parts, body: listen::Body) -> Reply {
@@ -173,12 +147,7 @@ impl Server {
             .map(|name| (name, "uploads"))
             .or(rest.rsplit_once('/'))
             .unwrap_or_default();
-        let call = Call {
-            server: self,
-            caller,
-            request,
-            repository,
-        };
+        let call = Call { server: self, caller, request, repository };
         let reply = self.dispatch(&call, kind, last, body).await;
         reply.map_err(|refusal| refusal.name_malformed_part(repository, kind, last))
     }
@@ -187,17 +156,12 @@ impl Server {
         let repository = call.repository;
         match (call.request.method.as_str(), kind, last) {
             ("GET" | "HEAD", "", "") => call.document("application/json", json!({}), &[]),
-            ("GET", "", "_catalog") => call.page(
-                json!({}),
-                "repositories",
-                self.images.repositories(&call.caller).await?,
-            ),
+            ("GET", "", "_catalog") => {
+                call.page(json!({}), "repositories", self.images.repositories(&call.caller).await?)
+            }
             ("GET", "tags", "list") => {
-                let tags = self
-                    .images
-                    .tags(&call.caller, repository)
-                    .await
-                    .map_err(missing_is("NAME_UNKNOWN"))?;
+                let tags =
+                    self.images.tags(&call.caller, repository).await.map_err(missing_is("NAME_UNKNOWN"))?;
                 call.page(
                     json!({ "name": repository }),
                     "tags",
@@ -222,10 +186,7 @@ impl Server {
                 call.content(
                     content.blob,
                     &digest,
-                    content
-                        .manifest
-                        .as_ref()
-                        .map_or("", |manifest| &manifest.media_type),
+                    content.manifest.as_ref().map_or("", |manifest| &manifest.media_type),
                 )
                 .await
             }
@@ -234,11 +195,7 @@ impl Server {
                 self.images
                     .delete(&call.caller, repository, version)
                     .await
-                    .map_err(missing_is(if kind == "blobs" {
-                        "BLOB_UNKNOWN"
-                    } else {
-                        "MANIFEST_UNKNOWN"
-                    }))?;
+                    .map_err(missing_is(if kind == "blobs" { "BLOB_UNKNOWN" } else { "MANIFEST_UNKNOWN" }))?;
                 empty(StatusCode::ACCEPTED, &[])
             }
             ("POST", "uploads", "") => call.start_upload(body).await,
@@ -277,26 +234,17 @@ impl Call<'_> {
         names.retain(|name| *name > last);
         let has_more = names.len() > limit;
         names.truncate(limit);
-        let next = names.last().filter(|_| has_more).map(|last| {
-            format!(
-                "<{}?n={limit}&last={last}>; rel=\"next\"",
-                self.request.uri.path()
-            )
-        });
+        let next = names
+            .last()
+            .filter(|_| has_more)
+            .map(|last| format!("<{}?n={limit}&last={last}>; rel=\"next\"", self.request.uri.path()));
         document[field] = json!(names);
-        self.document(
-            "application/json",
-            document,
-            &[("link", &next.unwrap_or_default())],
-        )
+        self.document("application/json", document, &[("link", &next.unwrap_or_default())])
     }
 
     async fn referrers(&self, digest: &str) -> Reply {
         let (mut manifests, filter) = (
-            self.server
-                .images
-                .referrers(&self.caller, self.repository, digest)
-                .await?,
+            self.server.images.referrers(&self.caller, self.repository, digest).await?,
             self.query("artifactType"),
         );
         manifests.retain(|manifest| filter.is_none() || manifest.artifact_type == filter);
@@ -304,10 +252,7 @@ impl Call<'_> {
         self.document(
             INDEX,
             index,
-            &[(
-                "oci-filters-applied",
-                if filter.is_some() { "artifactType" } else { "" },
-            )],
+            &[("oci-filters-applied", if filter.is_some() { "artifactType" } else { "" })],
         )
     }
 
@@ -347,9 +292,7 @@ impl Call<'_> {
     }
 
     async fn put_manifest(&self, version: &str, body: listen::Body) -> Reply {
-        self.server
-            .images
-            .authorize_write(&self.caller, self.repository, true)?;
+        self.server.images.authorize_write(&self.caller, self.repository, true)?;
         let too_large = |_| {
             Refusal(
                 StatusCode::PAYLOAD_TOO_LARGE,
@@ -357,11 +300,7 @@ impl Call<'_> {
                 "the manifest is incomplete or exceeds 4 MiB".into(),
             )
         };
-        let bytes = Limited::new(body, MAX_MANIFEST_BYTES)
-            .collect()
-            .await
-            .map_err(too_large)?
-            .to_bytes();
+        let bytes = Limited::new(body, MAX_MANIFEST_BYTES).collect().await.map_err(too_large)?.to_bytes();
         match self
             .server
             .images

@@ -37,19 +37,8 @@ impl Call<'_> {
             format!("/v2/{}/blobs/uploads/{id}", self.repository),
             format!("0-{}", upload.size.saturating_sub(1)),
         );
-        self.server
-            .uploads
-            .0
-            .lock()
-            .insert(self.key(id), (upload, Instant::now()));
-        empty(
-            status,
-            &[
-                ("location", &location),
-                ("range", &range),
-                ("docker-upload-uuid", id),
-            ],
-        )
+        self.server.uploads.0.lock().insert(self.key(id), (upload, Instant::now()));
+        empty(status, &[("location", &location), ("range", &range), ("docker-upload-uuid", id)])
     }
 
     fn created(&self, digest: &str) -> Reply {
@@ -64,19 +53,14 @@ impl Call<'_> {
 
     async fn complete(&self, mut upload: Upload, digest: &str, body: listen::Body) -> Reply {
         upload.write(body.into_data_stream()).await?;
-        self.server
-            .images
-            .authorize_write(&self.caller, self.repository, true)?;
+        self.server.images.authorize_write(&self.caller, self.repository, true)?;
         self.created(&upload.finish(Some(digest)).await?.digest)
     }
 
     pub async fn start_upload(&self, body: listen::Body) -> Reply {
         let images = &self.server.images;
         if let Some((digest, from)) = self.query("mount").zip(self.query("from"))
-            && images
-                .mount(&self.caller, self.repository, &from, &digest)
-                .await
-                .is_ok()
+            && images.mount(&self.caller, self.repository, &from, &digest).await.is_ok()
         {
             return self.created(&digest);
         }
@@ -97,9 +81,7 @@ impl Call<'_> {
     }
 
     pub async fn continue_upload(&self, id: &str, body: listen::Body) -> Reply {
-        self.server
-            .images
-            .authorize_write(&self.caller, self.repository, true)?;
+        self.server.images.authorize_write(&self.caller, self.repository, true)?;
         let unknown = || {
             Refusal(
                 StatusCode::NOT_FOUND,
@@ -107,21 +89,10 @@ impl Call<'_> {
                 "the upload has expired, or was started on another node".into(),
             )
         };
-        let (mut upload, _) = self
-            .server
-            .uploads
-            .0
-            .lock()
-            .remove(&self.key(id))
-            .ok_or_else(unknown)?;
-        let start = self.header(header::CONTENT_RANGE).map(|range| {
-            range
-                .trim_start_matches("bytes ")
-                .split('-')
-                .next()?
-                .parse::<u64>()
-                .ok()
-        });
+        let (mut upload, _) = self.server.uploads.0.lock().remove(&self.key(id)).ok_or_else(unknown)?;
+        let start = self
+            .header(header::CONTENT_RANGE)
+            .map(|range| range.trim_start_matches("bytes ").split('-').next()?.parse::<u64>().ok());
         match (&self.request.method, self.query("digest")) {
             (&Method::DELETE, _) => empty(StatusCode::NO_CONTENT, &[]),
             (&Method::GET, _) => self.keep(id, upload, StatusCode::NO_CONTENT),

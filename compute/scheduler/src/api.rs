@@ -139,13 +139,8 @@ pub fn refusal(failure: Failure) -> ApiError {
         (crate::DEVICE_IN_USE, StatusCode::CONFLICT),
         (crate::DEVICE_NOT_FOUND, StatusCode::CONFLICT),
     ];
-    let (status, error) = (
-        statuses.into_iter().find(|(code, _)| failure.is(*code)),
-        Images::to_api(failure),
-    );
-    status
-        .into_iter()
-        .fold(error, |error, (_, status)| error.status(status))
+    let (status, error) = (statuses.into_iter().find(|(code, _)| failure.is(*code)), Images::to_api(failure));
+    status.into_iter().fold(error, |error, (_, status)| error.status(status))
 }
 
 /// The path of a kind's routes.
@@ -202,13 +197,8 @@ pub fn routes(kind: Kind) -> Vec<Endpoint> {
 }
 
 pub(crate) fn nodes_route() -> Endpoint {
-    get(
-        "/api/v1/compute/nodes",
-        "compute",
-        "Lists the nodes' capacity and reservations",
-        nodes,
-    )
-    .json::<Vec<NodeUsage>>()
+    get("/api/v1/compute/nodes", "compute", "Lists the nodes' capacity and reservations", nodes)
+        .json::<Vec<NodeUsage>>()
 }
 
 impl Scheduler {
@@ -229,22 +219,12 @@ impl Scheduler {
                     .or(observed.map(|observed| observed.state)),
                 restarts: observed.map_or(0, |observed| observed.restarts),
                 exit: instance.exit,
-                message: observed
-                    .map(|observed| observed.message.clone())
-                    .unwrap_or_default(),
+                message: observed.map(|observed| observed.message.clone()).unwrap_or_default(),
             }
         };
         let endpoints = |service: &stead_workload::Service| {
-            let ports = service
-                .ports
-                .iter()
-                .map(|port| format!("{}/{}", port.published, port.protocol));
-            service
-                .routes
-                .iter()
-                .map(|route| route.location.to_string())
-                .chain(ports)
-                .collect::<Vec<_>>()
+            let ports = service.ports.iter().map(|port| format!("{}/{}", port.published, port.protocol));
+            service.routes.iter().map(|route| route.location.to_string()).chain(ports).collect::<Vec<_>>()
         };
         let revision = |one: &stead_workload::Revision| RevisionInfo {
             number: one.number,
@@ -259,14 +239,8 @@ impl Scheduler {
             message: workload.status.message.clone(),
             rollback: workload.status.rollback.clone(),
             revision: workload.status.current,
-            replicas: workload
-                .services()
-                .map(|(name, service)| (name.clone(), service.replicas))
-                .collect(),
-            endpoints: workload
-                .services()
-                .flat_map(|(_, service)| endpoints(service))
-                .collect(),
+            replicas: workload.services().map(|(name, service)| (name.clone(), service.replicas)).collect(),
+            endpoints: workload.services().flat_map(|(_, service)| endpoints(service)).collect(),
             instances: workload.instances.iter().map(describe).collect(),
             revisions: workload.revisions.iter().map(revision).collect(),
         }
@@ -275,9 +249,7 @@ impl Scheduler {
     /// Describes a workload, with the latest reports of its nodes.
     pub async fn info(self: &Arc<Self>, kind: Kind, name: &str) -> Reply<WorkloadInfo> {
         let (nodes, snapshot) = (self.survey(Default::default()).await.nodes, self.snapshot()?);
-        Ok(Json(
-            self.describe(snapshot.find(kind, name).map_err(refusal)?, &nodes),
-        ))
+        Ok(Json(self.describe(snapshot.find(kind, name).map_err(refusal)?, &nodes)))
     }
 }
 
@@ -287,40 +259,24 @@ impl Scope {
     }
 
     pub(crate) fn workload(&self, name: &str) -> Result<Workload, ApiError> {
-        self.scheduler()?
-            .snapshot()?
-            .find(self.1, name)
-            .cloned()
-            .map_err(refusal)
+        self.scheduler()?.snapshot()?.find(self.1, name).cloned().map_err(refusal)
     }
 }
 
 async fn nodes(Service(scheduler): Service<Scheduler>) -> Reply<Vec<NodeUsage>> {
     let (nodes, mut usage) = (scheduler.survey(Default::default()).await.nodes, Usage::default());
-    scheduler
-        .snapshot()?
-        .active()
-        .for_each(|workload| usage.add(workload, &workload.instances));
+    scheduler.snapshot()?.active().for_each(|workload| usage.add(workload, &workload.instances));
     let describe = |node: Node| {
         let (instances, [reserved_cpu_millis, reserved_memory_bytes, reserved_milliwatts]) =
             usage.of(&node.id, &node.capacity.clone().unwrap_or_default());
-        NodeUsage {
-            node,
-            instances,
-            reserved_cpu_millis,
-            reserved_memory_bytes,
-            reserved_milliwatts,
-        }
+        NodeUsage { node, instances, reserved_cpu_millis, reserved_memory_bytes, reserved_milliwatts }
     };
     Ok(Json(nodes.into_iter().map(describe).collect()))
 }
 
 async fn list(State(scope): State<Scope>) -> Reply<Vec<WorkloadInfo>> {
     let scheduler = scope.scheduler()?;
-    let (nodes, snapshot) = (
-        scheduler.survey(Default::default()).await.nodes,
-        scheduler.snapshot()?,
-    );
+    let (nodes, snapshot) = (scheduler.survey(Default::default()).await.nodes, scheduler.snapshot()?);
     Ok(Json(
         snapshot
             .workloads
@@ -334,23 +290,16 @@ async fn list(State(scope): State<Scope>) -> Reply<Vec<WorkloadInfo>> {
 async fn show(State(scope): State<Scope>, Path(name): Name) -> Reply<WorkloadDetails> {
     let scheduler = scope.scheduler()?;
     let (survey, snapshot) = (scheduler.survey(Default::default()).await, scheduler.snapshot()?);
-    let (workload, data) = (
-        snapshot.find(scope.1, &name).map_err(refusal)?,
-        snapshot.data_of(scope.1, &name),
-    );
+    let (workload, data) =
+        (snapshot.find(scope.1, &name).map_err(refusal)?, snapshot.data_of(scope.1, &name));
     let ports = Vec::from_iter(workload.services().flat_map(|(_, service)| service.claims()));
     let is_about_port = |text: &str| ["/tcp", "/udp"].iter().any(|protocol| text.contains(protocol));
     let is_relevant = |warning: &Warning| match warning.workload {
         Some(id) => id == workload.id,
         None => !is_about_port(&warning.text) || ports.iter().any(|port| warning.text.contains(port)),
     };
-    let mut warnings = Vec::from_iter(
-        survey
-            .warnings
-            .into_iter()
-            .filter(is_relevant)
-            .map(|warning| warning.text),
-    );
+    let mut warnings =
+        Vec::from_iter(survey.warnings.into_iter().filter(is_relevant).map(|warning| warning.text));
     if data.update.is_some() && workload.status.phase == Phase::Failed {
         warnings.push(format!(
             "the update may have changed data, so it was not rolled back; deploy a fix, or run `stead app rollback {name}` with --with-data or --keep-data"
@@ -361,10 +310,10 @@ async fn show(State(scope): State<Scope>, Path(name): Name) -> Reply<WorkloadDet
         warnings,
         snapshots: data.snapshots,
         urls: scheduler.urls(workload),
-        gang: snapshot.gangs.get(&workload.id).map(|gang| GangInfo {
-            attempt: workload.gang_attempt(),
-            max_attempts: gang.max_attempts(),
-        }),
+        gang: snapshot
+            .gangs
+            .get(&workload.id)
+            .map(|gang| GangInfo { attempt: workload.gang_attempt(), max_attempts: gang.max_attempts() }),
     }))
 }
 
@@ -377,19 +326,10 @@ async fn submit(
 ) -> Result<Response, ApiError> {
     let (scheduler, submission) = (
         scope.scheduler()?,
-        Submission {
-            kind: scope.1,
-            name: name.clone(),
-            deployment,
-            dry_run,
-            ..Submission::default()
-        },
+        Submission { kind: scope.1, name: name.clone(), deployment, dry_run, ..Submission::default() },
     );
     let imports = Vec::from_iter(imports.split_terminator(',').map(str::to_owned));
-    let changed = scheduler
-        .submit_importing(&caller, submission, &imports)
-        .await
-        .map_err(refusal)?;
+    let changed = scheduler.submit_importing(&caller, submission, &imports).await.map_err(refusal)?;
     match dry_run {
         true => Ok(Json(serde_json::json!({ "changed": changed })).into_response()),
         false => Ok(scheduler.info(scope.1, &name).await.into_response()),
@@ -402,11 +342,7 @@ async fn scale(
     Path(name): Name,
     JsonBody(replicas): JsonBody<BTreeMap<String, u32>>,
 ) -> Reply<WorkloadInfo> {
-    scope
-        .scheduler()?
-        .scale(&caller, scope.1, &name, &replicas)
-        .await
-        .map_err(refusal)?;
+    scope.scheduler()?.scale(&caller, scope.1, &name, &replicas).await.map_err(refusal)?;
     scope.scheduler()?.info(scope.1, &name).await
 }
 
@@ -416,10 +352,5 @@ async fn remove(
     Path(name): Name,
 ) -> Result<StatusCode, ApiError> {
     crate::managed::refuse(&name)?;
-    scope
-        .scheduler()?
-        .remove(&caller, scope.1, &name)
-        .await
-        .map(|()| StatusCode::ACCEPTED)
-        .map_err(refusal)
+    scope.scheduler()?.remove(&caller, scope.1, &name).await.map(|()| StatusCode::ACCEPTED).map_err(refusal)
 }

@@ -114,10 +114,7 @@ async fn roll_back(
         _ => Data::CurrentIfSafe,
     };
     let scheduler = scope.scheduler()?;
-    scheduler
-        .roll_back(&caller, &name, query.to, data)
-        .await
-        .map_err(refusal)?;
+    scheduler.roll_back(&caller, &name, query.to, data).await.map_err(refusal)?;
     scheduler.info(Kind::App, &name).await
 }
 
@@ -135,10 +132,7 @@ async fn preview_rollback(
     let (revision, _) = target(app, &state.data_of(Kind::App, &name), to, mode).map_err(refusal)?;
     let old = scheduler.deployment(app).await?;
     let new = scheduler.deployment_at(app, revision.number).await?;
-    Ok(Json(Comparison {
-        unmounted: unmounted(&name, &old, &new),
-        ..Comparison::default()
-    }))
+    Ok(Json(Comparison { unmounted: unmounted(&name, &old, &new), ..Comparison::default() }))
 }
 
 async fn check(
@@ -147,12 +141,7 @@ async fn check(
     Path(name): Name,
     JsonBody(deployment): JsonBody<Deployment>,
 ) -> Reply<Assessment> {
-    scope
-        .scheduler()?
-        .assess(&caller, &name, deployment)
-        .await
-        .map(Json)
-        .map_err(refusal)
+    scope.scheduler()?.assess(&caller, &name, deployment).await.map(Json).map_err(refusal)
 }
 
 async fn import(
@@ -188,10 +177,7 @@ async fn control(
     JsonBody(request): JsonBody<ControlRequest>,
 ) -> Reply<WorkloadInfo> {
     let scheduler = scope.scheduler()?;
-    scheduler
-        .control(&caller, &name, request.action, &request.services)
-        .await
-        .map_err(refusal)?;
+    scheduler.control(&caller, &name, request.action, &request.services).await.map_err(refusal)?;
     scheduler.info(Kind::App, &name).await
 }
 
@@ -201,12 +187,7 @@ async fn add_one_off(
     Path(name): Name,
     JsonBody(request): JsonBody<OneOffRequest>,
 ) -> Reply<String> {
-    scope
-        .scheduler()?
-        .add_one_off(&caller, &name, &request.service)
-        .await
-        .map(Json)
-        .map_err(refusal)
+    scope.scheduler()?.add_one_off(&caller, &name, &request.service).await.map(Json).map_err(refusal)
 }
 
 async fn operate(
@@ -216,46 +197,27 @@ async fn operate(
     JsonBody(request): JsonBody<OperationRequest>,
 ) -> Reply<String> {
     let workload = scope.workload(&name)?;
-    let (owner, instance) = (
-        owner(&caller, &workload)?,
-        find_instance(&workload, &request.target)?,
-    );
+    let (owner, instance) = (owner(&caller, &workload)?, find_instance(&workload, &request.target)?);
     tracing::info!(
         user = caller.identity.principal.0,
         workload = name,
         instance = instance.label(),
         "opened a session"
     );
-    let request = ComputeOperate {
-        owner,
-        instance: workload.instance_id(instance),
-        operation: request.operation,
-    };
-    let session = scope
-        .scheduler()?
-        .request(&instance.node, request, TIMEOUT)
-        .await?;
+    let request =
+        ComputeOperate { owner, instance: workload.instance_id(instance), operation: request.operation };
+    let session = scope.scheduler()?.request(&instance.node, request, TIMEOUT).await?;
     Ok(Json(format!("{}.{session}", instance.node)))
 }
 
 async fn stats(State(scope): State<Scope>, Path(name): Name) -> Reply<AppStats> {
     let (scheduler, workload) = (scope.scheduler()?, scope.workload(&name)?);
     let nodes = BTreeSet::from_iter(
-        workload
-            .instances
-            .iter()
-            .filter(|one| one.is_live())
-            .map(|one| one.node.clone()),
+        workload.instances.iter().filter(|one| one.is_live()).map(|one| one.node.clone()),
     );
-    let requests = Vec::from_iter(
-        nodes
-            .iter()
-            .map(|node| scheduler.request(node, ComputeStats(workload.id), TIMEOUT)),
-    );
-    let mut stats = AppStats {
-        instances: Vec::new(),
-        offline: Vec::new(),
-    };
+    let requests =
+        Vec::from_iter(nodes.iter().map(|node| scheduler.request(node, ComputeStats(workload.id), TIMEOUT)));
+    let mut stats = AppStats { instances: Vec::new(), offline: Vec::new() };
     for (response, node) in join_all(requests).await.into_iter().zip(&nodes) {
         match response {
             Ok(instances) => stats.instances.extend(instances),
@@ -271,12 +233,7 @@ async fn images(
     Extension(caller): Extension<Caller>,
     Path(name): Name,
 ) -> Reply<Vec<ImageStatus>> {
-    scope
-        .scheduler()?
-        .image_reports(&caller, &scope.workload(&name)?)
-        .await
-        .map(Json)
-        .map_err(refusal)
+    scope.scheduler()?.image_reports(&caller, &scope.workload(&name)?).await.map(Json).map_err(refusal)
 }
 
 async fn update(

@@ -78,15 +78,10 @@ pub struct WorkloadRisk {
 }
 
 pub fn risks_route() -> Endpoint {
-    get(
-        RISKS_PATH,
-        "compute",
-        "Lists the instances that would not survive the failure of their node",
-        risks,
-    )
-    .access(Access::Monitor)
-    .allow_stale()
-    .json::<Vec<WorkloadRisk>>()
+    get(RISKS_PATH, "compute", "Lists the instances that would not survive the failure of their node", risks)
+        .access(Access::Monitor)
+        .allow_stale()
+        .json::<Vec<WorkloadRisk>>()
 }
 
 async fn risks(Service(scheduler): Service<Scheduler>) -> Result<Json<Vec<WorkloadRisk>>, ApiError> {
@@ -108,21 +103,15 @@ async fn risks(Service(scheduler): Service<Scheduler>) -> Result<Json<Vec<Worklo
             continue;
         }
         for (name, service) in workload.services() {
-            let home = workload
-                .status
-                .affinity
-                .homes
-                .get(name)
-                .filter(|_| service.pinned);
+            let home = workload.status.affinity.homes.get(name).filter(|_| service.pinned);
             let mut instances = workload
                 .instances
                 .iter()
                 .filter(|one| one.service == *name && one.is_live() && !one.is_one_off());
             let stuck =
                 instances.find_map(|one| Some((&one.node, obstacle_to_move(workload, &nodes, &usage, one)?)));
-            let Some((node, reason)) = home
-                .map(|node| (node, "it uses host data".to_owned()))
-                .or(stuck.filter(|_| nodes.len() > 1))
+            let Some((node, reason)) =
+                home.map(|node| (node, "it uses host data".to_owned())).or(stuck.filter(|_| nodes.len() > 1))
             else {
                 continue;
             };
@@ -133,11 +122,7 @@ async fn risks(Service(scheduler): Service<Scheduler>) -> Result<Json<Vec<Worklo
             risks.push(WorkloadRisk {
                 workload: crate::state::key(workload.kind, &workload.name),
                 service: name.clone(),
-                node: nodes
-                    .iter()
-                    .find(|one| one.id == *node)
-                    .map_or(node.as_str(), Node::name)
-                    .to_owned(),
+                node: nodes.iter().find(|one| one.id == *node).map_or(node.as_str(), Node::name).to_owned(),
                 host_data,
                 reason,
             });
@@ -201,10 +186,7 @@ pub fn losses<'a>(host: &'a Host, proposal: &'a Proposal) -> Losses<'a> {
 /// The nodes that a running gang cannot do without.
 fn gang_risks(workload: &Workload, gang: &Gang, nodes: &[Node], usage: &Usage) -> Vec<WorkloadRisk> {
     let risk = |node: &Node| {
-        let task = workload
-            .instances
-            .iter()
-            .find(|one| one.is_live() && one.node == node.id)?;
+        let task = workload.instances.iter().find(|one| one.is_live() && one.node == node.id)?;
         let others = Vec::from_iter(nodes.iter().filter(|other| other.id != node.id).cloned());
         let reason = match workload.gang_attempt() < gang.max_attempts() {
             true => gang.place(workload.service_of(task)?, &others, usage).err()?,
@@ -218,20 +200,13 @@ fn gang_risks(workload: &Workload, gang: &Gang, nodes: &[Node], usage: &Usage) -
             reason,
         })
     };
-    nodes
-        .iter()
-        .filter(|_| nodes.len() > 1)
-        .filter_map(risk)
-        .collect()
+    nodes.iter().filter(|_| nodes.len() > 1).filter_map(risk).collect()
 }
 
 fn single_node(deployment: &Deployment, nodes: &[Node]) -> Vec<String> {
     let describe = |name: &String| {
         let group = Vec::from_iter(
-            deployment
-                .group_of(name)
-                .into_iter()
-                .map(|name| &deployment.services[name].service),
+            deployment.group_of(name).into_iter().map(|name| &deployment.services[name].service),
         );
         let needs = Needs::combine(group.iter().map(|service| &service.needs));
         let place = |nodes: &[Node]| place(Kind::App, &needs, nodes, &Usage::default(), &[], None);
@@ -254,58 +229,26 @@ impl Scheduler {
         name: &str,
         mut deployment: Deployment,
     ) -> Result<Assessment, Failure> {
-        stead_workload::check_name(name)
-            .and(deployment.normalize())
-            .map_err(crate::invalid)?;
-        let privilege = deployment
-            .privilege(name)
-            .map_or(Ok(()), |reason| require_administrator(caller, &reason));
+        stead_workload::check_name(name).and(deployment.normalize()).map_err(crate::invalid)?;
+        let privilege =
+            deployment.privilege(name).map_or(Ok(()), |reason| require_administrator(caller, &reason));
         let leased = match privilege {
-            Ok(()) => self
-                .lease_devices(Kind::App, name, &mut deployment, &BTreeSet::new())
-                .await
-                .map(drop),
+            Ok(()) => self.lease_devices(Kind::App, name, &mut deployment, &BTreeSet::new()).await.map(drop),
             Err(_) => Ok(()),
         };
         let state = self.current().await?;
         // Only an administrator may learn which paths exist.
         let members = self
-            .survey(
-                privilege
-                    .as_ref()
-                    .map_or_else(|_| Default::default(), |()| homes::probes(&deployment)),
-            )
+            .survey(privilege.as_ref().map_or_else(|_| Default::default(), |()| homes::probes(&deployment)))
             .await
             .nodes;
-        let nodes = Vec::from_iter(
-            members
-                .iter()
-                .filter(|node| node.offer(Kind::App).is_ok())
-                .cloned(),
-        );
-        let services = deployment
-            .services
-            .iter()
-            .map(|(name, one)| (name.clone(), one.service.clone()))
-            .collect();
-        let admitted = admit(
-            &state,
-            caller,
-            Kind::App,
-            name,
-            &Revision {
-                services,
-                ..Revision::default()
-            },
-        );
+        let nodes = Vec::from_iter(members.iter().filter(|node| node.offer(Kind::App).is_ok()).cloned());
+        let services =
+            deployment.services.iter().map(|(name, one)| (name.clone(), one.service.clone())).collect();
+        let admitted = admit(&state, caller, Kind::App, name, &Revision { services, ..Revision::default() });
         let workload = state.find(Kind::App, name).ok();
         let volumes = |revision: &Revision| {
-            Vec::from_iter(
-                revision
-                    .services
-                    .values()
-                    .flat_map(|service| service.volumes.clone()),
-            )
+            Vec::from_iter(revision.services.values().flat_map(|service| service.volumes.clone()))
         };
         let live = workload.iter().flat_map(|one| {
             one.instances
@@ -316,9 +259,7 @@ impl Scheduler {
         let in_use = BTreeSet::from_iter(live.flat_map(|service| &service.needs.paths));
         let mut host_data = Vec::new();
         for home in homes::known(&state, name) {
-            let node = members
-                .iter()
-                .find(|node| node.id == home.node && node.id != self.node());
+            let node = members.iter().find(|node| node.id == home.node && node.id != self.node());
             let paths = home.paths.into_iter().filter(|path| Lease::parse(path).is_none());
             host_data.extend(paths.map(|path| {
                 HostData {
@@ -332,10 +273,7 @@ impl Scheduler {
                 }
             }));
         }
-        let paths = deployment
-            .services
-            .values()
-            .flat_map(|one| &one.service.needs.paths);
+        let paths = deployment.services.values().flat_map(|one| &one.service.needs.paths);
         let paths = paths.filter(|path| !stead_workload::is_on_every_node(path));
         let is_new = |path: &&String| {
             // An offline node may have the data.
@@ -354,20 +292,9 @@ impl Scheduler {
             single_node: single_node(&deployment, &nodes),
             may_import: require_administrator(caller, "").is_ok(),
             nodes: nodes.len(),
-            volumes: self
-                .host
-                .require::<Volumes>()?
-                .names_with_prefix(&format!("{name}."))?,
-            mounted: workload
-                .and_then(|one| one.current())
-                .into_iter()
-                .flat_map(volumes)
-                .collect(),
-            retained: workload
-                .iter()
-                .flat_map(|one| &one.revisions)
-                .flat_map(volumes)
-                .collect(),
+            volumes: self.host.require::<Volumes>()?.names_with_prefix(&format!("{name}."))?,
+            mounted: workload.and_then(|one| one.current()).into_iter().flat_map(volumes).collect(),
+            retained: workload.iter().flat_map(|one| &one.revisions).flat_map(volumes).collect(),
             host_data,
         })
     }

@@ -167,10 +167,7 @@ impl Jobs for Updates {
         }
         // A run that cannot be recorded would be repeated until it uses up the registry's rate limit.
         if job.last_run.is_none() && !host.state().is_supported(Checked::KIND).await {
-            return Err(Failure::new(
-                FAILED,
-                "a member has not reported support for scheduled updates",
-            ));
+            return Err(Failure::new(FAILED, "a member has not reported support for scheduled updates"));
         }
         let mut available = Vec::new();
         let result = self.run(job, &mut available).await;

@@ -70,11 +70,7 @@ async fn nodes(global: &Global) -> Result<u8, Failure> {
             ];
         };
         let engines = capacity.engines.iter().map(|(module, problem)| {
-            if problem.is_empty() {
-                module.clone()
-            } else {
-                format!("{module}: {problem}")
-            }
+            if problem.is_empty() { module.clone() } else { format!("{module}: {problem}") }
         });
         let lacks_limits = capacity.paths.contains(crate::agent::NO_MEMORY_CGROUP);
         let engines: Vec<_> = usage
@@ -94,30 +90,17 @@ async fn nodes(global: &Global) -> Result<u8, Failure> {
                 cores(capacity.cpu_millis),
                 capacity.architecture
             ),
-            format!(
-                "{} of {}",
-                size(usage.reserved_memory_bytes),
-                size(capacity.memory_bytes)
-            ),
+            format!("{} of {}", size(usage.reserved_memory_bytes), size(capacity.memory_bytes)),
             format!(
                 "{}{} W",
                 cores(usage.reserved_milliwatts),
-                capacity
-                    .watts
-                    .map(|watts| format!(" of {watts}"))
-                    .unwrap_or_default()
+                capacity.watts.map(|watts| format!(" of {watts}")).unwrap_or_default()
             ),
-            if engines.is_empty() {
-                "nothing".into()
-            } else {
-                engines.join(", ")
-            },
+            if engines.is_empty() { "nothing".into() } else { engines.join(", ") },
         ]
     };
-    let nodes: Vec<NodeUsage> = find(global, Needs::Node)
-        .await?
-        .get(Url::new("/api/v1/compute/nodes"))
-        .await?;
+    let nodes: Vec<NodeUsage> =
+        find(global, Needs::Node).await?.get(Url::new("/api/v1/compute/nodes")).await?;
     report(global, nodes, |nodes| {
         table(
             &["Node", "Instances", "CPUs", "Memory", "Power", "Runs"],
@@ -167,12 +150,7 @@ static ON_NODE: Global = Global {
 
 impl<'a> Remote<'a> {
     pub(crate) fn on_node(client: Client, kind: Kind, on_note: OnNote) -> Self {
-        Self {
-            global: &ON_NODE,
-            client,
-            kind,
-            on_note: Some(on_note),
-        }
+        Self { global: &ON_NODE, client, kind, on_note: Some(on_note) }
     }
 
     /// Reports progress or a warning to the user.
@@ -185,12 +163,7 @@ impl<'a> Remote<'a> {
 
     /// Finds the node.
     pub async fn connect(global: &'a Global, kind: Kind) -> Result<Self, Failure> {
-        Ok(Self {
-            global,
-            client: find(global, Needs::Node).await?,
-            kind,
-            on_note: None,
-        })
+        Ok(Self { global, client: find(global, Needs::Node).await?, kind, on_note: None })
     }
 
     /// A workload's URL.
@@ -200,12 +173,7 @@ impl<'a> Remote<'a> {
 
     /// Creates or updates a workload.
     pub async fn put(&self, name: &str, body: &impl Serialize) -> Result<WorkloadInfo, Failure> {
-        client::read(
-            self.client
-                .send(client::json_request(Method::PUT, self.url(name), body)?)
-                .await?,
-        )
-        .await
+        client::read(self.client.send(client::json_request(Method::PUT, self.url(name), body)?).await?).await
     }
 
     /// Sets the replicas of services.
@@ -227,21 +195,13 @@ impl<'a> Remote<'a> {
     /// Prints all workloads.
     pub async fn list(&self) -> Result<(), Failure> {
         let row = |info: WorkloadInfo| {
-            let done = info
-                .instances
-                .iter()
-                .filter(|instance| instance.ready || instance.exit == Some(0))
-                .count();
-            let current = info
-                .revisions
-                .iter()
-                .find(|revision| revision.number == info.revision);
+            let done =
+                info.instances.iter().filter(|instance| instance.ready || instance.exit == Some(0)).count();
+            let current = info.revisions.iter().find(|revision| revision.number == info.revision);
             let note = [
                 info.rollback.unwrap_or_default(),
                 info.message,
-                current
-                    .map(|revision| revision.summary.clone())
-                    .unwrap_or_default(),
+                current.map(|revision| revision.summary.clone()).unwrap_or_default(),
             ];
             let note = note.into_iter().find(|note| !note.is_empty()).unwrap_or_default();
             vec![
@@ -252,18 +212,11 @@ impl<'a> Remote<'a> {
                 note,
             ]
         };
-        let headings = [
-            "Name",
-            "State",
-            if self.kind.is_batch() { "Done" } else { "Ready" },
-            "Endpoints",
-            "Details",
-        ];
-        report(
-            self.global,
-            self.client.get(Url::new(base(self.kind))).await?,
-            |all: Vec<WorkloadInfo>| table(&headings, "none", all.into_iter().map(row)),
-        );
+        let headings =
+            ["Name", "State", if self.kind.is_batch() { "Done" } else { "Ready" }, "Endpoints", "Details"];
+        report(self.global, self.client.get(Url::new(base(self.kind))).await?, |all: Vec<WorkloadInfo>| {
+            table(&headings, "none", all.into_iter().map(row))
+        });
         Ok(())
     }
 
@@ -272,13 +225,7 @@ impl<'a> Remote<'a> {
         report(
             self.global,
             self.client.get(self.url(name)).await?,
-            |WorkloadDetails {
-                 info,
-                 warnings,
-                 snapshots,
-                 urls,
-                 gang,
-             }| {
+            |WorkloadDetails { info, warnings, snapshots, urls, gang }| {
                 output::line(format_args!(
                     "{} {name}: {}, revision {}",
                     self.kind, info.phase, info.revision
@@ -308,18 +255,10 @@ impl<'a> Remote<'a> {
                         one.restarts.to_string(),
                         one.address,
                         one.node_name,
-                        if one.message.is_empty() {
-                            one.reason
-                        } else {
-                            one.message
-                        },
+                        if one.message.is_empty() { one.reason } else { one.message },
                     ]
                 });
-                table(
-                    &["Instance", "State", "Restarts", "Address", "Node", "Why"],
-                    "no instances",
-                    rows,
-                );
+                table(&["Instance", "State", "Restarts", "Address", "Node", "Why"], "no instances", rows);
                 let rows = info.revisions.into_iter().map(|one| {
                     vec![
                         one.number.to_string(),
@@ -331,11 +270,7 @@ impl<'a> Remote<'a> {
                 table(&["Revision", "Submitted", "By", "Source"], "", rows);
                 if !snapshots.is_empty() {
                     let rows = snapshots.into_iter().map(|one| {
-                        vec![
-                            one.name,
-                            one.revision.to_string(),
-                            Vec::from_iter(one.volumes).join(" "),
-                        ]
+                        vec![one.name, one.revision.to_string(), Vec::from_iter(one.volumes).join(" ")]
                     });
                     table(&["Snapshot", "Revision", "Volumes"], "", rows);
                 }
@@ -353,10 +288,7 @@ impl<'a> Remote<'a> {
         last: Option<usize>,
     ) -> Result<bool, Failure> {
         let url = |route| {
-            self.url(name)
-                .segment(route)
-                .maybe("service", service)
-                .maybe("cursor", cursor.as_deref())
+            self.url(name).segment(route).maybe("service", service).maybe("cursor", cursor.as_deref())
         };
         let local = async {
             sleep(QUORUM_TIMEOUT).await;
@@ -371,10 +303,7 @@ impl<'a> Remote<'a> {
             logs = local, if !self.kind.is_batch() => logs,
         };
         if cursor.replace(logs.cursor).is_none_or(|old| old == "start") && !logs.offline.is_empty() {
-            output::notice(format_args!(
-                "warning: the logs on {} are unavailable",
-                logs.offline.join(", ")
-            ));
+            output::notice(format_args!("warning: the logs on {} are unavailable", logs.offline.join(", ")));
         }
         for line in &logs.lines[logs.lines.len().saturating_sub(last.unwrap_or(usize::MAX))..] {
             match self.kind {
@@ -403,30 +332,18 @@ impl<'a> Remote<'a> {
 
     /// Waits for the end of a rollout or a job, and fails if it does. A job's log is printed meanwhile.
     pub async fn wait(&self, name: &str) -> Result<WorkloadInfo, Failure> {
-        let (kind, mut shown, mut cursor, mut pause) = (
-            self.kind,
-            BTreeMap::new(),
-            Some("start".to_owned()),
-            MAX_POLL / 50,
-        );
+        let (kind, mut shown, mut cursor, mut pause) =
+            (self.kind, BTreeMap::new(), Some("start".to_owned()), MAX_POLL / 50);
         let shows_progress = !self.global.json || self.on_note.is_some();
         let info = loop {
             let WorkloadDetails { info, warnings, .. } = self.poll(|| self.url(name)).await?;
-            let is_over = if kind.is_batch() {
-                is_finished(&info)
-            } else {
-                info.phase != Phase::Pending
-            };
-            let states = info
-                .instances
-                .iter()
-                .filter(|_| !kind.is_batch())
-                .filter_map(|one| {
-                    Some((
-                        format!("{} on {} ({})", one.name, one.node_name, one.address),
-                        format!("{}, {}", one.state?, one.message),
-                    ))
-                });
+            let is_over = if kind.is_batch() { is_finished(&info) } else { info.phase != Phase::Pending };
+            let states = info.instances.iter().filter(|_| !kind.is_batch()).filter_map(|one| {
+                Some((
+                    format!("{} on {} ({})", one.name, one.node_name, one.address),
+                    format!("{}, {}", one.state?, one.message),
+                ))
+            });
             for (subject, note) in states
                 .chain([(name.to_owned(), info.message.clone())])
                 .filter(|(_, note)| !note.is_empty() && shows_progress && !is_over)
@@ -442,9 +359,7 @@ impl<'a> Remote<'a> {
             {}
             if is_over {
                 if !kind.is_batch() {
-                    warnings
-                        .iter()
-                        .for_each(|warning| self.note(format_args!("warning: {warning}")));
+                    warnings.iter().for_each(|warning| self.note(format_args!("warning: {warning}")));
                 }
                 break info;
             }
@@ -452,38 +367,25 @@ impl<'a> Remote<'a> {
             sleep(pause).await;
         };
         let problem = match (&info.rollback, info.phase) {
-            (Some(reason), _) => format!(
-                "{kind} {name} was rolled back to revision {}: {reason}",
-                info.revision
-            ),
+            (Some(reason), _) => {
+                format!("{kind} {name} was rolled back to revision {}: {reason}", info.revision)
+            }
             (_, Phase::Failed | Phase::Degraded) => format!("{kind} {name} has failed: {}", info.message),
             (_, Phase::Removing) => format!("{kind} {name} is being removed"),
             _ => return Ok(info),
         };
         Err(Failure::new(FAILED, problem).next(format!(
             "run `stead {} logs {name}`",
-            if kind == Kind::Run {
-                "ci".into()
-            } else {
-                kind.to_string()
-            }
+            if kind == Kind::Run { "ci".into() } else { kind.to_string() }
         )))
     }
 
     /// Waits unless `detach` is set, and prints the outcome.
     pub async fn finish(&self, submitted: WorkloadInfo, detach: bool) -> Result<(), Failure> {
-        let info = if detach {
-            submitted
-        } else {
-            self.wait(&submitted.name).await?
-        };
+        let info = if detach { submitted } else { self.wait(&submitted.name).await? };
         let details = match self.global.json || info.endpoints.is_empty() {
             true => None,
-            false => self
-                .client
-                .get::<WorkloadDetails>(self.url(&info.name))
-                .await
-                .ok(),
+            false => self.client.get::<WorkloadDetails>(self.url(&info.name)).await.ok(),
         };
         report(self.global, info, |info| {
             let at = if info.endpoints.is_empty() {
@@ -491,15 +393,9 @@ impl<'a> Remote<'a> {
             } else {
                 format!(" at {}", info.endpoints.join(", "))
             };
-            let revision = if self.kind == Kind::App {
-                format!(" (revision {})", info.revision)
-            } else {
-                String::new()
-            };
-            output::line(format_args!(
-                "{} {}: {}{at}{revision}",
-                self.kind, info.name, info.phase
-            ));
+            let revision =
+                if self.kind == Kind::App { format!(" (revision {})", info.revision) } else { String::new() };
+            output::line(format_args!("{} {}: {}{at}{revision}", self.kind, info.name, info.phase));
         });
         for url in details.into_iter().flat_map(|details| details.urls) {
             self.note(format_args!("open {url}"));
@@ -535,14 +431,9 @@ impl<'a> Remote<'a> {
 }
 
 fn is_outage(failure: &Failure) -> bool {
-    [
-        codes::NOT_RUNNING,
-        codes::UNAVAILABLE,
-        codes::NO_LEADER,
-        codes::SHUTTING_DOWN,
-    ]
-    .into_iter()
-    .any(|code| failure.is(code))
+    [codes::NOT_RUNNING, codes::UNAVAILABLE, codes::NO_LEADER, codes::SHUTTING_DOWN]
+        .into_iter()
+        .any(|code| failure.is(code))
 }
 
 fn is_finished(info: &WorkloadInfo) -> bool {

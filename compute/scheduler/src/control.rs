@@ -56,15 +56,11 @@ pub fn select<'a>(
     names: &[String],
 ) -> Result<Vec<(&'a String, &'a Service)>, Failure> {
     check_not_removing(workload)?;
-    match names
-        .iter()
-        .find(|name| !workload.services().any(|(known, _)| known == *name))
-    {
+    match names.iter().find(|name| !workload.services().any(|(known, _)| known == *name)) {
         Some(unknown) => Err(no_such_service(workload, unknown)),
-        None => Ok(workload
-            .services()
-            .filter(|(name, _)| names.is_empty() || names.contains(name))
-            .collect()),
+        None => {
+            Ok(workload.services().filter(|(name, _)| names.is_empty() || names.contains(name)).collect())
+        }
     }
 }
 
@@ -77,71 +73,37 @@ impl Scheduler {
         services: &[String],
     ) -> Result<(), Failure> {
         let change = self.change(caller, Kind::App, name, |state, workload, transaction| {
-            let (data, key, selected) = (
-                state.data_of(Kind::App, name),
-                key(Kind::App, name),
-                select(workload, services)?,
-            );
+            let (data, key, selected) =
+                (state.data_of(Kind::App, name), key(Kind::App, name), select(workload, services)?);
             if matches!(control, Control::Restart) {
                 let is_selected = |one: &&Instance| {
                     one.is_live()
                         && !one.is_one_off()
                         && selected.iter().any(|(name, _)| **name == one.service)
                 };
-                let stop = |one: &Instance| Instance {
-                    stopping: true,
-                    ready: false,
-                    ..one.clone()
-                };
+                let stop = |one: &Instance| Instance { stopping: true, ready: false, ..one.clone() };
                 let put = workload.instances.iter().filter(is_selected).map(stop).collect();
-                let change = Change {
-                    put,
-                    remove: Vec::new(),
-                    status: workload.status.clone(),
-                };
-                transaction.append(
-                    SUBJECT,
-                    &Planned {
-                        key: key.clone(),
-                        change,
-                    },
-                )?;
+                let change = Change { put, remove: Vec::new(), status: workload.status.clone() };
+                transaction.append(SUBJECT, &Planned { key: key.clone(), change })?;
             }
-            let remembered = |service: &str| {
-                data.stopped
-                    .get(&stopped_key(workload.status.current, service))
-                    .copied()
-            };
+            let remembered =
+                |service: &str| data.stopped.get(&stopped_key(workload.status.current, service)).copied();
             // A service that was deployed without replicas starts only if it is named, or if nothing else would.
             let starts_any = !services.is_empty()
-                || selected
-                    .iter()
-                    .all(|(name, own)| own.replicas == 0 && remembered(name).is_none());
+                || selected.iter().all(|(name, own)| own.replicas == 0 && remembered(name).is_none());
             for (service, Service { replicas, .. }) in selected {
                 let (key, service) = (key.clone(), service.clone());
                 let replicas = match (control, *replicas) {
                     (Control::Stop, 0) => 0,
                     (Control::Stop, _) => {
-                        transaction.append(
-                            SUBJECT,
-                            &Stopping {
-                                key: key.clone(),
-                                service: service.clone(),
-                            },
-                        )?;
+                        transaction
+                            .append(SUBJECT, &Stopping { key: key.clone(), service: service.clone() })?;
                         0
                     }
                     (_, 0) => remembered(&service).unwrap_or(starts_any.into()),
                     (_, replicas) => replicas,
                 };
-                transaction.append(
-                    SUBJECT,
-                    &Scaled {
-                        key,
-                        service,
-                        replicas,
-                    },
-                )?;
+                transaction.append(SUBJECT, &Scaled { key, service, replicas })?;
             }
             Ok(())
         });
@@ -159,10 +121,7 @@ impl Scheduler {
         let probes = self.current().await?.probes();
         let (nodes, label) = (self.survey(probes).await.nodes, Mutex::new(String::new()));
         let change = self.change(caller, Kind::App, name, |state, workload, transaction| {
-            let (selected, data) = (
-                select(workload, &[service.to_owned()])?,
-                state.data_of(Kind::App, name),
-            );
+            let (selected, data) = (select(workload, &[service.to_owned()])?, state.data_of(Kind::App, name));
             let is_full = workload.instances.iter().filter(|one| one.is_one_off()).count() >= MAX_ONE_OFFS;
             if is_full || data.restore.is_some() || data.needs_snapshot(workload) {
                 let message = format!(
@@ -171,22 +130,11 @@ impl Scheduler {
                 return Err(Failure::new(codes::CONFLICT, message).next("try again later"));
             }
             for (service, settings) in selected {
-                let change = plan_one_off(
-                    workload,
-                    &nodes,
-                    &state.usage_besides(workload),
-                    service,
-                    settings,
-                )
-                .map_err(|reason| Failure::new(NO_NODE, format!("cannot run {service}: {reason}")))?;
+                let change =
+                    plan_one_off(workload, &nodes, &state.usage_besides(workload), service, settings)
+                        .map_err(|reason| Failure::new(NO_NODE, format!("cannot run {service}: {reason}")))?;
                 *label.lock() = change.put.iter().map(Instance::label).collect();
-                transaction.append(
-                    SUBJECT,
-                    &Planned {
-                        key: key(Kind::App, name),
-                        change,
-                    },
-                )?;
+                transaction.append(SUBJECT, &Planned { key: key(Kind::App, name), change })?;
             }
             Ok(())
         });
@@ -255,12 +203,8 @@ impl Scheduler {
         }
         let mut deployment = self.deployment(workload).await?;
         image_volumes::remove(name, &mut deployment);
-        let submission = Submission {
-            kind: Kind::App,
-            name: name.to_owned(),
-            deployment,
-            ..Submission::default()
-        };
+        let submission =
+            Submission { kind: Kind::App, name: name.to_owned(), deployment, ..Submission::default() };
         self.submit(caller, submission).await
     }
 }

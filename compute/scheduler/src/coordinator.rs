@@ -76,11 +76,7 @@ impl Coordinator {
         let before = std::mem::take(&mut self.absent);
         for node in &mut survey.nodes {
             for module in Kind::ALL.map(Kind::module) {
-                if !node
-                    .capacity
-                    .as_ref()
-                    .is_some_and(|capacity| capacity.engines.contains_key(module))
-                {
+                if !node.capacity.as_ref().is_some_and(|capacity| capacity.engines.contains_key(module)) {
                     let since = before.get(&(node.id.clone(), module)).copied().unwrap_or(asked);
                     self.absent.insert((node.id.clone(), module), since);
                     let is_lost = since.elapsed() >= limit && !survey.slow.contains(&node.id);
@@ -92,20 +88,11 @@ impl Coordinator {
     }
 
     fn is_overdue(&mut self, workload: &Workload) -> bool {
-        let (rollout, is_pending) = (
-            (workload.id, workload.status.current),
-            workload.status.phase == Phase::Pending,
-        );
-        self.rollouts
-            .retain(|other, _| other.0 != workload.id || (is_pending && *other == rollout));
+        let (rollout, is_pending) =
+            ((workload.id, workload.status.current), workload.status.phase == Phase::Pending);
+        self.rollouts.retain(|other, _| other.0 != workload.id || (is_pending && *other == rollout));
         let limit = Duration::from_secs(workload.current().map_or(0, |revision| revision.timeout_secs));
-        is_pending
-            && self
-                .rollouts
-                .entry(rollout)
-                .or_insert_with(Instant::now)
-                .elapsed()
-                >= limit
+        is_pending && self.rollouts.entry(rollout).or_insert_with(Instant::now).elapsed() >= limit
     }
 
     async fn decide(
@@ -124,22 +111,14 @@ impl Coordinator {
             && (!data.needs_snapshot(workload) || self.can_record_snapshots().await);
         let none = BTreeSet::new();
         let exposed = snapshot.exposed.get(&workload.id).unwrap_or(&none);
-        plan(
-            workload,
-            nodes,
-            others,
-            self.is_overdue(workload),
-            is_protected.then_some(&data),
-            exposed,
-        )
+        plan(workload, nodes, others, self.is_overdue(workload), is_protected.then_some(&data), exposed)
     }
 
     /// False after an upgrade with all nodes stopped, until each member has started and reported its features.
     async fn can_record_snapshots(&self) -> bool {
         let state = self.scheduler.host.state();
-        let is_in_use = state
-            .read_local(&self.scheduler.system)
-            .is_ok_and(|tables| tables.has_kind(UpdateBegun::KIND));
+        let is_in_use =
+            state.read_local(&self.scheduler.system).is_ok_and(|tables| tables.has_kind(UpdateBegun::KIND));
         is_in_use || state.is_supported(UpdateBegun::KIND).await
     }
 
@@ -152,23 +131,14 @@ impl Coordinator {
             return;
         };
         let (scheduler, node, name) = (self.scheduler.clone(), node.id.clone(), workload.name.clone());
-        let task = self
-            .scheduler
-            .host
-            .tasks()
-            .spawn(TaskKind::Background, "app snapshot", async move {
-                if let Err(failure) = scheduler
-                    .request(&node, ComputeDataStep(name.clone()), DATA_STEP_TIMEOUT)
-                    .await
-                {
-                    tracing::warn!(
-                        app = name,
-                        error = failure.message,
-                        "cannot take or restore a snapshot"
-                    );
-                    sleep(POLL * 2).await;
-                }
-            });
+        let task = self.scheduler.host.tasks().spawn(TaskKind::Background, "app snapshot", async move {
+            if let Err(failure) =
+                scheduler.request(&node, ComputeDataStep(name.clone()), DATA_STEP_TIMEOUT).await
+            {
+                tracing::warn!(app = name, error = failure.message, "cannot take or restore a snapshot");
+                sleep(POLL * 2).await;
+            }
+        });
         self.data_steps.insert(workload.id, AbortOnDropHandle::new(task));
     }
 
@@ -177,12 +147,7 @@ impl Coordinator {
         let (mut survey, mut revision) = (self.scheduler.survey(snapshot.probes()).await, snapshot.revision);
         self.mark_lost(&mut survey, asked)?;
         let peer = |node: &stead_workload::Node| {
-            survey
-                .peers
-                .iter()
-                .chain(&snapshot.peers)
-                .find(|peer| peer.node == node.id)
-                .cloned()
+            survey.peers.iter().chain(&snapshot.peers).find(|peer| peer.node == node.id).cloned()
         };
         let peers: Vec<_> = survey.nodes.iter().filter_map(peer).collect();
         if peers != snapshot.peers {
@@ -190,22 +155,17 @@ impl Coordinator {
         }
         let mut workloads: Vec<_> = snapshot.active().cloned().collect();
         for index in 0..workloads.len() {
-            let (workload, queue) = (&workloads[index], |workload: &Workload| {
-                workload.current()?.queue.clone()
-            });
-            let (key, is_removing) = (
-                key(workload.kind, &workload.name),
-                workload.status.phase == Phase::Removing,
-            );
+            let (workload, queue) =
+                (&workloads[index], |workload: &Workload| workload.current()?.queue.clone());
+            let (key, is_removing) =
+                (key(workload.kind, &workload.name), workload.status.phase == Phase::Removing);
             if is_removing && workload.instances.is_empty() {
                 self.commit(&mut revision, &Deleted { key }).await?;
                 continue;
             }
             if !is_removing
                 && queue(workload).is_some()
-                && workloads[..index]
-                    .iter()
-                    .any(|earlier| queue(earlier) == queue(workload))
+                && workloads[..index].iter().any(|earlier| queue(earlier) == queue(workload))
             {
                 continue;
             }
@@ -214,33 +174,19 @@ impl Coordinator {
                 .iter()
                 .filter(|other| other.id != workload.id)
                 .for_each(|other| others.add(other, &other.instances));
-            let Decision {
-                change,
-                restore,
-                is_data_step_due,
-                ..
-            } = self.decide(snapshot, workload, &survey.nodes, &others).await;
+            let Decision { change, restore, is_data_step_due, .. } =
+                self.decide(snapshot, workload, &survey.nodes, &others).await;
             if is_data_step_due {
                 self.start_data_step(workload, &survey.nodes);
             }
             if let Some(change) = change {
                 let mut transaction = self.scheduler.host.state().transaction(&self.scheduler.system);
                 transaction.expect(SUBJECT, revision);
-                transaction.append(
-                    SUBJECT,
-                    &Planned {
-                        key: key.clone(),
-                        change: change.clone(),
-                    },
-                )?;
+                transaction.append(SUBJECT, &Planned { key: key.clone(), change: change.clone() })?;
                 if let Some(snapshot) = restore {
                     transaction.append(
                         SUBJECT,
-                        &RestoreRequested {
-                            key,
-                            snapshot,
-                            replaced: workload.status.current,
-                        },
+                        &RestoreRequested { key, snapshot, replaced: workload.status.current },
                     )?;
                 }
                 revision = transaction.commit().await?;
@@ -265,13 +211,7 @@ impl Coordinator {
                 .filter(|workload| workload.kind == kind && workload.is_finished())
                 .nth(HISTORY);
             if let Some(workload) = expired {
-                self.commit(
-                    &mut revision,
-                    &Deleted {
-                        key: key(kind, &workload.name),
-                    },
-                )
-                .await?;
+                self.commit(&mut revision, &Deleted { key: key(kind, &workload.name) }).await?;
             }
         }
         Ok(())

@@ -19,9 +19,7 @@ fn append(builder: &mut tar::Builder<impl Write>, file: &File, name: &Path) -> i
         builder.append_data(
             &mut header,
             name,
-            File::open(proc_path(file))?
-                .chain(io::repeat(0))
-                .take(metadata.len()),
+            File::open(proc_path(file))?.chain(io::repeat(0)).take(metadata.len()),
         )
     } else if metadata.is_symlink() {
         builder.append_link(
@@ -33,9 +31,7 @@ fn append(builder: &mut tar::Builder<impl Write>, file: &File, name: &Path) -> i
         // Sockets, pipes and devices have no content.
         Ok(())
     } else if name.components().count() > MAX_DEPTH {
-        Err(io::Error::other(format!(
-            "the limit is {MAX_DEPTH} levels of directories"
-        )))
+        Err(io::Error::other(format!("the limit is {MAX_DEPTH} levels of directories")))
     } else {
         builder.append_data(&mut header, name, io::empty())?;
         fs::read_dir(proc_path(file))?.try_for_each(|child| {
@@ -54,12 +50,8 @@ fn append(builder: &mut tar::Builder<impl Write>, file: &File, name: &Path) -> i
 /// Packs a file or directory under its own name.
 pub fn pack(root: &Path, path: &Path, output: impl Write) -> io::Result<()> {
     let mut builder = tar::Builder::new(io::BufWriter::new(output));
-    let name = path
-        .file_name()
-        .ok_or_else(|| io::Error::other("name a file or directory below /"))?;
-    let file = locate(root, path)
-        .and_then(refuse_kernel_files)
-        .map_err(context(path.display()))?;
+    let name = path.file_name().ok_or_else(|| io::Error::other("name a file or directory below /"))?;
+    let file = locate(root, path).and_then(refuse_kernel_files).map_err(context(path.display()))?;
     append(&mut builder, &file, name.as_ref()).map_err(context(path.display()))?;
     builder.into_inner()?.flush()
 }
@@ -100,8 +92,7 @@ fn write_file(
     let mut file = tempfile::NamedTempFile::new_in(directory)?;
     receive(file.as_file_mut())?;
     owner.map_or(Ok(()), |(uid, gid)| fchown(file.as_file(), Some(uid), Some(gid)))?;
-    file.as_file()
-        .set_permissions(Permissions::from_mode(mode & 0o777))?;
+    file.as_file().set_permissions(Permissions::from_mode(mode & 0o777))?;
     file.as_file()
         .set_modified(std::time::UNIX_EPOCH + std::time::Duration::from_secs(modified.min(1 << 40)))?;
     // The content must be durable before it replaces the old file. The caller syncs the directory.
@@ -115,9 +106,7 @@ fn unpack_entry(entry: &mut tar::Entry<'_, impl Read>, root: &Path, path: &Path)
     let (directory, metadata) = (proc_path(&parent), parent.metadata()?);
     let target = directory.join(path.file_name().unwrap_or_default());
     // New files belong to the owner of their directory, so that an app without root can use them.
-    let owner = rustix::process::geteuid()
-        .is_root()
-        .then(|| (metadata.uid(), metadata.gid()));
+    let owner = rustix::process::geteuid().is_root().then(|| (metadata.uid(), metadata.gid()));
     match entry.header().entry_type() {
         EntryType::Regular => write_file(entry, &directory, &target, owner)?,
         EntryType::Symlink if is_mount_point(&target) => {
@@ -146,10 +135,7 @@ fn unpack_entry(entry: &mut tar::Entry<'_, impl Read>, root: &Path, path: &Path)
 pub fn unpack(input: impl Read, root: &Path, destination: &Path) -> io::Result<()> {
     let is_directory = locate(root, destination).is_ok_and(|file| proc_path(&file).is_dir());
     if !is_directory && destination.as_os_str().as_encoded_bytes().ends_with(b"/") {
-        return Err(io::Error::other(format!(
-            "{} is not a directory",
-            destination.display()
-        )));
+        return Err(io::Error::other(format!("{} is not a directory", destination.display())));
     }
     for entry in tar::Archive::new(input).entries()? {
         let mut entry = entry?;
@@ -158,9 +144,7 @@ pub fn unpack(input: impl Read, root: &Path, destination: &Path) -> io::Result<(
             return Err(io::Error::other("the archive has an invalid path"));
         }
         let path = PathBuf::from_iter(
-            destination
-                .components()
-                .chain(name.components().skip(usize::from(!is_directory))),
+            destination.components().chain(name.components().skip(usize::from(!is_directory))),
         );
         unpack_entry(&mut entry, root, &path).map_err(context(path.display()))?;
     }

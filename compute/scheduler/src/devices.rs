@@ -85,10 +85,7 @@ impl Snapshot {
 
     /// Fails if another workload has a lease on one of the revision's devices.
     pub(crate) fn check_leases(&self, kind: Kind, name: &str, revision: &Revision) -> Result<(), Failure> {
-        for other in self
-            .active()
-            .filter(|one| (one.kind, one.name.as_str()) != (kind, name))
-        {
+        for other in self.active().filter(|one| (one.kind, one.name.as_str()) != (kind, name)) {
             for (service, held) in other.services_in_use() {
                 let mut own = revision.services.values();
                 if let Some(id) = own.find_map(|own| own.needs.common_device(&held.needs)) {
@@ -123,9 +120,8 @@ impl Scheduler {
         };
         let state = self.current().await?;
         let inventory = complete_inventory(&**provider, &names | &state.unleased_paths()).await?;
-        let (own, others): (Vec<_>, Vec<_>) = state
-            .active()
-            .partition(|one| one.kind == kind && one.name == name);
+        let (own, others): (Vec<_>, Vec<_>) =
+            state.active().partition(|one| one.kind == kind && one.name == name);
         let leased = inventory.lease(deployment, own.first().copied(), &others, replaced);
         leased.map_err(|error| match error {
             LeaseError::InUse(message) => in_use(message),

@@ -36,9 +36,7 @@ pub trait Driver: Send + Sync {
 
     /// Asks the instance to stop.
     async fn shut_down(&self, container: &Container, task: &Task) {
-        container
-            .signal(task.stop_signal.as_deref().unwrap_or("TERM"))
-            .await;
+        container.signal(task.stop_signal.as_deref().unwrap_or("TERM")).await;
     }
 
     /// Connects to the instance's console, for a session without a command.

@@ -33,9 +33,7 @@ fn is_new(path: &Path) -> std::io::Result<bool> {
         existing = existing.parent().ok_or(std::io::ErrorKind::NotFound)?;
     }
     // Any other directory may be a mount point, and so may an empty one.
-    let is_system = SYSTEM_DIRECTORIES
-        .split(' ')
-        .any(|one| existing == Path::new(one));
+    let is_system = SYSTEM_DIRECTORIES.split(' ').any(|one| existing == Path::new(one));
     let is_home = existing.parent() == Some(Path::new("/home"));
     if existing == path || !(is_system || is_home) || existing.read_dir()?.next().is_none() {
         return Ok(false);
@@ -82,33 +80,19 @@ impl Scheduler {
         nodes: &[Node],
     ) -> BTreeMap<String, String> {
         let (known, mut homes) = (known(state, name), BTreeMap::new());
-        let settled = state
-            .find(Kind::App, name)
-            .map(|workload| workload.homes())
-            .unwrap_or_default();
+        let settled = state.find(Kind::App, name).map(|workload| workload.homes()).unwrap_or_default();
         for (service, own) in deployment.services.iter().filter(|(_, one)| one.service.pinned) {
             let current = settled.iter().find(|home| home.service == *service);
             if current.is_some_and(|home| nodes.iter().any(|node| node.id == home.node)) {
                 continue;
             }
             let group = Vec::from_iter(
-                deployment
-                    .group_of(service)
-                    .into_iter()
-                    .map(|name| &deployment.services[name]),
+                deployment.group_of(service).into_iter().map(|name| &deployment.services[name]),
             );
             let stored = BTreeSet::from_iter(group.iter().flat_map(|one| one.task.host_data()));
             let needs = Needs::combine(group.iter().map(|one| &one.service.needs));
             let fits = |node: &&Node| {
-                place(
-                    Kind::App,
-                    &needs,
-                    std::slice::from_ref(node),
-                    &Usage::default(),
-                    &[],
-                    None,
-                )
-                .is_ok()
+                place(Kind::App, &needs, std::slice::from_ref(node), &Usage::default(), &[], None).is_ok()
             };
             let has_data = |home: &&Home| {
                 home.paths.iter().any(|old| {
@@ -117,16 +101,11 @@ impl Scheduler {
                         .any(|new| Path::new(new).starts_with(old) || Path::new(old).starts_with(new))
                 })
             };
-            let earlier = known
-                .iter()
-                .filter(has_data)
-                .find_map(|home| nodes.iter().find(|node| node.id == home.node));
+            let earlier =
+                known.iter().filter(has_data).find_map(|home| nodes.iter().find(|node| node.id == home.node));
             // The app waits for a node that is offline, but follows data that its user has moved.
             let is_still_home = |node: &&Node| {
-                own.service
-                    .needs
-                    .named_node()
-                    .is_none_or(|named| named == node.name())
+                own.service.needs.named_node().is_none_or(|named| named == node.name())
                     && node
                         .capacity
                         .as_ref()

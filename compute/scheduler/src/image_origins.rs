@@ -11,10 +11,7 @@ pub(crate) struct ImageOrigins(BTreeSet<String>);
 
 impl ImageOrigins {
     pub fn of(deployment: &Deployment) -> Self {
-        let images = deployment
-            .services
-            .values()
-            .flat_map(|one| one.task.images.values());
+        let images = deployment.services.values().flat_map(|one| one.task.images.values());
         Self(images.map(|image| image.repository.clone()).collect())
     }
 
@@ -22,9 +19,8 @@ impl ImageOrigins {
     pub fn qualify(&self, reference: &str) -> String {
         let name = reference.split([':', '@']).next().unwrap_or(reference);
         let has_port = reference[name.len()..].contains('/');
-        let was_public = ["", "library/"]
-            .iter()
-            .any(|namespace| self.0.contains(&format!("docker.io/{namespace}{name}")));
+        let was_public =
+            ["", "library/"].iter().any(|namespace| self.0.contains(&format!("docker.io/{namespace}{name}")));
         if was_public && !has_port && !self.0.contains(name) {
             return format!("docker.io/{reference}");
         }

@@ -43,17 +43,12 @@ pub struct Upload {
 }
 
 fn check_space(directory: &Path, bytes: u64) -> io::Result<()> {
-    let (free, needed) = (
-        stead_runtime::free_bytes(directory)?,
-        bytes.saturating_add(RESERVE_BYTES),
-    );
+    let (free, needed) = (stead_runtime::free_bytes(directory)?, bytes.saturating_add(RESERVE_BYTES));
     match free >= needed {
         true => Ok(()),
-        false => Err(io::Error::other(format!(
-            "the node has {} free, but needs {}",
-            size(free),
-            size(needed)
-        ))),
+        false => {
+            Err(io::Error::other(format!("the node has {} free, but needs {}", size(free), size(needed))))
+        }
     }
 }
 
@@ -72,16 +67,10 @@ async fn extract(
     let target = mount.join(format::STATE);
     std::fs::create_dir(&target)?;
     let mut tar = command("tar", "--extract --file=- --numeric-owner --same-owner --same-permissions --xattrs --xattrs-include=* --acls --warning=none".split(' '));
-    let mut tar = tar
-        .current_dir(&target)
-        .stdin(Stdio::piped())
-        .stderr(std::fs::File::create(&errors)?)
-        .spawn()?;
-    let (mut input, mut hash, mut unsynced) = (
-        tar.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?,
-        Sha256::new(),
-        0,
-    );
+    let mut tar =
+        tar.current_dir(&target).stdin(Stdio::piped()).stderr(std::fs::File::create(&errors)?).spawn()?;
+    let (mut input, mut hash, mut unsynced) =
+        (tar.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?, Sha256::new(), 0);
     while let Some(chunk) = body.next().await {
         let chunk =
             chunk.map_err(|error| io::Error::other(format!("the upload was interrupted: {error}")))?;
@@ -134,31 +123,24 @@ impl Scheduler {
         }
         let this = self.clone();
         // A task of its own, because a cancelled request would leave a mount behind.
-        let task = self
-            .host
-            .tasks()
-            .spawn(TaskKind::Background, "import", async move {
-                let staged = Box::pin(this.stage_import(&upload, &mut body)).await;
-                stead_module::api::body::drain(body).await;
-                let (staged, host) = (Arc::new(staged?), this.host.clone());
-                let handle = Arc::downgrade(&staged);
-                this.imports.staged.lock().insert(key, staged);
-                host.spawn("import expiry", async move {
-                    // The app's other volumes may take hours to upload.
-                    let mut seen = 0;
-                    while seen != *this.imports.running.lock().await {
-                        seen = *this.imports.running.lock().await;
-                        tokio::time::sleep(IDLE_TIMEOUT).await;
-                    }
-                    this.imports
-                        .staged
-                        .lock()
-                        .retain(|_, staged| Arc::as_ptr(staged) != handle.as_ptr());
-                });
-                Ok(())
+        let task = self.host.tasks().spawn(TaskKind::Background, "import", async move {
+            let staged = Box::pin(this.stage_import(&upload, &mut body)).await;
+            stead_module::api::body::drain(body).await;
+            let (staged, host) = (Arc::new(staged?), this.host.clone());
+            let handle = Arc::downgrade(&staged);
+            this.imports.staged.lock().insert(key, staged);
+            host.spawn("import expiry", async move {
+                // The app's other volumes may take hours to upload.
+                let mut seen = 0;
+                while seen != *this.imports.running.lock().await {
+                    seen = *this.imports.running.lock().await;
+                    tokio::time::sleep(IDLE_TIMEOUT).await;
+                }
+                this.imports.staged.lock().retain(|_, staged| Arc::as_ptr(staged) != handle.as_ptr());
             });
-        task.await
-            .map_err(|error| Failure::new(codes::INTERNAL, error.to_string()))?
+            Ok(())
+        });
+        task.await.map_err(|error| Failure::new(codes::INTERNAL, error.to_string()))?
     }
 
     async fn stage_import(
@@ -181,17 +163,11 @@ impl Scheduler {
             run("umount", &[&mount]).await?;
             std::fs::File::open(image)
         };
-        let image = fill
-            .await
-            .map_err(|error| Failure::io("cannot import the files", &error));
+        let image = fill.await.map_err(|error| Failure::io("cannot import the files", &error));
         // The open file outlives its name.
-        clear(&scratch)
-            .await
-            .map_err(|error| Failure::io("cannot remove temporary files", &error))?;
+        clear(&scratch).await.map_err(|error| Failure::io("cannot remove temporary files", &error))?;
         let (image, volumes) = (image?, self.host.require::<Volumes>()?);
-        volumes
-            .stage_sparse(upload.volume_bytes, format::extents(&image))
-            .await
+        volumes.stage_sparse(upload.volume_bytes, format::extents(&image)).await
     }
 
     /// Takes imports, and returns the events that create their volumes. Keep the contents until the commit.
@@ -207,12 +183,7 @@ impl Scheduler {
             let staged = staged.ok_or_else(|| {
                 invalid(format!("the import of volume {name} has expired")).next("repeat the command")
             })?;
-            events.extend(
-                self.host
-                    .require::<Volumes>()?
-                    .stage_creation(caller, name, &staged)
-                    .await?,
-            );
+            events.extend(self.host.require::<Volumes>()?.stage_creation(caller, name, &staged).await?);
             contents.push(staged);
         }
         Ok((events, contents))

@@ -81,9 +81,7 @@ impl Scheduler {
     }
 
     pub(crate) fn urls(&self, workload: &Workload) -> Vec<String> {
-        routes(workload)
-            .map(|route| self.ingress_url(&route.location))
-            .collect()
+        routes(workload).map(|route| self.ingress_url(&route.location)).collect()
     }
 
     /// The OIDC applications of the caller's tenant, by name.
@@ -93,9 +91,7 @@ impl Scheduler {
         };
         let view = View::new(own.read().clone(), self.host.context().read_only().clone());
         let items = view.list(&kind).await?.into_iter();
-        items
-            .map(|item| Ok((item.name, decode(&item.definition.unwrap_or_default())?)))
-            .collect()
+        items.map(|item| Ok((item.name, decode(&item.definition.unwrap_or_default())?))).collect()
     }
 }
 
@@ -136,10 +132,7 @@ async fn list(
     }
     // The client of an installed app outlives the app, so that the trash can restore it.
     sites.retain(|(id, client, ..)| admits(client) && !id.starts_with("app."));
-    apps.extend(sites.into_iter().map(|(id, _, _, url)| LauncherApp {
-        name: id.clone(),
-        url,
-    }));
+    apps.extend(sites.into_iter().map(|(id, _, _, url)| LauncherApp { name: id.clone(), url }));
     apps.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(Json(Launcher { apps }))
 }

@@ -15,12 +15,7 @@ impl Scheduler {
             revision: workload.status.current,
             ..Instance::default()
         };
-        let service = workload
-            .service_of(&instance)
-            .ok_or_else(|| no_such_service(workload, service))?;
-        Ok(Definition {
-            service: service.clone(),
-            task: self.task(workload, &instance).await?,
-        })
+        let service = workload.service_of(&instance).ok_or_else(|| no_such_service(workload, service))?;
+        Ok(Definition { service: service.clone(), task: self.task(workload, &instance).await? })
     }
 }

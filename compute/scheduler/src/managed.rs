@@ -39,10 +39,8 @@ pub(crate) fn refuse(app: &str) -> Result<(), Failure> {
         return Err(Failure::new(codes::CONFLICT, message).next("change it with `stead model`"));
     }
     database_of(app).map_or(Ok(()), |name| {
-        Err(
-            Failure::new(codes::CONFLICT, format!("app {app} runs the database {name}"))
-                .next("change it with `stead db`"),
-        )
+        Err(Failure::new(codes::CONFLICT, format!("app {app} runs the database {name}"))
+            .next("change it with `stead db`"))
     })
 }
 
@@ -71,10 +69,7 @@ impl Snapshot {
                 && workload.status.phase != Phase::Removing
                 && services.any(|(_, networks)| networks.contains(&app))
         };
-        self.active()
-            .filter(is_client)
-            .map(|one| one.name.as_str())
-            .collect()
+        self.active().filter(is_client).map(|one| one.name.as_str()).collect()
     }
 }
 
@@ -85,9 +80,7 @@ impl Scheduler {
         deployment: &Deployment,
         dry_run: bool,
     ) -> Result<(), Failure> {
-        let names = deployment
-            .options()
-            .filter_map(|(_, options)| options.postgres.as_ref());
+        let names = deployment.options().filter_map(|(_, options)| options.postgres.as_ref());
         for name in BTreeSet::from_iter(names) {
             let databases = self.host.require::<Arc<dyn Databases>>()?;
             databases.provide(caller, name, dry_run).await?;
@@ -108,16 +101,12 @@ impl Scheduler {
     /// An address at which other machines can reach this node.
     pub async fn node_ip(&self) -> Option<std::net::IpAddr> {
         let mut members = self.host.cluster().nodes().await.into_iter();
-        self.addresses
-            .outside(&members.find(|member| member.node.0 == self.node())?.addresses)
+        self.addresses.outside(&members.find(|member| member.node.0 == self.node())?.addresses)
     }
 
     /// For each path, the number of online nodes that run apps and have it.
     pub async fn count_nodes_with(self: &Arc<Self>, paths: BTreeSet<String>) -> BTreeMap<String, usize> {
-        let probes = Probes {
-            paths: paths.clone(),
-            ..Probes::default()
-        };
+        let probes = Probes { paths: paths.clone(), ..Probes::default() };
         let nodes = self.survey(probes).await.nodes;
         let offers = Vec::from_iter(nodes.iter().filter_map(|node| node.offer(Kind::App).ok()));
         let count = |path: &String| offers.iter().filter(|offer| offer.paths.contains(path)).count();
@@ -167,17 +156,9 @@ impl Scheduler {
         Box::pin(async move {
             deployment.normalize().map_err(invalid)?;
             self.hash(&mut deployment);
-            let (app, revision) = (
-                database_app(database),
-                revision_of(&deployment, Some(summary), true),
-            );
-            let extras = Extras {
-                preceding,
-                replaces: Some(replaces),
-                ..Extras::default()
-            };
-            self.commit(&elevated(caller), Kind::App, &app, revision, deployment, extras)
-                .await
+            let (app, revision) = (database_app(database), revision_of(&deployment, Some(summary), true));
+            let extras = Extras { preceding, replaces: Some(replaces), ..Extras::default() };
+            self.commit(&elevated(caller), Kind::App, &app, revision, deployment, extras).await
         })
     }
 
@@ -193,10 +174,7 @@ impl Scheduler {
             owner: owner.clone(),
             kind: workload.kind,
             instance: workload.instance_id(instance),
-            request: SessionRequest {
-                command,
-                ..SessionRequest::default()
-            },
+            request: SessionRequest { command, ..SessionRequest::default() },
         };
         let session = self.request(&instance.node, open, TIMEOUT).await?;
         let mut streams = [Vec::new(), Vec::new()];

@@ -61,8 +61,7 @@ impl Scheduler {
     ) -> BoxFuture<'a, Result<Vec<Node>, Failure>> {
         Box::pin(async move {
             deployment.normalize().map_err(invalid)?;
-            self.lease_devices(Kind::App, &model_app(model), deployment, &Default::default())
-                .await?;
+            self.lease_devices(Kind::App, &model_app(model), deployment, &Default::default()).await?;
             let nodes = self.survey(homes::probes(deployment)).await.nodes;
             check_fit(Kind::App, deployment, &nodes).map(|()| nodes)
         })
@@ -77,40 +76,25 @@ impl Scheduler {
     ) -> BoxFuture<'a, Result<(), Failure>> {
         Box::pin(async move {
             let nodes = self.check_model_server(model, &mut deployment).await?;
-            self.resolve_images(
-                &self.system,
-                &mut deployment,
-                Kind::App,
-                &nodes,
-                &ImageOrigins::default(),
-            )
-            .await?;
+            self.resolve_images(&self.system, &mut deployment, Kind::App, &nodes, &ImageOrigins::default())
+                .await?;
             self.hash(&mut deployment);
             let (app, revision) = (model_app(model), revision_of(&deployment, Some(summary), true));
-            let extras = Extras {
-                replaces: Some(0),
-                ..Extras::default()
-            };
-            self.commit(&self.system, Kind::App, &app, revision, deployment, extras)
-                .await
+            let extras = Extras { replaces: Some(0), ..Extras::default() };
+            self.commit(&self.system, Kind::App, &app, revision, deployment, extras).await
         })
     }
 
     /// Stops and deletes a model's app in the background, unless that has begun or it was replaced.
     pub async fn remove_model_server(&self, workload: &Workload) -> Result<(), Failure> {
         let gone = || Failure::new(crate::NOT_FOUND, "the server has already stopped");
-        let change = self.change(
-            &self.system,
-            Kind::App,
-            &workload.name,
-            |_, current, transaction| {
-                if current.id != workload.id || current.status.phase == Phase::Removing {
-                    return Err(gone());
-                }
-                let key = key(Kind::App, &workload.name);
-                Ok(transaction.append(SUBJECT, &Removing { key })?)
-            },
-        );
+        let change = self.change(&self.system, Kind::App, &workload.name, |_, current, transaction| {
+            if current.id != workload.id || current.status.phase == Phase::Removing {
+                return Err(gone());
+            }
+            let key = key(Kind::App, &workload.name);
+            Ok(transaction.append(SUBJECT, &Removing { key })?)
+        });
         match Box::pin(change).await {
             Err(failure) if failure.is(crate::NOT_FOUND) => Ok(()),
             result => result,

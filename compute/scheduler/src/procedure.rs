@@ -80,10 +80,7 @@ fn stream(steps: UnboundedReceiver<Value>) -> api::Response {
         let step = step.unwrap_or_else(|_| Some(progress("")))?;
         Some((Ok::<_, Infallible>(format!("{step}\n")), steps))
     });
-    let headers = [
-        ("content-type", "application/x-ndjson"),
-        ("x-accel-buffering", "no"),
-    ];
+    let headers = [("content-type", "application/x-ndjson"), ("x-accel-buffering", "no")];
     (headers, Body::from_stream(lines)).into_response()
 }
 
@@ -95,9 +92,7 @@ impl Scheduler {
         let transport = InProcess {
             api: self.host.require()?,
             identity: caller.undelegated().identity,
-            peer: Peer {
-                remote: remote.and_then(|address| address.parse().ok()),
-            },
+            peer: Peer { remote: remote.and_then(|address| address.parse().ok()) },
         };
         let client = stead_client::Client::new(Arc::new(transport));
         Ok(Client::new(client, self.node().to_owned()))

@@ -21,39 +21,40 @@ use stead_workload::{
 };
 use tokio::time::Instant;
 
-#[rustfmt::skip]
 pub fn declare(manifest: Manifest) -> Manifest {
     manifest
         .resource(kind("app", workload::Kind::App))
         .declare(Warner("app", mount_warnings))
         .resource(kind("vm", workload::Kind::Vm))
-        .sentences("{kind}/{name}", &[
-            ("deployed", "deployed {kind}/{name} ({revision.summary})"),
-        ])
-        .sentences("{key}", &[
-            ("rolled", "rolled out revision {revision} of {key}"),
-            ("options-used", "~set the options of {key}"),
-            ("move-used", "requested a move of {key}"),
-            ("source-recorded", "~recorded the source of {key}"),
-            ("paths-used", "~routed paths to {key}"),
-            ("gang-used", "~made {key} a gang"),
-            ("scaled", "scaled service {service} of {key} to {replicas}"),
-            ("stopping", "stopped service {service} of {key}"),
-            ("update-begun", "took snapshot {snapshot.name} of the volumes of {key}"),
-            ("restore-requested", "~requested the data of revision {snapshot.revision} for {key}"),
-            ("restored", "restored the volumes of {key}, and kept their previous data as snapshot {saved.name}"),
-            ("planned?change.status.rollback", "rolled {key} back: {change.status.rollback}"),
-            ("planned?change.status.phase=failed", "marked {key} as failed: {change.status.message}"),
-            ("planned", "~updated the instances of {key}, which is {change.status.phase}"),
-            ("updates-checked?error", "could not update {key}: {error}"),
-            ("updates-checked?available", "found newer images for {key}: {available}"),
-            ("updates-checked", "~checked {key} for updates"),
-            ("removing", "deleted {key}"),
-            ("deleted", "~finished removing {key}"),
-        ])
-        .sentences("", &[
-            ("peers-changed", "~updated the overlay network"),
-        ])
+        .sentences("{kind}/{name}", &[("deployed", "deployed {kind}/{name} ({revision.summary})")])
+        .sentences(
+            "{key}",
+            &[
+                ("rolled", "rolled out revision {revision} of {key}"),
+                ("options-used", "~set the options of {key}"),
+                ("move-used", "requested a move of {key}"),
+                ("source-recorded", "~recorded the source of {key}"),
+                ("paths-used", "~routed paths to {key}"),
+                ("gang-used", "~made {key} a gang"),
+                ("scaled", "scaled service {service} of {key} to {replicas}"),
+                ("stopping", "stopped service {service} of {key}"),
+                ("update-begun", "took snapshot {snapshot.name} of the volumes of {key}"),
+                ("restore-requested", "~requested the data of revision {snapshot.revision} for {key}"),
+                (
+                    "restored",
+                    "restored the volumes of {key}, and kept their previous data as snapshot {saved.name}",
+                ),
+                ("planned?change.status.rollback", "rolled {key} back: {change.status.rollback}"),
+                ("planned?change.status.phase=failed", "marked {key} as failed: {change.status.message}"),
+                ("planned", "~updated the instances of {key}, which is {change.status.phase}"),
+                ("updates-checked?error", "could not update {key}: {error}"),
+                ("updates-checked?available", "found newer images for {key}: {available}"),
+                ("updates-checked", "~checked {key} for updates"),
+                ("removing", "deleted {key}"),
+                ("deleted", "~finished removing {key}"),
+            ],
+        )
+        .sentences("", &[("peers-changed", "~updated the overlay network")])
 }
 
 /// The time for a node to start a module that the same file enables.
@@ -99,17 +100,11 @@ fn mount_warnings<'a>(scope: &'a Scope, change: &'a Change) -> BoxFuture<'a, Vec
 
 /// The current revision with its decrypted tasks. Blocking.
 pub fn deployed(view: &View, workload: &Workload) -> Result<(Revision, Payload, Deployment)> {
-    let unreadable = || {
-        ApiError::internal(format!(
-            "cannot read the tasks of {} {}",
-            workload.kind, workload.name
-        ))
-    };
+    let unreadable =
+        || ApiError::internal(format!("cannot read the tasks of {} {}", workload.kind, workload.name));
     let revision = workload.current().ok_or_else(unreadable)?.clone();
-    let payload = view.row(
-        &PAYLOADS,
-        &format!("{}@{}", key(workload.kind, &workload.name), revision.number),
-    )?;
+    let payload =
+        view.row(&PAYLOADS, &format!("{}@{}", key(workload.kind, &workload.name), revision.number))?;
     let text = view.unseal(SEAL, &String::from_utf8_lossy(&view.read_blob(payload.tasks)?))?;
     let tasks = serde_json::from_str(&text).ok();
     let deployment = tasks.and_then(|tasks| crate::state::deployment(&revision, tasks));
@@ -117,10 +112,7 @@ pub fn deployed(view: &View, workload: &Workload) -> Result<(Revision, Payload, 
 }
 
 fn volumes(deployment: &Deployment) -> impl Iterator<Item = &workload::Mount> {
-    deployment
-        .services
-        .values()
-        .flat_map(|one| one.task.mounts_of(MountKind::Volume))
+    deployment.services.values().flat_map(|one| one.task.mounts_of(MountKind::Volume))
 }
 
 /// Removes what a submission resolves: images, leases, hashes and the values of secrets.
@@ -134,12 +126,8 @@ fn declared(name: &str, mut deployment: Deployment) -> Deployment {
         if task.machine.is_none() {
             service.needs.architectures.clear();
         }
-        task.environment
-            .retain(|variable, _| !task.secret_environment.contains_key(variable));
-        task.files
-            .iter_mut()
-            .filter(|file| file.secret.is_some())
-            .for_each(|file| file.content.clear());
+        task.environment.retain(|variable, _| !task.secret_environment.contains_key(variable));
+        task.files.iter_mut().filter(|file| file.secret.is_some()).for_each(|file| file.content.clear());
     }
     deployment
 }
@@ -154,13 +142,8 @@ impl Workloads {
         deployment: Deployment,
         dry_run: bool,
     ) -> std::result::Result<bool, stead_module::Failure> {
-        let submission = Submission {
-            kind: self.0,
-            name: name.to_owned(),
-            deployment,
-            dry_run,
-            ..Submission::default()
-        };
+        let submission =
+            Submission { kind: self.0, name: name.to_owned(), deployment, dry_run, ..Submission::default() };
         let scheduler = scope.host.require::<Scheduler>()?;
         scheduler.submit(&scope.caller, submission).await
     }
@@ -174,10 +157,7 @@ impl Workloads {
                 let suffix = suffixes.find(|suffix| volume.ends_with(suffix));
                 format!("vm-{copy}{}", suffix.unwrap_or_default())
             }
-            _ => format!(
-                "{copy}.{}",
-                volume.strip_prefix(&format!("{original}.")).unwrap_or(volume)
-            ),
+            _ => format!("{copy}.{}", volume.strip_prefix(&format!("{original}.")).unwrap_or(volume)),
         }
     }
 
@@ -195,19 +175,12 @@ impl Workloads {
                 .for_each(|claim| backup.note(format!("{}/{copy} does not take over {claim}", self.0)));
             (service.ports, service.routes) = Default::default();
             for lease in service.needs.leases.iter().filter(|lease| lease.excludes(lease)) {
-                backup.note(format!(
-                    "{}/{copy} does not take over device {}",
-                    self.0, lease.id
-                ));
+                backup.note(format!("{}/{copy} does not take over device {}", self.0, lease.id));
                 task.devices.retain(|_, source| *source != lease.source);
                 task.options.leases.remove(lease);
                 task.options.hardware.usb.remove(&lease.source);
             }
-            for mount in task
-                .mounts
-                .iter_mut()
-                .filter(|mount| mount.kind == MountKind::Volume)
-            {
+            for mount in task.mounts.iter_mut().filter(|mount| mount.kind == MountKind::Volume) {
                 mount.source = self.volume_name(&mount.source, original, copy);
             }
         }
@@ -231,9 +204,7 @@ impl Workloads {
                 ));
             }
         }
-        workload::check_name(copy)
-            .and(deployment.normalize())
-            .map_err(ApiError::invalid)
+        workload::check_name(copy).and(deployment.normalize()).map_err(ApiError::invalid)
     }
 }
 
@@ -248,10 +219,7 @@ impl Resource for Workloads {
             .filter(|(_, workload)| database_of(&workload.name).is_none());
         let items = own.map(|(_, workload)| {
             let deployment = deployed(view, &workload)?.2;
-            let mut item = Item::defined(
-                workload.name.clone(),
-                declared(&workload.name, deployment.clone()),
-            );
+            let mut item = Item::defined(workload.name.clone(), declared(&workload.name, deployment.clone()));
             item.manages = volumes(&deployment)
                 .filter(|mount| !mount.external)
                 .map(|mount| format!("volume/{}", mount.source))
@@ -279,16 +247,11 @@ impl Resource for Workloads {
         let mut deployment: Deployment = change.wanted()?;
         for Definition { task, .. } in deployment.services.values_mut() {
             let files = task.files.iter_mut().filter_map(|file| file.secret.take());
-            for secret in std::mem::take(&mut task.secret_environment)
-                .into_values()
-                .chain(files)
-            {
+            for secret in std::mem::take(&mut task.secret_environment).into_values().chain(files) {
                 plan.require("secret", &secret)?;
             }
-            for mount in task
-                .mounts
-                .iter_mut()
-                .filter(|mount| mount.kind == MountKind::Volume && mount.external)
+            for mount in
+                task.mounts.iter_mut().filter(|mount| mount.kind == MountKind::Volume && mount.external)
             {
                 plan.require("volume", &mount.source)?;
                 mount.external = false;
@@ -345,9 +308,7 @@ impl Resource for Workloads {
         let revision = workload.current().ok_or_else(|| entry.gone())?;
         admit(&snapshot, &scope.caller, self.0, name, revision)?;
         service(scope)?.check_shared_hosts(&snapshot, &scope.caller, (self.0, name), revision)?;
-        snapshot
-            .find(self.0, name)
-            .map_or(Ok(()), |_| Err(name_taken(&entry.kind, name)))
+        snapshot.find(self.0, name).map_or(Ok(()), |_| Err(name_taken(&entry.kind, name)))
     }
 
     async fn untrash(&self, scope: &Scope, entry: &trash::Entry, name: &str) -> Result {
@@ -369,49 +330,21 @@ impl Resource for Workloads {
         if name != item.name {
             self.separate(&mut deployment, &item.name, name, backup)?;
         }
-        for mount in deployment
-            .services
-            .values()
-            .flat_map(|one| one.task.mounts_of(MountKind::Bind))
-        {
+        for mount in deployment.services.values().flat_map(|one| one.task.mounts_of(MountKind::Bind)) {
             backup.note(format!("backups do not include the host path {}", mount.source));
         }
-        revision.services = deployment
-            .services
-            .iter()
-            .map(|(name, one)| (name.clone(), one.service.clone()))
-            .collect();
-        admit(
-            &*scheduler.current().await?,
-            &scope.caller,
-            self.0,
-            name,
-            &revision,
-        )?;
+        revision.services =
+            deployment.services.iter().map(|(name, one)| (name.clone(), one.service.clone())).collect();
+        admit(&*scheduler.current().await?, &scope.caller, self.0, name, &revision)?;
         // A service that never started has no volume yet.
-        for volume in view
-            .list(&kind)
-            .await?
-            .iter()
-            .filter(|volume| sources.contains(&volume.name))
-        {
-            backup
-                .prepare(
-                    scope,
-                    &kind,
-                    volume,
-                    &self.volume_name(&volume.name, &item.name, name),
-                )
-                .await?;
+        for volume in view.list(&kind).await?.iter().filter(|volume| sources.contains(&volume.name)) {
+            backup.prepare(scope, &kind, volume, &self.volume_name(&volume.name, &item.name, name)).await?;
         }
         backup.copy(scope, payload.layers).await?;
         if scheduler.current().await?.find(self.0, name).is_ok() {
             return Err(name_taken(&self.0.to_string(), name));
         }
-        let revision = Revision {
-            completed: false,
-            ..revision
-        };
+        let revision = Revision { completed: false, ..revision };
         Ok(scheduler
             .commit(
                 &scope.caller,
@@ -419,10 +352,7 @@ impl Resource for Workloads {
                 name,
                 revision,
                 deployment,
-                Extras {
-                    preceding: &backup.take_events(),
-                    ..Extras::default()
-                },
+                Extras { preceding: &backup.take_events(), ..Extras::default() },
             )
             .await?)
     }

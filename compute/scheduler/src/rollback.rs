@@ -30,13 +30,8 @@ pub enum Data {
 pub fn check_data(data: &AppData, workload: &Workload, revision: &Revision) -> Result<(), Failure> {
     let name = &workload.name;
     if data.restore.is_some() {
-        return Err(Failure::new(
-            codes::CONFLICT,
-            format!("the volumes of app {name} are being restored"),
-        )
-        .next(format!(
-            "wait, or cancel it with `stead app rollback {name} --to REVISION --keep-data`"
-        )));
+        return Err(Failure::new(codes::CONFLICT, format!("the volumes of app {name} are being restored"))
+            .next(format!("wait, or cancel it with `stead app rollback {name} --to REVISION --keep-data`")));
     }
     match data.unfinished_migration(workload, &revision.services) {
         None => Ok(()),
@@ -79,35 +74,19 @@ pub fn target<'a>(
 ) -> Result<(&'a Revision, Option<DataSnapshot>), Failure> {
     let (name, current) = (&workload.name, workload.status.current);
     let missing = |what: &str| {
-        Failure::new(
-            NOT_FOUND,
-            format!("app {name} has no such {what} to roll back to"),
-        )
-        .next(format!("run `stead app show {name}`"))
+        Failure::new(NOT_FOUND, format!("app {name} has no such {what} to roll back to"))
+            .next(format!("run `stead app show {name}`"))
     };
     if mode == Data::Restored {
         let is_wanted = |one: &&DataSnapshot| to.map_or(!one.superseded, |to| one.revision == to);
-        let snapshot = data
-            .snapshots
-            .iter()
-            .rfind(is_wanted)
-            .ok_or_else(|| missing("snapshot"))?;
+        let snapshot = data.snapshots.iter().rfind(is_wanted).ok_or_else(|| missing("snapshot"))?;
         return Ok((
-            workload
-                .revision(snapshot.revision)
-                .ok_or_else(|| missing("revision"))?,
+            workload.revision(snapshot.revision).ok_or_else(|| missing("revision"))?,
             Some(snapshot.clone()),
         ));
     }
     let is_wanted = |one: &&Revision| to.map_or(one.completed && one.number < current, |to| one.number == to);
-    Ok((
-        workload
-            .revisions
-            .iter()
-            .rfind(is_wanted)
-            .ok_or_else(|| missing("revision"))?,
-        None,
-    ))
+    Ok((workload.revisions.iter().rfind(is_wanted).ok_or_else(|| missing("revision"))?, None))
 }
 
 impl Scheduler {
@@ -121,26 +100,17 @@ impl Scheduler {
     ) -> Result<(), Failure> {
         crate::managed::refuse(name)?;
         let state = self.current().await?;
-        if let (_, Some(snapshot)) = target(
-            state.find(Kind::App, name)?,
-            &state.data_of(Kind::App, name),
-            to,
-            mode,
-        )? {
+        if let (_, Some(snapshot)) =
+            target(state.find(Kind::App, name)?, &state.data_of(Kind::App, name), to, mode)?
+        {
             if snapshot.volumes.is_empty() {
-                return Err(
-                    crate::invalid(format!("app {name} has no volumes that can be restored"))
-                        .next("use --keep-data"),
-                );
+                return Err(crate::invalid(format!("app {name} has no volumes that can be restored"))
+                    .next("use --keep-data"));
             }
             for volume in &snapshot.volumes {
-                self.host
-                    .require::<Volumes>()?
-                    .require_snapshot(volume, &snapshot.name)
-                    .await
-                    .map_err(|failure| {
-                        failure.next("the snapshot or its volume was deleted; use --keep-data")
-                    })?;
+                self.host.require::<Volumes>()?.require_snapshot(volume, &snapshot.name).await.map_err(
+                    |failure| failure.next("the snapshot or its volume was deleted; use --keep-data"),
+                )?;
             }
         }
         let change = self.change(caller, Kind::App, name, |state, workload, transaction| {
@@ -152,48 +122,21 @@ impl Scheduler {
             if mode == Data::CurrentIfSafe {
                 check_data(&data, workload, revision).and(check_imports(workload, revision))?;
             }
-            transaction.append(
-                SUBJECT,
-                &Rolled {
-                    key: key.clone(),
-                    revision: revision.number,
-                },
-            )?;
+            transaction.append(SUBJECT, &Rolled { key: key.clone(), revision: revision.number })?;
             // A revision that was stopped for its update runs again.
-            for (service, _) in revision
-                .services
-                .iter()
-                .filter(|(_, service)| service.replicas == 0)
-            {
+            for (service, _) in revision.services.iter().filter(|(_, service)| service.replicas == 0) {
                 if let Some(&replicas) = data
                     .stopped
                     .get(&stopped_key(revision.number, service))
                     .filter(|_| workload.status.phase != Phase::Stopped)
                 {
-                    transaction.append(
-                        SUBJECT,
-                        &Scaled {
-                            key: key.clone(),
-                            service: service.clone(),
-                            replicas,
-                        },
-                    )?;
+                    transaction
+                        .append(SUBJECT, &Scaled { key: key.clone(), service: service.clone(), replicas })?;
                 }
             }
             if let Some(snapshot) = snapshot {
-                let replaced = if data.restore.is_some() {
-                    data.replaced
-                } else {
-                    workload.status.current
-                };
-                transaction.append(
-                    SUBJECT,
-                    &RestoreRequested {
-                        key,
-                        snapshot,
-                        replaced,
-                    },
-                )?;
+                let replaced = if data.restore.is_some() { data.replaced } else { workload.status.current };
+                transaction.append(SUBJECT, &RestoreRequested { key, snapshot, replaced })?;
             }
             Ok(())
         });
@@ -236,11 +179,7 @@ impl Scheduler {
                 return Ok(());
             }
             let (data, key) = (state.data_of(Kind::App, name), key(Kind::App, name));
-            let kept = Vec::from_iter(
-                data.snapshots_with(&new)
-                    .into_iter()
-                    .map(|snapshot| snapshot.name),
-            );
+            let kept = Vec::from_iter(data.snapshots_with(&new).into_iter().map(|snapshot| snapshot.name));
             let mut transaction = self.host.state().transaction(&self.system);
             transaction.expect(SUBJECT, state.revision);
             let restored = data.restore.as_ref();
@@ -254,20 +193,8 @@ impl Scheduler {
                 transaction.attach(events.await?);
             }
             match restored {
-                Some(_) => transaction.append(
-                    SUBJECT,
-                    &Restored {
-                        key,
-                        saved: new.clone(),
-                    },
-                )?,
-                None => transaction.append(
-                    SUBJECT,
-                    &UpdateBegun {
-                        key,
-                        snapshot: new.clone(),
-                    },
-                )?,
+                Some(_) => transaction.append(SUBJECT, &Restored { key, saved: new.clone() })?,
+                None => transaction.append(SUBJECT, &UpdateBegun { key, snapshot: new.clone() })?,
             }
             match transaction.commit().await {
                 Err(StateError::Conflict) => {}
@@ -280,11 +207,8 @@ impl Scheduler {
 
 /// The snapshot that an app is waiting for, without a name. A restore first keeps the data that it replaces.
 fn next_snapshot(state: &Snapshot, name: &str) -> Option<DataSnapshot> {
-    let (workload, data, mut snapshot) = (
-        state.find(Kind::App, name).ok()?,
-        state.data_of(Kind::App, name),
-        DataSnapshot::default(),
-    );
+    let (workload, data, mut snapshot) =
+        (state.find(Kind::App, name).ok()?, state.data_of(Kind::App, name), DataSnapshot::default());
     if let Some(restored) = &data.restore {
         (snapshot.revision, snapshot.volumes, snapshot.superseded) =
             (data.replaced, restored.volumes.clone(), true);

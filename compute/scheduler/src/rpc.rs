@@ -82,18 +82,12 @@ pub fn serve_peers(scheduler: &Arc<Scheduler>) {
     const NO_AGENT: &str = "this node runs no workloads";
     let host = &scheduler.host;
     host.handle(scheduler, |this, ComputeReport(paths)| async move {
-        let mut report = this
-            .agent
-            .get()
-            .map(|agent| agent.report(paths))
-            .unwrap_or_default();
+        let mut report = this.agent.get().map(|agent| agent.report(paths)).unwrap_or_default();
         report.warnings.extend(this.data_warnings());
         Ok(report)
     });
     host.handle(scheduler, |this, ComputeDataStep(name)| async move {
-        Box::pin(this.run_data_step(&name))
-            .await
-            .map_err(|failure| failure.message)
+        Box::pin(this.run_data_step(&name)).await.map_err(|failure| failure.message)
     });
     host.handle(scheduler, |this, ComputeStats(workload)| async move {
         Ok(this.agent.get().ok_or(NO_AGENT)?.stats(workload).await)
@@ -141,10 +135,7 @@ impl Scheduler {
         request: Q,
         timeout: Duration,
     ) -> Result<Q::Response, Failure> {
-        let response = self
-            .host
-            .request(&NodeId(node.to_owned()), &request, timeout)
-            .await;
+        let response = self.host.request(&NodeId(node.to_owned()), &request, timeout).await;
         response.map_err(|error| {
             Failure::new(codes::UNAVAILABLE, error.to_string()).next("run `stead status`, and try again")
         })
@@ -163,23 +154,11 @@ impl Scheduler {
     }
 
     async fn collect_reports(self: &Arc<Self>, paths: BTreeSet<String>) -> Survey {
-        let members: Vec<_> = self
-            .host
-            .cluster()
-            .nodes()
-            .await
-            .into_iter()
-            .filter(|member| !member.witness)
-            .collect();
+        let members: Vec<_> =
+            self.host.cluster().nodes().await.into_iter().filter(|member| !member.witness).collect();
         let ask = |node: String, is_down: bool| {
             let request = ComputeReport(paths.clone());
-            async move {
-                if is_down {
-                    None
-                } else {
-                    self.request(&node, request, REPORT_TIMEOUT).await.ok()
-                }
-            }
+            async move { if is_down { None } else { self.request(&node, request, REPORT_TIMEOUT).await.ok() } }
         };
         let reports = join_all(
             members
@@ -190,11 +169,7 @@ impl Scheduler {
         .await;
         let mut survey = Survey::default();
         for (member, report) in members.into_iter().zip(reports) {
-            let name = if member.label.is_empty() {
-                member.node.short().to_string()
-            } else {
-                member.label
-            };
+            let name = if member.label.is_empty() { member.node.short().to_string() } else { member.label };
             let domains = member.facts.domains;
             let labels = [
                 ("name", Some(name)),
@@ -203,10 +178,8 @@ impl Scheduler {
                 ("circuit", domains.circuit),
                 ("switch", domains.switch),
             ];
-            let labels = labels
-                .into_iter()
-                .filter_map(|(label, value)| Some((label.to_owned(), value?)))
-                .collect();
+            let labels =
+                labels.into_iter().filter_map(|(label, value)| Some((label.to_owned(), value?))).collect();
             let mut node = Node {
                 id: member.node.0,
                 labels,
@@ -217,18 +190,12 @@ impl Scheduler {
                 Some(report) => {
                     (node.capacity, node.instances) = (Some(report.capacity), report.instances);
                     survey.peers.extend(report.peer);
-                    survey.warnings.extend(report.warnings.into_iter().map(|warning| {
-                        Warning {
-                            text: warning
-                                .text
-                                .replacen("this node", &format!("node {}", node.name()), 1),
-                            ..warning
-                        }
+                    survey.warnings.extend(report.warnings.into_iter().map(|warning| Warning {
+                        text: warning.text.replacen("this node", &format!("node {}", node.name()), 1),
+                        ..warning
                     }));
                 }
-                None => survey
-                    .slow
-                    .extend((member.up == Some(true)).then(|| node.id.clone())),
+                None => survey.slow.extend((member.up == Some(true)).then(|| node.id.clone())),
             }
             survey.nodes.push(node);
         }

@@ -60,10 +60,7 @@ pub struct Snapshot {
 impl Snapshot {
     /// Looks up a workload.
     pub fn find(&self, kind: Kind, name: &str) -> Result<&Workload, Failure> {
-        let found = self
-            .workloads
-            .iter()
-            .find(|workload| workload.kind == kind && workload.name == name);
+        let found = self.workloads.iter().find(|workload| workload.kind == kind && workload.name == name);
         found.ok_or_else(|| Failure::new(NOT_FOUND, format!("{kind} {name:?} does not exist")))
     }
 
@@ -93,12 +90,10 @@ impl Snapshot {
     }
 
     pub(crate) fn instances_on(&self, node: &str) -> impl Iterator<Item = (&Workload, &Instance)> {
-        let all = self.workloads.iter().flat_map(|workload| {
-            workload
-                .instances
-                .iter()
-                .map(move |instance| (workload, instance))
-        });
+        let all = self
+            .workloads
+            .iter()
+            .flat_map(|workload| workload.instances.iter().map(move |instance| (workload, instance)));
         all.filter(move |(_, instance)| instance.node == node)
     }
 
@@ -108,14 +103,10 @@ impl Snapshot {
         let common = |other: &stead_workload::Service| {
             revision.services.values().find_map(|own| {
                 let volume = own.volumes.intersection(&other.volumes).next();
-                own.common_claim(other)
-                    .or(volume.map(|volume| format!("volume {volume}")))
+                own.common_claim(other).or(volume.map(|volume| format!("volume {volume}")))
             })
         };
-        for other in self
-            .active()
-            .filter(|other| (other.kind, other.name.as_str()) != (kind, name))
-        {
+        for other in self.active().filter(|other| (other.kind, other.name.as_str()) != (kind, name)) {
             if let Some(claim) = other.active_services().find_map(common) {
                 return Err(Failure::new(
                     codes::CONFLICT,
@@ -131,36 +122,24 @@ impl Snapshot {
 /// Refuses a caller whom only a role has admitted to the route.
 pub fn require_administrator(caller: &Caller, reason: &str) -> Result<(), Failure> {
     let denied = || {
-        Failure::new(
-            codes::ACCESS_DENIED,
-            format!("this needs an administrator, because {reason}"),
-        )
-        .next("ask an administrator")
+        Failure::new(codes::ACCESS_DENIED, format!("this needs an administrator, because {reason}"))
+            .next("ask an administrator")
     };
-    Permission::AccessHost
-        .allows(&caller.identity)
-        .then_some(())
-        .ok_or_else(denied)
+    Permission::AccessHost.allows(&caller.identity).then_some(()).ok_or_else(denied)
 }
 
 /// A workload that the caller may change or enter.
 pub fn check_access(caller: &Caller, workload: &Workload) -> Result<(), Failure> {
     match workload.revisions.iter().any(|revision| revision.privileged) {
-        true => require_administrator(
-            caller,
-            &format!("{} {} has privileges", workload.kind, workload.name),
-        ),
+        true => require_administrator(caller, &format!("{} {} has privileges", workload.kind, workload.name)),
         false => Ok(()),
     }
 }
 
 pub fn no_such_service(workload: &Workload, service: &str) -> Failure {
     let known: Vec<_> = workload.services().map(|(name, _)| name.as_str()).collect();
-    Failure::new(
-        NOT_FOUND,
-        format!("{} {} has no service {service:?}", workload.kind, workload.name),
-    )
-    .next(format!("use one of {}", known.join(", ")))
+    Failure::new(NOT_FOUND, format!("{} {} has no service {service:?}", workload.kind, workload.name))
+        .next(format!("use one of {}", known.join(", ")))
 }
 
 fn missing_revision() -> Failure {
@@ -169,15 +148,10 @@ fn missing_revision() -> Failure {
 
 pub fn check_not_removing(workload: &Workload) -> Result<(), Failure> {
     let busy = || {
-        Failure::new(
-            codes::CONFLICT,
-            format!("{} {} is being removed", workload.kind, workload.name),
-        )
-        .next("try again when it is gone")
+        Failure::new(codes::CONFLICT, format!("{} {} is being removed", workload.kind, workload.name))
+            .next("try again when it is gone")
     };
-    (workload.status.phase != Phase::Removing)
-        .then_some(())
-        .ok_or_else(busy)
+    (workload.status.phase != Phase::Removing).then_some(()).ok_or_else(busy)
 }
 
 impl Scheduler {
@@ -197,9 +171,7 @@ impl Scheduler {
         let this = scheduler.clone();
         host.spawn_on_leader("coordinator", move || coordinator::run(this.clone()));
         let this = scheduler.clone();
-        host.provide(Arc::new(Reservations(Box::new(move |volume| {
-            this.user_of(volume)
-        }))));
+        host.provide(Arc::new(Reservations(Box::new(move |volume| this.user_of(volume)))));
         monitor::register(&scheduler);
         // Containers may have outlived a start with other modules. If the listing fails, the agent retries it.
         let containers = Agent::engine(host).containers();
@@ -233,8 +205,7 @@ impl Scheduler {
     /// The state as this node has applied it.
     pub fn snapshot(&self) -> Result<Arc<Snapshot>, Failure> {
         // Logged here, because many callers only retry later or show less.
-        self.read_snapshot()
-            .inspect_err(|error| tracing::warn!(%error, "cannot read the workloads"))
+        self.read_snapshot().inspect_err(|error| tracing::warn!(%error, "cannot read the workloads"))
     }
 
     fn read_snapshot(&self) -> Result<Arc<Snapshot>, Failure> {
@@ -248,15 +219,8 @@ impl Scheduler {
                 .collect();
             workloads.sort_by_key(|workload| workload.id);
             let (mut networks, mut exposed, mut gangs) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-            for workload in workloads
-                .iter()
-                .filter(|one| matches!(one.kind, Kind::App | Kind::Job))
-            {
-                let row = format!(
-                    "{}@{}",
-                    key(workload.kind, &workload.name),
-                    workload.status.current
-                );
+            for workload in workloads.iter().filter(|one| matches!(one.kind, Kind::App | Kind::Job)) {
+                let row = format!("{}@{}", key(workload.kind, &workload.name), workload.status.current);
                 let Some(payload) = tables.get(&PAYLOADS, row)? else {
                     continue;
                 };
@@ -272,9 +236,7 @@ impl Scheduler {
                 networks,
                 exposed,
                 gangs,
-                data: data
-                    .map(|(key, data)| (String::from_utf8_lossy(&key).into_owned(), data))
-                    .collect(),
+                data: data.map(|(key, data)| (String::from_utf8_lossy(&key).into_owned(), data)).collect(),
                 workloads,
                 peers: tables.get(&PEERS, SUBJECT)?.unwrap_or_default(),
             });
@@ -313,10 +275,7 @@ impl Scheduler {
 
     /// Decrypts an instance's task.
     pub(crate) async fn task(&self, workload: &Workload, instance: &Instance) -> Result<Task, Failure> {
-        self.tasks(workload, instance.revision)
-            .await?
-            .remove(&instance.service)
-            .ok_or_else(missing_revision)
+        self.tasks(workload, instance.revision).await?.remove(&instance.service).ok_or_else(missing_revision)
     }
 
     /// The current revision, with its decrypted tasks.
@@ -333,18 +292,11 @@ impl Scheduler {
 
     async fn tasks(&self, workload: &Workload, revision: u32) -> Result<BTreeMap<String, Task>, Failure> {
         let state = self.host.state();
-        let payload = state.read_local(&self.system)?.get(
-            &PAYLOADS,
-            format!("{}@{revision}", key(workload.kind, &workload.name)),
-        )?;
-        let sealed = state
-            .read_blob(payload.ok_or_else(missing_revision)?.tasks, None)
-            .await?;
-        let text = self
-            .host
-            .context()
-            .secrets
-            .unseal(SEAL, &String::from_utf8_lossy(&sealed));
+        let payload = state
+            .read_local(&self.system)?
+            .get(&PAYLOADS, format!("{}@{revision}", key(workload.kind, &workload.name)))?;
+        let sealed = state.read_blob(payload.ok_or_else(missing_revision)?.tasks, None).await?;
+        let text = self.host.context().secrets.unseal(SEAL, &String::from_utf8_lossy(&sealed));
         let text = text.map_err(|error| Failure::new(codes::UNAVAILABLE, error.to_string()))?;
         // The parser's message could quote a secret.
         serde_json::from_str(&text)
@@ -389,9 +341,7 @@ impl Scheduler {
                 .map(|(name, service)| u64::from(*replicas.get(name).unwrap_or(&service.replicas)))
                 .sum();
             if total > limit.into() || replicas.is_empty() {
-                return Err(invalid(format!(
-                    "name at least one service; the limit is {limit} instances"
-                )));
+                return Err(invalid(format!("name at least one service; the limit is {limit} instances")));
             }
             for (name, service) in workload.services() {
                 let wanted = replicas.get(name).copied().unwrap_or_default();
@@ -401,11 +351,7 @@ impl Scheduler {
                 match workload.services().any(|(known, _)| known == service) {
                     true => Ok(transaction.append(
                         SUBJECT,
-                        &Scaled {
-                            key: key(kind, name),
-                            service: service.clone(),
-                            replicas,
-                        },
+                        &Scaled { key: key(kind, name), service: service.clone(), replicas },
                     )?),
                     false => Err(no_such_service(workload, service)),
                 }
@@ -422,10 +368,7 @@ impl Scheduler {
                 let mut entry = trash::Entry::new(&kind.to_string(), name, 0);
                 let volumes =
                     BTreeSet::from_iter(workload.active_services().flat_map(|service| &service.volumes));
-                entry.needs = volumes
-                    .into_iter()
-                    .map(|volume| format!("volume/{volume}"))
-                    .collect();
+                entry.needs = volumes.into_iter().map(|volume| format!("volume/{volume}")).collect();
                 entry.privileged = workload.revisions.iter().any(|revision| revision.privileged);
                 trash::keep(transaction, &entry)?;
             }

@@ -38,10 +38,7 @@ pub(crate) async fn show(
         return Ok(Json(json!({ "parts": Vec::from_iter(parts) })));
     };
     // The options name files that the installer reads, so a user must not choose them for another.
-    if record
-        .author
-        .is_some_and(|user| user != caller.identity.principal.0)
-    {
+    if record.author.is_some_and(|user| user != caller.identity.principal.0) {
         record.source.remove("options");
     }
     Ok(Json(record.source.into()))

@@ -51,10 +51,7 @@ pub fn deployment(revision: &Revision, mut tasks: BTreeMap<String, Task>) -> Opt
         services.insert(name, Definition { service, task });
     }
 
-    Some(Deployment {
-        services,
-        timeout_secs: Some(revision.timeout_secs),
-    })
+    Some(Deployment { services, timeout_secs: Some(revision.timeout_secs) })
 }
 
 /// A node's end of the overlay network.
@@ -112,9 +109,8 @@ fn change(
     key: &str,
     change: impl FnOnce(&mut Workload, &mut AppData),
 ) -> Result<(), StateError> {
-    let mut workload = tables
-        .get(&WORKLOADS, key)?
-        .ok_or_else(|| StateError::invalid("the workload does not exist"))?;
+    let mut workload =
+        tables.get(&WORKLOADS, key)?.ok_or_else(|| StateError::invalid("the workload does not exist"))?;
     let mut data = tables.get(&APP_DATA, key)?.unwrap_or_default();
     change(&mut workload, &mut data);
     store(tables, key, &workload, data)
@@ -128,10 +124,7 @@ pub fn stopped_key(revision: u32, service: &str) -> String {
 /// Removes the payloads of all revisions but `kept`.
 fn prune(tables: &mut Writer<'_, '_>, key: &str, kept: &[Revision]) -> Result<(), StateError> {
     for (row, _) in tables.scan(&PAYLOADS, format!("{key}@").as_bytes(), None, usize::MAX)? {
-        if !kept
-            .iter()
-            .any(|revision| row == format!("{key}@{}", revision.number).as_bytes())
-        {
+        if !kept.iter().any(|revision| row == format!("{key}@{}", revision.number).as_bytes()) {
             tables.remove(&PAYLOADS, row)?;
         }
     }
@@ -152,11 +145,8 @@ impl trash::Contents for Trashed {
             .get(&WORKLOADS, &key)?
             .ok_or_else(|| StateError::invalid("the workload does not exist"))?;
         for Revision { number, .. } in &workload.revisions {
-            payloads.extend(
-                tables
-                    .get(&PAYLOADS, format!("{key}@{number}"))?
-                    .map(|payload| (*number, payload)),
-            );
+            payloads
+                .extend(tables.get(&PAYLOADS, format!("{key}@{number}"))?.map(|payload| (*number, payload)));
         }
         Ok(Self { workload, payloads })
     }
@@ -164,20 +154,12 @@ impl trash::Contents for Trashed {
     /// A workload keeps its name, which its tasks and volumes contain.
     fn restore(self, tables: &mut Writer<'_, '_>, _: &str, id: Position) -> Result<(), StateError> {
         let others = tables.scan(&WORKLOADS, b"", None, usize::MAX)?;
-        let is_free = |network: &u8| {
-            others
-                .iter()
-                .all(|(_, other)| other.is_finished() || other.network != *network)
-        };
+        let is_free =
+            |network: &u8| others.iter().all(|(_, other)| other.is_finished() || other.network != *network);
         let network = (crate::submit::FIRST_NETWORK..=u8::MAX)
             .find(is_free)
             .ok_or_else(|| StateError::invalid("no network is free"))?;
-        let mut workload = Workload {
-            id,
-            network,
-            instances: Vec::new(),
-            ..self.workload
-        };
+        let mut workload = Workload { id, network, instances: Vec::new(), ..self.workload };
         workload.roll_to(workload.status.current);
         let key = key(workload.kind, &workload.name);
         for (number, payload) in &self.payloads {
@@ -190,13 +172,7 @@ impl trash::Contents for Trashed {
 pub fn schema() -> Schema {
     trash::with_trash::<Trashed>(Schema::new(2))
         .on::<Deployed>(|tables, event| {
-            let Deployed {
-                kind,
-                name,
-                network,
-                revision,
-                payload,
-            } = event.data;
+            let Deployed { kind, name, network, revision, payload } = event.data;
             let key = key(kind, &name);
             let mut workload = tables.get(&WORKLOADS, &key)?.unwrap_or(Workload {
                 kind,
@@ -205,11 +181,7 @@ pub fn schema() -> Schema {
                 id: event.position,
                 ..Workload::default()
             });
-            workload.deploy(Revision {
-                at: event.at.to_string(),
-                actor: event.actor.0,
-                ..revision
-            });
+            workload.deploy(Revision { at: event.at.to_string(), actor: event.actor.0, ..revision });
             tables.put(&PAYLOADS, format!("{key}@{}", workload.status.current), &payload)?;
             prune(tables, &key, &workload.revisions)?;
             let data = tables.get(&APP_DATA, &key)?.unwrap_or_default();
@@ -235,9 +207,7 @@ pub fn schema() -> Schema {
             })
         })
         .on::<Planned>(|tables, event| {
-            change(tables, &event.data.key, |workload, _| {
-                workload.apply(event.data.change)
-            })
+            change(tables, &event.data.key, |workload, _| workload.apply(event.data.change))
         })
         .on::<Stopping>(|tables, event| {
             change(tables, &event.data.key, |workload, data| {
@@ -250,9 +220,7 @@ pub fn schema() -> Schema {
             })
         })
         .on::<UpdateBegun>(|tables, event| {
-            change(tables, &event.data.key, |workload, data| {
-                data.begin(workload, event.data.snapshot)
-            })
+            change(tables, &event.data.key, |workload, data| data.begin(workload, event.data.snapshot))
         })
         .on::<RestoreRequested>(|tables, event| {
             change(tables, &event.data.key, |workload, data| {
@@ -265,9 +233,7 @@ pub fn schema() -> Schema {
             change(tables, &event.data.key, |_, data| data.restored(event.data.saved))
         })
         .on::<Removing>(|tables, event| {
-            change(tables, &event.data.key, |workload, _| {
-                workload.status.phase = Phase::Removing
-            })
+            change(tables, &event.data.key, |workload, _| workload.status.phase = Phase::Removing)
         })
         .on::<Deleted>(|tables, event| {
             if tables.get(&WORKLOADS, &event.data.key)?.is_some() {

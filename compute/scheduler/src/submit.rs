@@ -52,10 +52,7 @@ pub fn check_fit(kind: Kind, deployment: &Deployment, nodes: &[Node]) -> Result<
         let placement = place(kind, &service.needs, nodes, &Usage::default(), &[], None);
         let Err(mut reason) = placement else { continue };
 
-        if let Some(path) = task
-            .host_data()
-            .find(|path| kind == Kind::App && is_missing(path))
-        {
+        if let Some(path) = task.host_data().find(|path| kind == Kind::App && is_missing(path)) {
             reason += &format!(". Mount its disk, create it, or install with `--import {path}` for a volume");
         }
         let failure = Failure::new(NO_NODE, format!("cannot run {name}: {reason}"));
@@ -74,11 +71,8 @@ fn check_gang_fit(deployment: &Deployment, nodes: &[Node]) -> Result<(), Failure
     };
     let placements = gang.place(&one.service, nodes, &Usage::default());
     placements.map(drop).map_err(|reason| {
-        Failure::new(
-            NO_NODE,
-            format!("cannot run the gang, because even on idle nodes {reason}"),
-        )
-        .next("use fewer or smaller tasks, or add nodes; see `stead compute nodes`")
+        Failure::new(NO_NODE, format!("cannot run the gang, because even on idle nodes {reason}"))
+            .next("use fewer or smaller tasks, or add nodes; see `stead compute nodes`")
     })
 }
 
@@ -111,10 +105,8 @@ pub fn admit(
                         .next(format!("run `stead vm stop {name}`"))),
                 }
             }
-            _ => Err(
-                Failure::new(codes::CONFLICT, format!("{kind} {name} already exists"))
-                    .next("choose another name, or remove it first"),
-            ),
+            _ => Err(Failure::new(codes::CONFLICT, format!("{kind} {name} already exists"))
+                .next("choose another name, or remove it first")),
         };
     }
     if revision.queue.is_some()
@@ -124,10 +116,8 @@ pub fn admit(
             .count()
             >= MAX_QUEUED
     {
-        return Err(
-            Failure::new(codes::CONFLICT, format!("{MAX_QUEUED} runs are already waiting"))
-                .next("try again later"),
-        );
+        return Err(Failure::new(codes::CONFLICT, format!("{MAX_QUEUED} runs are already waiting"))
+            .next("try again later"));
     }
     let free =
         (FIRST_NETWORK..=u8::MAX).find(|network| !snapshot.active().any(|other| other.network == *network));
@@ -152,15 +142,10 @@ pub fn revision_of(deployment: &Deployment, summary: Option<String>, privileged:
     let images = BTreeSet::from_iter(deployment.services.values().map(|one| one.task.image.as_str()));
     let services = deployment.services.iter();
     Revision {
-        services: services
-            .map(|(name, one)| (name.clone(), one.service.clone()))
-            .collect(),
+        services: services.map(|(name, one)| (name.clone(), one.service.clone())).collect(),
         timeout_secs: deployment.timeout_secs.unwrap_or(DEFAULT_TIMEOUT_SECS),
         privileged,
-        summary: format!(
-            "{:.200}",
-            summary.unwrap_or_else(|| Vec::from_iter(images).join(", "))
-        ),
+        summary: format!("{:.200}", summary.unwrap_or_else(|| Vec::from_iter(images).join(", "))),
         ..Revision::default()
     }
 }
@@ -180,16 +165,10 @@ impl Scheduler {
             if task.options.build.is_some() || task.options.host_program.is_some() {
                 continue;
             }
-            let wanted = if service.needs.architectures.is_empty() {
-                available
-            } else {
-                &service.needs.architectures
-            };
-            let images = self
-                .host
-                .require::<Images>()?
-                .resolve(caller, &origins.qualify(&task.image), wanted)
-                .await;
+            let wanted =
+                if service.needs.architectures.is_empty() { available } else { &service.needs.architectures };
+            let images =
+                self.host.require::<Images>()?.resolve(caller, &origins.qualify(&task.image), wanted).await;
             task.images = images.map_err(|failure| Failure {
                 message: format!("service {name}: {}", failure.message),
                 ..failure
@@ -218,10 +197,8 @@ impl Scheduler {
                 task.environment.insert(variable.clone(), secret(name)?);
             }
             for file in &mut task.files {
-                file.content = file
-                    .secret
-                    .as_deref()
-                    .map_or(Ok(std::mem::take(&mut file.content)), secret)?;
+                file.content =
+                    file.secret.as_deref().map_or(Ok(std::mem::take(&mut file.content)), secret)?;
             }
             for mount in &task.mounts {
                 if mount.kind == MountKind::Volume
@@ -256,20 +233,13 @@ impl Scheduler {
         let describe = |name: &str| deployment.services.get(name).map(Definition::hash_input);
         let hash = |(name, one): (&String, &Definition)| {
             let text = String::from_iter(
-                [name.as_str()]
-                    .into_iter()
-                    .chain(one.service.network_owner())
-                    .filter_map(describe),
+                [name.as_str()].into_iter().chain(one.service.network_owner()).filter_map(describe),
             );
             // Keyed, because the log is plain text and a task may hold a weak password.
             hex::encode(&self.host.context().secrets.sign("service hash", text.as_bytes())[..16])
         };
         let hashes = Vec::from_iter(deployment.services.iter().map(hash));
-        deployment
-            .services
-            .values_mut()
-            .zip(hashes)
-            .for_each(|(one, hash)| one.service.hash = hash);
+        deployment.services.values_mut().zip(hashes).for_each(|(one, hash)| one.service.hash = hash);
     }
 
     /// Adds volumes for the `VOLUME`s of an app's images. Replicas would have to share a node, so they get none.
@@ -280,19 +250,14 @@ impl Scheduler {
         deployment: &mut Deployment,
     ) -> Result<(), Failure> {
         let (state, images) = (self.current().await?, self.host.require::<Images>()?);
-        let running = state
-            .find(Kind::App, app)
-            .ok()
-            .and_then(Workload::current)
-            .map(|revision| &revision.services);
+        let running =
+            state.find(Kind::App, app).ok().and_then(Workload::current).map(|revision| &revision.services);
         for (name, one) in &mut deployment.services {
             let old = running.and_then(|services| services.get(name));
             // An earlier release left this data in the container, which an unchanged service must keep.
             let is_unchanged = old.is_some_and(|old| old.hash == one.service.hash);
             let has_any = old.is_some_and(|old| {
-                old.volumes
-                    .iter()
-                    .any(|volume| stead_workload::VolumeOrigin::Image.matches(app, volume))
+                old.volumes.iter().any(|volume| stead_workload::VolumeOrigin::Image.matches(app, volume))
             });
             let with_volumes = one.service.replicas <= 1 || has_any;
             if is_unchanged || !(with_volumes || one.task.read_only) {
@@ -301,9 +266,7 @@ impl Scheduler {
             let mut paths = BTreeSet::new();
             for (architecture, image) in &one.task.images {
                 let reference = format!("{}@{}", image.repository, image.digest);
-                let found = images
-                    .inspect(caller, &reference, &[architecture.clone()].into())
-                    .await?;
+                let found = images.inspect(caller, &reference, &[architecture.clone()].into()).await?;
                 paths.extend(found.into_values().flat_map(|summary| summary.volumes));
             }
             image_volumes::add(app, name, one, paths, with_volumes);
@@ -333,14 +296,7 @@ impl Scheduler {
     ) -> BoxFuture<'a, Result<bool, Failure>> {
         Box::pin(async move {
             let (creations, _contents) = self.take_imports(caller, &submission.name, imports).await?;
-            let Submission {
-                kind,
-                name,
-                mut deployment,
-                queue,
-                summary,
-                dry_run,
-            } = submission;
+            let Submission { kind, name, mut deployment, queue, summary, dry_run } = submission;
             let own = caller.undelegated();
 
             deployment.clear_leases();
@@ -350,9 +306,7 @@ impl Scheduler {
                 (kind.is_batch() && one.task.restart == Restart::Always)
                     || one.task.machine.is_some() != (kind == Kind::Vm)
             }) {
-                return Err(invalid(
-                    "a job cannot always restart, and only a virtual machine has `machine`",
-                ));
+                return Err(invalid("a job cannot always restart, and only a virtual machine has `machine`"));
             }
             if kind != Kind::Job && deployment.gang().is_some() {
                 return Err(invalid("only a job can be a gang"));
@@ -363,12 +317,8 @@ impl Scheduler {
                 // A job owns no volumes.
                 _ => deployment.privilege(""),
             };
-            privilege
-                .iter()
-                .try_for_each(|reason| require_administrator(caller, reason))?;
-            let usbip_problems = self
-                .lease_devices(kind, &name, &mut deployment, &BTreeSet::new())
-                .await?;
+            privilege.iter().try_for_each(|reason| require_administrator(caller, reason))?;
+            let usbip_problems = self.lease_devices(kind, &name, &mut deployment, &BTreeSet::new()).await?;
             let nodes = self.survey(homes::probes(&deployment)).await.nodes;
             check_fit(kind, &deployment, &nodes).map_err(|mut failure| {
                 if !usbip_problems.is_empty() {
@@ -379,8 +329,7 @@ impl Scheduler {
             check_gang_fit(&deployment, &nodes)?;
             if kind.module() == "apps" {
                 let origins = self.image_origins(kind, &name).await?;
-                self.resolve_images(&own, &mut deployment, kind, &nodes, &origins)
-                    .await?;
+                self.resolve_images(&own, &mut deployment, kind, &nodes, &origins).await?;
             }
             self.complete(&own, &mut deployment).await?;
             self.hash(&mut deployment);
@@ -388,10 +337,7 @@ impl Scheduler {
                 self.add_image_volumes(&own, &name, &mut deployment).await?;
                 self.lease_replaced(&name, &mut deployment).await?;
             }
-            let revision = Revision {
-                queue,
-                ..revision_of(&deployment, summary, privilege.is_some())
-            };
+            let revision = Revision { queue, ..revision_of(&deployment, summary, privilege.is_some()) };
             let snapshot = self.current().await?;
             admit(&snapshot, caller, kind, &name, &revision)?;
             self.check_shared_hosts(&snapshot, caller, (kind, &name), &revision)?;
@@ -404,8 +350,7 @@ impl Scheduler {
                     homes: Some(&homes).filter(|homes| !homes.is_empty()),
                     ..Extras::default()
                 };
-                self.commit(caller, kind, &name, revision, deployment, extras)
-                    .await?;
+                self.commit(caller, kind, &name, revision, deployment, extras).await?;
             }
             Ok(is_new)
         })
@@ -418,53 +363,28 @@ impl Scheduler {
         name: &str,
         revision: Revision,
         deployment: Deployment,
-        Extras {
-            preceding,
-            homes,
-            replaces,
-            based_on,
-        }: Extras<'_>,
+        Extras { preceding, homes, replaces, based_on }: Extras<'_>,
     ) -> Result<(), Failure> {
         let context = self.host.context();
         let gang = deployment.gang().cloned();
         let networks = deployment.options().map(|(name, options)| {
             let own = options.app_networks.iter().map(|network| format!("/{network}"));
             let database = options.postgres.as_deref().map(database_app);
-            (
-                name.clone(),
-                BTreeSet::from_iter(own.chain(options.networks.clone()).chain(database)),
-            )
+            (name.clone(), BTreeSet::from_iter(own.chain(options.networks.clone()).chain(database)))
         });
         let networks = BTreeMap::from_iter(networks.filter(|(_, networks)| !networks.is_empty()));
-        let tasks = BTreeMap::from_iter(
-            deployment
-                .services
-                .into_iter()
-                .map(|(name, one)| (name, one.task)),
-        );
-        let exposed = tasks
-            .iter()
-            .filter(|(_, task)| task.host_network || !task.options.networks.is_empty());
+        let tasks = BTreeMap::from_iter(deployment.services.into_iter().map(|(name, one)| (name, one.task)));
+        let exposed = tasks.iter().filter(|(_, task)| task.host_network || !task.options.networks.is_empty());
         let exposed = BTreeSet::from_iter(exposed.map(|(name, _)| name.clone()));
-        let layers = tasks
-            .values()
-            .flat_map(|task| task.images.values())
-            .flat_map(|image| &image.layers);
-        let layers = Vec::from_iter(
-            layers
-                .filter_map(|layer| layer.cid.parse::<Cid>().ok())
-                .collect::<BTreeSet<_>>(),
-        );
-        let sealed = context
-            .secrets
-            .seal(SEAL, &serde_json::json!(tasks).to_string(), &context.rng);
+        let layers = tasks.values().flat_map(|task| task.images.values()).flat_map(|image| &image.layers);
+        let layers =
+            Vec::from_iter(layers.filter_map(|layer| layer.cid.parse::<Cid>().ok()).collect::<BTreeSet<_>>());
+        let sealed = context.secrets.seal(SEAL, &serde_json::json!(tasks).to_string(), &context.rng);
         loop {
             let (snapshot, mut transaction) = (self.current().await?, self.host.state().transaction(caller));
             let network = admit(&snapshot, caller, kind, name, &revision)?;
             self.check_shared_hosts(&snapshot, caller, (kind, name), &revision)?;
-            let current = snapshot
-                .find(kind, name)
-                .map_or(0, |workload| workload.status.current);
+            let current = snapshot.find(kind, name).map_or(0, |workload| workload.status.current);
             let latest = snapshot.find(kind, name).ok().and_then(Workload::current);
             let has_changed = based_on.is_some() && based_on != latest;
             if has_changed || replaces.is_some_and(|expected| expected != current) {
@@ -474,13 +394,9 @@ impl Scheduler {
             // The layers were resolved moments ago, and image GC removes nothing within its grace period.
             transaction.reuse(SUBJECT, snapshot.revision, layers.iter().copied());
             match same_revision(&snapshot, kind, name, &revision) {
-                Some(number) => transaction.append(
-                    SUBJECT,
-                    &Rolled {
-                        key: key(kind, name),
-                        revision: number,
-                    },
-                )?,
+                Some(number) => {
+                    transaction.append(SUBJECT, &Rolled { key: key(kind, name), revision: number })?
+                }
                 None => {
                     let payload = Payload {
                         tasks: transaction.put_blob(sealed.as_bytes()).await?,
@@ -508,17 +424,8 @@ impl Scheduler {
                     None => workload.deploy(revision.clone()),
                 }
                 workload.status.affinity.homes.extend(homes.clone());
-                let change = Change {
-                    status: workload.status,
-                    ..Change::default()
-                };
-                transaction.append(
-                    SUBJECT,
-                    &Planned {
-                        key: key(kind, name),
-                        change,
-                    },
-                )?;
+                let change = Change { status: workload.status, ..Change::default() };
+                transaction.append(SUBJECT, &Planned { key: key(kind, name), change })?;
             }
             match transaction.commit().await {
                 // The preceding events may be the cause, which another attempt would not fix.

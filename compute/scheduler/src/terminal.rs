@@ -20,9 +20,7 @@ impl RawMode {
         let original = termios::tcgetattr(stdin()).ok()?;
         let mut raw = original.clone();
         raw.make_raw();
-        termios::tcsetattr(stdin(), OptionalActions::Now, &raw)
-            .ok()
-            .map(|()| Self(original))
+        termios::tcsetattr(stdin(), OptionalActions::Now, &raw).ok().map(|()| Self(original))
     }
 }
 
@@ -36,9 +34,7 @@ type Outputs<'a> = [&'a mut (dyn Write + Send); 2];
 
 /// The rows and columns, if both standard streams are a terminal that may be used.
 fn terminal_size(is_allowed: bool) -> Option<[u16; 2]> {
-    let size = termios::tcgetwinsize(stdout())
-        .ok()
-        .filter(|_| is_allowed && stdin().is_terminal())?;
+    let size = termios::tcgetwinsize(stdout()).ok().filter(|_| is_allowed && stdin().is_terminal())?;
     Some([size.ws_row, size.ws_col])
 }
 
@@ -54,24 +50,11 @@ impl Remote<'_> {
         let (is_console, terminal) = (command.is_empty(), terminal_size(allow_terminal));
         let session: String = self
             .client
-            .post(
-                self.url(name).segment("sessions"),
-                &SessionRequest {
-                    target,
-                    command,
-                    terminal,
-                },
-            )
+            .post(self.url(name).segment("sessions"), &SessionRequest { target, command, terminal })
             .await?;
         let _raw = terminal.and_then(|_| RawMode::enter());
-        self.connect_session(
-            name,
-            &session,
-            is_console,
-            tokio::io::stdin(),
-            [&mut stdout(), &mut stderr()],
-        )
-        .await
+        self.connect_session(name, &session, is_console, tokio::io::stdin(), [&mut stdout(), &mut stderr()])
+            .await
     }
 
     /// Runs the command of a one-off instance on this process's standard streams. Returns the exit code.
@@ -85,19 +68,8 @@ impl Remote<'_> {
     ) -> Result<u8, Failure> {
         let terminal = terminal_size(allow_terminal);
         let _raw = terminal.and_then(|_| RawMode::enter());
-        let operation = Operation::Run {
-            entrypoint,
-            command,
-            terminal,
-        };
-        self.operate(
-            name,
-            target,
-            operation,
-            tokio::io::stdin(),
-            [&mut stdout(), &mut stderr()],
-        )
-        .await
+        let operation = Operation::Run { entrypoint, command, terminal };
+        self.operate(name, target, operation, tokio::io::stdin(), [&mut stdout(), &mut stderr()]).await
     }
 
     /// Performs an operation with the given input, output and error output. Returns the exit code.
@@ -110,10 +82,7 @@ impl Remote<'_> {
         outputs: Outputs<'_>,
     ) -> Result<u8, Failure> {
         let request = serde_json::json!({ "target": target, "operation": operation });
-        let session: String = self
-            .client
-            .post(self.url(name).segment("operations"), &request)
-            .await?;
+        let session: String = self.client.post(self.url(name).segment("operations"), &request).await?;
         self.connect_session(name, &session, false, input, outputs).await
     }
 
@@ -127,9 +96,7 @@ impl Remote<'_> {
     ) -> Result<u8, Failure> {
         let exchange = |input: Option<String>, close| async move {
             let url = self.url(name).segment("sessions").segment(session);
-            self.client
-                .post::<SessionOutput>(url, &SessionInput { input, close })
-                .await
+            self.client.post::<SessionOutput>(url, &SessionInput { input, close }).await
         };
         let send = async {
             let mut buffer = vec![0; 128 << 10];
@@ -153,10 +120,7 @@ impl Remote<'_> {
             loop {
                 let SessionOutput { output, exit, .. } = exchange(None, false).await?;
                 let [output, errors] = output.map(|text| BASE64_STANDARD.decode(text).unwrap_or_default());
-                let written = out
-                    .write_all(&output)
-                    .and(out.flush())
-                    .and(err.write_all(&errors));
+                let written = out.write_all(&output).and(out.flush()).and(err.write_all(&errors));
                 written.map_err(|error| Failure::io("cannot write the output", &error))?;
                 if let Some(code) = exit {
                     return Ok(code as u8);

@@ -69,13 +69,17 @@ impl std::fmt::Display for MachineSettings {
     }
 }
 
-#[rustfmt::skip]
 pub fn routes() -> [Endpoint; 3] {
     let (machine, settings) = ("/api/v1/vms/{name}", "/api/v1/vms/{name}/settings");
     [
-        put(machine, "vms", "Creates and starts a machine on the volume vm-NAME", create).takes::<NewMachine>().json::<WorkloadInfo>(),
-        get(settings, "vms", "Describes a machine's CPUs, memory and hardware", show).json::<MachineSettings>(),
-        put(settings, "vms", "Changes a stopped machine", change).takes::<MachineSettings>().json::<WorkloadInfo>(),
+        put(machine, "vms", "Creates and starts a machine on the volume vm-NAME", create)
+            .takes::<NewMachine>()
+            .json::<WorkloadInfo>(),
+        get(settings, "vms", "Describes a machine's CPUs, memory and hardware", show)
+            .json::<MachineSettings>(),
+        put(settings, "vms", "Changes a stopped machine", change)
+            .takes::<MachineSettings>()
+            .json::<WorkloadInfo>(),
     ]
 }
 
@@ -88,9 +92,7 @@ pub struct Machines {
 /// A locally administered address that differs between machines and between clusters.
 fn default_mac(host: &Host, name: &str) -> String {
     let hash = host.context().secrets.sign("MAC address", name.as_bytes());
-    hash[..5]
-        .iter()
-        .fold("02".into(), |mac, byte| format!("{mac}:{byte:02x}"))
+    hash[..5].iter().fold("02".into(), |mac, byte| format!("{mac}:{byte:02x}"))
 }
 
 /// Submits a definition with these settings.
@@ -101,29 +103,17 @@ async fn submit(
     mut definition: Definition,
     mut settings: MachineSettings,
 ) -> Result<Json<WorkloadInfo>, ApiError> {
-    let MachineSettings {
-        cpus, memory_bytes, ..
-    } = settings;
+    let MachineSettings { cpus, memory_bytes, .. } = settings;
     if !(1..=128).contains(&cpus) || !(32 << 20..1 << 44).contains(&memory_bytes) {
         return Err(invalid("a machine has 1 to 128 CPUs, and at least 32 MiB of memory").into());
     }
     if settings.hardware.uefi && memory_bytes < MIN_UEFI_BYTES {
-        return Err(invalid(format!(
-            "UEFI needs at least {} MiB of memory",
-            MIN_UEFI_BYTES >> 20
-        ))
-        .into());
+        return Err(invalid(format!("UEFI needs at least {} MiB of memory", MIN_UEFI_BYTES >> 20)).into());
     }
     if settings.hardware.bridge.is_some() {
-        settings
-            .hardware
-            .mac
-            .get_or_insert_with(|| default_mac(host, name));
+        settings.hardware.mac.get_or_insert_with(|| default_mac(host, name));
     }
-    let (machine, needs) = (
-        definition.task.machine.get_or_insert_default(),
-        &mut definition.service.needs,
-    );
+    let (machine, needs) = (definition.task.machine.get_or_insert_default(), &mut definition.service.needs);
     (machine.cpus, machine.memory_bytes) = (cpus, memory_bytes);
     (needs.cpu_millis, needs.memory_bytes) =
         (u64::from(cpus) * MILLIS_PER_CPU, memory_bytes + OVERHEAD_BYTES);
@@ -133,10 +123,7 @@ async fn submit(
     let submission = Submission {
         kind: Kind::Vm,
         name: name.to_owned(),
-        deployment: Deployment {
-            services: [(SERVICE.into(), definition)].into(),
-            timeout_secs: None,
-        },
+        deployment: Deployment { services: [(SERVICE.into(), definition)].into(), timeout_secs: None },
         summary: Some(summary),
         ..Submission::default()
     };
@@ -156,13 +143,9 @@ async fn create(
     // cloud-init runs again for a new instance id, which gives a clone its own identity.
     let metadata =
         json!({ "instance-id": name, "local-hostname": name.replace('_', "-"), "public-keys": new.ssh_keys });
-    let files =
-        [("meta-data", metadata.to_string()), ("user-data", new.user_data)].map(|(file, content)| File {
-            target: format!("{SEED}/{file}"),
-            content,
-            mode: 0o444,
-            ..File::default()
-        });
+    let files = [("meta-data", metadata.to_string()), ("user-data", new.user_data)].map(|(file, content)| {
+        File { target: format!("{SEED}/{file}"), content, mode: 0o444, ..File::default() }
+    });
     let ports = new
         .ports
         .iter()
@@ -184,10 +167,7 @@ async fn create(
         stop_millis: Some(SHUTDOWN_MILLIS),
         ..Task::default()
     };
-    let needs = Needs {
-        architectures: [new.architecture].into(),
-        ..Needs::default()
-    };
+    let needs = Needs { architectures: [new.architecture].into(), ..Needs::default() };
     let service = stead_workload::Service {
         replicas: 1,
         needs,
@@ -195,11 +175,7 @@ async fn create(
         routes: new.routes,
         ..Default::default()
     };
-    let settings = MachineSettings {
-        cpus: new.cpus,
-        memory_bytes: new.memory_bytes,
-        hardware: new.hardware,
-    };
+    let settings = MachineSettings { cpus: new.cpus, memory_bytes: new.memory_bytes, hardware: new.hardware };
     submit(&machines, &caller, &name, Definition { service, task }, settings).await
 }
 
@@ -222,11 +198,7 @@ async fn change(
     Path(name): Path<String>,
     JsonBody(settings): JsonBody<MachineSettings>,
 ) -> Result<Json<WorkloadInfo>, ApiError> {
-    let mut definition = machines
-        .scheduler
-        .machine(&name, SERVICE)
-        .await
-        .map_err(refusal)?;
+    let mut definition = machines.scheduler.machine(&name, SERVICE).await.map_err(refusal)?;
     // The hardware adds the other volumes again.
     definition.task.mounts.truncate(1);
     definition.service.replicas = 0;

@@ -60,10 +60,7 @@ impl Devices<'_> {
         let forward = |(protocol, port): &(String, u16)| format!(",hostfwd={protocol}::{port}-:{port}");
         let backend = match self.hardware.bridge {
             Some(_) => format!("tap,ifname={},script=no,downscript=no", lan::TAP),
-            None => format!(
-                "user,ipv6=off{}",
-                String::from_iter(self.machine.ports.iter().map(forward))
-            ),
+            None => format!("user,ipv6=off{}", String::from_iter(self.machine.ports.iter().map(forward))),
         };
         let mac = String::from_iter(self.hardware.mac.iter().map(|mac| format!(",mac={mac}")));
         format!("-netdev {backend},id=network -device virtio-net-pci,netdev=network,romfile={mac}")
@@ -85,9 +82,7 @@ impl Devices<'_> {
             words += "-device qemu-xhci,id=passthrough,p2=8,p3=8";
         }
         words.extend(
-            paths
-                .iter()
-                .map(|path| format!(" -device usb-host,bus=passthrough.0,hostdevice={path}")),
+            paths.iter().map(|path| format!(" -device usb-host,bus=passthrough.0,hostdevice={path}")),
         );
         words
     }

@@ -43,18 +43,11 @@ async fn nft(container: &Container, script: &str) -> io::Result<()> {
 
 /// Adds the uplink to the container's namespace, and returns its MTU.
 async fn add_uplink(container: &Container, interface: &str, mac: &str) -> io::Result<u64> {
-    let details = run(
-        "ip",
-        &[&"-json", &"-details", &"link", &"show", &"dev", &interface],
-    )
-    .await?;
+    let details = run("ip", &[&"-json", &"-details", &"link", &"show", &"dev", &interface]).await?;
     let details = &serde_json::from_str::<Value>(&details)?[0];
     let mtu = details["mtu"].as_u64().unwrap_or(1500);
-    let refuse = |problem: String| {
-        Err(io::Error::other(format!(
-            "cannot put the guest on {interface}: {problem}"
-        )))
-    };
+    let refuse =
+        |problem: String| Err(io::Error::other(format!("cannot put the guest on {interface}: {problem}")));
     let script = match details["master"].as_str() {
         // A bridge adopts the lowest address and MTU of its ports, so this port must not lower them.
         _ if details["linkinfo"]["info_kind"] == "bridge" => format!(
@@ -67,11 +60,7 @@ async fn add_uplink(container: &Container, interface: &str, mac: &str) -> io::Re
             "link add link {interface} name {UPLINK} address {mac} netns ./lan type macvlan mode bridge"
         ),
     };
-    output(
-        command("ip", ["-batch", "-"]).current_dir(&container.directory),
-        &script,
-    )
-    .await?;
+    output(command("ip", ["-batch", "-"]).current_dir(&container.directory), &script).await?;
     Ok(mtu)
 }
 

@@ -45,40 +45,22 @@ impl Module for VmsModule {
             ))
             .needs_keys()
             .declare(Requirement::Root)
-            .declare(stead_scheduler::required_programs(
-                Some(qemu::required_programs()),
-            ))
+            .declare(stead_scheduler::required_programs(Some(qemu::required_programs())))
             .settings::<Settings>()
             .routes(
-                stead_scheduler::api::routes(Kind::Vm)
-                    .into_iter()
-                    .chain(api::routes())
-                    .chain(cli::routes()),
+                stead_scheduler::api::routes(Kind::Vm).into_iter().chain(api::routes()).chain(cli::routes()),
             )
             .declare(stead_cli::Commands::new(cli::run))
-            .declare(ConsolePage {
-                title: "Virtual machines",
-                icon: "cluster",
-                script: CONSOLE_SCRIPT,
-            })
+            .declare(ConsolePage { title: "Virtual machines", icon: "cluster", script: CONSOLE_SCRIPT })
             .declare(ConsoleNeeds("may_manage_cluster"))
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
-        host.provide(std::sync::Arc::new(api::Machines {
-            scheduler: host.require()?,
-            host: host.clone(),
-        }));
-        host.spawn(
-            "LAN leases",
-            lan::renew_leases(Engine::new(host.data().join("compute"))),
-        );
+        host.provide(std::sync::Arc::new(api::Machines { scheduler: host.require()?, host: host.clone() }));
+        host.spawn("LAN leases", lan::renew_leases(Engine::new(host.data().join("compute"))));
         Scheduler::add_driver(
             host,
-            qemu::Qemu {
-                kvm: host.settings::<Settings>()?.kvm,
-                volumes: host.require()?,
-            },
+            qemu::Qemu { kvm: host.settings::<Settings>()?.kvm, volumes: host.require()? },
         )
     }
 }

@@ -15,11 +15,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
 const KVM: &str = "/dev/kvm";
-const PROGRAM: &str = if IS_ARM {
-    "qemu-system-aarch64"
-} else {
-    "qemu-system-x86_64"
-};
+const PROGRAM: &str = if IS_ARM { "qemu-system-aarch64" } else { "qemu-system-x86_64" };
 
 pub struct Qemu {
     pub kvm: bool,
@@ -52,10 +48,7 @@ fn mounts(container: &Container, nbd_socket: &Path) -> io::Result<Vec<Mount>> {
 
 pub fn required_programs() -> Vec<(&'static str, &'static str)> {
     match IS_ARM {
-        true => vec![
-            (PROGRAM, "qemu-system-arm"),
-            (devices::ARM_FIRMWARE, "qemu-efi-aarch64"),
-        ],
+        true => vec![(PROGRAM, "qemu-system-arm"), (devices::ARM_FIRMWARE, "qemu-efi-aarch64")],
         false => vec![(PROGRAM, "qemu-system-x86")],
     }
 }
@@ -82,17 +75,12 @@ impl Driver for Qemu {
             machine,
             hardware,
             disk,
-            cdrom: hardware
-                .cdrom
-                .then(|| launch.export(MachineVolume::Cdrom))
-                .transpose()?,
+            cdrom: hardware.cdrom.then(|| launch.export(MachineVolume::Cdrom)).transpose()?,
             has_kvm: self.kvm && std::fs::File::options().read(true).write(true).open(KVM).is_ok(),
         };
         let program = programs::find(PROGRAM).map_or(PROGRAM.into(), |path| path.display().to_string());
-        let (mut command, mut mounts) = (
-            [vec![program], devices.arguments()].concat(),
-            mounts(container, socket)?,
-        );
+        let (mut command, mut mounts) =
+            ([vec![program], devices.arguments()].concat(), mounts(container, socket)?);
         if hardware.uefi {
             uefi::create_variables(&self.volumes, task).await?;
             command = uefi::wrap(command, &launch.export(MachineVolume::Variables)?);
@@ -107,20 +95,12 @@ impl Driver for Qemu {
         let task = Task {
             command: Some(command),
             mounts,
-            devices: host_devices
-                .into_iter()
-                .map(|path| (path.into(), path.into()))
-                .collect(),
+            devices: host_devices.into_iter().map(|path| (path.into(), path.into())).collect(),
             cap_drop: vec!["ALL".into()],
             read_only: true,
             ..task.clone()
         };
-        container
-            .prepare(&Setup {
-                task: &task,
-                ..launch.setup
-            })
-            .await
+        container.prepare(&Setup { task: &task, ..launch.setup }).await
     }
 
     /// Presses the power button.
@@ -131,17 +111,10 @@ impl Driver for Qemu {
                 .write_all(b"{\"execute\":\"qmp_capabilities\"}\n{\"execute\":\"system_powerdown\"}\n")
                 .await?;
             let mut lines = monitor.lines();
-            while lines
-                .next_line()
-                .await?
-                .is_some_and(|line| !line.contains("POWERDOWN"))
-            {}
+            while lines.next_line().await?.is_some_and(|line| !line.contains("POWERDOWN")) {}
             io::Result::Ok(())
         };
-        if !matches!(
-            tokio::time::timeout(Duration::from_secs(5), press).await,
-            Ok(Ok(()))
-        ) {
+        if !matches!(tokio::time::timeout(Duration::from_secs(5), press).await, Ok(Ok(()))) {
             container.signal("TERM").await;
         }
     }

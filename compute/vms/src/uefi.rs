@@ -21,9 +21,8 @@ pub fn firmware() -> Firmware {
 pub async fn create_variables(volumes: &Volumes, task: &Task) -> io::Result<()> {
     let mut mounts = task.mounts.iter();
     let mount = mounts.find(|mount| mount.target == MachineVolume::Variables.target());
-    let volume = &mount
-        .ok_or_else(|| io::Error::other("the machine has no volume for its UEFI variables"))?
-        .source;
+    let volume =
+        &mount.ok_or_else(|| io::Error::other("the machine has no volume for its UEFI variables"))?.source;
     if volumes.exists(volume).await.map_err(io::Error::other)? {
         return Ok(());
     }
@@ -31,36 +30,18 @@ pub async fn create_variables(volumes: &Volumes, task: &Task) -> io::Result<()> 
     template.truncate(STORED_BYTES);
     let size = template.len() as u64;
     let content = [Ok((0, template.into()))].into_iter();
-    volumes
-        .create_sparse(volume, size, content)
-        .await
-        .map_err(io::Error::other)
+    volumes.create_sparse(volume, size, content).await.map_err(io::Error::other)
 }
 
 /// The file system of [`FILE`].
 pub fn scratch_mount() -> Mount {
-    Mount {
-        kind: MountKind::Tmpfs,
-        target: MachineVolume::Variables.target().into(),
-        ..Mount::default()
-    }
+    Mount { kind: MountKind::Tmpfs, target: MachineVolume::Variables.target().into(), ..Mount::default() }
 }
 
 /// Runs QEMU's command under `uefi.sh`.
 pub fn wrap(command: Vec<String>, export: &str) -> Vec<String> {
-    let (volume, size) = (
-        format!("nbd+unix:///{export}?socket={NBD_SOCKET}"),
-        STORED_BYTES.to_string(),
-    );
-    let script = [
-        "/bin/sh",
-        "-c",
-        include_str!("uefi.sh"),
-        "uefi",
-        &volume,
-        FILE,
-        firmware().variables,
-        &size,
-    ];
+    let (volume, size) = (format!("nbd+unix:///{export}?socket={NBD_SOCKET}"), STORED_BYTES.to_string());
+    let script =
+        ["/bin/sh", "-c", include_str!("uefi.sh"), "uefi", &volume, FILE, firmware().variables, &size];
     script.into_iter().map(str::to_owned).chain(command).collect()
 }

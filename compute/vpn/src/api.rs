@@ -79,17 +79,10 @@ pub struct NewVpnDevice {
 pub fn routes() -> [Endpoint; 3] {
     const DEVICE: &str = "/api/v1/vpn/devices/{name}";
     [
-        get("/api/v1/vpn/devices", TAG, "Lists VPN devices", list)
-            .json::<VpnDeviceList>()
-            .allow_stale(),
-        post(
-            DEVICE,
-            TAG,
-            "Adds a VPN device, and returns its configuration",
-            add,
-        )
-        .takes::<VpnDeviceOptions>()
-        .created::<NewVpnDevice>(),
+        get("/api/v1/vpn/devices", TAG, "Lists VPN devices", list).json::<VpnDeviceList>().allow_stale(),
+        post(DEVICE, TAG, "Adds a VPN device, and returns its configuration", add)
+            .takes::<VpnDeviceOptions>()
+            .created::<NewVpnDevice>(),
         delete(DEVICE, TAG, "Removes a VPN device", remove).status(204),
     ]
     .map(|route| route.query::<VpnUserQuery>().access(Access::Authenticated))
@@ -101,10 +94,7 @@ impl Vpn {
         let (rows, main) = (self.accounts.rows()?, Tenant::main());
         if Permission::ManageUsers.allows(&caller.identity) {
             self.accounts.manage(caller, Some(&main))?;
-            let find = |name: &str| {
-                rows.account_named(&main, name)?
-                    .ok_or_else(|| not_found("user", name))
-            };
+            let find = |name: &str| rows.account_named(&main, name)?.ok_or_else(|| not_found("user", name));
             return user.map(find).transpose();
         }
         let (account, _) = self.accounts.signed_in(&rows, caller)?;
@@ -119,10 +109,8 @@ impl Vpn {
         if let Some(account) = self.authorize(caller, user)? {
             return Ok(account);
         }
-        let own = self
-            .accounts
-            .rows()?
-            .of_tenant::<Account>(&Tenant::main(), &caller.identity.canonical_id)?;
+        let own =
+            self.accounts.rows()?.of_tenant::<Account>(&Tenant::main(), &caller.identity.canonical_id)?;
         own.ok_or_else(|| {
             ApiError::invalid("a device belongs to a user, and this credential has no account")
                 .next("name the user with --user NAME; `stead user list` shows them")
@@ -134,9 +122,7 @@ impl Vpn {
         if !caller.identity.is_session() {
             return Ok(());
         }
-        self.accounts
-            .recently_signed_in(&self.accounts.rows()?, caller)
-            .map(drop)
+        self.accounts.recently_signed_in(&self.accounts.rows()?, caller).map(drop)
     }
 
     fn describe(&self, settings: &Settings, device: Device, owner: &Account, usage: Usage) -> VpnDevice {

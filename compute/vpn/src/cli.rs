@@ -46,10 +46,7 @@ A terminal also shows a QR code for the WireGuard app.")]
     #[command(after_help = "Example:\n  stead vpn list\n\nAdministrators see the devices of all users.")]
     List,
     /// Remove a device, and end its connections
-    #[command(
-        visible_alias = "rm",
-        after_help = "Example:\n  stead vpn remove phone --user ana"
-    )]
+    #[command(visible_alias = "rm", after_help = "Example:\n  stead vpn remove phone --user ana")]
     Remove {
         /// The device
         device: String,
@@ -70,9 +67,7 @@ pub async fn run(global: &Global, Command::Vpn { user, action }: Command) -> Res
             let url = devices.segment(&device).maybe("user", user);
             client.call(Method::DELETE, url).await?;
             let removed = std::collections::BTreeMap::from([("removed", &device)]);
-            output::report(global, removed, |_| {
-                output::line(format_args!("Removed device {device}."))
-            });
+            output::report(global, removed, |_| output::line(format_args!("Removed device {device}.")));
         }
     }
     Ok(failure::OK)
@@ -90,11 +85,7 @@ fn print_added(added: NewVpnDevice) {
 /// Draws two rows of modules per line, black on white whatever the terminal's colors are.
 fn draw(rows: &[String]) -> String {
     let is_dark = |x: usize, y: usize| {
-        let module = || {
-            rows.get(y.checked_sub(QUIET_ZONE)?)?
-                .as_bytes()
-                .get(x.checked_sub(QUIET_ZONE)?)
-        };
+        let module = || rows.get(y.checked_sub(QUIET_ZONE)?)?.as_bytes().get(x.checked_sub(QUIET_ZONE)?);
         module() == Some(&b'1')
     };
     let (width, mut text) = (rows.len() + 2 * QUIET_ZONE, String::new());
@@ -130,15 +121,7 @@ fn print_list(list: VpnDeviceList) {
         ]
     };
     output::table(
-        &[
-            "Device",
-            "User",
-            "Address",
-            "Status",
-            "Last handshake",
-            "Uploaded",
-            "Downloaded",
-        ],
+        &["Device", "User", "Address", "Status", "Last handshake", "Uploaded", "Downloaded"],
         "No devices. Add one with `stead vpn add DEVICE`.",
         list.devices.into_iter().map(row),
     );

@@ -23,7 +23,6 @@ const EXTERNAL_LIFETIME_SECS: i64 = 90 * 86_400;
 const SERVER: &str = "server";
 const SEAL_LABEL: &str = "vpn server key";
 
-#[rustfmt::skip]
 pub const SENTENCES: Rules = &[
     ("device", "added VPN device {audit.target}"),
     ("device-removed?audit.action", "removed VPN device {audit.target}"),
@@ -137,9 +136,8 @@ impl ServerKey {
 /// Addresses are used in turn, so that a new device does not receive the traffic of one that was just
 /// removed.
 fn next_address(tunnel: Ipv4Net, last: Ipv4Addr, used: &BTreeSet<Ipv4Addr>) -> Option<Ipv4Addr> {
-    let free = tunnel
-        .hosts()
-        .filter(|address| is_device_address(tunnel, *address) && !used.contains(address));
+    let free =
+        tunnel.hosts().filter(|address| is_device_address(tunnel, *address) && !used.contains(address));
     free.min_by_key(|address| (*address <= last, *address))
 }
 
@@ -174,12 +172,8 @@ pub fn add(
         return Err(conflict(message).next("remove a device first"));
     }
     let stored = ServerKey::read(&change.rows)?;
-    let last_address = stored
-        .as_ref()
-        .map_or(tunnel.addr(), |server| server.last_address);
-    let mut server = stored
-        .filter(|_| !others.is_empty())
-        .unwrap_or_else(|| ServerKey::generate(host));
+    let last_address = stored.as_ref().map_or(tunnel.addr(), |server| server.last_address);
+    let mut server = stored.filter(|_| !others.is_empty()).unwrap_or_else(|| ServerKey::generate(host));
     let server_key = server.open(host)?.public_key();
     if public_key == server_key || others.iter().any(|device| device.public_key == public_key) {
         return Err(conflict("the public key is already in use").next("generate a new key on the device"));
@@ -196,10 +190,7 @@ pub fn add(
         public_key: public_key.to_owned(),
         address: server.last_address,
         created,
-        expires: owner
-            .external
-            .as_ref()
-            .map(|_| created.plus_secs(EXTERNAL_LIFETIME_SECS)),
+        expires: owner.external.as_ref().map(|_| created.plus_secs(EXTERNAL_LIFETIME_SECS)),
     };
     change.put("", "", &server)?;
     change.put("vpn-device.added", &format!("{}/{name}", owner.name), &device)?;
@@ -223,9 +214,7 @@ mod tests {
 
     #[test]
     fn addresses_are_used_in_turn() {
-        let (tunnel, at) = ("10.0.0.0/28".parse().unwrap(), |host| {
-            Ipv4Addr::new(10, 0, 0, host)
-        });
+        let (tunnel, at) = ("10.0.0.0/28".parse().unwrap(), |host| Ipv4Addr::new(10, 0, 0, host));
         assert_eq!(next_address(tunnel, at(0), &BTreeSet::new()), Some(at(2)));
         assert_eq!(next_address(tunnel, at(5), &[at(6)].into()), Some(at(7)));
         assert_eq!(next_address(tunnel, at(14), &[at(2)].into()), Some(at(3)));

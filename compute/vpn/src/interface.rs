@@ -31,10 +31,8 @@ impl Plan {
     }
 
     fn configuration(&self) -> String {
-        let mut text = format!(
-            "[Interface]\nPrivateKey = {}\nListenPort = {}\n",
-            self.private_key, self.port
-        );
+        let mut text =
+            format!("[Interface]\nPrivateKey = {}\nListenPort = {}\n", self.private_key, self.port);
         for (key, address) in &self.peers {
             text += &format!("[Peer]\nPublicKey = {key}\nAllowedIPs = {address}/32\n");
         }

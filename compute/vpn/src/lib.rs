@@ -41,9 +41,7 @@ struct Vpn {
 #[async_trait]
 impl Module for VpnModule {
     fn manifest(&self) -> Manifest {
-        let schema = Schema::new(1)
-            .rows::<devices::Device>()
-            .rows::<devices::ServerKey>();
+        let schema = Schema::new(1).rows::<devices::Device>().rows::<devices::ServerKey>();
         Manifest::new(NAME, "Gives the devices of users remote access over WireGuard")
             .outbound()
             .needs_keys()

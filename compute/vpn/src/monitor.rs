@@ -55,36 +55,23 @@ impl Monitor {
             sent: Counter::default(),
         });
         host.context().metrics.register(NAME, |registry| {
-            registry.register(
-                "devices",
-                "Devices that this node admits",
-                monitor.devices.clone(),
-            );
+            registry.register("devices", "Devices that this node admits", monitor.devices.clone());
             registry.register(
                 "connected_devices",
                 "Devices with a handshake on this node in the last three minutes",
                 monitor.connected.clone(),
             );
-            registry.register(
-                "received_bytes",
-                "Bytes received from devices",
-                monitor.received.clone(),
-            );
+            registry.register("received_bytes", "Bytes received from devices", monitor.received.clone());
             registry.register("sent_bytes", "Bytes sent to devices", monitor.sent.clone());
         });
-        host.handle(&monitor, |monitor, VpnUsage| async move {
-            Ok(monitor.usages.lock().clone())
-        });
+        host.handle(&monitor, |monitor, VpnUsage| async move { Ok(monitor.usages.lock().clone()) });
         let this = monitor.clone();
         host.health_check(move || Vec::from_iter(this.check().map(|check| (UNAVAILABLE, check))));
         monitor
     }
 
     fn check(&self) -> Option<Check> {
-        let (outcome, settings) = (
-            self.outcome.lock().clone()?,
-            self.host.settings::<Settings>().ok()?,
-        );
+        let (outcome, settings) = (self.outcome.lock().clone()?, self.host.settings::<Settings>().ok()?);
         Some(match outcome {
             Err(problem) => health::warn(NAME, problem, "see docs/reference/networking.md"),
             Ok(_) if settings.endpoint.is_none() => health::warn(
@@ -133,13 +120,10 @@ impl Monitor {
         let (mut usages, now) = (self.usages.lock(), self.host.context().now().as_secs());
         for (key, usage) in &new {
             let old = usages.get(key).copied().unwrap_or_default();
-            self.received
-                .inc_by(usage.received_bytes.saturating_sub(old.received_bytes));
+            self.received.inc_by(usage.received_bytes.saturating_sub(old.received_bytes));
             self.sent.inc_by(usage.sent_bytes.saturating_sub(old.sent_bytes));
         }
-        let connected = new
-            .values()
-            .filter(|usage| now - usage.handshake_secs < SESSION_SECS);
+        let connected = new.values().filter(|usage| now - usage.handshake_secs < SESSION_SECS);
         self.connected.set(connected.count() as i64);
         *usages = new;
     }

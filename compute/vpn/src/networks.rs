@@ -22,12 +22,8 @@ pub struct Networks {
 /// network.
 pub async fn member_addresses(host: &Host) -> BTreeSet<Ipv4Addr> {
     let members = host.cluster().nodes().await.into_iter();
-    let sockets = members
-        .filter(|member| !member.witness)
-        .flat_map(|member| member.addresses);
-    sockets
-        .filter_map(|socket| Some(*socket.parse::<SocketAddrV4>().ok()?.ip()))
-        .collect()
+    let sockets = members.filter(|member| !member.witness).flat_map(|member| member.addresses);
+    sockets.filter_map(|socket| Some(*socket.parse::<SocketAddrV4>().ok()?.ip())).collect()
 }
 
 /// The first address of the tunnel, which every node has.
@@ -60,23 +56,13 @@ impl Networks {
         cluster.retain(|address| {
             is_private(*address) && !tunnel.contains(address) && !overlay.contains(address)
         });
-        Ok(Self {
-            tunnel,
-            overlay,
-            cluster,
-            routes: settings.routes.clone(),
-        })
+        Ok(Self { tunnel, overlay, cluster, routes: settings.routes.clone() })
     }
 
     /// The networks that devices may reach.
     pub fn destinations(&self) -> Vec<Ipv4Net> {
         let hosts = self.cluster.iter().copied().chain([server_address(self.tunnel)]);
-        Ipv4Net::aggregate(
-            &hosts
-                .map(Ipv4Net::from)
-                .chain(self.routes.iter().copied())
-                .collect(),
-        )
+        Ipv4Net::aggregate(&hosts.map(Ipv4Net::from).chain(self.routes.iter().copied()).collect())
     }
 
     /// The networks that a device sends through the tunnel. A route to the endpoint itself would be a loop.
@@ -92,10 +78,10 @@ impl Networks {
 /// The networks of this machine's interfaces, except for addresses that this module has added.
 fn local_networks() -> impl Iterator<Item = Ipv4Net> {
     let interfaces = if_addrs::get_if_addrs().unwrap_or_default().into_iter();
-    interfaces
-        .filter(|interface| !interface.name.starts_with(crate::interface::LABEL_PREFIX))
-        .filter_map(|interface| match interface.addr {
+    interfaces.filter(|interface| !interface.name.starts_with(crate::interface::LABEL_PREFIX)).filter_map(
+        |interface| match interface.addr {
             IfAddr::V4(own) => Ipv4Net::new(own.ip, own.prefixlen).ok(),
             IfAddr::V6(_) => None,
-        })
+        },
+    )
 }

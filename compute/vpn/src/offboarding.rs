@@ -13,9 +13,7 @@ pub struct Devices;
 impl Offboarding for Devices {
     /// It includes the devices of a disabled user, which would work again if the user were enabled.
     async fn list(&self, host: &Host, _: &Caller, account: &Account) -> Result<Vec<Arrangement>> {
-        let devices = Store::new(host)
-            .rows()?
-            .list::<Device>(&format!("{}/", account.id))?;
+        let devices = Store::new(host).rows()?.list::<Device>(&format!("{}/", account.id))?;
         let describe = |device: Device| {
             let description = format!("VPN device {} at {}", device.name, device.address);
             Arrangement::new("vpn-device", device.name, description)

@@ -108,18 +108,13 @@ impl Server {
     /// `None` without an active device.
     fn plan(&self, members: &Members) -> Result<Option<Plan>> {
         let (host, settings) = (&self.host, self.host.settings::<Settings>()?);
-        let (rows, now) = (
-            Directory::of_module(&host.context().views, NAME)?,
-            host.context().now(),
-        );
+        let (rows, now) = (Directory::of_module(&host.context().views, NAME)?, host.context().now());
         let mut active = devices::with_owners(host, &rows)?;
         active.retain(|(device, owner)| device.status(owner, settings.network, now) == Status::Active);
         let Some(server) = ServerKey::read(&rows)?.filter(|_| !active.is_empty()) else {
             return Ok(None);
         };
-        let peers = active
-            .into_iter()
-            .map(|(device, _)| (device.public_key, device.address));
+        let peers = active.into_iter().map(|(device, _)| (device.public_key, device.address));
         Ok(Some(Plan {
             private_key: server.open(host)?.private_key(),
             port: settings.port,

@@ -47,15 +47,10 @@ impl Settings {
             || !(16..=28).contains(&network.prefix_len())
             || !is_private(network.addr())
         {
-            return Err(
-                "vpn.network must be a private network from /16 to /28, such as 10.214.0.0/22".into(),
-            );
+            return Err("vpn.network must be a private network from /16 to /28, such as 10.214.0.0/22".into());
         }
         if let Some(route) = self.routes.iter().find(|route| **route != route.trunc()) {
-            return Err(format!(
-                "vpn.routes has {route}, which is not a network; use {}",
-                route.trunc()
-            ));
+            return Err(format!("vpn.routes has {route}, which is not a network; use {}", route.trunc()));
         }
         match self.routes.len() <= MAX_ROUTES {
             true => Ok(()),
@@ -76,17 +71,13 @@ fn is_endpoint(text: &str) -> bool {
     }
     let is_label = |label: &str| {
         (1..=63).contains(&label.len())
-            && label
-                .bytes()
-                .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
     };
     text.split_once(':').is_some_and(|(host, port)| {
         host.len() <= 253
             && host.split('.').all(is_label)
             && host.bytes().any(|byte| byte.is_ascii_alphabetic())
-            && port
-                .parse::<u16>()
-                .is_ok_and(|number| number != 0 && number.to_string() == port)
+            && port.parse::<u16>().is_ok_and(|number| number != 0 && number.to_string() == port)
     })
 }
 
@@ -99,18 +90,9 @@ mod tests {
         for text in ["home.example.org:51820", "203.0.113.1:1", "[2001:db8::1]:443"] {
             assert!(is_endpoint(text), "{text}");
         }
-        for text in [
-            "",
-            "home",
-            "home:0",
-            "home:+1",
-            ":1",
-            "a..b:1",
-            "1.2.3:1",
-            "0.0.0.0:1",
-            "a:1\nb",
-            "a b:1",
-        ] {
+        for text in
+            ["", "home", "home:0", "home:+1", ":1", "a..b:1", "1.2.3:1", "0.0.0.0:1", "a:1\nb", "a b:1"]
+        {
             assert!(!is_endpoint(text), "{text}");
         }
     }

@@ -23,14 +23,11 @@ pub fn database_of(app: &str) -> Option<&str> {
 
 /// Checks the name of a managed database, which is also that of its role.
 pub fn check_database_name(name: &str) -> Result<(), String> {
-    require(
-        name.len() <= MAX_NAME_BYTES && crate::check_name(name).is_ok(),
-        || {
-            format!(
-                "invalid name {name:?}: use up to {MAX_NAME_BYTES} lowercase letters, digits, hyphens and underscores"
-            )
-        },
-    )?;
+    require(name.len() <= MAX_NAME_BYTES && crate::check_name(name).is_ok(), || {
+        format!(
+            "invalid name {name:?}: use up to {MAX_NAME_BYTES} lowercase letters, digits, hyphens and underscores"
+        )
+    })?;
     require(!RESERVED.contains(&name) && !name.starts_with("pg_"), || {
         format!("PostgreSQL reserves the name {name:?}")
     })

@@ -32,22 +32,17 @@ impl Gang {
 
     pub(crate) fn check(&self, definition: &Definition) -> Result<(), String> {
         let Definition { service, task } = definition;
-        require(self.retries <= MAX_RETRIES, || {
-            format!("the limit is {MAX_RETRIES} retries")
+        require(self.retries <= MAX_RETRIES, || format!("the limit is {MAX_RETRIES} retries"))?;
+        require(service.replicas > 0 && service.running() == service.replicas, || {
+            "a gang needs at least one task, and cannot limit its parallelism".into()
         })?;
-        require(
-            service.replicas > 0 && service.running() == service.replicas,
-            || "a gang needs at least one task, and cannot limit its parallelism".into(),
-        )?;
         require(task.restart == Restart::Never, || {
             "the tasks of a gang restart together, so `restart` must be `never`".into()
         })?;
         require(service.volumes.is_empty() && !service.pinned, || {
             "a gang cannot use volumes or writable host paths; use a bucket".into()
         })?;
-        require(!task.host_network && !task.options.no_network, || {
-            "a gang needs the overlay network".into()
-        })
+        require(!task.host_network && !task.options.no_network, || "a gang needs the overlay network".into())
     }
 
     /// Chooses a node for every task, in the order of their indexes. The error says how many fit.

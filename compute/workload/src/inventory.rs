@@ -89,11 +89,7 @@ impl Device {
 
 /// The paths that a service opens without a lease, and that may lead to a device.
 pub fn unleased_paths(service: &Service) -> impl Iterator<Item = &String> {
-    service
-        .needs
-        .paths
-        .iter()
-        .filter(|path| path.starts_with("/dev/"))
+    service.needs.paths.iter().filter(|path| path.starts_with("/dev/"))
 }
 
 impl Inventory {
@@ -137,17 +133,10 @@ impl Inventory {
         let holds = |workload: &Workload, name: &String, service: &Service| {
             let live = workload.instances.iter().filter(|one| one.is_live());
             let used = Vec::from_iter(live.filter(|one| one.service == *name).map(|one| &one.node));
-            let nodes = self
-                .nodes
-                .iter()
-                .filter(|node| used.is_empty() || used.contains(&&node.node));
+            let nodes = self.nodes.iter().filter(|node| used.is_empty() || used.contains(&&node.node));
             let by_path =
                 nodes.flat_map(|node| unleased_paths(service).filter_map(|path| node.paths.get(path)));
-            let by_lease = service
-                .needs
-                .leases
-                .iter()
-                .filter_map(|one| self.find(one, &leases).ok());
+            let by_lease = service.needs.leases.iter().filter_map(|one| self.find(one, &leases).ok());
             by_lease
                 .map(|(_, found)| &found.location)
                 .chain(by_path.map(|(location, _)| location))
@@ -158,9 +147,7 @@ impl Inventory {
             services.map(move |(name, service)| (*workload, name, service))
         });
         let found = services.find(|(workload, name, service)| holds(workload, name, service));
-        found
-            .filter(|_| is_exclusive_device(&device.id))
-            .map(|(workload, name, _)| (workload, name))
+        found.filter(|_| is_exclusive_device(&device.id)).map(|(workload, name, _)| (workload, name))
     }
 
     /// For each `wanted` lease, tells the planner which node has the device, and which nodes can import it.
@@ -188,9 +175,7 @@ impl Inventory {
     pub fn usbip_problems(&self) -> impl Iterator<Item = String> {
         self.nodes.iter().flat_map(|node| {
             let problems = BTreeSet::from_iter(node.export_problem.iter().chain(&node.import_problem));
-            problems
-                .into_iter()
-                .map(|problem| format!("node {} {problem}", node.name))
+            problems.into_iter().map(|problem| format!("node {} {problem}", node.name))
         })
     }
 }

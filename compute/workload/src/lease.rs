@@ -36,10 +36,8 @@ pub(crate) fn overlap(one: &str, other: &str) -> bool {
 /// Names each device file by its type and its position among those of that type, such as `ttyUSB#0`. Unlike
 /// the kernel's numbers, these names survive a replug.
 pub(crate) fn roles(files: &[String]) -> impl Iterator<Item = (String, &String)> {
-    let family = |file: &str| {
-        file.trim_start_matches("/dev/")
-            .replace(|c: char| !c.is_ascii_alphabetic(), "")
-    };
+    let family =
+        |file: &str| file.trim_start_matches("/dev/").replace(|c: char| !c.is_ascii_alphabetic(), "");
     files.iter().enumerate().map(move |(index, file)| {
         let own = family(file);
         let earlier = files[..index].iter().filter(|other| family(other) == own);
@@ -86,12 +84,7 @@ impl Lease {
     /// Reads the text that `Display` writes.
     pub fn parse(entry: &str) -> Option<Self> {
         let mut parts = entry.strip_prefix(PREFIX)?.splitn(4, ':').map(str::to_owned);
-        Some(Self {
-            id: parts.next()?,
-            location: parts.next()?,
-            role: parts.next()?,
-            source: parts.next()?,
-        })
+        Some(Self { id: parts.next()?, location: parts.next()?, role: parts.next()?, source: parts.next()? })
     }
 
     /// Whether two services may not have these leases at the same time.
@@ -107,9 +100,8 @@ impl Lease {
         if !self.role.is_empty() {
             return roles(files).find_map(|(role, file)| (role == self.role).then_some(file));
         }
-        let mut suitable = files
-            .iter()
-            .filter(|file| file.starts_with(RAW_USB) == target.starts_with(RAW_USB));
+        let mut suitable =
+            files.iter().filter(|file| file.starts_with(RAW_USB) == target.starts_with(RAW_USB));
         let serial = suitable.clone().find(|file| file.starts_with("/dev/tty"));
         serial.or_else(|| suitable.next())
     }
@@ -118,10 +110,7 @@ impl Lease {
 impl Needs {
     /// The id of a device that both need exclusively.
     pub fn common_device(&self, other: &Self) -> Option<String> {
-        let common = self
-            .leases
-            .iter()
-            .find(|own| other.leases.iter().any(|other| own.excludes(other)));
+        let common = self.leases.iter().find(|own| other.leases.iter().any(|other| own.excludes(other)));
         common.map(|lease| lease.id.clone())
     }
 }
@@ -140,9 +129,7 @@ impl Service {
 /// The leases of these workloads, including those that a rollback or a running instance needs.
 pub fn leases_of<'a>(workloads: impl IntoIterator<Item = &'a Workload>) -> Vec<Lease> {
     let services = workloads.into_iter().flat_map(Workload::services_in_use);
-    services
-        .flat_map(|(_, service)| service.needs.leases.clone())
-        .collect()
+    services.flat_map(|(_, service)| service.needs.leases.clone()).collect()
 }
 
 impl Workload {

@@ -40,11 +40,7 @@ impl Location {
         let path = path.strip_suffix('/').unwrap_or(path);
         check_path(path)?;
 
-        Ok(Self {
-            host: host.to_ascii_lowercase(),
-            path: path.to_owned(),
-            strip: strip && !path.is_empty(),
-        })
+        Ok(Self { host: host.to_ascii_lowercase(), path: path.to_owned(), strip: strip && !path.is_empty() })
     }
 
     /// The path of its URL. A stripped prefix needs a final slash, so that relative links stay below it.
@@ -113,9 +109,7 @@ pub fn check_routes<S: PartialEq>(routes: &[(&Location, S, Option<&str>)]) -> Re
             *strip && other_server == server && other_sign_in != sign_in && other.host == *host
         });
         if let Some((other, ..)) = bypass {
-            return Err(format!(
-                "{location} and {other} reach the same pages, and need the same sign_in"
-            ));
+            return Err(format!("{location} and {other} reach the same pages, and need the same sign_in"));
         }
     }
     Ok(())
@@ -135,13 +129,8 @@ pub fn fold_path(path: &str) -> Option<String> {
 pub fn fuzz_path(path: &str) {
     let location = Location::parse("host/a/b");
     let decoded = percent_decode_str(path).decode_utf8_lossy().to_lowercase();
-    let segments = decoded
-        .split(['/', '\\'])
-        .filter_map(|part| part.split(';').next());
-    let is_inside = segments
-        .filter(|part| !["", "."].contains(part))
-        .take(2)
-        .eq(["a", "b"]);
+    let segments = decoded.split(['/', '\\']).filter_map(|part| part.split(';').next());
+    let is_inside = segments.filter(|part| !["", "."].contains(part)).take(2).eq(["a", "b"]);
     let is_caught = fold_path(&format!("/{path}")).is_none_or(|folded| location.may_match(&folded));
     assert!(is_caught || !is_inside, "{path}");
 }

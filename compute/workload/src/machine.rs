@@ -95,17 +95,11 @@ impl Firmware {
 /// Names an entry of [`Needs::paths`](crate::Needs::paths) that a node lacks.
 pub(crate) fn describe_missing(path: &str) -> String {
     let mut firmware = [Firmware::AMD64, Firmware::ARM64].into_iter();
-    match (
-        firmware.find(|one| one.code == path),
-        path.strip_prefix(INTERFACES),
-    ) {
+    match (firmware.find(|one| one.code == path), path.strip_prefix(INTERFACES)) {
         (Some(firmware), _) => format!("UEFI firmware (run `apt install {}`)", firmware.package),
         (_, Some(name)) => format!("network interface {name}"),
         _ if path == QEMU_IMG => "qemu-img (run `apt install qemu-utils`)".into(),
-        _ => match path
-            .strip_prefix(POSTGRES_DIRECTORY)
-            .and_then(|rest| rest.split_once('/'))
-        {
+        _ => match path.strip_prefix(POSTGRES_DIRECTORY).and_then(|rest| rest.split_once('/')) {
             Some((major, _)) => format!("PostgreSQL {major} (run `apt install postgresql-{major}`)"),
             None => path.into(),
         },
@@ -115,9 +109,7 @@ pub(crate) fn describe_missing(path: &str) -> String {
 fn is_interface(name: &str) -> bool {
     name.len() <= MAX_INTERFACE_BYTES
         && name.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && name
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
         && !["all", "default", "lo"].contains(&name)
 }
 
@@ -135,9 +127,7 @@ impl Hardware {
     pub fn check(&self) -> Result<(), String> {
         let is_path = |name: &str| name.starts_with("/dev/") && name.len() <= 1024;
         if let Some(name) = self.usb.iter().find(|name| !is_device_id(name) && !is_path(name)) {
-            return Err(format!(
-                "invalid USB device {name:?}: use an id from `stead device list`"
-            ));
+            return Err(format!("invalid USB device {name:?}: use an id from `stead device list`"));
         }
         if self.usb.len() > MAX_USB_DEVICES {
             return Err(format!("the limit is {MAX_USB_DEVICES} USB devices"));
@@ -170,9 +160,7 @@ impl Hardware {
             needs.paths.insert(QEMU_IMG.into());
         }
         if let Some(bridge) = &self.bridge {
-            needs
-                .paths
-                .extend([format!("{INTERFACES}{bridge}"), "/dev/net/tun".into()]);
+            needs.paths.extend([format!("{INTERFACES}{bridge}"), "/dev/net/tun".into()]);
             if self.mac.is_none() {
                 return Err("a machine on a bridge needs a MAC address".into());
             }
@@ -183,10 +171,8 @@ impl Hardware {
                 );
             }
         }
-        for (is_wanted, volume) in [
-            (self.uefi, MachineVolume::Variables),
-            (self.cdrom, MachineVolume::Cdrom),
-        ] {
+        for (is_wanted, volume) in [(self.uefi, MachineVolume::Variables), (self.cdrom, MachineVolume::Cdrom)]
+        {
             if is_wanted && !task.mounts.iter().any(|mount| mount.target == volume.target()) {
                 service.volumes.insert(volume.name(&disk));
                 task.mounts.push(Mount {

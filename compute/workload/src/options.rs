@@ -128,19 +128,12 @@ impl Options {
             format!("the limit is {MAX_LIST} entries in a list")
         })?;
         self.postgres.as_deref().map(check_database_name).transpose()?;
-        let names = self
-            .networks
-            .iter()
-            .chain(&self.app_networks)
-            .chain(&self.dns_search);
+        let names = self.networks.iter().chain(&self.app_networks).chain(&self.dns_search);
         names
             .chain(self.links.keys())
             .chain(self.links.values())
             .try_for_each(|name| require(is_word(name, 253, "._-"), || format!("invalid name {name:?}")))?;
-        self.seeds
-            .keys()
-            .chain(self.buckets.keys())
-            .try_for_each(|target| check_target(target, task))?;
+        self.seeds.keys().chain(self.buckets.keys()).try_for_each(|target| check_target(target, task))?;
         self.subpaths.values().try_for_each(|path| {
             let is_plain =
                 !path.contains('\0') && path.split('/').all(|part| !["", ".", ".."].contains(&part));
@@ -161,9 +154,7 @@ impl Options {
             (self.postgres.is_some(), "a PostgreSQL database"),
             (self.host_program.is_some(), "a program of the node"),
         ];
-        settings
-            .into_iter()
-            .find_map(|(is_set, name)| is_set.then_some(name))
+        settings.into_iter().find_map(|(is_set, name)| is_set.then_some(name))
     }
 }
 
@@ -176,9 +167,7 @@ impl Definition {
 
         let Self { service, task } = &mut *self;
         let options = &task.options;
-        options
-            .check(task)
-            .map_err(|problem| format!("service {name}: {problem}"))?;
+        options.check(task).map_err(|problem| format!("service {name}: {problem}"))?;
         let is_on_overlay = !(task.host_network || options.no_network) && service.network_owner().is_none();
         require(is_on_overlay || options.postgres.is_none(), || {
             format!("service {name}: `postgres` cannot be combined with `network_mode`")

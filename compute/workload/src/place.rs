@@ -29,34 +29,22 @@ impl Usage {
 
     /// The id of a device that an instance holds, and that `needs` has a lease on.
     pub(crate) fn held_device(&self, needs: &Needs) -> Option<String> {
-        self.0
-            .values()
-            .flatten()
-            .find_map(|held| needs.common_device(held))
+        self.0.values().flatten().find_map(|held| needs.common_device(held))
     }
 
     /// The number of instances on a node, and their reserved CPU, memory and milliwatts.
     pub fn of(&self, node: &str, capacity: &Capacity) -> (usize, [u64; 3]) {
         let all = self.0.get(node).map_or(&[][..], Vec::as_slice);
         let total = |index: usize| {
-            all.iter()
-                .map(|needs| demand(needs, capacity)[index])
-                .fold(0, u64::saturating_add)
+            all.iter().map(|needs| demand(needs, capacity)[index]).fold(0, u64::saturating_add)
         };
         (all.len(), [0, 1, 2].map(total))
     }
 }
 
 fn demand(needs: &Needs, capacity: &Capacity) -> [u64; 3] {
-    let estimate = needs
-        .cpu_millis
-        .max(IDLE_CPU_MILLIS)
-        .saturating_mul(capacity.watts_per_cpu);
-    [
-        needs.cpu_millis,
-        needs.memory_bytes,
-        needs.watts.map_or(estimate, |watts| watts.saturating_mul(1000)),
-    ]
+    let estimate = needs.cpu_millis.max(IDLE_CPU_MILLIS).saturating_mul(capacity.watts_per_cpu);
+    [needs.cpu_millis, needs.memory_bytes, needs.watts.map_or(estimate, |watts| watts.saturating_mul(1000))]
 }
 
 /// The chosen node.
@@ -77,11 +65,7 @@ fn load(kind: Kind, needs: &Needs, node: &Node, usage: &Usage) -> Result<(u64, u
     if let Some(path) = needs.paths.difference(&capacity.paths).next() {
         return Err(format!("has no {}", crate::machine::describe_missing(path)));
     }
-    if let Some(lease) = needs
-        .leases
-        .iter()
-        .find(|lease| !node.devices.contains_key(*lease))
-    {
+    if let Some(lease) = needs.leases.iter().find(|lease| !node.devices.contains_key(*lease)) {
         return Err(format!("has no access to device {}", lease.id));
     }
     if let Some(rule) = needs
@@ -101,9 +85,7 @@ fn load(kind: Kind, needs: &Needs, node: &Node, usage: &Usage) -> Result<(u64, u
     let limits = [
         capacity.cpu_millis,
         capacity.memory_bytes,
-        capacity
-            .watts
-            .map_or(u64::MAX, |watts| watts.saturating_mul(1000)),
+        capacity.watts.map_or(u64::MAX, |watts| watts.saturating_mul(1000)),
     ];
     let describe: [fn(u64) -> String; 3] = [
         |millis| format!("{} CPUs", cores(millis)),
@@ -143,20 +125,13 @@ pub fn place(
     replicas: &[&str],
     home: Option<&str>,
 ) -> Result<Placement, String> {
-    let replicas: Vec<_> = replicas
-        .iter()
-        .filter_map(|id| nodes.iter().find(|node| node.id == *id))
-        .collect();
+    let replicas: Vec<_> =
+        replicas.iter().filter_map(|id| nodes.iter().find(|node| node.id == *id)).collect();
     let (mut candidates, mut refusals) = (Vec::new(), Vec::new());
-    for node in nodes
-        .iter()
-        .filter(|node| home.is_none_or(|home| home == node.id))
-    {
+    for node in nodes.iter().filter(|node| home.is_none_or(|home| home == node.id)) {
         // A domain's name is local to its site, and unknown domains count as equal.
         let shares = |other: &Node, domain: &str| {
-            ["site", domain]
-                .iter()
-                .all(|label| other.labels.get(*label) == node.labels.get(*label))
+            ["site", domain].iter().all(|label| other.labels.get(*label) == node.labels.get(*label))
         };
         let shared = DOMAINS.map(|domain| replicas.iter().filter(|other| shares(other, domain)).count());
         match load(kind, needs, node, usage) {
@@ -172,19 +147,11 @@ pub fn place(
         [_] => "the only node that fits".into(),
         [best, second, ..] if best.0 != second.0 => "its device is on this node".into(),
         [best, second, ..] => match (0..DOMAINS.len()).find(|index| best.1[*index] != second.1[*index]) {
-            Some(index) => format!(
-                "its {} has the fewest replicas",
-                DOMAINS[index].replace("name", "node")
-            ),
-            None => format!(
-                "the least loaded of {} suitable nodes ({}% reserved)",
-                candidates.len(),
-                best.2.0
-            ),
+            Some(index) => format!("its {} has the fewest replicas", DOMAINS[index].replace("name", "node")),
+            None => {
+                format!("the least loaded of {} suitable nodes ({}% reserved)", candidates.len(), best.2.0)
+            }
         },
     };
-    Ok(Placement {
-        node: candidates[0].3.to_owned(),
-        reason,
-    })
+    Ok(Placement { node: candidates[0].3.to_owned(), reason })
 }

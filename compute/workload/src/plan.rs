@@ -54,11 +54,7 @@ pub fn plan(
     if workload.is_finished() {
         return Decision::default();
     }
-    let mut planner = Planner {
-        data,
-        exposed,
-        ..Planner::new(workload, nodes, others)
-    };
+    let mut planner = Planner { data, exposed, ..Planner::new(workload, nodes, others) };
     planner.observe();
     planner.expire_destinations();
     planner.evict();
@@ -104,30 +100,15 @@ pub fn obstacle_to_move(
     instance: &Instance,
 ) -> Option<String> {
     let mut nodes = nodes.to_vec();
-    nodes
-        .iter_mut()
-        .filter(|node| node.id == instance.node)
-        .for_each(|node| node.capacity = None);
-    Planner::new(workload, &nodes, others)
-        .place_elsewhere(instance)
-        .err()
+    nodes.iter_mut().filter(|node| node.id == instance.node).for_each(|node| node.capacity = None);
+    Planner::new(workload, &nodes, others).place_elsewhere(instance).err()
 }
 
 fn difference(workload: &Workload, after: Workload) -> Option<Change> {
-    let Workload {
-        instances, status, ..
-    } = after;
+    let Workload { instances, status, .. } = after;
     let is_gone = |old: &&Instance| !instances.iter().any(|new| new.serial == old.serial);
-    let remove: Vec<_> = workload
-        .instances
-        .iter()
-        .filter(is_gone)
-        .map(|old| old.serial)
-        .collect();
-    let put: Vec<_> = instances
-        .into_iter()
-        .filter(|new| !workload.instances.contains(new))
-        .collect();
+    let remove: Vec<_> = workload.instances.iter().filter(is_gone).map(|old| old.serial).collect();
+    let put: Vec<_> = instances.into_iter().filter(|new| !workload.instances.contains(new)).collect();
     (!put.is_empty() || !remove.is_empty() || status != workload.status).then_some(Change {
         put,
         remove,
@@ -151,10 +132,7 @@ impl<'a> Planner<'a> {
     }
 
     fn finish(self) -> Decision {
-        Decision {
-            change: difference(self.before, self.after),
-            ..self.decision
-        }
+        Decision { change: difference(self.before, self.after), ..self.decision }
     }
 
     fn node(&self, instance: &Instance) -> Option<&'a Node> {
@@ -162,37 +140,21 @@ impl<'a> Planner<'a> {
     }
 
     fn observed(&self, instance: &Instance) -> Option<&'a Observed> {
-        self.node(instance)?
-            .instances
-            .get(&self.before.instance_id(instance))
+        self.node(instance)?.instances.get(&self.before.instance_id(instance))
     }
 
     fn is_lost(&self, instance: &Instance) -> bool {
         instance.is_live()
-            && self
-                .node(instance)
-                .is_none_or(|node| node.lost.contains(self.before.kind.module()))
+            && self.node(instance).is_none_or(|node| node.lost.contains(self.before.kind.module()))
     }
 
     fn select(&self, matches: impl Fn(&Instance) -> bool) -> Vec<Instance> {
-        self.after
-            .instances
-            .iter()
-            .filter(|instance| matches(instance))
-            .cloned()
-            .collect()
+        self.after.instances.iter().filter(|instance| matches(instance)).cloned().collect()
     }
 
     fn stop(&mut self, serial: u32) {
-        self.after
-            .instances
-            .retain(|instance| instance.serial != serial || instance.is_live());
-        if let Some(instance) = self
-            .after
-            .instances
-            .iter_mut()
-            .find(|instance| instance.serial == serial)
-        {
+        self.after.instances.retain(|instance| instance.serial != serial || instance.is_live());
+        if let Some(instance) = self.after.instances.iter_mut().find(|instance| instance.serial == serial) {
             (instance.stopping, instance.ready) = (true, false);
         }
     }
@@ -209,10 +171,8 @@ impl<'a> Planner<'a> {
                 return !matches!(observed.state, State::Stopped | State::Exited);
             }
             instance.ready = observed.state == State::Ready;
-            instance.started |= matches!(
-                observed.state,
-                State::Starting | State::Ready | State::Unhealthy | State::Exited
-            );
+            instance.started |=
+                matches!(observed.state, State::Starting | State::Ready | State::Unhealthy | State::Exited);
             instance.exit = observed.exit.filter(|_| observed.state == State::Exited);
             instance.is_live() || !instance.is_one_off()
         });
@@ -224,17 +184,12 @@ impl<'a> Planner<'a> {
     fn evict(&mut self) {
         for instance in self.select(|instance| self.is_lost(instance)) {
             if self.node(&instance).is_none() || self.place_elsewhere(&instance).is_ok() {
-                self.after
-                    .instances
-                    .retain(|other| other.node != instance.node || !other.is_live());
+                self.after.instances.retain(|other| other.node != instance.node || !other.is_live());
             }
         }
         // Services that share a volume must all stop before any of them can start elsewhere.
-        let is_exclusive = |instance: &Instance| {
-            self.before
-                .service_of(instance)
-                .is_some_and(|service| service.stop_first)
-        };
+        let is_exclusive =
+            |instance: &Instance| self.before.service_of(instance).is_some_and(|service| service.stop_first);
         for instance in self.select(|instance| is_exclusive(instance) && self.should_move(instance)) {
             self.stop(instance.serial);
         }
@@ -286,11 +241,7 @@ impl<'a> Planner<'a> {
                 && service.replicas <= 1
                 && self.place(name, service, |other| other.service == **name).is_ok()
         };
-        let names: Vec<_> = workload
-            .services()
-            .filter(is_replaced)
-            .map(|(name, _)| name)
-            .collect();
+        let names: Vec<_> = workload.services().filter(is_replaced).map(|(name, _)| name).collect();
         self.decision.is_data_step_due = self.stop_in_order(|instance| names.contains(&&instance.service));
         self.waiting = Some("waiting for a snapshot of its volumes".into());
     }
@@ -302,10 +253,7 @@ impl<'a> Planner<'a> {
     }
 
     fn is_current(&self, instance: &Instance, service: &Service) -> bool {
-        let is_same = self
-            .before
-            .service_of(instance)
-            .is_some_and(|own| own.hash == service.hash);
+        let is_same = self.before.service_of(instance).is_some_and(|own| own.hash == service.hash);
         // A rollback runs a failed one-time service again.
         let has_failed_before =
             instance.exit.is_some_and(|code| code != 0) && instance.revision > self.before.status.current;
@@ -349,12 +297,8 @@ impl<'a> Planner<'a> {
             self.stop(surplus.serial);
         }
         if current.is_empty()
-            && let Err(reason) = self.start(
-                name,
-                service,
-                index,
-                outdated.iter().find(|old| old.ready).copied(),
-            )
+            && let Err(reason) =
+                self.start(name, service, index, outdated.iter().find(|old| old.ready).copied())
         {
             self.waiting.get_or_insert(format!("{name}: {reason}"));
         }
@@ -371,15 +315,11 @@ impl<'a> Planner<'a> {
         let siblings =
             self.select(|instance| instance.service == name && instance.is_live() && !instance.is_one_off());
         let is_updating = siblings.iter().any(|other| !other.ready);
-        let is_blocked = service.stop_first
-            && siblings
-                .iter()
-                .any(|other| other.index == index && other.stopping);
+        let is_blocked =
+            service.stop_first && siblings.iter().any(|other| other.index == index && other.stopping);
         if (serving.is_some() && is_updating)
             || is_blocked
-            || service
-                .parallel
-                .is_some_and(|limit| siblings.len() >= limit as usize)
+            || service.parallel.is_some_and(|limit| siblings.len() >= limit as usize)
         {
             return Ok(());
         }
@@ -407,17 +347,9 @@ impl<'a> Planner<'a> {
             return Err(format!("another instance has device {id} open"));
         }
         // At the address of a lost instance, the replacement resets its clients' connections, which would otherwise hang.
-        let previous = self
-            .before
-            .instances
-            .iter()
-            .filter(|old| old.service == name && old.index == index);
-        let reserved = |address: &u8| {
-            self.before
-                .instances
-                .iter()
-                .any(|old| old.is_live() && old.address == *address)
-        };
+        let previous = self.before.instances.iter().filter(|old| old.service == name && old.index == index);
+        let reserved =
+            |address: &u8| self.before.instances.iter().any(|old| old.is_live() && old.address == *address);
         let mut addresses = previous
             .map(|old| old.address)
             .chain((FIRST_INSTANCE_ADDRESS..u8::MAX).filter(|address| !reserved(address)));
@@ -425,21 +357,11 @@ impl<'a> Planner<'a> {
             .find(|address| !live.iter().any(|other| other.address == *address))
             .ok_or("no address is free")?;
         let lease = |volume: &String| {
-            live.iter()
-                .find_map(|other| other.leases.get(volume).copied())
-                .unwrap_or(serial)
+            live.iter().find_map(|other| other.leases.get(volume).copied()).unwrap_or(serial)
         };
-        let leases = service
-            .volumes
-            .iter()
-            .map(|volume| (volume.clone(), lease(volume)))
-            .collect();
+        let leases = service.volumes.iter().map(|volume| (volume.clone(), lease(volume))).collect();
         if service.pinned {
-            self.after
-                .status
-                .affinity
-                .homes
-                .insert(name.to_owned(), node.clone());
+            self.after.status.affinity.homes.insert(name.to_owned(), node.clone());
         }
         let revision = self.after.status.current;
         self.after.last_serial = serial;

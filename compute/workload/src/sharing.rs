@@ -24,9 +24,7 @@ const SYSTEM_PATHS: [&str; 14] = [
 
 /// Whether a host path is part of a usual Linux system.
 pub fn is_on_every_node(path: &str) -> bool {
-    SYSTEM_PATHS
-        .iter()
-        .any(|system| Path::new(path).starts_with(system))
+    SYSTEM_PATHS.iter().any(|system| Path::new(path).starts_with(system))
 }
 
 /// The names that are reachable from `first`, including it.
@@ -38,9 +36,7 @@ pub(crate) fn reachable<'a, T>(
     let (mut found, mut pending) = (BTreeSet::new(), Vec::from_iter(first));
     while let Some(name) = pending.pop() {
         if let Some(own) = all.get(name).filter(|_| found.insert(name)) {
-            let next = all
-                .iter()
-                .filter(|(other, value)| leads_to((name, own), (other, value)));
+            let next = all.iter().filter(|(other, value)| leads_to((name, own), (other, value)));
             pending.extend(next.map(|(other, _)| other.as_str()));
         }
     }
@@ -61,11 +57,7 @@ impl Needs {
         for needs in all {
             total.cpu_millis = total.cpu_millis.saturating_add(needs.cpu_millis);
             total.memory_bytes = total.memory_bytes.saturating_add(needs.memory_bytes);
-            total.watts = needs
-                .watts
-                .into_iter()
-                .chain(total.watts)
-                .reduce(u64::saturating_add);
+            total.watts = needs.watts.into_iter().chain(total.watts).reduce(u64::saturating_add);
             total.paths.extend(needs.paths.iter().cloned());
             total.leases.extend(needs.leases.iter().cloned());
             total.constraints.extend(needs.constraints.iter().cloned());
@@ -107,11 +99,7 @@ impl Task {
 
 /// Services that name their nodes may be using a network file system.
 fn share_host_data(one: &Definition, other: &Definition) -> bool {
-    let nodes = one
-        .service
-        .needs
-        .named_node()
-        .zip(other.service.needs.named_node());
+    let nodes = one.service.needs.named_node().zip(other.service.needs.named_node());
     nodes.is_none_or(|(one, other)| one == other)
         && (one.task.sees_data_of(&other.task) || other.task.sees_data_of(&one.task))
 }
@@ -157,10 +145,7 @@ pub fn immovable(deployment: &Deployment) -> Vec<String> {
             });
         }
         reasons.extend(
-            service
-                .needs
-                .named_node()
-                .map(|node| format!("service {name} runs only on node {node}")),
+            service.needs.named_node().map(|node| format!("service {name} runs only on node {node}")),
         );
     }
     reasons

@@ -180,19 +180,17 @@ pub(crate) fn is_word(text: &str, max: usize, punctuation: &str) -> bool {
 
 /// Checks the name of a workload, a pipeline or a function.
 pub fn check_name(name: &str) -> Result<(), String> {
-    require(
-        is_word(name, 40, "-_") && name == name.to_ascii_lowercase(),
-        || format!("invalid name {name:?}: use up to 40 lowercase letters, digits, hyphens and underscores"),
-    )
+    require(is_word(name, 40, "-_") && name == name.to_ascii_lowercase(), || {
+        format!("invalid name {name:?}: use up to 40 lowercase letters, digits, hyphens and underscores")
+    })
 }
 
 pub(crate) fn check_target(path: &str, task: &Task) -> Result<(), String> {
     let first = path.split('/').find(|part| !["", "."].contains(part));
     let is_plain = path.starts_with('/') && !path.split('/').any(|part| part == "..") && !path.contains('\0');
-    require(
-        is_plain && first.is_some_and(|first| first != "proc" || task.privileged),
-        || format!("cannot mount at {path:?}"),
-    )
+    require(is_plain && first.is_some_and(|first| first != "proc" || task.privileged), || {
+        format!("cannot mount at {path:?}")
+    })
 }
 
 pub(crate) fn require(condition: bool, problem: impl FnOnce() -> String) -> Result<(), String> {
@@ -206,17 +204,13 @@ pub fn check_dependencies(mut graph: BTreeMap<&str, Vec<&str>>) -> Result<(), St
             return Err(format!("{name} depends on {missing:?}, which is not defined"));
         }
     }
-    while let Some((&free, _)) = graph
-        .iter()
-        .find(|(_, others)| !others.iter().any(|other| graph.contains_key(other)))
+    while let Some((&free, _)) =
+        graph.iter().find(|(_, others)| !others.iter().any(|other| graph.contains_key(other)))
     {
         graph.remove(free);
     }
     require(graph.is_empty(), || {
-        format!(
-            "the dependencies of {} form a cycle",
-            Vec::from_iter(graph.keys().copied()).join(", ")
-        )
+        format!("the dependencies of {} form a cycle", Vec::from_iter(graph.keys().copied()).join(", "))
     })
 }
 
@@ -228,15 +222,8 @@ impl Service {
 
     /// The ports and host names that no other service in the cluster may have.
     pub fn claims(&self) -> impl Iterator<Item = String> {
-        let ports = self
-            .ports
-            .iter()
-            .map(|port| format!("port {}/{}", port.published, port.protocol));
-        ports.chain(
-            self.routes
-                .iter()
-                .map(|route| format!("host name {}", route.location.claim())),
-        )
+        let ports = self.ports.iter().map(|port| format!("port {}/{}", port.published, port.protocol));
+        ports.chain(self.routes.iter().map(|route| format!("host name {}", route.location.claim())))
     }
 }
 
@@ -244,17 +231,13 @@ impl Service {
     /// Each of its [claims](Self::claims), with the address that limits it.
     fn addressed_claims(&self) -> Vec<(String, Option<Ipv4Addr>)> {
         let addresses = self.ports.iter().map(|port| port.address);
-        self.claims()
-            .zip(addresses.chain(std::iter::repeat(None)))
-            .collect()
+        self.claims().zip(addresses.chain(std::iter::repeat(None))).collect()
     }
 
     /// A port or host name that both services have. One port may be used on different addresses.
     pub fn common_claim(&self, other: &Self) -> Option<String> {
         let others = other.addressed_claims();
-        self.addressed_claims()
-            .iter()
-            .find_map(|claim| conflict(claim, &others))
+        self.addressed_claims().iter().find_map(|claim| conflict(claim, &others))
     }
 
     fn repeated_claim(&self) -> Option<String> {
@@ -268,10 +251,7 @@ fn conflict(
     others: &[(String, Option<Ipv4Addr>)],
 ) -> Option<String> {
     let overlaps = |other: &Option<Ipv4Addr>| address.zip(*other).is_none_or(|(own, other)| own == other);
-    others
-        .iter()
-        .any(|(other, at)| other == claim && overlaps(at))
-        .then(|| claim.clone())
+    others.iter().any(|(other, at)| other == claim && overlaps(at)).then(|| claim.clone())
 }
 
 impl Definition {
@@ -285,61 +265,40 @@ impl Definition {
             task.files.len(),
             task.devices.len(),
         ];
-        require(
-            lists.iter().all(|length| *length <= MAX_LIST) && service.ports.len() <= MAX_PORTS,
-            || format!("the limit is {MAX_PORTS} ports, and {MAX_LIST} entries in other lists"),
-        )?;
-        require(
-            service.replicas <= MAX_TASKS && service.parallel != Some(0),
-            || format!("the count must be at most {MAX_TASKS}, and the parallelism at least 1"),
-        )?;
+        require(lists.iter().all(|length| *length <= MAX_LIST) && service.ports.len() <= MAX_PORTS, || {
+            format!("the limit is {MAX_PORTS} ports, and {MAX_LIST} entries in other lists")
+        })?;
+        require(service.replicas <= MAX_TASKS && service.parallel != Some(0), || {
+            format!("the count must be at most {MAX_TASKS}, and the parallelism at least 1")
+        })?;
         let mut ports = service
             .ports
             .iter()
             .flat_map(|port| [port.published, port.target])
             .chain(service.routes.iter().map(|route| route.port));
-        require(ports.all(|port| port > 0), || {
-            "a port must be from 1 to 65535".into()
-        })?;
+        require(ports.all(|port| port > 0), || "a port must be from 1 to 65535".into())?;
         require(!task.host_network || service.ports.is_empty(), || {
             "network_mode: host cannot be combined with ports".into()
         })?;
         let routes = service.routes.iter();
         let routes = routes.map(|route| (&route.location, route.port, route.sign_in.as_deref()));
         crate::location::check_routes(&Vec::from_iter(routes))?;
-        for name in service
-            .aliases
-            .iter()
-            .chain(&task.hostname)
-            .chain(task.extra_hosts.keys())
-        {
-            require(is_word(name, 253, "._-"), || {
-                format!("invalid host name {name:?}")
-            })?;
+        for name in service.aliases.iter().chain(&task.hostname).chain(task.extra_hosts.keys()) {
+            require(is_word(name, 253, "._-"), || format!("invalid host name {name:?}"))?;
         }
-        require(
-            task.extra_hosts
-                .values()
-                .all(|address| address.parse::<IpAddr>().is_ok()),
-            || "extra_hosts must have IP addresses".into(),
-        )?;
-        let targets = task
-            .mounts
-            .iter()
-            .map(|mount| &mount.target)
-            .chain(task.files.iter().map(|file| &file.target));
+        require(task.extra_hosts.values().all(|address| address.parse::<IpAddr>().is_ok()), || {
+            "extra_hosts must have IP addresses".into()
+        })?;
+        let targets =
+            task.mounts.iter().map(|mount| &mount.target).chain(task.files.iter().map(|file| &file.target));
         let sources = task
             .mounts_of(MountKind::Bind)
             .map(|mount| &mount.source)
             .chain(task.devices.values().filter(|source| !is_device_id(source)));
         // An id that is its own target puts all files of the device at their usual paths.
-        let devices = task
-            .devices
-            .iter()
-            .filter(|(target, source)| !is_device_id(target) || target != source);
-        targets
-            .chain(devices.map(|(target, _)| target))
-            .try_for_each(|path| check_target(path, task))?;
+        let devices =
+            task.devices.iter().filter(|(target, source)| !is_device_id(target) || target != source);
+        targets.chain(devices.map(|(target, _)| target)).try_for_each(|path| check_target(path, task))?;
         for path in sources.chain(&task.working_dir) {
             require(path.starts_with('/') && path.len() <= 1024, || {
                 format!("{path:?} must be an absolute path")
@@ -352,28 +311,21 @@ impl Definition {
                     mount.source
                 )
             })?;
-            require(
-                mount
-                    .size_bytes
-                    .is_none_or(|size| (16 << 20..=1 << 44).contains(&size)),
-                || "a volume's size must be from 16 MiB to 16 TiB".into(),
-            )?;
+            require(mount.size_bytes.is_none_or(|size| (16 << 20..=1 << 44).contains(&size)), || {
+                "a volume's size must be from 16 MiB to 16 TiB".into()
+            })?;
         }
         for name in task.environment.keys().chain(task.secret_environment.keys()) {
             require(!name.is_empty() && !name.contains(['=', '\0']), || {
                 format!("invalid variable name {name:?}")
             })?;
         }
-        require(
-            task.memory_bytes
-                .is_none_or(|bytes| (6 << 20..1 << 50).contains(&bytes)),
-            || "the memory limit must be at least 6 MiB".into(),
-        )?;
-        require(
-            task.cpu_millis
-                .is_none_or(|millis| (10..1 << 30).contains(&millis)),
-            || "the CPU limit must be at least 0.01".into(),
-        )?;
+        require(task.memory_bytes.is_none_or(|bytes| (6 << 20..1 << 50).contains(&bytes)), || {
+            "the memory limit must be at least 6 MiB".into()
+        })?;
+        require(task.cpu_millis.is_none_or(|millis| (10..1 << 30).contains(&millis)), || {
+            "the CPU limit must be at least 0.01".into()
+        })?;
         require(task.stop_millis.is_none_or(|millis| millis <= 3_600_000), || {
             "the stop grace period must be at most an hour".into()
         })
@@ -381,10 +333,7 @@ impl Definition {
 
     fn derive(&mut self) {
         let Self { service, task } = self;
-        service.volumes = task
-            .mounts_of(MountKind::Volume)
-            .map(|mount| mount.source.clone())
-            .collect();
+        service.volumes = task.mounts_of(MountKind::Volume).map(|mount| mount.source.clone()).collect();
         let binds = task.mounts_of(MountKind::Bind).map(|mount| &mount.source);
         service.needs.paths = binds.chain(task.devices.values()).cloned().collect();
         service.needs.leases.clear();
@@ -405,12 +354,8 @@ impl Deployment {
         })?;
         let mut earlier = Vec::new();
         for (name, definition) in &mut self.services {
-            require(is_word(name, 63, "._-"), || {
-                format!("invalid service name {name:?}")
-            })?;
-            definition
-                .check()
-                .map_err(|problem| format!("service {name}: {problem}"))?;
+            require(is_word(name, 63, "._-"), || format!("invalid service name {name:?}"))?;
+            definition.check().map_err(|problem| format!("service {name}: {problem}"))?;
             definition.derive();
             let service = &definition.service;
             if let Some(claim) = service
@@ -423,20 +368,12 @@ impl Deployment {
         }
         self.pin_readers();
         self.check_network_owners()?;
-        let running: u32 = self
+        let running: u32 = self.services.values().map(|definition| definition.service.running()).sum();
+        require(running <= MAX_RUNNING, || format!("{running} instances exceed the limit of {MAX_RUNNING}"))?;
+        let edges = self
             .services
-            .values()
-            .map(|definition| definition.service.running())
-            .sum();
-        require(running <= MAX_RUNNING, || {
-            format!("{running} instances exceed the limit of {MAX_RUNNING}")
-        })?;
-        let edges = self.services.iter().map(|(name, one)| {
-            (
-                name.as_str(),
-                one.service.depends_on.keys().map(String::as_str).collect(),
-            )
-        });
+            .iter()
+            .map(|(name, one)| (name.as_str(), one.service.depends_on.keys().map(String::as_str).collect()));
         check_dependencies(edges.collect())?;
 
         require(self.gang().is_none() || self.services.len() == 1, || {

@@ -76,11 +76,7 @@ impl From<Deployment> for StoredDeployment {
             }
         }
 
-        Self {
-            services: deployment.services,
-            timeout_secs: deployment.timeout_secs,
-            options,
-        }
+        Self { services: deployment.services, timeout_secs: deployment.timeout_secs, options }
     }
 }
 
@@ -96,10 +92,7 @@ impl TryFrom<StoredDeployment> for Deployment {
             return Err(format!("options for the unknown service {name:?}"));
         }
 
-        Ok(Self {
-            services: stored.services,
-            timeout_secs: stored.timeout_secs,
-        })
+        Ok(Self { services: stored.services, timeout_secs: stored.timeout_secs })
     }
 }
 

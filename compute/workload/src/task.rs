@@ -207,11 +207,7 @@ impl Task {
     pub fn health_check(&self, image: &Image) -> Option<HealthCheck> {
         let (own, default) = (self.health.clone().unwrap_or_default(), &image.health);
         Some(HealthCheck {
-            command: Some(
-                own.command
-                    .or(default.command.clone())
-                    .filter(|command| !command.is_empty())?,
-            ),
+            command: Some(own.command.or(default.command.clone()).filter(|command| !command.is_empty())?),
             interval_millis: own.interval_millis.or(default.interval_millis),
             timeout_millis: own.timeout_millis.or(default.timeout_millis),
             start_millis: own.start_millis.or(default.start_millis),
@@ -226,18 +222,13 @@ impl Task {
 
     /// The names of the cluster secrets that it uses.
     pub fn secrets(&self) -> impl Iterator<Item = &String> {
-        self.secret_environment
-            .values()
-            .chain(self.files.iter().filter_map(|file| file.secret.as_ref()))
+        self.secret_environment.values().chain(self.files.iter().filter_map(|file| file.secret.as_ref()))
     }
 
     /// The first setting that reaches beyond the workload `name`, and therefore needs an administrator.
     pub fn privilege(&self, name: &str) -> Option<String> {
         let is_foreign = |mount: &&Mount| match mount.kind {
-            MountKind::Volume => mount
-                .source
-                .split_once('.')
-                .is_none_or(|(owner, _)| owner != name),
+            MountKind::Volume => mount.source.split_once('.').is_none_or(|(owner, _)| owner != name),
             MountKind::Bind => true,
             MountKind::Tmpfs => false,
         };
@@ -248,21 +239,13 @@ impl Task {
             (!self.devices.is_empty(), "devices"),
             (!self.sysctls.is_empty(), "sysctls"),
             (
-                self.ulimits
-                    .keys()
-                    .any(|name| !["nofile", "nproc", "stack"].contains(&name.as_str())),
+                self.ulimits.keys().any(|name| !["nofile", "nproc", "stack"].contains(&name.as_str())),
                 "ulimits",
             ),
         ];
-        let setting = settings
-            .iter()
-            .find(|(is_set, _)| *is_set)
-            .map(|(_, name)| name.to_string());
+        let setting = settings.iter().find(|(is_set, _)| *is_set).map(|(_, name)| name.to_string());
         setting.or_else(|| {
-            self.mounts
-                .iter()
-                .find(is_foreign)
-                .map(|mount| format!("a mount of {}", mount.source))
+            self.mounts.iter().find(is_foreign).map(|mount| format!("a mount of {}", mount.source))
         })
     }
 }

@@ -20,15 +20,8 @@ fn node(name: &str, rack: &str) -> Node {
         engines: [("apps".into(), String::new())].into(),
         ..Capacity::default()
     };
-    let labels = [("name", name), ("rack", rack)]
-        .map(|(key, value)| (key.into(), value.into()))
-        .into();
-    Node {
-        id: name.into(),
-        labels,
-        capacity: Some(capacity),
-        ..Node::default()
-    }
+    let labels = [("name", name), ("rack", rack)].map(|(key, value)| (key.into(), value.into())).into();
+    Node { id: name.into(), labels, capacity: Some(capacity), ..Node::default() }
 }
 
 fn service(hash: &str, replicas: u32, volume: Option<&str>) -> Service {
@@ -49,34 +42,20 @@ struct Simulation {
 impl Simulation {
     fn new(kind: Kind) -> Self {
         Self {
-            workload: Workload {
-                kind,
-                ..Workload::default()
-            },
+            workload: Workload { kind, ..Workload::default() },
             nodes: vec![node("a", "1"), node("b", "1"), node("c", "2")],
         }
     }
 
     fn deploy(&mut self, services: &[(&str, Service)]) {
-        let services = services
-            .iter()
-            .map(|(name, service)| (name.to_string(), service.clone()))
-            .collect();
-        self.workload.deploy(Revision {
-            services,
-            ..Revision::default()
-        });
+        let services = services.iter().map(|(name, service)| (name.to_string(), service.clone())).collect();
+        self.workload.deploy(Revision { services, ..Revision::default() });
     }
 
     /// Instances with the hash `bad` crash, and those of jobs succeed.
     fn report(&mut self) {
         for node in self.nodes.iter_mut().filter(|node| node.capacity.is_some()) {
-            for instance in self
-                .workload
-                .instances
-                .iter()
-                .filter(|instance| instance.node == node.id)
-            {
+            for instance in self.workload.instances.iter().filter(|instance| instance.node == node.id) {
                 let (state, restarts) = match self.workload.service_of(instance).unwrap().hash.as_str() {
                     _ if instance.stopping => (State::Stopped, 0),
                     "bad" => (State::Restarting, 2),
@@ -85,12 +64,7 @@ impl Simulation {
                 };
                 node.instances.insert(
                     self.workload.instance_id(instance),
-                    Observed {
-                        state,
-                        restarts,
-                        exit: Some(0),
-                        message: "crashed".into(),
-                    },
+                    Observed { state, restarts, exit: Some(0), message: "crashed".into() },
                 );
             }
         }
@@ -98,15 +72,7 @@ impl Simulation {
 
     fn plan(&self, overdue: bool) -> Option<Change> {
         let exposed = BTreeSet::new();
-        plan(
-            &self.workload,
-            &self.nodes,
-            &Usage::default(),
-            overdue,
-            None,
-            &exposed,
-        )
-        .change
+        plan(&self.workload, &self.nodes, &Usage::default(), overdue, None, &exposed).change
     }
 
     fn step(&mut self) -> bool {
@@ -139,30 +105,15 @@ impl Simulation {
     }
 
     fn homes(&self) -> Vec<&str> {
-        self.workload
-            .instances
-            .iter()
-            .map(|instance| instance.node.as_str())
-            .collect()
+        self.workload.instances.iter().map(|instance| instance.node.as_str()).collect()
     }
 }
 
 #[test]
 fn placement_spreads_over_racks_and_explains_refusals() {
     let mut nodes = Simulation::new(Kind::App).nodes;
-    let chosen = place(
-        Kind::App,
-        &Needs::default(),
-        &nodes,
-        &Usage::default(),
-        &["a"],
-        None,
-    )
-    .unwrap();
-    assert_eq!(
-        (chosen.node.as_str(), chosen.reason.as_str()),
-        ("c", "its rack has the fewest replicas")
-    );
+    let chosen = place(Kind::App, &Needs::default(), &nodes, &Usage::default(), &["a"], None).unwrap();
+    assert_eq!((chosen.node.as_str(), chosen.reason.as_str()), ("c", "its rack has the fewest replicas"));
     nodes[0].capacity.as_mut().unwrap().watts = Some(4);
     nodes[1].capacity.as_mut().unwrap().architecture = "arm64".into();
     nodes[2].capacity.as_mut().unwrap().memory_bytes = 1 << 20;
@@ -194,44 +145,26 @@ fn updates_and_rollbacks_keep_every_replica_ready() {
     }
     let status = &simulation.workload.status;
     assert_eq!((status.phase, status.current), (Phase::Running, 2));
-    assert_eq!(
-        status.rollback.as_deref(),
-        Some("revision 3 failed: web.1: crashed")
-    );
+    assert_eq!(status.rollback.as_deref(), Some("revision 3 failed: web.1: crashed"));
 }
 
 #[test]
 fn a_pinned_service_waits_for_its_node() {
     let mut simulation = Simulation::new(Kind::App);
-    simulation.deploy(&[(
-        "db",
-        Service {
-            pinned: true,
-            ..service("1", 1, None)
-        },
-    )]);
+    simulation.deploy(&[("db", Service { pinned: true, ..service("1", 1, None) })]);
     simulation.settle(|_| ());
     simulation.set_online(0, false);
     simulation.settle(|_| ());
-    assert_eq!(
-        (simulation.homes(), simulation.workload.status.phase),
-        (vec!["a"], Phase::Degraded)
-    );
+    assert_eq!((simulation.homes(), simulation.workload.status.phase), (vec!["a"], Phase::Degraded));
     simulation.set_online(0, true);
     simulation.settle(|_| ());
-    assert_eq!(
-        (simulation.workload.last_serial, simulation.workload.status.phase),
-        (1, Phase::Running)
-    );
+    assert_eq!((simulation.workload.last_serial, simulation.workload.status.phase), (1, Phase::Running));
 }
 
 #[test]
 fn a_pinned_service_waits_after_its_node_was_removed() {
     let mut simulation = Simulation::new(Kind::App);
-    let pinned = Service {
-        pinned: true,
-        ..service("1", 1, None)
-    };
+    let pinned = Service { pinned: true, ..service("1", 1, None) };
     simulation.deploy(&[("db", pinned)]);
     simulation.settle(|_| ());
     simulation.nodes.remove(0);
@@ -265,28 +198,12 @@ fn a_move_outlasts_an_update_but_not_a_failover() {
 #[test]
 fn a_job_respects_its_parallelism() {
     let mut simulation = Simulation::new(Kind::Job);
-    simulation.deploy(&[(
-        "task",
-        Service {
-            parallel: Some(2),
-            ..service("1", 7, None)
-        },
-    )]);
+    simulation.deploy(&[("task", Service { parallel: Some(2), ..service("1", 7, None) })]);
     simulation.settle(|workload| {
-        assert!(
-            workload
-                .instances
-                .iter()
-                .filter(|instance| instance.is_live())
-                .count()
-                <= 2
-        )
+        assert!(workload.instances.iter().filter(|instance| instance.is_live()).count() <= 2)
     });
     assert_eq!(
-        (
-            simulation.workload.instances.len(),
-            simulation.workload.status.phase
-        ),
+        (simulation.workload.instances.len(), simulation.workload.status.phase),
         (7, Phase::Succeeded)
     );
 }

@@ -105,10 +105,7 @@ pub fn unmounted(app: &str, old: &Deployment, new: &Deployment) -> Vec<Unmounted
                 None => ", because the service is removed".to_owned(),
             };
             let source = source.display().to_string();
-            let message = format!(
-                "service {service} stops using {source} at {}{effect}",
-                path.display()
-            );
+            let message = format!("service {service} stops using {source} at {}{effect}", path.display());
             found.push(Unmounted { source, message });
         }
     }

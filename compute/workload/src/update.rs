@@ -92,17 +92,13 @@ fn has_dependents(all: &Services, name: &str) -> bool {
 impl Workload {
     /// The services of the stable revision, while another revision is current.
     pub(crate) fn previous_services(&self) -> Option<&Services> {
-        let stable = self
-            .status
-            .stable
-            .filter(|stable| *stable != self.status.current)?;
+        let stable = self.status.stable.filter(|stable| *stable != self.status.current)?;
         Some(&self.revision(stable)?.services)
     }
 
     /// Whether the rollout adds or changes a service.
     pub(crate) fn changes(&self, name: &str, service: &Service) -> bool {
-        self.previous_services()
-            .is_some_and(|old| old.get(name).is_none_or(|old| old.hash != service.hash))
+        self.previous_services().is_some_and(|old| old.get(name).is_none_or(|old| old.hash != service.hash))
     }
 
     /// The services whose data one of `clients` can change.
@@ -114,30 +110,17 @@ impl Workload {
             return Vec::new();
         };
         let used = reachable(all, clients, |client, server| uses(all, client, server));
-        used.into_iter()
-            .map(|name| (name, &all[name]))
-            .filter(|(_, service)| has_data(service))
-            .collect()
+        used.into_iter().map(|name| (name, &all[name])).filter(|(_, service)| has_data(service)).collect()
     }
 
     /// The pinned services of all retained revisions, newest first.
     pub fn homes(&self) -> Vec<Home> {
-        let services = self
-            .revisions
-            .iter()
-            .rev()
-            .flat_map(|revision| &revision.services);
+        let services = self.revisions.iter().rev().flat_map(|revision| &revision.services);
         let home = |(name, service): (&String, &Service)| {
             Some(Home {
                 service: name.clone(),
                 paths: service.needs.stored_paths(),
-                node: self
-                    .status
-                    .affinity
-                    .homes
-                    .get(name)
-                    .filter(|_| service.pinned)?
-                    .clone(),
+                node: self.status.affinity.homes.get(name).filter(|_| service.pinned)?.clone(),
             })
         };
         services.filter_map(home).collect()
@@ -150,20 +133,14 @@ impl AppData {
         // A rollout that began without a snapshot may already have changed the data.
         let has_begun = workload.instances.iter().any(|instance| {
             instance.revision == workload.status.current
-                && workload
-                    .service_of(instance)
-                    .is_some_and(|own| workload.changes(&instance.service, own))
+                && workload.service_of(instance).is_some_and(|own| workload.changes(&instance.service, own))
         });
         !has_begun
             && self.update.is_none()
             && self.restore.is_none()
             && workload.status.phase != Phase::Removing
-            && workload
-                .previous_services()
-                .is_some_and(|old| old.values().any(has_data))
-            && workload
-                .services()
-                .any(|(name, service)| workload.changes(name, service))
+            && workload.previous_services().is_some_and(|old| old.values().any(has_data))
+            && workload.services().any(|(name, service)| workload.changes(name, service))
     }
 
     /// The snapshots that remain once `snapshot` is added.
@@ -175,10 +152,7 @@ impl AppData {
 
     /// Records the snapshot of an update.
     pub fn begin(&mut self, workload: &Workload, snapshot: DataSnapshot) {
-        self.update = Some(Update {
-            from: snapshot.revision,
-            ..Update::default()
-        });
+        self.update = Some(Update { from: snapshot.revision, ..Update::default() });
         self.snapshots = self.snapshots_with(&snapshot);
         self.observe(workload);
     }
@@ -187,9 +161,7 @@ impl AppData {
     pub fn restored(&mut self, saved: DataSnapshot) {
         let restored = self.restore.take().unwrap_or_default();
         self.snapshots = self.snapshots_with(&saved);
-        self.snapshots
-            .iter_mut()
-            .for_each(|snapshot| snapshot.superseded |= snapshot.name == restored.name);
+        self.snapshots.iter_mut().for_each(|snapshot| snapshot.superseded |= snapshot.name == restored.name);
     }
 
     /// Follows every change of the workload.
@@ -202,9 +174,8 @@ impl AppData {
         let Some(update) = &mut self.update else { return };
         for instance in &workload.instances {
             let name = || instance.service.clone();
-            let is_new = workload
-                .service_of(instance)
-                .is_some_and(|own| workload.changes(&instance.service, own));
+            let is_new =
+                workload.service_of(instance).is_some_and(|own| workload.changes(&instance.service, own));
             update.begun.extend(is_new.then(name));
             update.finished.extend(
                 (is_new && (instance.ready || instance.exit == Some(0)) && !instance.is_one_off()).then(name),
@@ -221,17 +192,12 @@ impl AppData {
         homes.retain(|home| seen.insert((home.service.clone(), home.paths.clone())));
         // Every release must fold this event with the same limit.
         homes.truncate(50);
-        *self = Self {
-            homes,
-            ..Self::default()
-        };
+        *self = Self { homes, ..Self::default() };
     }
 
     /// The latest snapshot of a revision's data.
     pub fn snapshot_of(&self, revision: u32) -> Option<&DataSnapshot> {
-        self.snapshots
-            .iter()
-            .rfind(|snapshot| snapshot.revision == revision)
+        self.snapshots.iter().rfind(|snapshot| snapshot.revision == revision)
     }
 
     /// Whether no instance with a service's stable settings runs any more.
@@ -240,24 +206,17 @@ impl AppData {
             instance.service == name
                 && instance.is_live()
                 && !instance.stopping
-                && workload
-                    .service_of(instance)
-                    .is_some_and(|own| !workload.changes(name, own))
+                && workload.service_of(instance).is_some_and(|own| !workload.changes(name, own))
         };
-        workload
-            .previous_services()
-            .is_some_and(|old| old.contains_key(name))
+        workload.previous_services().is_some_and(|old| old.contains_key(name))
             && !workload.instances.iter().any(is_old)
     }
 
     /// A service whose new version may have stopped in the middle of a migration, and whose stable version is in `wanted`.
     pub fn unfinished_migration(&self, workload: &Workload, wanted: &Services) -> Option<&str> {
         let (update, old) = self.update.as_ref().zip(workload.previous_services())?;
-        let is_reverted = |name: &str| {
-            old.get(name)
-                .zip(wanted.get(name))
-                .is_some_and(|(old, new)| old.hash == new.hash)
-        };
+        let is_reverted =
+            |name: &str| old.get(name).zip(wanted.get(name)).is_some_and(|(old, new)| old.hash == new.hash);
         let mut unfinished = update.begun.difference(&update.finished).map(String::as_str);
         unfinished.find(|name| {
             is_reverted(name)
@@ -290,27 +249,17 @@ impl AppData {
             update.served.contains(name)
                 && (client.depends_on.contains_key(name) || !has_dependents(all, name))
         });
-        let old = workload
-            .previous_services()
-            .into_iter()
-            .flat_map(BTreeMap::values);
+        let old = workload.previous_services().into_iter().flat_map(BTreeMap::values);
         let known = BTreeSet::from_iter(old.flat_map(|service| service.volumes.iter().cloned()));
-        let volumes = &BTreeSet::from_iter(
-            at_risk
-                .iter()
-                .flat_map(|(_, service)| service.volumes.iter().cloned()),
-        ) & &known;
+        let volumes =
+            &BTreeSet::from_iter(at_risk.iter().flat_map(|(_, service)| service.volumes.iter().cloned()))
+                & &known;
         let is_lossless = at_risk.iter().all(|(_, service)| !service.pinned)
-            && reached
-                .iter()
-                .all(|name| all[*name].volumes.is_disjoint(&volumes));
+            && reached.iter().all(|name| all[*name].volumes.is_disjoint(&volumes));
         match self.snapshot_of(update.from) {
             _ if is_lossless && volumes.is_empty() => Recovery::RollBack,
             Some(snapshot) if is_lossless && volumes.is_subset(&snapshot.volumes) => {
-                Recovery::Restore(DataSnapshot {
-                    volumes,
-                    ..snapshot.clone()
-                })
+                Recovery::Restore(DataSnapshot { volumes, ..snapshot.clone() })
             }
             _ => Recovery::Hold,
         }

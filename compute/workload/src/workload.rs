@@ -196,17 +196,12 @@ impl Workload {
         let is_active = |revision: &&Revision| {
             revision.number == self.status.current || Some(revision.number) == self.status.stable
         };
-        self.revisions
-            .iter()
-            .filter(is_active)
-            .flat_map(|revision| revision.services.values())
+        self.revisions.iter().filter(is_active).flat_map(|revision| revision.services.values())
     }
 
     /// The ready instances of a service.
     pub fn ready(&self, service: &str) -> impl Iterator<Item = &Instance> {
-        self.instances
-            .iter()
-            .filter(move |instance| instance.ready && instance.service == service)
+        self.instances.iter().filter(move |instance| instance.ready && instance.service == service)
     }
 
     /// Whether it is a job or a run that has ended.
@@ -240,15 +235,11 @@ impl Workload {
 
     /// Changes a service's replicas in the current revision, and restarts those that have exited.
     pub fn scale(&mut self, name: &str, replicas: u32) {
-        let current = self
-            .revisions
-            .iter_mut()
-            .find(|revision| revision.number == self.status.current);
+        let current = self.revisions.iter_mut().find(|revision| revision.number == self.status.current);
         if let Some(service) = current.and_then(|revision| revision.services.get_mut(name)) {
             service.replicas = replicas;
         }
-        self.instances
-            .retain(|instance| instance.is_live() || instance.service != name);
+        self.instances.retain(|instance| instance.is_live() || instance.service != name);
         (self.status.phase, self.status.rollback) = (Phase::Pending, None);
     }
 
@@ -257,11 +248,7 @@ impl Workload {
         let is_replaced =
             |serial| change.remove.contains(&serial) || change.put.iter().any(|one| one.serial == serial);
         self.instances.retain(|instance| !is_replaced(instance.serial));
-        self.last_serial = change
-            .put
-            .iter()
-            .map(|instance| instance.serial)
-            .fold(self.last_serial, u32::max);
+        self.last_serial = change.put.iter().map(|instance| instance.serial).fold(self.last_serial, u32::max);
         self.instances.extend(change.put);
         self.instances.sort_by_key(|instance| instance.serial);
         self.status = change.status;

@@ -75,22 +75,13 @@ impl Directory {
 
     /// A row, by an index key.
     pub fn find<R: Row>(&self, index_key: &str) -> Result<Option<R>, StateError> {
-        self.0
-            .get(&INDEX, format!("{}/{index_key}", R::NAME))?
-            .map_or(Ok(None), |key| self.get(&key))
+        self.0.get(&INDEX, format!("{}/{index_key}", R::NAME))?.map_or(Ok(None), |key| self.get(&key))
     }
 
     /// The rows that have an index key which starts with `prefix`.
     pub fn find_all<R: Row>(&self, prefix: &str) -> Result<Vec<R>, StateError> {
-        let keys = self.0.scan(
-            &INDEX,
-            format!("{}/{prefix}", R::NAME).as_bytes(),
-            None,
-            usize::MAX,
-        )?;
-        keys.iter()
-            .filter_map(|(_, key)| self.get(key).transpose())
-            .collect()
+        let keys = self.0.scan(&INDEX, format!("{}/{prefix}", R::NAME).as_bytes(), None, usize::MAX)?;
+        keys.iter().filter_map(|(_, key)| self.get(key).transpose()).collect()
     }
 
     /// The position of a subject's last event.
@@ -116,25 +107,15 @@ impl Directory {
 
     /// An account's roles, each with the way it was granted. A role may appear more than once.
     pub fn grants(&self, account: &Account) -> Result<Vec<(String, String)>, StateError> {
-        let mut grants = Vec::from_iter(
-            account
-                .roles
-                .iter()
-                .map(|role| (role.clone(), "directly".to_owned())),
-        );
+        let mut grants =
+            Vec::from_iter(account.roles.iter().map(|role| (role.clone(), "directly".to_owned())));
         for name in &account.groups {
-            let roles = self
-                .of_tenant::<Group>(&account.tenant, name)?
-                .into_iter()
-                .flat_map(|group| group.roles);
+            let roles =
+                self.of_tenant::<Group>(&account.tenant, name)?.into_iter().flat_map(|group| group.roles);
             grants.extend(roles.map(|role| (role, format!("through group {name}"))));
         }
         if let Some(External { provider, roles, .. }) = &account.external {
-            grants.extend(
-                roles
-                    .iter()
-                    .map(|role| (role.clone(), format!("through provider {provider}"))),
-            );
+            grants.extend(roles.iter().map(|role| (role.clone(), format!("through provider {provider}"))));
         }
         Ok(grants)
     }
@@ -151,10 +132,8 @@ impl Directory {
     ) -> Result<(Vec<String>, Vec<String>), StateError> {
         let (tenants, mut missing, mut destroyed) = (self.list::<TenantRow>("")?, Vec::new(), Vec::new());
         for row in self.list::<KeyRow>("")? {
-            let is_destroyed = row.destroyed
-                || tenants
-                    .iter()
-                    .any(|tenant| tenant.deleted && tenant.name == row.tenant);
+            let is_destroyed =
+                row.destroyed || tenants.iter().any(|tenant| tenant.deleted && tenant.name == row.tenant);
             match (is_destroyed, keyring.key(&row.id)) {
                 (false, None) => missing.push(row.id),
                 (true, Some(_)) => destroyed.push(row.id),

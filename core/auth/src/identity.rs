@@ -72,9 +72,7 @@ enum Kind {
 
 impl fmt::Debug for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Identity")
-            .field("principal", &self.principal)
-            .finish_non_exhaustive()
+        f.debug_struct("Identity").field("principal", &self.principal).finish_non_exhaustive()
     }
 }
 
@@ -140,9 +138,7 @@ impl Identity {
     /// Whether its access key, or the one that its token is bound to, is the administrator's.
     pub(crate) fn is_of_administrator(&self) -> bool {
         self.kind == Kind::Signed
-            && self
-                .rights()
-                .map_or(self.user == ADMINISTRATOR, Rights::is_administrator)
+            && self.rights().map_or(self.user == ADMINISTRATOR, Rights::is_administrator)
     }
 
     /// Its roles, if they decide its access. Otherwise its key's scope and its user's ownership do.
@@ -152,9 +148,7 @@ impl Identity {
 
     /// Whether it belongs to `main` or to no tenant. Only such a caller can be allowed to manage the cluster.
     pub fn is_in_main_tenant(&self) -> bool {
-        self.tenant
-            .as_ref()
-            .is_none_or(|tenant| tenant.as_str() == "main")
+        self.tenant.as_ref().is_none_or(|tenant| tenant.as_str() == "main")
     }
 
     /// Whether it may see the cluster's status.
@@ -165,9 +159,7 @@ impl Identity {
     /// Whether its roles allow an action of a module, and its key is not limited to buckets.
     pub fn role_allows(&self, action: &str, resource: &str) -> bool {
         self.scope.buckets.is_empty()
-            && self
-                .rights()
-                .is_some_and(|rights| rights.allows(self, action, resource))
+            && self.rights().is_some_and(|rights| rights.allows(self, action, resource))
     }
 
     /// Whether it comes straight from a sign-in, and so may change its own account.
@@ -202,10 +194,7 @@ impl Identity {
         Arc::new(Self {
             principal: Principal(name.to_owned()),
             scope,
-            account: AccountDetails {
-                kind: None,
-                ..self.account.clone()
-            },
+            account: AccountDetails { kind: None, ..self.account.clone() },
             ..self.with_origin(Origin::default())
         })
     }
@@ -261,55 +250,31 @@ impl Identity {
 
     /// [`Self::may_read`], as the error that a client gets.
     pub fn check_read(&self, bucket: &str) -> Result<(), ObjectError> {
-        if self.may_read(bucket) {
-            Ok(())
-        } else {
-            Err(self.denied("read", bucket))
-        }
+        if self.may_read(bucket) { Ok(()) } else { Err(self.denied("read", bucket)) }
     }
 
     /// [`Self::may_write`], as the error that a client gets.
     pub fn check_write(&self, bucket: &str) -> Result<(), ObjectError> {
-        if self.may_write(bucket) {
-            Ok(())
-        } else {
-            Err(self.denied("change", bucket))
-        }
+        if self.may_write(bucket) { Ok(()) } else { Err(self.denied("change", bucket)) }
     }
 
     /// [`Self::may_administer`], as the error that a client gets.
     pub fn check_administer(&self) -> Result<(), ObjectError> {
-        if self.may_administer() {
-            Ok(())
-        } else {
-            Err(self.denied("administer", "this node"))
-        }
+        if self.may_administer() { Ok(()) } else { Err(self.denied("administer", "this node")) }
     }
 
     /// [`Self::may_oversee`], as the error that a client gets.
     pub fn check_oversee(&self) -> Result<(), ObjectError> {
-        if self.may_oversee() {
-            Ok(())
-        } else {
-            Err(self.denied("view the state of", "this node"))
-        }
+        if self.may_oversee() { Ok(()) } else { Err(self.denied("view the state of", "this node")) }
     }
 
     /// [`Self::is_administrator`], as the error that a client gets.
     pub fn check_administrator(&self) -> Result<(), ObjectError> {
-        if self.is_administrator() {
-            Ok(())
-        } else {
-            Err(self.denied("administer", "this node"))
-        }
+        if self.is_administrator() { Ok(()) } else { Err(self.denied("administer", "this node")) }
     }
 
     pub(crate) fn denied(&self, what: &str, on: &str) -> ObjectError {
-        ObjectError::Denied {
-            who: self.principal.0.clone(),
-            what: what.to_owned(),
-            on: on.to_owned(),
-        }
+        ObjectError::Denied { who: self.principal.0.clone(), what: what.to_owned(), on: on.to_owned() }
     }
 }
 

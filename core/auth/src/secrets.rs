@@ -71,31 +71,19 @@ impl SecretBox {
     /// Follows the rotations of a tenant's key. The box then seals under the newest key, and opens under any.
     #[must_use]
     pub fn with_rotation(&self, views: Views, keyring: Keyring, tenant: Tenant) -> Self {
-        Self(
-            self.0.clone(),
-            Some(Arc::new(rotation::Rotation::new(views, keyring, tenant))),
-        )
+        Self(self.0.clone(), Some(Arc::new(rotation::Rotation::new(views, keyring, tenant))))
     }
 
     /// The newest key alone. [`Self::sign`] otherwise uses the first, so that stored signatures stay valid.
     #[must_use]
     pub fn newest(&self) -> Self {
-        self.rotated()
-            .map_or_else(|| Self(self.0.clone(), None), |(_, key)| key)
+        self.rotated().map_or_else(|| Self(self.0.clone(), None), |(_, key)| key)
     }
 
     /// Every key, newest first.
     pub fn generations(&self) -> Vec<Self> {
-        let later = self
-            .1
-            .as_ref()
-            .map(|rotation| rotation.generations())
-            .unwrap_or_default();
-        later
-            .iter()
-            .map(|(_, key)| key.clone())
-            .chain([Self(self.0.clone(), None)])
-            .collect()
+        let later = self.1.as_ref().map(|rotation| rotation.generations()).unwrap_or_default();
+        later.iter().map(|(_, key)| key.clone()).chain([Self(self.0.clone(), None)]).collect()
     }
 
     fn rotated(&self) -> Option<(String, Self)> {
@@ -109,16 +97,11 @@ impl SecretBox {
 
     /// Reads the key from `path`, which must exist.
     pub fn read(path: &Path) -> Result<Self, SecretError> {
-        let failed = |source| SecretError::File {
-            path: path.display().to_string(),
-            source,
-        };
+        let failed = |source| SecretError::File { path: path.display().to_string(), source };
         let mut bytes = Vec::with_capacity(33);
         let file = std::fs::File::open(path).map_err(failed)?;
         file.take(33).read_to_end(&mut bytes).map_err(failed)?;
-        let key = bytes
-            .try_into()
-            .map_err(|_| SecretError::Malformed(path.display().to_string()))?;
+        let key = bytes.try_into().map_err(|_| SecretError::Malformed(path.display().to_string()))?;
         Ok(Self::new(key))
     }
 
@@ -129,10 +112,7 @@ impl SecretBox {
             return format!("{id}:{}", key.seal(access_key, secret, rng));
         }
         let nonce: [u8; NONCE_BYTES] = rng.bytes();
-        let payload = Payload {
-            msg: secret.as_bytes(),
-            aad: access_key.as_bytes(),
-        };
+        let payload = Payload { msg: secret.as_bytes(), aad: access_key.as_bytes() };
         let sealed = self.0.cipher.encrypt(&XNonce::from(nonce), payload);
         // The cipher's only limit is 256 GiB a message.
         let sealed = sealed.expect("a secret is short");
@@ -146,18 +126,10 @@ impl SecretBox {
             return key.unseal(access_key, sealed);
         }
         let sealed = BASE64.decode(sealed).map_err(|_| SecretError::Decryption)?;
-        let (nonce, sealed) = sealed
-            .split_first_chunk::<NONCE_BYTES>()
-            .ok_or(SecretError::Decryption)?;
-        let payload = Payload {
-            msg: sealed,
-            aad: access_key.as_bytes(),
-        };
-        let opened = self
-            .0
-            .cipher
-            .decrypt(&XNonce::from(*nonce), payload)
-            .map_err(|_| SecretError::Decryption)?;
+        let (nonce, sealed) = sealed.split_first_chunk::<NONCE_BYTES>().ok_or(SecretError::Decryption)?;
+        let payload = Payload { msg: sealed, aad: access_key.as_bytes() };
+        let opened =
+            self.0.cipher.decrypt(&XNonce::from(*nonce), payload).map_err(|_| SecretError::Decryption)?;
         String::from_utf8(opened).map_err(|_| SecretError::Decryption)
     }
 }

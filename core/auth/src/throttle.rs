@@ -109,11 +109,7 @@ impl Throttle {
         });
         let subject = Some(self.hasher.hash_one((attempt.subject, attempt.is_password)));
         match attempt.is_password {
-            true => vec![
-                ((network, subject), 1),
-                ((None, subject), 10),
-                ((network, None), 10),
-            ],
+            true => vec![((network, subject), 1), ((None, subject), 10), ((network, None), 10)],
             false => vec![((network, subject), 10)],
         }
     }
@@ -125,11 +121,7 @@ impl Throttle {
         }
         let (keys, now, state) = (self.keys(attempt), self.clock.instant(), self.state.lock());
         let counters = keys.iter().filter_map(|(key, _)| state.counters.get(key));
-        match counters
-            .filter(|counter| counter.blocks(now))
-            .map(|counter| counter.until)
-            .max()
-        {
+        match counters.filter(|counter| counter.blocks(now)).map(|counter| counter.until).max() {
             Some(until) => Err(ObjectError::Behind(format!(
                 "too many failed sign-ins; try again in {} s",
                 (until - now).as_secs() + 1
@@ -166,14 +158,8 @@ impl Throttle {
                 until,
                 description,
             });
-            (counter.failures, counter.until) = (
-                if now < counter.until {
-                    counter.failures + 1
-                } else {
-                    1
-                },
-                until,
-            );
+            (counter.failures, counter.until) =
+                (if now < counter.until { counter.failures + 1 } else { 1 }, until);
             if counter.failures == counter.limit {
                 tracing::warn!(
                     protocol = attempt.via.protocol,
@@ -185,17 +171,8 @@ impl Throttle {
         if state.recent.len() == MAX_RECENT {
             state.recent.pop_front();
         }
-        let (at, protocol) = (
-            Timestamp::from_micros(self.clock.now_micros()),
-            attempt.via.protocol.clone(),
-        );
-        state.recent.push_back(Failed {
-            at,
-            user,
-            protocol,
-            address,
-            reason: reason.to_owned(),
-        });
+        let (at, protocol) = (Timestamp::from_micros(self.clock.now_micros()), attempt.via.protocol.clone());
+        state.recent.push_back(Failed { at, user, protocol, address, reason: reason.to_owned() });
         state.total += 1;
         self.has_counters.store(true, Ordering::Relaxed);
     }
@@ -204,8 +181,7 @@ impl Throttle {
     pub fn blocked(&self) -> Vec<String> {
         let (now, mut state) = (self.clock.instant(), self.state.lock());
         state.counters.retain(|_, counter| now < counter.until);
-        self.has_counters
-            .store(!state.counters.is_empty(), Ordering::Relaxed);
+        self.has_counters.store(!state.counters.is_empty(), Ordering::Relaxed);
         let blocking = state.counters.values().filter(|counter| counter.blocks(now));
         let mut descriptions = Vec::from_iter(blocking.map(|counter| counter.description.clone()));
         descriptions.sort();
@@ -234,8 +210,7 @@ impl State {
     fn make_room(&mut self, now: Instant) {
         let mut least = 1;
         while self.counters.len() >= MAX_COUNTERS {
-            self.counters
-                .retain(|_, counter| now < counter.until && counter.failures > least);
+            self.counters.retain(|_, counter| now < counter.until && counter.failures > least);
             least *= 2;
         }
     }
@@ -246,15 +221,8 @@ mod tests {
     use super::*;
 
     fn fail(throttle: &Throttle, remote: &str, subject: &str, times: u32) -> bool {
-        let via = Via {
-            remote: Some(remote.into()),
-            ..Via::default()
-        };
-        let attempt = Attempt {
-            via: &via,
-            subject,
-            is_password: true,
-        };
+        let via = Via { remote: Some(remote.into()), ..Via::default() };
+        let attempt = Attempt { via: &via, subject, is_password: true };
         (0..times).for_each(|_| throttle.failed(&attempt, None, "test"));
         throttle.check(&attempt).is_err()
     }
@@ -263,10 +231,7 @@ mod tests {
     fn blocks_cover_a_pair_then_a_network_or_a_user() {
         let throttle = Throttle::new(Clock::system());
         assert!(!fail(&throttle, "[2001:db8::1]:1", "ana", 9));
-        assert!(
-            fail(&throttle, "[2001:db8::2]:1", "ana", 1),
-            "one /64 is one client"
-        );
+        assert!(fail(&throttle, "[2001:db8::2]:1", "ana", 1), "one /64 is one client");
         assert!(!fail(&throttle, "[2001:db8::1]:1", "ben", 0) && !fail(&throttle, "10.0.0.1:1", "ana", 0));
         (0..90).for_each(|host| _ = fail(&throttle, &format!("10.0.1.{host}:1"), "ana", 1));
         assert!(fail(&throttle, "10.0.0.1:1", "ana", 0));

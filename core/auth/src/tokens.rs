@@ -134,9 +134,7 @@ fn verify_signature(credentials: &Credentials, token: &str) -> Result<Arc<Claims
         return Err(TokenError::Forged);
     }
     let claims = BASE64.decode(claims).map_err(|_| TokenError::Forged)?;
-    serde_json::from_slice(&claims)
-        .map(Arc::new)
-        .map_err(|_| TokenError::Forged)
+    serde_json::from_slice(&claims).map(Arc::new).map_err(|_| TokenError::Forged)
 }
 
 #[cfg(test)]
@@ -144,10 +142,7 @@ mod tests {
     use super::*;
 
     fn scope(read_only: bool, buckets: &[&str]) -> Scope {
-        Scope {
-            read_only,
-            buckets: buckets.iter().map(|name| (*name).to_owned()).collect(),
-        }
+        Scope { read_only, buckets: buckets.iter().map(|name| (*name).to_owned()).collect() }
     }
 
     #[test]

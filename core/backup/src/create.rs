@@ -101,11 +101,7 @@ impl Repository {
         let mut snapshot = Snapshot {
             created: now,
             files,
-            number: numbers
-                .last()
-                .map_or(0, |last| *last)
-                .max(self.catalog.last_used())
-                + 1,
+            number: numbers.last().map_or(0, |last| *last).max(self.catalog.last_used()) + 1,
             ..previous.unwrap_or_default()
         };
         if self.catalog.accepts_other_log() {
@@ -134,20 +130,15 @@ impl Repository {
         if recheck {
             self.catalog.set_recheck(false);
         }
-        Ok(Created {
-            snapshot,
-            copied: copier.copied,
-            missing,
-        })
+        Ok(Created { snapshot, copied: copier.copied, missing })
     }
 
     /// Keeps a new or rolled-back cluster from superseding good snapshots.
     fn check_same_cluster(&self, source: &mut dyn Source, previous: &Snapshot) -> Result<()> {
         for (tenant, _) in previous.positions().filter(|(_, position)| *position > 0) {
             let end = previous.head(tenant);
-            let found = source
-                .lines(tenant, end.seq, 1)
-                .map(|lines| lines.first().map(|line| line_cid(line)));
+            let found =
+                source.lines(tenant, end.seq, 1).map(|lines| lines.first().map(|line| line_cid(line)));
             let is_same = found.as_ref().is_ok_and(|found| *found == end.cid);
             if is_same || is_removed_after(source, tenant, end.seq, previous.head(&Tenant::system()))? {
                 continue;
@@ -216,9 +207,7 @@ impl Repository {
         snapshot.files.extend(source.growing_files()?);
         let mut has_module_data = false;
         snapshot.roots = self.store_roots(|| {
-            Ok(source
-                .next_root()?
-                .inspect(|root| has_module_data |= root.name.starts_with("module:")))
+            Ok(source.next_root()?.inspect(|root| has_module_data |= root.name.starts_with("module:")))
         })?;
         if has_module_data {
             self.catalog.require_module_support()?;

@@ -66,10 +66,7 @@ impl Repository {
         let io = BackupError::io(path);
         let marker = path.join(MARKER);
         match fs::read(&marker) {
-            Ok(format)
-                if [FORMAT, MODULE_FORMAT]
-                    .map(str::as_bytes)
-                    .contains(&format.trim_ascii()) => {}
+            Ok(format) if [FORMAT, MODULE_FORMAT].map(str::as_bytes).contains(&format.trim_ascii()) => {}
             Ok(_) => {
                 return Err(refused(
                     &marker,
@@ -85,16 +82,8 @@ impl Repository {
             Err(error) => return Err(io(error)),
         }
         // NFS grants an exclusive lock only on a file that is open for writing.
-        let lock = File::options()
-            .read(true)
-            .write(!read_only)
-            .open(marker)
-            .map_err(&io)?;
-        let locked = if read_only {
-            lock.try_lock_shared()
-        } else {
-            lock.try_lock()
-        };
+        let lock = File::options().read(true).write(!read_only).open(marker).map_err(&io)?;
+        let locked = if read_only { lock.try_lock_shared() } else { lock.try_lock() };
         locked.map_err(|error| match error {
             TryLockError::WouldBlock => refused(path, "is in use by another `stead backup` command"),
             TryLockError::Error(error) => io(error),
@@ -103,19 +92,13 @@ impl Repository {
             // Opening the store syncs the parent directory.
             fs::create_dir_all(path.join(SNAPSHOTS)).map_err(&io)?;
         }
-        let options = LocalOptions {
-            read_only,
-            ..LocalOptions::default()
-        };
+        let options = LocalOptions { read_only, ..LocalOptions::default() };
         let space = Space::new(
             path,
             (total_bytes(path).map_err(&io)? / 10).clamp(MIN_RESERVE_BYTES, MAX_RESERVE_BYTES),
         );
         let store = BlockStore::open(&path.join("packs"), &path.join("index"), options, space)?;
-        let catalog = Directory {
-            path: path.to_owned(),
-            marker: lock,
-        };
+        let catalog = Directory { path: path.to_owned(), marker: lock };
         Ok(Self::new(path.display().to_string(), store, Box::new(catalog)))
     }
 }
@@ -159,11 +142,7 @@ impl Catalog for Directory {
 
     fn set_recheck(&self, needed: bool) {
         let path = self.path.join(RECHECK);
-        let changed = if needed {
-            fs::write(&path, "")
-        } else {
-            fs::remove_file(&path)
-        };
+        let changed = if needed { fs::write(&path, "") } else { fs::remove_file(&path) };
         if let Err(error) = changed {
             tracing::warn!(path = %path.display(), %error, "cannot update the file that makes the next backup repair damage");
         }
@@ -171,12 +150,8 @@ impl Catalog for Directory {
 
     /// Writes in place, because the file holds the lock.
     fn require_module_support(&self) -> Result<()> {
-        let written = self
-            .marker
-            .write_all_at(format!("{MODULE_FORMAT}\n").as_bytes(), 0);
-        written
-            .and_then(|()| self.marker.sync_data())
-            .map_err(BackupError::io(&self.path))
+        let written = self.marker.write_all_at(format!("{MODULE_FORMAT}\n").as_bytes(), 0);
+        written.and_then(|()| self.marker.sync_data()).map_err(BackupError::io(&self.path))
     }
 }
 

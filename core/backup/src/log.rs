@@ -31,8 +31,7 @@ impl Repository {
                 break;
             }
             for line in lines {
-                end.follow(&line)
-                    .map_err(|error| broken(&format!("is damaged: {error}")))?;
+                end.follow(&line).map_err(|error| broken(&format!("is damaged: {error}")))?;
                 if tenant.as_str() == "system"
                     && let Some(record) = Record::of_line(&line)
                 {
@@ -75,10 +74,7 @@ impl Repository {
             }
         }
         if head != page.end {
-            return Err(BackupError::Damaged(format!(
-                "the log does not reach position {}",
-                page.end.seq
-            )));
+            return Err(BackupError::Damaged(format!("the log does not reach position {}", page.end.seq)));
         }
         Ok(())
     }

@@ -22,10 +22,7 @@ impl Repository {
     /// garbage. An incomplete snapshot never takes the place of a complete one.
     pub fn retain(&self, mut retention: Retention, compact_percent: u8) -> Result<Pruned> {
         // After a failed verification, the index alone cannot show that a snapshot is complete.
-        let mut verification = self
-            .catalog
-            .needs_recheck()
-            .then(|| Verification::new(self, &|_| {}));
+        let mut verification = self.catalog.needs_recheck().then(|| Verification::new(self, &|_| {}));
         let mut removed = self.numbers()?;
         let (mut log_blocks, mut pages, mut absent) = (HashSet::new(), HashSet::new(), HashSet::new());
         let mut thinned = Vec::new();
@@ -49,30 +46,19 @@ impl Repository {
             absent.extend(missing.blocks.into_iter().chain(snapshot.absent));
         }
         removed.extend(thinned.into_iter().rev());
-        removed
-            .iter()
-            .try_for_each(|number| self.catalog.remove(*number))?;
+        removed.iter().try_for_each(|number| self.catalog.remove(*number))?;
         let content = pages.iter().flat_map(|page| match self.roots(page) {
             Ok(roots) => roots.into_iter().map(|root| Ok(root.cid)).collect(),
             Err(error) => vec![Err(BlockError::io("reading a snapshot", io::Error::other(error)))],
         });
         let live = log_blocks.iter().chain(&pages).copied().map(Ok).chain(content);
-        let options = CollectOptions {
-            grace: Duration::ZERO,
-            absent,
-            compact_percent,
-            ..CollectOptions::default()
-        };
+        let options =
+            CollectOptions { grace: Duration::ZERO, absent, compact_percent, ..CollectOptions::default() };
         let report = self.store.collect(|| live, options)?;
         if report.unreadable > 0 {
-            return Err(BackupError::damaged(
-                "a remaining snapshot is damaged, so no space was freed",
-            ));
+            return Err(BackupError::damaged("a remaining snapshot is damaged, so no space was freed"));
         }
         self.store.close()?;
-        Ok(Pruned {
-            removed,
-            freed_bytes: report.freed_bytes,
-        })
+        Ok(Pruned { removed, freed_bytes: report.freed_bytes })
     }
 }

@@ -73,17 +73,10 @@ impl Repository {
     pub fn read_tree(&self, root: Cid, mut each: impl FnMut(Block) -> Result<()>) -> Result<bool> {
         let mut load = |cid: &Cid| {
             let bytes = read(&self.store, cid)?;
-            bytes
-                .clone()
-                .map(|bytes| each(Block { cid: *cid, bytes }))
-                .transpose()?;
+            bytes.clone().map(|bytes| each(Block { cid: *cid, bytes })).transpose()?;
             Ok(bytes)
         };
-        let roots = [crate::Root {
-            cid: root,
-            name: String::new(),
-            partial: false,
-        }];
+        let roots = [crate::Root { cid: root, name: String::new(), partial: false }];
         Ok(crate::walk::walk(&roots, |batch| batch.iter().map(&mut load).collect())?.is_empty())
     }
 }

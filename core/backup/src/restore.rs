@@ -25,11 +25,7 @@ impl Repository {
         for (tenant, pages) in &snapshot.logs {
             let (omitted, pages) = pages.split_at(pages.partition_point(|page| page.end.seq < first(tenant)));
             let head = omitted.last().map_or(snapshot.start(tenant), |page| page.end);
-            let start = LogPoint {
-                head,
-                segment: head.seq + 1,
-                offset: 0,
-            };
+            let start = LogPoint { head, segment: head.seq + 1, offset: 0 };
             let mut writer = SegmentWriter::open(directory, tenant, start, options, &Mirror::NONE)?;
             for page in pages {
                 // The replay has parsed the line.
@@ -48,22 +44,14 @@ impl Repository {
         target: &BlockStore,
         progress: Progress,
     ) -> Result<(Totals, Missing)> {
-        let mut copier = Copier {
-            target,
-            lookup: probe,
-            copied: Totals::default(),
-            progress,
-            pending: Vec::new(),
-        };
+        let mut copier =
+            Copier { target, lookup: probe, copied: Totals::default(), progress, pending: Vec::new() };
         // Finishing this writer fails if one of the target's disks failed in the meantime.
         let durable = target.local_writer();
         let fetch = |wanted: &[Cid]| read_all(&self.store, wanted);
         let mut missing = Missing::default();
         for page in &snapshot.roots {
-            missing.add(
-                walk(&self.roots(page)?, |batch| copier.load(batch, fetch))?,
-                &snapshot.absent,
-            );
+            missing.add(walk(&self.roots(page)?, |batch| copier.load(batch, fetch))?, &snapshot.absent);
         }
         copier.flush()?;
         target.close()?;

@@ -70,10 +70,7 @@ impl Snapshot {
     /// The root of the checkpoint, if the logs cannot be restored without it.
     pub(crate) fn required_checkpoint(&self) -> Option<Cid> {
         let is_archived = self.logs.keys().any(|tenant| self.start(tenant).seq > 0);
-        self.checkpoint
-            .as_ref()
-            .filter(|_| is_archived)
-            .map(|record| record.root)
+        self.checkpoint.as_ref().filter(|_| is_archived).map(|record| record.root)
     }
 
     pub(crate) fn head(&self, tenant: &Tenant) -> ChainHead {
@@ -93,14 +90,7 @@ impl Snapshot {
         let json = serde_ipld_dagjson::to_vec(self).map_err(BackupError::damaged)?;
         // An older release would drop the checkpoint from the next snapshot, so it must not be able to read this one.
         let prefix = self.required_checkpoint().map_or("", |_| ARCHIVED_PREFIX);
-        Ok([
-            prefix.as_bytes(),
-            cids::dag_json(&json).to_string().as_bytes(),
-            b"\n",
-            &json,
-            b"\n",
-        ]
-        .concat())
+        Ok([prefix.as_bytes(), cids::dag_json(&json).to_string().as_bytes(), b"\n", &json, b"\n"].concat())
     }
 
     pub(crate) fn decode(file: &[u8]) -> Option<Self> {

@@ -31,21 +31,14 @@ impl<'a> StateRestore<'a> {
         let checkpoint = match snapshot.checkpoint.as_ref().map(write).transpose() {
             Ok(checkpoint) => checkpoint.filter(is_sufficient),
             Err(error) if snapshot.required_checkpoint().is_some() => {
-                return Err(BackupError::Damaged(format!(
-                    "cannot restore the state checkpoint: {error}"
-                )));
+                return Err(BackupError::Damaged(format!("cannot restore the state checkpoint: {error}")));
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot use the snapshot's state checkpoint; replaying its whole log");
                 None
             }
         };
-        Ok(Self {
-            repository,
-            snapshot,
-            directory,
-            checkpoint,
-        })
+        Ok(Self { repository, snapshot, directory, checkpoint })
     }
 
     /// The first position of a log that is needed.
@@ -57,9 +50,7 @@ impl<'a> StateRestore<'a> {
     /// The number of events to fold.
     pub fn events(&self) -> u64 {
         let positions = self.snapshot.positions();
-        positions
-            .map(|(tenant, last)| last.saturating_sub(self.first(tenant)))
-            .sum()
+        positions.map(|(tenant, last)| last.saturating_sub(self.first(tenant))).sum()
     }
 
     /// The uncompressed size of the checkpoint.
@@ -70,13 +61,8 @@ impl<'a> StateRestore<'a> {
     /// Writes the lines. The system log is always whole, because it is searched for the checkpoint.
     pub fn finish(self, options: SegmentOptions) -> Result<()> {
         let first = |tenant: &Tenant| {
-            if tenant.as_str() == "system" {
-                0
-            } else {
-                self.first(tenant)
-            }
+            if tenant.as_str() == "system" { 0 } else { self.first(tenant) }
         };
-        self.repository
-            .write_logs(self.snapshot, self.directory, options, first)
+        self.repository.write_logs(self.snapshot, self.directory, options, first)
     }
 }

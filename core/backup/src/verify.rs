@@ -32,9 +32,7 @@ impl<'a> Verification<'a> {
 
     /// Returns the content that a restore would lack. [`BackupError::Damaged`] means that it would fail altogether.
     pub fn check(&mut self, snapshot: &Snapshot) -> Result<Missing> {
-        let result = self
-            .check_log(snapshot)
-            .and_then(|()| self.check_content(snapshot));
+        let result = self.check_log(snapshot).and_then(|()| self.check_content(snapshot));
         let offline = matches!(&result, Err(BackupError::Storage(error)) if error.is_unavailable());
         if !offline && !result.as_ref().is_ok_and(|missing| missing.blocks.is_empty()) {
             self.repository.catalog.set_recheck(true);

@@ -75,24 +75,14 @@ fn walk_once<'a>(
     let (mut expanded, mut gaps) = (HashSet::new(), Vec::new());
     while !stack.is_empty() {
         let batch = stack.drain(stack.len().saturating_sub(BATCH)..).rev();
-        let batch: Vec<_> = batch
-            .filter(|entry| is_leaf(&entry.1) || expanded.insert(*entry))
-            .collect();
+        let batch: Vec<_> = batch.filter(|entry| is_leaf(&entry.1) || expanded.insert(*entry)).collect();
         let storable = |cid: &Cid| cids::digest(cid).is_some() && u16::try_from(cid.codec()).is_ok();
         let wanted: Vec<Cid> = batch.iter().map(|(_, cid)| *cid).filter(storable).collect();
         let mut loaded = load(&wanted)?.into_iter();
         for (root, cid) in batch {
-            let bytes = if storable(&cid) {
-                loaded.next().flatten()
-            } else {
-                ipld::inline(&cid)
-            };
+            let bytes = if storable(&cid) { loaded.next().flatten() } else { ipld::inline(&cid) };
             let is_node = storable(&cid) && bytes.as_ref().is_some_and(|bytes| extents::is_node(&cid, bytes));
-            if is_node
-                && shared
-                    .as_mut()
-                    .is_some_and(|shared| !shared.insert(cids::digest(&cid)))
-            {
+            if is_node && shared.as_mut().is_some_and(|shared| !shared.insert(cids::digest(&cid))) {
                 continue;
             }
             match bytes.and_then(|bytes| ipld::links(&cid, &bytes).ok()) {
@@ -124,9 +114,7 @@ pub(crate) fn verified(wanted: &[Cid], blocks: Vec<Option<Bytes>>) -> Vec<Option
     let contents = blocks.iter().map(|bytes| bytes.as_deref().unwrap_or_default());
     let matches = hash::verify_each(wanted.iter().zip(contents));
     let checked = blocks.into_iter().zip(matches);
-    checked
-        .map(|(bytes, matches)| bytes.filter(|_| matches))
-        .collect()
+    checked.map(|(bytes, matches)| bytes.filter(|_| matches)).collect()
 }
 
 fn read_unverified(store: &BlockStore, cid: &Cid) -> Result<Option<Bytes>> {
@@ -172,21 +160,14 @@ impl Copier<'_> {
     ) -> Result<Vec<Option<Bytes>>> {
         let found = batch.iter().map(|cid| (self.lookup)(self.target, cid));
         let mut found = found.collect::<Result<Vec<_>>>()?;
-        let (wanted, slots): (Vec<Cid>, Vec<_>) = batch
-            .iter()
-            .copied()
-            .zip(&mut found)
-            .filter(|(_, slot)| slot.is_none())
-            .unzip();
+        let (wanted, slots): (Vec<Cid>, Vec<_>) =
+            batch.iter().copied().zip(&mut found).filter(|(_, slot)| slot.is_none()).unzip();
         let fetched = match self.pending.is_empty() {
             true => fetch(&wanted),
             false => std::thread::scope(|scope| {
                 let writing = scope.spawn(|| write(self.target, &mut self.pending, &mut self.copied));
                 let fetched = fetch(&wanted);
-                writing
-                    .join()
-                    .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-                    .and(fetched)
+                writing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)).and(fetched)
             }),
         };
         for ((bytes, cid), slot) in fetched?.into_iter().zip(wanted).zip(slots) {

@@ -14,9 +14,7 @@ use stead_log::{Draft, LogPoint, SegmentOptions, SegmentWriter};
 use stead_runtime::Rng;
 use tempfile::{TempDir, tempdir};
 
-const SEGMENTS: SegmentOptions = SegmentOptions {
-    rotate_bytes: 1 << 20,
-};
+const SEGMENTS: SegmentOptions = SegmentOptions { rotate_bytes: 1 << 20 };
 
 struct Cluster {
     writer: SegmentWriter,
@@ -79,19 +77,13 @@ impl Cluster {
 
     fn back_up(&mut self, path: &Path) -> Created {
         let repository = Repository::open_or_init(path).unwrap();
-        repository
-            .create(self, BTreeMap::new(), Timestamp::default(), &|_| {})
-            .unwrap()
+        repository.create(self, BTreeMap::new(), Timestamp::default(), &|_| {}).unwrap()
     }
 }
 
 impl Source for Cluster {
     fn begin(&mut self) -> Result<BTreeMap<Tenant, ChainHead>, BackupError> {
-        let root = |(name, cid): (String, Cid)| Root {
-            cid,
-            partial: name == "pin",
-            name,
-        };
+        let root = |(name, cid): (String, Cid)| Root { cid, partial: name == "pin", name };
         self.captured = self.objects.clone().into_iter().map(root).collect();
         let heads = [(Tenant::main(), self.writer.head())].into();
         if let Some(change) = self.after_capture.take() {
@@ -105,13 +97,7 @@ impl Source for Cluster {
     }
 
     fn lines(&mut self, _: &Tenant, from: Position, limit: usize) -> Result<Vec<Bytes>, BackupError> {
-        let lines: Vec<_> = self
-            .lines
-            .iter()
-            .skip(from as usize - 1)
-            .take(limit.min(300))
-            .cloned()
-            .collect();
+        let lines: Vec<_> = self.lines.iter().skip(from as usize - 1).take(limit.min(300)).cloned().collect();
         self.lines_read += lines.len();
         Ok(lines)
     }
@@ -148,10 +134,7 @@ fn an_incomplete_snapshot_never_displaces_a_complete_one() {
     let corrupt = cluster.put("b", "original");
     cluster.blocks.insert(corrupt, "other bytes".into());
     assert_eq!(cluster.back_up(dir.path()).missing.names, ["b".to_owned()].into());
-    let pruned = Repository::open(dir.path())
-        .unwrap()
-        .retain(Calendar::default().retention(1), 10)
-        .unwrap();
+    let pruned = Repository::open(dir.path()).unwrap().retain(Calendar::default().retention(1), 10).unwrap();
     assert!(pruned.removed.is_empty());
     assert!(verifies(dir.path(), 1) && !verifies(dir.path(), 2));
 }
@@ -166,20 +149,12 @@ fn a_daily_rule_keeps_the_last_complete_snapshot_of_each_day() {
         }
         let repository = Repository::open_or_init(dir.path()).unwrap();
         repository
-            .create(
-                &mut cluster,
-                BTreeMap::new(),
-                Timestamp::default().plus_secs(hour * 3600),
-                &|_| {},
-            )
+            .create(&mut cluster, BTreeMap::new(), Timestamp::default().plus_secs(hour * 3600), &|_| {})
             .unwrap();
     }
     let mut calendar = stead_cron::Calendar::default();
     calendar.keep_daily = 2;
-    let pruned = Repository::open(dir.path())
-        .unwrap()
-        .retain(calendar.retention(1), 1)
-        .unwrap();
+    let pruned = Repository::open(dir.path()).unwrap().retain(calendar.retention(1), 1).unwrap();
     assert_eq!(pruned.removed, [1, 2, 5]);
     assert!(verifies(dir.path(), 3) && verifies(dir.path(), 6));
 }
@@ -199,16 +174,8 @@ fn a_long_log_is_copied_incrementally_and_survives_pruning() {
     assert!(cluster.lines_read < 100, "{}", cluster.lines_read);
 
     let repository = Repository::open(dir.path()).unwrap();
-    assert_eq!(
-        repository
-            .retain(Calendar::default().retention(1), 10)
-            .unwrap()
-            .removed,
-        [1]
-    );
-    repository
-        .restore_log(&second.snapshot, restored.path(), SEGMENTS)
-        .unwrap();
+    assert_eq!(repository.retain(Calendar::default().retention(1), 10).unwrap().removed, [1]);
+    repository.restore_log(&second.snapshot, restored.path(), SEGMENTS).unwrap();
     let verified = stead_log::verify(restored.path(), &Tenant::main(), None, &mut |_| {}).unwrap();
     assert_eq!(verified.head, cluster.writer.head());
     drop(repository);
@@ -221,9 +188,7 @@ fn any_flipped_bit_is_detected_and_the_next_backup_is_intact() {
         let (dir, rng, mut cluster) = (tempdir().unwrap(), Rng::seeded(seed), Cluster::new());
         cluster.put("a", &"content ".repeat(30));
         cluster.back_up(dir.path());
-        let path = dir
-            .path()
-            .join(["snapshots/00000001", "packs/000001.pack"][seed as usize % 2]);
+        let path = dir.path().join(["snapshots/00000001", "packs/000001.pack"][seed as usize % 2]);
         let mut bytes = fs::read(&path).unwrap();
         // A pack's header is redundant, so the flip goes into the records at its end.
         let at = bytes.len() - 1 - rng.below(bytes.len().min(1000) as u64) as usize;
@@ -239,14 +204,8 @@ fn any_flipped_bit_is_detected_and_the_next_backup_is_intact() {
 fn a_writer_excludes_other_commands() {
     let dir = tempdir().unwrap();
     let _writer = Repository::open_or_init(dir.path()).unwrap();
-    assert!(matches!(
-        Repository::open(dir.path()),
-        Err(BackupError::Refused(_))
-    ));
-    assert!(matches!(
-        Repository::open_read_only(dir.path()),
-        Err(BackupError::Refused(_))
-    ));
+    assert!(matches!(Repository::open(dir.path()), Err(BackupError::Refused(_))));
+    assert!(matches!(Repository::open_read_only(dir.path()), Err(BackupError::Refused(_))));
 }
 
 /// A cluster with a system log and a tenant, whose logs are two instances of [`Cluster`].
@@ -261,19 +220,12 @@ impl Tenants {
         let [mut system, mut acme] = [Cluster::new(), Cluster::new()];
         system.put("a", name);
         acme.put("a", "private");
-        Self {
-            system,
-            acme: Some(acme),
-            purges_after_capture: false,
-        }
+        Self { system, acme: Some(acme), purges_after_capture: false }
     }
 
     fn purge(&mut self) {
         self.acme = None;
-        let purge = Purge {
-            tenant: "acme".parse().unwrap(),
-            position: 1,
-        };
+        let purge = Purge { tenant: "acme".parse().unwrap(), position: 1 };
         self.system.log(purge.body().unwrap());
     }
 
@@ -320,10 +272,7 @@ fn a_log_may_disappear_only_through_a_purge() {
     let mut cluster = Tenants::new("own");
     assert_eq!(cluster.back_up(dir.path()).unwrap(), 2);
     cluster.acme = None;
-    assert!(matches!(
-        cluster.back_up(dir.path()),
-        Err(BackupError::Refused(_))
-    ));
+    assert!(matches!(cluster.back_up(dir.path()), Err(BackupError::Refused(_))));
     let mut other = Tenants::new("other");
     other.purge();
     assert!(matches!(other.back_up(dir.path()), Err(BackupError::Refused(_))));

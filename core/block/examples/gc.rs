@@ -39,18 +39,9 @@ fn main() -> Result<(), Box<dyn Error>> {
         return Ok(store.close()?);
     }
     let before = status_kib("VmRSS:")?;
-    let options = CollectOptions {
-        grace: Duration::ZERO,
-        ..CollectOptions::default()
-    };
-    let report = store.collect(
-        || (count / 100..count).map(|number| Ok(block(number).cid)),
-        options,
-    )?;
-    assert_eq!(
-        (report.deleted, report.reachable),
-        (count / 100, count - count / 100)
-    );
+    let options = CollectOptions { grace: Duration::ZERO, ..CollectOptions::default() };
+    let report = store.collect(|| (count / 100..count).map(|number| Ok(block(number).cid)), options)?;
+    assert_eq!((report.deleted, report.reachable), (count / 100, count - count / 100));
     println!("{}", status_kib("VmHWM:")? - before);
     Ok(())
 }

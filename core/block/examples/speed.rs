@@ -13,25 +13,14 @@ const LARGE: usize = 512;
 fn report(what: &str, from: Instant, clock: &Clock, count: usize, bytes: usize) {
     let secs = clock.instant().duration_since(from).as_secs_f64();
     let each = secs * 1e6 / count as f64;
-    println!(
-        "{what}: {each:.1} us each, {:.0} MiB/s",
-        bytes as f64 / secs / 1_048_576.0
-    );
+    println!("{what}: {each:.1} us each, {:.0} MiB/s", bytes as f64 / secs / 1_048_576.0);
 }
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let dir = std::env::args()
-        .nth(1)
-        .map_or_else(std::env::temp_dir, PathBuf::from)
-        .join("stead-speed");
+    let dir = std::env::args().nth(1).map_or_else(std::env::temp_dir, PathBuf::from).join("stead-speed");
     let clock = Clock::system();
     let options = LocalOptions::default();
-    let store = BlockStore::open(
-        &dir.join("blocks"),
-        &dir.join("state"),
-        options,
-        Space::new(&dir, 0),
-    )?;
+    let store = BlockStore::open(&dir.join("blocks"), &dir.join("state"), options, Space::new(&dir, 0))?;
     let mut base = vec![0; 4096];
     Rng::system().fill(&mut base);
     let small: Vec<(Cid, Bytes)> = (0..SMALL)
@@ -86,9 +75,6 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     drop(store);
     std::fs::remove_dir_all(&dir)?;
     let status = std::fs::read_to_string("/proc/self/status")?;
-    status
-        .lines()
-        .filter(|line| line.starts_with("VmHWM"))
-        .for_each(|line| println!("{line}"));
+    status.lines().filter(|line| line.starts_with("VmHWM")).for_each(|line| println!("{line}"));
     Ok(())
 }

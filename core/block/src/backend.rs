@@ -95,10 +95,7 @@ pub trait Backend: Any + Send + Sync {
     ///
     /// A node requires this of a custom backend, to recognize the storage that holds its data.
     fn claim(&self, _owner: &str) -> Result<(), BlockError> {
-        Err(BlockError::io(
-            "recording the backend's owner",
-            std::io::ErrorKind::Unsupported.into(),
-        ))
+        Err(BlockError::io("recording the backend's owner", std::io::ErrorKind::Unsupported.into()))
     }
 }
 
@@ -129,11 +126,7 @@ pub struct Properties {
 impl Properties {
     /// A backend that provides neither redundancy nor checksums.
     pub const fn new(name: &'static str) -> Self {
-        Self {
-            name,
-            redundant: false,
-            verifies_reads: false,
-        }
+        Self { name, redundant: false, verifies_reads: false }
     }
 }
 

@@ -77,13 +77,8 @@ impl CheckedFile {
         options.read(true).write(true).create(true).truncate(false);
         let data = options.open(path)?;
         let side = options.open(side_path(path))?;
-        let file = Self {
-            path: path.to_owned(),
-            data,
-            side,
-            state: RwLock::default(),
-            writing: Mutex::new(()),
-        };
+        let file =
+            Self { path: path.to_owned(), data, side, state: RwLock::default(), writing: Mutex::new(()) };
         file.load()?;
         Ok(file)
     }
@@ -124,10 +119,7 @@ impl CheckedFile {
     }
 
     fn damaged(&self, what: impl std::fmt::Display) -> io::Error {
-        io::Error::new(
-            io::ErrorKind::InvalidData,
-            format!("{} is damaged: {what}", self.path.display()),
-        )
+        io::Error::new(io::ErrorKind::InvalidData, format!("{} is damaged: {what}", self.path.display()))
     }
 
     fn load(&self) -> io::Result<()> {
@@ -143,15 +135,8 @@ impl CheckedFile {
         let mut bytes = vec![0; pages * 4];
         let have = ((self.side.metadata()?.len()).saturating_sub(PAGE as u64) as usize).min(bytes.len());
         self.side.read_exact_at(&mut bytes[..have], PAGE as u64)?;
-        let crcs = bytes
-            .chunks_exact(4)
-            .map(|b| u32::from_le_bytes([b[0], b[1], b[2], b[3]]))
-            .collect();
-        *self.state.write() = State {
-            crcs,
-            header,
-            dirty: BTreeSet::new(),
-        };
+        let crcs = bytes.chunks_exact(4).map(|b| u32::from_le_bytes([b[0], b[1], b[2], b[3]])).collect();
+        *self.state.write() = State { crcs, header, dirty: BTreeSet::new() };
         let first = self.read_page(0)?;
         if !header.contains(&crc_of(&first)) {
             return Err(self.damaged("checksum mismatch in page 0"));
@@ -168,11 +153,7 @@ impl CheckedFile {
         let mut state = self.state.write();
         for page in 1..pages {
             let bytes = self.read_page(page)?;
-            let crc = if bytes.iter().all(|b| *b == 0) {
-                0
-            } else {
-                crc_of(&bytes)
-            };
+            let crc = if bytes.iter().all(|b| *b == 0) { 0 } else { crc_of(&bytes) };
             if state.crcs[page] != crc {
                 state.crcs[page] = crc;
                 state.dirty.insert(page / PER_BLOCK);
@@ -183,9 +164,7 @@ impl CheckedFile {
 
     fn read_side_header(&self) -> io::Result<[u32; 4]> {
         let mut head = [0; 32];
-        self.side
-            .read_exact_at(&mut head, 0)
-            .map_err(|_| self.damaged("its checksum file is too short"))?;
+        self.side.read_exact_at(&mut head, 0).map_err(|_| self.damaged("its checksum file is too short"))?;
         let word = |at: usize| u32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
         if &head[..8] != MAGIC || word(28) != crc_fast::crc32_iscsi(&head[..28]) {
             return Err(self.damaged("its checksum file has no valid header"));
@@ -239,10 +218,7 @@ impl CheckedFile {
         // A write of this page may have been under way; with the writers locked out there is no doubt.
         let _quiet = self.writing.lock();
         if Self::matches(&self.state.read(), page, &self.read_page(page)?) {
-            return Err(io::Error::new(
-                io::ErrorKind::Interrupted,
-                "the page was being written",
-            ));
+            return Err(io::Error::new(io::ErrorKind::Interrupted, "the page was being written"));
         }
         Err(self.damaged(format_args!("checksum mismatch in page {page}")))
     }
@@ -252,10 +228,7 @@ impl CheckedFile {
         let mut at = 0;
         while at < out.len() {
             let position = offset + at as u64;
-            let (page, inside) = (
-                (position / PAGE as u64) as usize,
-                (position % PAGE as u64) as usize,
-            );
+            let (page, inside) = ((position / PAGE as u64) as usize, (position % PAGE as u64) as usize);
             let take = (PAGE - inside).min(out.len() - at);
             if take == PAGE {
                 self.check(page, &out[at..at + take])?;
@@ -274,10 +247,7 @@ impl CheckedFile {
         let mut at = 0;
         while at < data.len() {
             let position = offset + at as u64;
-            let (page, inside) = (
-                (position / PAGE as u64) as usize,
-                (position % PAGE as u64) as usize,
-            );
+            let (page, inside) = ((position / PAGE as u64) as usize, (position % PAGE as u64) as usize);
             let take = (PAGE - inside).min(data.len() - at);
             let crc = if take == PAGE {
                 crc_of(&data[at..at + take])
@@ -391,9 +361,7 @@ mod tests {
     fn database(path: &Path) -> Result<Database, redb::DatabaseError> {
         let file =
             CheckedFile::open(path).map_err(|e| redb::DatabaseError::Storage(redb::StorageError::Io(e)))?;
-        Database::builder()
-            .set_cache_size(64 * 1024)
-            .create_with_backend(file)
+        Database::builder().set_cache_size(64 * 1024).create_with_backend(file)
     }
 
     fn fill(db: &Database, from: u64, to: u64, quick: bool) {
@@ -500,9 +468,6 @@ mod tests {
         let path = dir.path().join("a.redb");
         fill(&database(&path).unwrap(), 0, 10, true);
         std::fs::remove_file(side_path(&path)).unwrap();
-        assert_eq!(
-            CheckedFile::open(&path).unwrap_err().kind(),
-            io::ErrorKind::InvalidData
-        );
+        assert_eq!(CheckedFile::open(&path).unwrap_err().kind(), io::ErrorKind::InvalidData);
     }
 }

@@ -108,22 +108,14 @@ impl BlockError {
 
     /// A damaged block on a backend without packs.
     pub fn damaged(cid: Cid, why: &'static str) -> Self {
-        Self::Damaged {
-            cid: Box::new(cid),
-            pack: NO_PACK,
-            offset: 0,
-            why,
-        }
+        Self::Damaged { cid: Box::new(cid), pack: NO_PACK, offset: 0, why }
     }
 
     /// Wraps a system error; a full disk or quota becomes [`BlockError::Full`].
     pub fn io(what: impl Into<String>, source: io::Error) -> Self {
         match source.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Self::Full,
-            _ => Self::Io {
-                what: what.into(),
-                source,
-            },
+            _ => Self::Io { what: what.into(), source },
         }
     }
 }

@@ -23,9 +23,7 @@ pub fn digests(blocks: &[&[u8]]) -> Vec<Digest> {
 pub fn verify_each<'a>(blocks: impl IntoIterator<Item = (&'a Cid, &'a [u8])>) -> Vec<bool> {
     let (names, blocks): (Vec<_>, Vec<_>) = blocks.into_iter().unzip();
     let pairs = names.into_iter().zip(digests(&blocks));
-    pairs
-        .map(|(cid, digest)| cids::digest(cid) == Some(digest))
-        .collect()
+    pairs.map(|(cid, digest)| cids::digest(cid) == Some(digest)).collect()
 }
 
 /// Whether a batch should be hashed without waiting for more blocks.

@@ -22,10 +22,7 @@ pub fn inline(cid: &Cid) -> Option<Bytes> {
 
 /// Whether the codec is supported.
 pub fn is_known(codec: u64) -> bool {
-    matches!(
-        codec,
-        cids::RAW | cids::DAG_PB | cids::DAG_CBOR | cids::DAG_JSON | CBOR | JSON
-    )
+    matches!(codec, cids::RAW | cids::DAG_PB | cids::DAG_CBOR | cids::DAG_JSON | CBOR | JSON)
 }
 
 /// Checks that an imported block matches its CID, and has a supported type and size.
@@ -46,10 +43,7 @@ pub fn check(cid: &Cid, bytes: &[u8]) -> Result<(), BlockError> {
 
 /// The data of a dag-cbor or dag-json block.
 pub fn data(cid: &Cid, bytes: &[u8]) -> Result<Ipld, BlockError> {
-    let not = BlockError::NotAFile {
-        cid: *cid,
-        why: "the data does not match the codec of its CID",
-    };
+    let not = BlockError::NotAFile { cid: *cid, why: "the data does not match the codec of its CID" };
     match cid.codec() {
         cids::DAG_CBOR | CBOR => serde_ipld_dagcbor::from_slice(bytes).map_err(|_| not),
         cids::DAG_JSON | JSON => serde_ipld_dagjson::from_slice(bytes).map_err(|_| not),
@@ -71,10 +65,8 @@ pub fn all_links(cid: &Cid, bytes: &Bytes) -> Result<Vec<Cid>, BlockError> {
     let mut found = Vec::new();
     match cid.codec() {
         cids::DAG_PB => {
-            let node = PbNode::decode(bytes).ok_or(BlockError::NotAFile {
-                cid: *cid,
-                why: "it is not a dag-pb node",
-            })?;
+            let node = PbNode::decode(bytes)
+                .ok_or(BlockError::NotAFile { cid: *cid, why: "it is not a dag-pb node" })?;
             found.extend(node.links.into_iter().map(|link| link.cid));
         }
         cids::DAG_CBOR | cids::DAG_JSON => data(cid, bytes)?.references(&mut found),

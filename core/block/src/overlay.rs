@@ -29,11 +29,7 @@ pub struct Overlay {
 impl Overlay {
     /// Over nothing.
     pub fn empty() -> Self {
-        Self {
-            below: None,
-            below_len: RwLock::new(0),
-            written: RwLock::default(),
-        }
+        Self { below: None, below_len: RwLock::new(0), written: RwLock::default() }
     }
 
     /// Over a database file, of which nothing is changed, and which need not be writable.
@@ -43,15 +39,8 @@ impl Overlay {
     pub fn over(path: &Path) -> io::Result<Self> {
         let below = CheckedFile::open_read(path)?;
         let len = below.len()?;
-        let written = RwLock::new(Written {
-            pages: HashMap::new(),
-            len,
-        });
-        Ok(Self {
-            below: Some(below),
-            below_len: RwLock::new(len),
-            written,
-        })
+        let written = RwLock::new(Written { pages: HashMap::new(), len });
+        Ok(Self { below: Some(below), below_len: RwLock::new(len), written })
     }
 
     fn read_below(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {

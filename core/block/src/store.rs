@@ -22,18 +22,12 @@ pub struct Block {
 impl Block {
     /// A raw block: hashes the bytes.
     pub fn raw(bytes: Bytes) -> Self {
-        Self {
-            cid: stead_event::cids::raw(&bytes),
-            bytes,
-        }
+        Self { cid: stead_event::cids::raw(&bytes), bytes }
     }
 
     /// A dag-pb block: hashes the bytes.
     pub fn dag_pb(bytes: Bytes) -> Self {
-        Self {
-            cid: stead_event::cids::dag_pb(&bytes),
-            bytes,
-        }
+        Self { cid: stead_event::cids::dag_pb(&bytes), bytes }
     }
 }
 

@@ -130,10 +130,7 @@ pub struct Durability {
 
 impl From<Redundancy> for Durability {
     fn from(redundancy: Redundancy) -> Self {
-        Self {
-            redundancy: Some(redundancy),
-            quorum: Quorum::default(),
-        }
+        Self { redundancy: Some(redundancy), quorum: Quorum::default() }
     }
 }
 
@@ -151,13 +148,8 @@ impl FromStr for Redundancy {
     fn from_str(text: &str) -> Result<Self, RedundancyError> {
         let number = |text: &str| text.trim().parse::<u8>().ok();
         let keep = match text.split_once('+') {
-            Some((k, m)) => number(k)
-                .zip(number(m))
-                .and_then(|(k, m)| Scheme::new(k, m))
-                .map(Self::Erasure),
-            None => number(text)
-                .filter(|copies| (1..=MAX_COPIES).contains(copies))
-                .map(Self::Replicas),
+            Some((k, m)) => number(k).zip(number(m)).and_then(|(k, m)| Scheme::new(k, m)).map(Self::Erasure),
+            None => number(text).filter(|copies| (1..=MAX_COPIES).contains(copies)).map(Self::Replicas),
         };
         keep.ok_or_else(|| RedundancyError(text.chars().take(40).collect()))
     }
@@ -201,10 +193,7 @@ pub struct Stripe {
 fn block(value: &impl Serialize) -> Result<Block, BlockError> {
     let bytes = serde_ipld_dagcbor::to_vec(value).map_err(|error| BlockError::Stripe(error.to_string()))?;
     let bytes = Bytes::from(bytes);
-    Ok(Block {
-        cid: cids::dag_cbor(&bytes),
-        bytes,
-    })
+    Ok(Block { cid: cids::dag_cbor(&bytes), bytes })
 }
 
 fn stripe_error(what: impl fmt::Display) -> BlockError {
@@ -228,10 +217,7 @@ impl Stripe {
         let parity: Vec<Block> = coded.into_iter().map(|piece| Block::raw(piece.into())).collect();
         let stripe = Self {
             scheme,
-            data: data
-                .iter()
-                .map(|block| (block.cid, block.bytes.len() as u64))
-                .collect(),
+            data: data.iter().map(|block| (block.cid, block.bytes.len() as u64)).collect(),
             parity: parity.iter().map(|block| block.cid).collect(),
             bytes: bytes as u64,
         };
@@ -263,12 +249,7 @@ impl Stripe {
             && stored.parity.len() == usize::from(scheme.m)
             && stored.bytes <= crate::MAX_BLOCK_BYTES as u64
             && stored.data.iter().all(|(_, bytes)| *bytes <= stored.bytes);
-        fits.then_some(Self {
-            scheme,
-            data: stored.data,
-            parity: stored.parity,
-            bytes: stored.bytes,
-        })
+        fits.then_some(Self { scheme, data: stored.data, parity: stored.parity, bytes: stored.bytes })
     }
 
     /// Its shards with their indexes: data from 0, and parity from `k`.
@@ -287,16 +268,12 @@ impl Stripe {
     /// # Errors
     /// If there are too few shards, or the result does not match its CID.
     pub fn restore(&self, wanted: &Cid, pieces: &[(usize, Bytes)]) -> Result<Bytes, BlockError> {
-        let number = self
-            .pieces()
-            .find(|(_, cid)| cid == wanted)
-            .map(|(number, _)| number);
+        let number = self.pieces().find(|(_, cid)| cid == wanted).map(|(number, _)| number);
         let number = number.ok_or_else(|| stripe_error(format!("{wanted} is not in the stripe")))?;
         let (k, bytes) = (usize::from(self.scheme.k), self.bytes as usize);
         let data = pieces.iter().filter(|(number, _)| *number < self.data.len());
-        let data: Vec<(usize, Vec<u8>)> = data
-            .map(|(number, piece)| (*number, zero_padded(piece, bytes)))
-            .collect();
+        let data: Vec<(usize, Vec<u8>)> =
+            data.map(|(number, piece)| (*number, zero_padded(piece, bytes))).collect();
         let parity = pieces.iter().filter(|(number, _)| *number >= k);
         let parity: Vec<(usize, &Bytes)> = parity.map(|(number, piece)| (number - k, piece)).collect();
         let restored = reed_solomon_simd::decode(
@@ -321,11 +298,7 @@ impl Stripe {
             }
         };
         let piece = Bytes::from(piece);
-        if cids::verify(wanted, &piece) {
-            Ok(piece)
-        } else {
-            Err(BlockError::Mismatch(*wanted))
-        }
+        if cids::verify(wanted, &piece) { Ok(piece) } else { Err(BlockError::Mismatch(*wanted)) }
     }
 }
 
@@ -352,11 +325,7 @@ fn encode<'a>(
     }
     let data_count = shards.len();
     let padded = shards.map(|shard| {
-        if shard.len() == bytes {
-            Cow::Borrowed(shard)
-        } else {
-            Cow::Owned(zero_padded(shard, bytes))
-        }
+        if shard.len() == bytes { Cow::Borrowed(shard) } else { Cow::Owned(zero_padded(shard, bytes)) }
     });
     reed_solomon_simd::encode(data_count, count, padded).map_err(stripe_error)
 }
@@ -386,14 +355,7 @@ pub fn list(scheme: Scheme, of: Vec<Cid>) -> Result<Vec<Block>, BlockError> {
     while !level.is_empty() {
         let made: Vec<Block> = level
             .chunks(MAX_LIST_LINKS)
-            .map(|of| {
-                block(&StoredStripes {
-                    version: 1,
-                    k: scheme.k,
-                    m: scheme.m,
-                    of: of.to_vec(),
-                })
-            })
+            .map(|of| block(&StoredStripes { version: 1, k: scheme.k, m: scheme.m, of: of.to_vec() }))
             .collect::<Result<_, _>>()?;
         level = match made.len() {
             1 => Vec::new(),

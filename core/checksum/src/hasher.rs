@@ -28,9 +28,9 @@ impl Hasher {
     /// Starts a checksum.
     pub fn new(algorithm: Algorithm) -> Self {
         match algorithm {
-            Algorithm::Crc32 | Algorithm::Crc32c | Algorithm::Crc64Nvme => Self::Crc(crc_fast::Digest::new(
-                crc(algorithm).unwrap_or(CrcAlgorithm::Crc64Nvme),
-            )),
+            Algorithm::Crc32 | Algorithm::Crc32c | Algorithm::Crc64Nvme => {
+                Self::Crc(crc_fast::Digest::new(crc(algorithm).unwrap_or(CrcAlgorithm::Crc64Nvme)))
+            }
             Algorithm::Md5 => Self::Md5,
             Algorithm::Sha1 => Self::Sha1(Sha1::new()),
             Algorithm::Sha256 => Self::Sha256(Sha256::new()),
@@ -89,10 +89,7 @@ impl Sum {
     pub fn of(slice: &[u8]) -> Self {
         let mut bytes = [0; 64];
         bytes[..slice.len()].copy_from_slice(slice);
-        Self {
-            bytes,
-            width: slice.len(),
-        }
+        Self { bytes, width: slice.len() }
     }
 
     /// The bytes.

@@ -44,12 +44,7 @@ pub struct RetentionArgs {
 impl RetentionArgs {
     /// Applies the options.
     pub fn over(&self, mut calendar: Option<Calendar>) -> Option<Calendar> {
-        if self
-            .keep_daily
-            .or(self.keep_weekly)
-            .or(self.keep_monthly)
-            .is_some()
-        {
+        if self.keep_daily.or(self.keep_weekly).or(self.keep_monthly).is_some() {
             let rules = calendar.get_or_insert_default();
             rules.keep_daily = self.keep_daily.unwrap_or(rules.keep_daily);
             rules.keep_weekly = self.keep_weekly.unwrap_or(rules.keep_weekly);

@@ -47,10 +47,7 @@ pub struct Confirmation {
 impl Confirmation {
     /// A command with a fixed description, in which `{ID}` stands for an argument.
     pub const fn destroys(command: &'static str, description: &'static str) -> Self {
-        Self {
-            command,
-            effect: Effect::Destroys(description),
-        }
+        Self { command, effect: Effect::Destroys(description) }
     }
 
     /// A command that moves its argument `name` to the trash. It asks only if there is no trash.
@@ -61,41 +58,27 @@ impl Confirmation {
     /// A command that also moves other resources to the trash. The template `others` follows the resource's name in
     /// the description. Declare it before the plain command.
     pub const fn trashes_along_with(command: &'static str, kind: &'static str, others: &'static str) -> Self {
-        Self {
-            command,
-            effect: Effect::Trashes(kind, others),
-        }
+        Self { command, effect: Effect::Trashes(kind, others) }
     }
 
     /// A command whose losses the node assesses.
     pub const fn assessed(command: &'static str, propose: Propose) -> Self {
-        Self {
-            command,
-            effect: Effect::Assessed(propose),
-        }
+        Self { command, effect: Effect::Assessed(propose) }
     }
 
     /// A command that learns its change only while it runs. It must obey its [`Mode`] and call [`review_losses`].
     pub const fn self_assessed(command: &'static str) -> Self {
-        Self {
-            command,
-            effect: Effect::SelfAssessed,
-        }
+        Self { command, effect: Effect::SelfAssessed }
     }
 
     /// A command whose effect depends on the data.
     pub const fn computed(command: &'static str, describe: Describe) -> Self {
-        Self {
-            command,
-            effect: Effect::Computed(describe),
-        }
+        Self { command, effect: Effect::Computed(describe) }
     }
 
     fn parts(&self) -> (std::str::Split<'static, char>, Option<&'static str>) {
-        let (words, argument) = self
-            .command
-            .split_once(" --")
-            .map_or((self.command, None), |(words, id)| (words, Some(id)));
+        let (words, argument) =
+            self.command.split_once(" --").map_or((self.command, None), |(words, id)| (words, Some(id)));
         (words.split(' '), argument)
     }
 
@@ -119,11 +102,7 @@ impl Confirmation {
         // The flag may also be a global option of a parent command.
         has_dry_run |= command.get_arguments().any(is_dry_run_flag);
         if let Some(word) = words.next() {
-            debug_assert!(
-                command.find_subcommand(word).is_some(),
-                "no command `{}`",
-                self.command
-            );
+            debug_assert!(command.find_subcommand(word).is_some(), "no command `{}`", self.command);
             return command.mut_subcommands(|child| {
                 if child.get_name() == word {
                     self.add_flags(child, words.clone(), has_dry_run)
@@ -147,16 +126,8 @@ impl Confirmation {
             Effect::Trashes(..) => "{name}",
             Effect::Computed(_) | Effect::Assessed(_) | Effect::SelfAssessed => "",
         };
-        let mut ids = template
-            .split(['{', '}'])
-            .skip(1)
-            .step_by(2)
-            .chain(self.parts().1);
-        debug_assert!(
-            ids.all(has),
-            "the confirmation of `{}` names an unknown argument",
-            self.command
-        );
+        let mut ids = template.split(['{', '}']).skip(1).step_by(2).chain(self.parts().1);
+        debug_assert!(ids.all(has), "the confirmation of `{}` names an unknown argument", self.command);
         match has(YES) {
             true => command,
             false => command.arg(
@@ -216,13 +187,7 @@ pub struct Confirmations<'a>(Vec<&'a Confirmation>);
 impl<'a> Confirmations<'a> {
     /// Collects those of the modules and of the program's own commands.
     pub fn new(modules: &'a Registry, own: &'a [Confirmation]) -> Self {
-        Self(
-            modules
-                .declared()
-                .map(|(_, declared)| declared)
-                .chain(own)
-                .collect(),
-        )
+        Self(modules.declared().map(|(_, declared)| declared).chain(own).collect())
     }
 
     /// Keeps only the confirmations of one top-level command.
@@ -232,9 +197,7 @@ impl<'a> Confirmations<'a> {
 
     /// Adds `--yes` and `--dry-run` to the commands. [`Self::check`] implements both.
     pub fn add_to(&self, program: clap::Command) -> clap::Command {
-        self.0.iter().fold(program, |program, own| {
-            own.add_flags(program, own.parts().0, false)
-        })
+        self.0.iter().fold(program, |program, own| own.add_flags(program, own.parts().0, false))
     }
 
     /// Fails unless the user confirms the command. Returns a hint to print once it has succeeded.
@@ -243,21 +206,13 @@ impl<'a> Confirmations<'a> {
     pub async fn check(&self, global: &Global, matches: &ArgMatches) -> Result<Option<String>, Failure> {
         // An earlier command of this program may have failed before it printed its document.
         output::extend_next_json(Vec::new());
-        let given = Vec::from_iter(
-            self.0
-                .iter()
-                .filter_map(|own| Some((*own, own.arguments(matches)?))),
-        );
+        let given = Vec::from_iter(self.0.iter().filter_map(|own| Some((*own, own.arguments(matches)?))));
         let Some(&(_, arguments)) = given.first() else {
             return Ok(None);
         };
-        let destructive = given
-            .iter()
-            .find(|(own, arguments)| own.is_destructive(arguments));
+        let destructive = given.iter().find(|(own, arguments)| own.is_destructive(arguments));
         let arguments = destructive.map_or(arguments, |(_, arguments)| *arguments);
-        let describe_only = given
-            .iter()
-            .any(|(_, arguments)| argument(arguments, DESCRIBE_ONLY) == "true");
+        let describe_only = given.iter().any(|(_, arguments)| argument(arguments, DESCRIBE_ONLY) == "true");
         let mode = Mode::of(arguments);
         let description = match destructive.map(|(own, _)| &own.effect) {
             None => None,
@@ -312,9 +267,7 @@ async fn assess(
     }
     let losses = losses?;
     output::extend_next_json(vec![("losses", json!(losses))]);
-    Ok(Some(
-        describe_losses(&losses).unwrap_or_else(|| NO_LOSSES.to_owned()),
-    ))
+    Ok(Some(describe_losses(&losses).unwrap_or_else(|| NO_LOSSES.to_owned())))
 }
 
 /// Replaces each `{ID}` with that argument.
@@ -341,9 +294,7 @@ async fn undo_hint(
     let days = output::count(days, "day");
     let tenant = argument(arguments, "tenant");
     let option = if tenant.is_empty() { "" } else { " --tenant " };
-    Ok(Some(format!(
-        "To undo this within {days}, run `stead trash restore {resource}{option}{tenant}`."
-    )))
+    Ok(Some(format!("To undo this within {days}, run `stead trash restore {resource}{option}{tenant}`.")))
 }
 
 /// Prints a dry run, and returns the failure that keeps the command from running.
@@ -377,17 +328,9 @@ mod tests {
             let wipe = Command::new("wipe").arg(flag.action(ArgAction::SetTrue));
             let program = Global::augment_args(Command::new("stead")).subcommand(wipe);
             let program = confirmations.add_to(program);
-            let matches = program
-                .try_get_matches_from(["stead", "wipe", "--dry-run", "--yes"])
-                .unwrap();
+            let matches = program.try_get_matches_from(["stead", "wipe", "--dry-run", "--yes"]).unwrap();
             let global = Global::from_arg_matches(&matches).unwrap();
-            assert!(
-                confirmations
-                    .check(&global, &matches)
-                    .now_or_never()
-                    .unwrap()
-                    .is_ok()
-            );
+            assert!(confirmations.check(&global, &matches).now_or_never().unwrap().is_ok());
         }
     }
 

@@ -37,11 +37,8 @@ impl Context {
         let text = std::fs::read_to_string(&path).map_err(|error| Failure::io(path.display(), &error))?;
         // The parser's message could quote the secret.
         let mut context: Self = serde_json::from_str(stead_text::strip_bom(&text)).map_err(|error| {
-            Failure::new(
-                codes::FILE,
-                format!("{} is invalid at line {}", path.display(), error.line()),
-            )
-            .next(format!("run `stead context remove {name}`, then add it again"))
+            Failure::new(codes::FILE, format!("{} is invalid at line {}", path.display(), error.line()))
+                .next(format!("run `stead context remove {name}`, then add it again"))
         })?;
         context.ca_cert = context.ca_cert.map(|file| path.with_file_name(file));
         Ok(context)
@@ -83,10 +80,7 @@ pub fn names() -> Result<Vec<String>, Failure> {
 /// The name of the default context.
 pub fn current() -> Result<String, Failure> {
     // A service account may have no accessible home directory.
-    let Some(path) = directory()
-        .ok()
-        .map(|directory| directory.join(CURRENT))
-        .filter(|path| path.exists())
+    let Some(path) = directory().ok().map(|directory| directory.join(CURRENT)).filter(|path| path.exists())
     else {
         return Ok(LOCAL.into());
     };
@@ -108,29 +102,19 @@ pub fn remove(name: &str) -> Result<(), Failure> {
     if current()? == name {
         set_current(LOCAL)?;
     }
-    let mut files = [path.with_extension("pem"), path]
-        .into_iter()
-        .filter(|file| file.exists());
+    let mut files = [path.with_extension("pem"), path].into_iter().filter(|file| file.exists());
     files
         .try_for_each(|file| std::fs::remove_file(&file).map_err(|error| Failure::io(file.display(), &error)))
 }
 
 fn directory() -> Result<PathBuf, Failure> {
-    let variable = |name| {
-        std::env::var_os(name)
-            .map(PathBuf::from)
-            .filter(|path| path.is_absolute())
-    };
+    let variable = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let base = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")?.join(".config")));
-    Ok(base
-        .ok_or_else(|| Failure::usage("contexts require HOME or XDG_CONFIG_HOME"))?
-        .join("stead/contexts"))
+    Ok(base.ok_or_else(|| Failure::usage("contexts require HOME or XDG_CONFIG_HOME"))?.join("stead/contexts"))
 }
 
 fn path(name: &str) -> Result<PathBuf, Failure> {
-    let valid = name
-        .chars()
-        .all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+    let valid = name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
     if !valid || !(1..=64).contains(&name.len()) || name == LOCAL {
         return Err(Failure::usage(format!("invalid context name {name:?}"))
             .next("use 1 to 64 letters, digits, dots, hyphens or underscores; `local` is reserved"));

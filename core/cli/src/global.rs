@@ -9,58 +9,22 @@ use std::path::PathBuf;
 #[command(next_help_heading = "Common options")]
 pub struct Global {
     /// The data directory [default: $XDG_DATA_HOME/stead, or /var/lib/stead for root]
-    #[arg(
-        long,
-        global = true,
-        value_name = "DIR",
-        env = "STEAD_DATA",
-        hide_env_values = true
-    )]
+    #[arg(long, global = true, value_name = "DIR", env = "STEAD_DATA", hide_env_values = true)]
     pub data: Option<PathBuf>,
     /// A node's API, instead of a data directory: https://HOST:PORT or http://HOST:PORT
-    #[arg(
-        long,
-        global = true,
-        value_name = "URL",
-        env = "STEAD_SERVER",
-        hide_env_values = true
-    )]
+    #[arg(long, global = true, value_name = "URL", env = "STEAD_SERVER", hide_env_values = true)]
     pub server: Option<String>,
     /// CA certificates to trust for --server, instead of the system's
-    #[arg(
-        long,
-        global = true,
-        value_name = "FILE",
-        env = "STEAD_CA_CERT",
-        hide_env_values = true
-    )]
+    #[arg(long, global = true, value_name = "FILE", env = "STEAD_CA_CERT", hide_env_values = true)]
     pub ca_cert: Option<PathBuf>,
     /// A remote cluster saved with `stead context add`
-    #[arg(
-        long,
-        global = true,
-        value_name = "NAME",
-        env = "STEAD_CONTEXT",
-        hide_env_values = true
-    )]
+    #[arg(long, global = true, value_name = "NAME", env = "STEAD_CONTEXT", hide_env_values = true)]
     pub context: Option<String>,
     /// Access key for --server
-    #[arg(
-        long,
-        global = true,
-        value_name = "KEY",
-        env = "STEAD_ACCESS_KEY",
-        hide_env_values = true
-    )]
+    #[arg(long, global = true, value_name = "KEY", env = "STEAD_ACCESS_KEY", hide_env_values = true)]
     pub access_key: Option<String>,
     /// Secret key for --server; prefer the environment variable, which other users cannot see
-    #[arg(
-        long,
-        global = true,
-        value_name = "SECRET",
-        env = "STEAD_SECRET_KEY",
-        hide_env_values = true
-    )]
+    #[arg(long, global = true, value_name = "SECRET", env = "STEAD_SECRET_KEY", hide_env_values = true)]
     pub secret_key: Option<Secret>,
     /// Print machine-readable JSON
     #[arg(long, global = true)]

@@ -104,12 +104,7 @@ pub struct Table {
 impl Table {
     /// Creates an empty table.
     pub fn new(columns: &[(&'static str, Align)]) -> Self {
-        Self {
-            columns: columns.to_vec(),
-            rows: Vec::new(),
-            empty_message: "",
-            heading_printed: false,
-        }
+        Self { columns: columns.to_vec(), rows: Vec::new(), empty_message: "", heading_printed: false }
     }
 
     /// Sets the message that an empty table prints on a terminal.
@@ -120,8 +115,7 @@ impl Table {
 
     /// Adds a row, with one cell per column.
     pub fn row(&mut self, cells: impl IntoIterator<Item = String>) {
-        self.rows
-            .push(cells.into_iter().map(|cell| escape_line(&cell)).collect());
+        self.rows.push(cells.into_iter().map(|cell| escape_line(&cell)).collect());
     }
 
     /// Prints and drops the buffered rows, so that a long listing does not stay in memory.
@@ -145,11 +139,7 @@ impl Table {
                 _ => String::new(),
             };
         }
-        let mut widths: Vec<usize> = self
-            .columns
-            .iter()
-            .map(|(name, _)| name.chars().count())
-            .collect();
+        let mut widths: Vec<usize> = self.columns.iter().map(|(name, _)| name.chars().count()).collect();
         for row in &self.rows {
             for (width, cell) in widths.iter_mut().zip(row) {
                 *width = (*width).max(cell.chars().count());
@@ -206,18 +196,11 @@ mod tests {
 
     #[test]
     fn columns_line_up_and_nothing_trails() {
-        let mut table = Table::new(&[
-            ("NAME", Align::Left),
-            ("SIZE", Align::Right),
-            ("NOTE", Align::Left),
-        ]);
+        let mut table = Table::new(&[("NAME", Align::Left), ("SIZE", Align::Right), ("NOTE", Align::Left)]);
         table.row(["a".into(), "10 B".into(), String::new()]);
         table.row(["long".into(), "1.5 MiB".into(), "x".into()]);
         for terminal in [false, true] {
-            assert_eq!(
-                table.render(terminal),
-                "NAME     SIZE  NOTE\na        10 B\nlong  1.5 MiB  x\n"
-            );
+            assert_eq!(table.render(terminal), "NAME     SIZE  NOTE\na        10 B\nlong  1.5 MiB  x\n");
         }
         (table.heading_printed, table.rows) = (true, Vec::new());
         table.row(["b".into(), "1 B".into(), String::new()]);

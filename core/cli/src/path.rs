@@ -30,23 +30,16 @@ pub fn parse_path(text: &str) -> Result<ObjectPath, Failure> {
     let path = strip_scheme(text).unwrap_or(text);
     let (bucket, key) = path.split_once('/').unwrap_or((path, ""));
     if bucket.is_empty() {
-        return Err(Failure::usage(format!(
-            "{text:?} has no bucket name: expected BUCKET/KEY"
-        )));
+        return Err(Failure::usage(format!("{text:?} has no bucket name: expected BUCKET/KEY")));
     }
-    Ok(ObjectPath {
-        bucket: bucket.to_owned(),
-        key: key.to_owned(),
-    })
+    Ok(ObjectPath { bucket: bucket.to_owned(), key: key.to_owned() })
 }
 
 /// Parses a bucket and a key, which must not be empty.
 pub fn object(text: &str) -> Result<ObjectPath, Failure> {
     let path = parse_path(text)?;
     if path.key.is_empty() {
-        return Err(Failure::usage(format!(
-            "{text:?} has no object key: expected BUCKET/KEY"
-        )));
+        return Err(Failure::usage(format!("{text:?} has no object key: expected BUCKET/KEY")));
     }
     Ok(path)
 }
@@ -57,10 +50,7 @@ mod tests {
 
     #[test]
     fn paths_are_split_into_bucket_and_key() {
-        let of = |bucket: &str, key: &str| ObjectPath {
-            bucket: bucket.into(),
-            key: key.into(),
-        };
+        let of = |bucket: &str, key: &str| ObjectPath { bucket: bucket.into(), key: key.into() };
         assert_eq!(object("b/k/e y").unwrap(), of("b", "k/e y"));
         assert_eq!(object("s3://b//k").unwrap(), of("b", "/k"));
         assert_eq!(parse_path("stead:b").unwrap(), of("b", ""));

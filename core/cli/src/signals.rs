@@ -17,10 +17,7 @@ pub struct StopSignals {
 impl StopSignals {
     /// Starts to listen. The signals no longer end the process.
     pub fn listen() -> Result<Self, Failure> {
-        Ok(Self {
-            interrupt: listen(SignalKind::interrupt())?,
-            terminate: listen(SignalKind::terminate())?,
-        })
+        Ok(Self { interrupt: listen(SignalKind::interrupt())?, terminate: listen(SignalKind::terminate())? })
     }
 
     /// Waits for a signal and returns its name.

@@ -7,8 +7,7 @@ use stead_runtime::Clock;
 
 /// Converts `--at` to a log position or an RFC 3339 time, which the API accepts.
 pub fn at(text: Option<&str>) -> Result<Option<String>, Failure> {
-    text.map(|text| parse(text, Timestamp::from_micros(Clock::system().now_micros())))
-        .transpose()
+    text.map(|text| parse(text, Timestamp::from_micros(Clock::system().now_micros()))).transpose()
 }
 
 fn parse(text: &str, now: Timestamp) -> Result<String, Failure> {
@@ -17,9 +16,7 @@ fn parse(text: &str, now: Timestamp) -> Result<String, Failure> {
         return Ok(position.to_string());
     }
     if let Some(ago) = span(text) {
-        return Ok(now
-            .plus_secs(-i64::try_from(ago.as_secs()).unwrap_or(i64::MAX))
-            .to_string());
+        return Ok(now.plus_secs(-i64::try_from(ago.as_secs()).unwrap_or(i64::MAX)).to_string());
     }
     // A date without a time means the end of that day, or now if it is today.
     let day = |hour: &str| format!("{text}T{hour}Z").parse::<Timestamp>();
@@ -51,9 +48,7 @@ pub fn duration(text: &str) -> Result<Duration, Failure> {
 
 /// A duration in whole seconds.
 fn span(text: &str) -> Option<Duration> {
-    stead_units::parse_duration(text)
-        .ok()
-        .filter(|duration| duration.subsec_nanos() == 0)
+    stead_units::parse_duration(text).ok().filter(|duration| duration.subsec_nanos() == 0)
 }
 
 #[cfg(test)]

@@ -36,10 +36,7 @@ pub struct Client {
 impl Client {
     /// Creates a client that uses this transport.
     pub fn new(transport: Arc<dyn Transport>) -> Self {
-        Self {
-            transport,
-            headers: HeaderMap::new(),
-        }
+        Self { transport, headers: HeaderMap::new() }
     }
 
     /// Connects to a node's Unix socket, `<data>/stead.sock`.
@@ -180,10 +177,7 @@ async fn refusal(response: Response<ResponseBody>) -> Error {
     if response.headers().contains_key(stead_net::tls::REQUIRED_HEADER) {
         return Error::Invalid("the node requires TLS: use an https:// URL".into());
     }
-    match read_bytes(response)
-        .await
-        .map(|bytes| serde_json::from_slice::<Problem>(&bytes))
-    {
+    match read_bytes(response).await.map(|bytes| serde_json::from_slice::<Problem>(&bytes)) {
         Ok(Ok(problem)) => Error::Refused(Box::new(problem)),
         _ => Error::InvalidResponse(match status.as_u16() {
             413 => format!("a proxy refused the request with {status}: raise its limit on request bodies"),

@@ -33,11 +33,7 @@ impl Connections {
             Address::Socket(path) => Endpoint::Unix(path.clone()),
             Address::Tcp(server, _) => Endpoint::Tcp(server.clone()),
         };
-        Self {
-            address,
-            clock: Clock::system(),
-            client: HttpClient::new(endpoint, Tasks::new()),
-        }
+        Self { address, clock: Clock::system(), client: HttpClient::new(endpoint, Tasks::new()) }
     }
 
     /// Checks that the node accepts a connection.
@@ -99,11 +95,7 @@ impl Transport for Connections {
 /// Reads a small body to hash it, and puts it back.
 async fn hash_body(request: &mut Request<Body>) -> Result<String, Error> {
     let body = std::mem::replace(request.body_mut(), crate::empty());
-    let bytes = body
-        .collect()
-        .await
-        .map_err(|e| Error::Source(e.to_string()))?
-        .to_bytes();
+    let bytes = body.collect().await.map_err(|e| Error::Source(e.to_string()))?.to_bytes();
     let hash = cids::digest(&cids::raw(&bytes)).unwrap_or_default();
     *request.body_mut() = crate::bytes_body(bytes);
     Ok(hex::encode(hash))

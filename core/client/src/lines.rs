@@ -14,10 +14,7 @@ pub struct LineReader {
 impl LineReader {
     /// Takes the body of a response.
     pub fn new(response: Response<ResponseBody>) -> Self {
-        Self {
-            body: response.into_body(),
-            buffer: BytesMut::new(),
-        }
+        Self { body: response.into_body(), buffer: BytesMut::new() }
     }
 
     /// The next line, without its line feed; `None` at the end.

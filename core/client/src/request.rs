@@ -17,11 +17,7 @@ use std::fmt;
 pub type Body = BoxBody<Bytes, BodyError>;
 
 /// Everything except the unreserved characters of RFC 3986 §2.3.
-const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'_')
-    .remove(b'.')
-    .remove(b'~');
+const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 /// Object keys also keep their slashes.
 const KEY: &AsciiSet = &SEGMENT.remove(b'/');
 
@@ -35,10 +31,7 @@ pub struct Url {
 impl Url {
     /// Starts from a path that needs no encoding, such as `/api/v1/status`.
     pub fn new(endpoint: &str) -> Self {
-        Self {
-            path: endpoint.to_owned(),
-            query: String::new(),
-        }
+        Self { path: endpoint.to_owned(), query: String::new() }
     }
 
     /// Adds a segment.
@@ -78,11 +71,7 @@ impl Url {
 impl fmt::Display for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.path)?;
-        if self.query.is_empty() {
-            Ok(())
-        } else {
-            write!(f, "?{}", self.query)
-        }
+        if self.query.is_empty() { Ok(()) } else { write!(f, "?{}", self.query) }
     }
 }
 
@@ -99,9 +88,7 @@ pub fn request(method: Method, url: &Url, body: Body) -> Result<Request<Body>, E
 pub fn json_request(method: Method, url: &Url, value: &impl Serialize) -> Result<Request<Body>, Error> {
     let text = serde_json::to_vec(value).map_err(|e| Error::Invalid(e.to_string()))?;
     let mut request = request(method, url, bytes_body(text.into()))?;
-    request
-        .headers_mut()
-        .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     Ok(request)
 }
 
@@ -120,9 +107,7 @@ pub fn streamed<S>(stream: S) -> Body
 where
     S: Stream<Item = std::io::Result<Bytes>> + Send + Sync + 'static,
 {
-    BodyExt::boxed(StreamBody::new(
-        stream.map_ok(Frame::data).map_err(BodyError::from),
-    ))
+    BodyExt::boxed(StreamBody::new(stream.map_ok(Frame::data).map_err(BodyError::from)))
 }
 
 #[cfg(test)]
@@ -131,14 +116,8 @@ mod tests {
 
     #[test]
     fn segments_and_parameters_are_percent_encoded() {
-        let url = Url::new("/api/v1/objects")
-            .segment("b")
-            .key("a b/ü?#%..")
-            .with("at", "1&2")
-            .maybe("x", None);
-        assert_eq!(
-            url.to_string(),
-            "/api/v1/objects/b/a%20b/%C3%BC%3F%23%25..?at=1%262"
-        );
+        let url =
+            Url::new("/api/v1/objects").segment("b").key("a b/ü?#%..").with("at", "1&2").maybe("x", None);
+        assert_eq!(url.to_string(), "/api/v1/objects/b/a%20b/%C3%BC%3F%23%25..?at=1%262");
     }
 }

@@ -18,10 +18,7 @@ impl std::fmt::Debug for Key {
 impl Key {
     /// Creates a key from its id and secret.
     pub fn new(access_key: &str, secret: &str) -> Self {
-        Self {
-            access_key: access_key.to_owned(),
-            secret: secret.to_owned(),
-        }
+        Self { access_key: access_key.to_owned(), secret: secret.to_owned() }
     }
 
     pub(crate) fn signer(&self) -> Signer {

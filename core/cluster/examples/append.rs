@@ -34,10 +34,7 @@ impl Machine for Trivial {
                 self.seq += 1;
                 let until = Instant::now() + self.work;
                 while Instant::now() < until {}
-                outcomes.push(Ok(Appended {
-                    first: self.seq,
-                    last: self.seq,
-                }));
+                outcomes.push(Ok(Appended { first: self.seq, last: self.seq }));
             }
             answers.push(outcomes);
         }
@@ -52,10 +49,7 @@ impl Machine for Trivial {
 fn append(n: u64, block: &bytes::Bytes) -> Append {
     let mut random = [0; 10];
     random[2..].copy_from_slice(&n.to_be_bytes());
-    let via = body::Via {
-        protocol: "s3".into(),
-        ..Default::default()
-    };
+    let via = body::Via { protocol: "s3".into(), ..Default::default() };
     Append {
         node: None,
         tenant: Tenant::main(),
@@ -63,11 +57,7 @@ fn append(n: u64, block: &bytes::Bytes) -> Append {
         events: vec![Draft {
             actor: Principal("ana".into()),
             at: Timestamp::from_micros(0),
-            body: Body::BucketCreated(body::BucketCreated {
-                owner: None,
-                bucket: n.to_string(),
-                via,
-            }),
+            body: Body::BucketCreated(body::BucketCreated { owner: None, bucket: n.to_string(), via }),
             cause: None,
             id: EventId::new(0, random),
         }],
@@ -97,15 +87,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         stead_runtime::Mirror::NONE,
     );
     let begun = Instant::now();
-    let log = start(
-        options,
-        Box::new(Trivial {
-            work,
-            ..Trivial::default()
-        }),
-        None,
-    )
-    .await?;
+    let log = start(options, Box::new(Trivial { work, ..Trivial::default() }), None).await?;
     println!("ready after {:?}", begun.elapsed());
     let block = bytes::Bytes::from(vec![7; bytes]);
     let (count, micros) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));

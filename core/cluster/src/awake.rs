@@ -51,9 +51,7 @@ mod tests {
         let time = ManualTime::new(1_800_000_000_000_000);
         let mut options = options(dir.path());
         options.clock = Clock::from_source(time.clone());
-        let log = start(options, Box::new(Fake::default()), None)
-            .await
-            .expect("starts");
+        let log = start(options, Box::new(Fake::default()), None).await.expect("starts");
         assert!(log.consensus.awake.since_confirmed());
         time.sleep(Duration::from_secs(2));
         assert!(!log.consensus.awake.since_confirmed());

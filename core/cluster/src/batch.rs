@@ -41,18 +41,12 @@ impl Batch {
             cbor.extend_from_slice(&item.cbor);
             appends.push(item.append);
         }
-        Self {
-            cbor: cbor.into(),
-            decoded: Arc::new(Mutex::new(Some(appends))),
-        }
+        Self { cbor: cbor.into(), decoded: Arc::new(Mutex::new(Some(appends))) }
     }
 
     /// From its stored form; decoded when it is needed.
     pub(crate) fn from_cbor(cbor: Bytes) -> Self {
-        Self {
-            cbor,
-            decoded: Arc::default(),
-        }
+        Self { cbor, decoded: Arc::default() }
     }
 
     /// The stored form.
@@ -88,9 +82,7 @@ fn array_head(items: u64, into: &mut Vec<u8>) {
 
 /// Encodes one append as DAG-CBOR.
 pub(crate) fn encode(append: &Append) -> Result<Bytes, String> {
-    serde_ipld_dagcbor::to_vec(append)
-        .map(Bytes::from)
-        .map_err(|error| error.to_string())
+    serde_ipld_dagcbor::to_vec(append).map(Bytes::from).map_err(|error| error.to_string())
 }
 
 impl fmt::Debug for Batch {
@@ -132,19 +124,12 @@ mod tests {
     fn blocks_are_cbor_byte_strings_and_joined_appends_decode() {
         for count in [1_usize, 23, 24, 255, 256] {
             let appends: Vec<_> = (0..count).map(|n| append(n as u64, 4096)).collect();
-            let items = appends.iter().map(|append| Encoded {
-                append: append.clone(),
-                cbor: encode(append).expect("encodes"),
-            });
+            let items = appends
+                .iter()
+                .map(|append| Encoded { append: append.clone(), cbor: encode(append).expect("encodes") });
             let batch = Batch::join(items.collect());
-            assert!(
-                batch.cbor().len() < count * (4096 + 600),
-                "bytes are not arrays of numbers"
-            );
-            assert_eq!(
-                batch.cbor()[..],
-                serde_ipld_dagcbor::to_vec(&appends).expect("encodes")[..]
-            );
+            assert!(batch.cbor().len() < count * (4096 + 600), "bytes are not arrays of numbers");
+            assert_eq!(batch.cbor()[..], serde_ipld_dagcbor::to_vec(&appends).expect("encodes")[..]);
             assert_eq!(batch.take().expect("was put in"), appends);
             assert_eq!(batch.take().expect("decodes"), appends);
         }

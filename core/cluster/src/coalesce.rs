@@ -55,11 +55,7 @@ mod tests {
         let answers = join_all([0, 1, 2, 3, 11, 12].map(late)).await;
         assert_eq!(answers, [0, 1, 1, 1, 2, 2].map(Some));
         // One who gives up leaves the question to the next.
-        assert!(
-            tokio::time::timeout(Duration::from_millis(1), common.get(ask))
-                .await
-                .is_err()
-        );
+        assert!(tokio::time::timeout(Duration::from_millis(1), common.get(ask)).await.is_err());
         assert_eq!(common.get(ask).await, Some(4));
     }
 }

@@ -18,11 +18,7 @@ pub(crate) type Nonce = [u8; 32];
 
 /// The joiner's commitment to its nonce.
 pub(crate) fn commitment(nonce: &Nonce) -> [u8; 32] {
-    Sha256::new()
-        .chain_update(b"stead join commitment")
-        .chain_update(nonce)
-        .finalize()
-        .into()
+    Sha256::new().chain_update(b"stead join commitment").chain_update(nonce).finalize().into()
 }
 
 /// The code that both sides show.
@@ -42,10 +38,7 @@ pub(crate) fn code((joiner, drawn): (&NodeId, &Nonce), (member, answered): (&Nod
 
 /// A code as it is compared: as it is typed on a telephone's keyboard, too.
 pub(crate) fn plain(code: &str) -> String {
-    code.chars()
-        .filter(char::is_ascii_alphanumeric)
-        .map(|letter| letter.to_ascii_uppercase())
-        .collect()
+    code.chars().filter(char::is_ascii_alphanumeric).map(|letter| letter.to_ascii_uppercase()).collect()
 }
 
 #[cfg(test)]

@@ -16,21 +16,13 @@ pub(crate) fn vote_out(vote: &Vote) -> WireVote {
 }
 
 pub(crate) fn vote_in((term, node, committed): WireVote) -> Vote {
-    if committed {
-        Vote::new_committed(term, node)
-    } else {
-        Vote::new(term, node)
-    }
+    if committed { Vote::new_committed(term, node) } else { Vote::new(term, node) }
 }
 
 pub(crate) fn append_out(request: &AppendEntriesRequest<TypeConfig>) -> io::Result<AppendEntries> {
     let entries = request.entries.iter().map(|entry| {
         let (kind, body) = wal::entry_to_wire(entry)?;
-        Ok(WireEntry {
-            id: id_out(&entry.log_id),
-            kind,
-            body,
-        })
+        Ok(WireEntry { id: id_out(&entry.log_id), kind, body })
     });
     Ok(AppendEntries {
         vote: vote_out(&request.vote),

@@ -64,28 +64,13 @@ pub(crate) fn announce(
 ) -> Result<Option<Announced>, ClusterError> {
     let reachable = |address: &&SocketAddr| !address.ip().is_loopback() && !address.ip().is_unspecified();
     let ips: Vec<IpAddr> = addresses.iter().filter(reachable).map(SocketAddr::ip).collect();
-    let Some(port) = addresses
-        .first()
-        .map(SocketAddr::port)
-        .filter(|_| !ips.is_empty())
-    else {
+    let Some(port) = addresses.first().map(SocketAddr::port).filter(|_| !ips.is_empty()) else {
         return Ok(None);
     };
     let short = node.short();
-    let text = [
-        ("key", node.0.as_str()),
-        ("cluster", cluster.0.as_str()),
-        ("name", label),
-    ];
+    let text = [("key", node.0.as_str()), ("cluster", cluster.0.as_str()), ("name", label)];
     let host = format!("stead-{short}.local.");
-    let info = ServiceInfo::new(
-        SERVICE,
-        &format!("stead {short}"),
-        &host,
-        &ips[..],
-        port,
-        &text[..],
-    );
+    let info = ServiceInfo::new(SERVICE, &format!("stead {short}"), &host, &ips[..], port, &text[..]);
     let daemon = ServiceDaemon::new().map_err(failed)?;
     daemon.register(info.map_err(failed)?).map_err(failed)?;
     Ok(Some(Announced(daemon)))
@@ -109,10 +94,7 @@ fn nearby(service: &ResolvedService) -> Option<Nearby> {
     let ips = service.get_addresses().iter().map(mdns_sd::ScopedIp::to_ip_addr);
     // A link-local address means nothing without the interface that it was seen on.
     let global = |ip: &IpAddr| !matches!(ip, IpAddr::V6(v6) if v6.is_unicast_link_local());
-    let addresses: Vec<SocketAddr> = ips
-        .filter(global)
-        .map(|ip| (ip, service.get_port()).into())
-        .collect();
+    let addresses: Vec<SocketAddr> = ips.filter(global).map(|ip| (ip, service.get_port()).into()).collect();
     (!addresses.is_empty()).then_some(Nearby {
         ticket: Ticket { node, addresses },
         label: text("name").unwrap_or_default(),

@@ -102,10 +102,7 @@ mod tests {
     fn that_nobody_leads_is_the_same_whoever_says_it() {
         let said = ClusterError::NoLeader("too few voters answer".into()).to_string();
         let heard = ClusterError::answered(said);
-        assert!(
-            matches!(&heard, ClusterError::NoLeader(why) if why == "too few voters answer"),
-            "{heard:?}"
-        );
+        assert!(matches!(&heard, ClusterError::NoLeader(why) if why == "too few voters answer"), "{heard:?}");
         let refused = ClusterError::answered("this is the only node".into());
         assert!(matches!(refused, ClusterError::Refused(_)), "{refused:?}");
     }

@@ -36,10 +36,7 @@ impl<'de> Deserializer<'de> for Names {
 fn check<T: DeserializeOwned>(released: &str) {
     let names = T::deserialize(Names).err().unwrap().to_string();
     for name in released.split(' ') {
-        assert!(
-            names.split(' ').any(|found| found == name),
-            "{name} is not in: {names}"
-        );
+        assert!(names.split(' ').any(|found| found == name), "{name} is not in: {names}");
     }
 }
 

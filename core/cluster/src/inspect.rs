@@ -47,9 +47,6 @@ impl StoppedNode {
                 classes: Arc::new(classes()),
             }))
         });
-        Ok(Self {
-            placement,
-            wal_blocks: known.unapplied.blocks,
-        })
+        Ok(Self { placement, wal_blocks: known.unapplied.blocks })
     }
 }

@@ -75,10 +75,7 @@ fn heard(line: &str, at: SocketAddr) -> Option<Nearby> {
     let (cluster, name) = more.split_once(" name=")?;
     let key = NodeId(key.to_owned()).public_key()?;
     Some(Nearby {
-        ticket: Ticket {
-            node: NodeId::from_public_key(&key),
-            addresses: vec![at],
-        },
+        ticket: Ticket { node: NodeId::from_public_key(&key), addresses: vec![at] },
         label: name.to_owned(),
         cluster: cluster.to_owned(),
     })
@@ -172,14 +169,8 @@ mod tests {
         let ((node, cluster), at) = (names(), SocketAddr::new(HERE, 7305));
         let said = line(&node, "my old\n name=server", &cluster);
         let found = heard(&said, at).expect("a member says it");
-        assert_eq!(
-            (found.ticket.node, found.ticket.addresses),
-            (node.clone(), vec![at])
-        );
-        assert_eq!(
-            (found.label.as_str(), found.cluster),
-            ("my old name=server", cluster.0.clone())
-        );
+        assert_eq!((found.ticket.node, found.ticket.addresses), (node.clone(), vec![at]));
+        assert_eq!((found.label.as_str(), found.cluster), ("my old name=server", cluster.0.clone()));
         for cut in 0..said.len() {
             assert!(heard(&said[..cut], at).is_none(), "{cut}");
         }
@@ -225,11 +216,7 @@ mod tests {
             while stream.write_all(&[b'x'; 65_536]).await.is_ok() {}
         });
         let (new, joining) = listening().await;
-        tasks.spawn(
-            TaskKind::Connection,
-            "new",
-            say(new, || None, tasks.shutdown_signal()),
-        );
+        tasks.spawn(TaskKind::Connection, "new", say(new, || None, tasks.shutdown_signal()));
         for at in [waiting, shouting, joining] {
             let found = find_at(at, HERE).await;
             assert!(matches!(found, Err(NotFound::Stranger { .. })), "{found:?}");

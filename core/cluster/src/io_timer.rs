@@ -19,20 +19,12 @@ impl IoTimer {
     pub fn start(&self) -> Operation {
         let started = Instant::now();
         self.0.lock().push(started);
-        Operation {
-            timer: self.clone(),
-            started,
-        }
+        Operation { timer: self.clone(), started }
     }
 
     /// The age of the oldest running operation, or zero.
     pub fn longest(&self) -> Duration {
-        self.0
-            .lock()
-            .iter()
-            .map(Instant::elapsed)
-            .max()
-            .unwrap_or_default()
+        self.0.lock().iter().map(Instant::elapsed).max().unwrap_or_default()
     }
 }
 

@@ -138,9 +138,7 @@ pub fn join<'a>(
         let endpoint = Endpoint::new(mesh.clone());
         if *mesh.own() == ticket.node {
             mesh.close().await;
-            return Err(ClusterError::Refused(
-                "a node cannot join with its own ticket".into(),
-            ));
+            return Err(ClusterError::Refused("a node cannot join with its own ticket".into()));
         }
         mesh.learn(&ticket.node, ticket.addresses.iter().copied());
         let message = JoinRequest {
@@ -160,12 +158,7 @@ pub fn join<'a>(
                 return Err(error);
             }
         };
-        Ok(Joined {
-            number: grant.number,
-            endpoint,
-            secrets: grant.secrets,
-            members: grant.members,
-        })
+        Ok(Joined { number: grant.number, endpoint, secrets: grant.secrets, members: grant.members })
     })
 }
 
@@ -204,9 +197,7 @@ async fn wait_for_grant(
                 }
             }
             Ok(other) => {
-                return Err(ClusterError::Mesh(format!(
-                    "unexpected response from {member}: {other:?}"
-                )));
+                return Err(ClusterError::Mesh(format!("unexpected response from {member}: {other:?}")));
             }
             Err(MeshError::Refused { why, .. }) => return Err(ClusterError::Refused(why)),
             Err(error) => {
@@ -241,12 +232,7 @@ impl Joins {
             return Reply::Refused("too many pending join requests".into());
         }
         let answered = rng.bytes();
-        met.push(NonceExchange {
-            node: node.clone(),
-            commitment,
-            answered,
-            at: Instant::now(),
-        });
+        met.push(NonceExchange { node: node.clone(), commitment, answered, at: Instant::now() });
         Reply::Met(Bytes::copy_from_slice(&answered))
     }
 
@@ -265,14 +251,8 @@ impl Joins {
         let mut requests = self.requests.lock();
         requests.retain(|request| request.asked.elapsed() < FORGET);
         let open = requests.iter().filter(|request| request.is_open());
-        open.map(|request| {
-            (
-                request.node.clone(),
-                request.message.label.clone(),
-                request.code.clone(),
-            )
-        })
-        .collect()
+        open.map(|request| (request.node.clone(), request.message.label.clone(), request.code.clone()))
+            .collect()
     }
 
     /// Registers or refreshes a request, and returns a receiver for the decision.
@@ -300,13 +280,7 @@ impl Joins {
             return Err(Reply::Refused("too many pending join requests".into()));
         }
         let (decided, watched) = watch::channel(None);
-        requests.push(JoinEntry {
-            node: node.clone(),
-            message,
-            code,
-            asked: Instant::now(),
-            decided,
-        });
+        requests.push(JoinEntry { node: node.clone(), message, code, asked: Instant::now(), decided });
         Ok(watched)
     }
 

@@ -90,9 +90,7 @@ pub(crate) fn with_members(
     let members = membership.as_ref().map(members_of).unwrap_or_default();
     // A new leader first writes an entry, so a later term means that an entry is missing here.
     let last = log.last().into_iter().chain(durable).map(|id| term(&id)).max();
-    let later = log
-        .vote()
-        .filter(|vote| vote.committed && Some(vote.leader_id.term) > last);
+    let later = log.vote().filter(|vote| vote.committed && Some(vote.leader_id.term) > last);
     let leader = later.and_then(|vote| members.get(&vote.leader_id.voted_for));
     let newer = leader.map(|leader| leader.node.clone());
     let known = LastKnown {
@@ -101,12 +99,7 @@ pub(crate) fn with_members(
         unapplied: counting.unapplied(),
     };
     let records = membership.iter().flat_map(|membership| membership.nodes());
-    Ok((
-        known,
-        records
-            .map(|(number, member)| (*number, member.clone()))
-            .collect(),
-    ))
+    Ok((known, records.map(|(number, member)| (*number, member.clone())).collect()))
 }
 
 pub(crate) fn options(dir: &Path, durable: Option<LogId>) -> WalOptions {
@@ -149,13 +142,7 @@ struct EventCounter<'a> {
 
 impl<'a> EventCounter<'a> {
     fn new(ends: &'a BTreeMap<Tenant, EventId>, decided: u64) -> Self {
-        Self {
-            ends,
-            decided,
-            events: BTreeMap::new(),
-            uncommitted: 0,
-            blocks: HashSet::new(),
-        }
+        Self { ends, decided, events: BTreeMap::new(), uncommitted: 0, blocks: HashSet::new() }
     }
 
     fn take(&mut self, index: u64, append: &Append) {
@@ -194,10 +181,8 @@ mod tests {
 
     /// Counts the unapplied work. Entries 0 to 5 hold one append each, and the log has those up to `end`.
     fn unapplied(end: Option<u64>, decided: u64) -> (u64, u64) {
-        let ends: BTreeMap<Tenant, EventId> = end
-            .map(|end| (Tenant::main(), event_id(end)))
-            .into_iter()
-            .collect();
+        let ends: BTreeMap<Tenant, EventId> =
+            end.map(|end| (Tenant::main(), event_id(end))).into_iter().collect();
         let mut counting = EventCounter::new(&ends, decided);
         for index in 0..6 {
             counting.take(index, &append(index, 10));
@@ -237,16 +222,10 @@ mod tests {
     #[tokio::test]
     async fn members_are_known_and_who_has_led_since() {
         let dir = tempfile::tempdir().expect("a directory");
-        let member = |name: &str| Member {
-            name: name.into(),
-            ..Member::default()
-        };
+        let member = |name: &str| Member { name: name.into(), ..Member::default() };
         let nodes = BTreeMap::from([(1_u64, member("a")), (2, member("b")), (3, member("c"))]);
         let membership = Membership::new(vec![BTreeSet::from([1, 2])], nodes).expect("fits");
-        let entry = Entry {
-            log_id: log_id(1, 0),
-            payload: Payload::Membership(membership),
-        };
+        let entry = Entry { log_id: log_id(1, 0), payload: Payload::Membership(membership) };
         let wal = Wal::open(options(dir.path(), None)).expect("opens");
         done(|done| wal.append([entry], done).expect("is taken")).await;
         let known = |own: &str| {

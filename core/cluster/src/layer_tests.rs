@@ -13,10 +13,7 @@ fn source(path: &Path, depth: usize) -> String {
         return String::new();
     }
     if path.is_dir() {
-        return fs::read_dir(path)
-            .unwrap()
-            .map(|entry| source(&entry.unwrap().path(), depth + 1))
-            .collect();
+        return fs::read_dir(path).unwrap().map(|entry| source(&entry.unwrap().path(), depth + 1)).collect();
     }
     let text = fs::read_to_string(path).unwrap();
     let lines = text.lines().take_while(|line| *line != "mod tests {");
@@ -25,8 +22,7 @@ fn source(path: &Path, depth: usize) -> String {
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|c: char| !c.is_alphanumeric() && c != '_')
-        .filter(|word| !word.is_empty())
+    text.split(|c: char| !c.is_alphanumeric() && c != '_').filter(|word| !word.is_empty())
 }
 
 /// The modules that `code` names, directly or through a re-export in `lib.rs`.
@@ -38,10 +34,7 @@ fn imports(code: &str) -> BTreeSet<String> {
     let module = |name| {
         let mut exports = include_str!("lib.rs").split("pub use ").skip(1);
         let export = exports.find(|export| words(export.split(';').next().unwrap()).any(|word| word == name));
-        export
-            .and_then(|export| words(export).next())
-            .unwrap_or(name)
-            .to_owned()
+        export.and_then(|export| words(export).next()).unwrap_or(name).to_owned()
     };
     names.map(module).collect()
 }
@@ -51,9 +44,7 @@ fn cycles(mut graph: Graph) -> Graph {
     loop {
         let before = graph.clone();
         graph.retain(|module, imports| {
-            imports
-                .iter()
-                .any(|import| import != module && before.contains_key(import))
+            imports.iter().any(|import| import != module && before.contains_key(import))
         });
         if graph.len() == before.len() {
             return graph;
@@ -67,10 +58,7 @@ fn modules_form_no_import_cycle() {
     for entry in fs::read_dir("src").unwrap() {
         let path = entry.unwrap().path();
         let module = path.file_stem().unwrap().to_str().unwrap().to_owned();
-        graph
-            .entry(module)
-            .or_default()
-            .extend(imports(&source(&path, 1)));
+        graph.entry(module).or_default().extend(imports(&source(&path, 1)));
     }
     assert_eq!(cycles(graph.clone()), Graph::new());
 

@@ -19,10 +19,7 @@ pub(crate) struct TaskScope {
 
 impl TaskScope {
     pub fn new(tasks: Tasks) -> Self {
-        Self {
-            tasks,
-            cancelled: watch::Sender::new(false),
-        }
+        Self { tasks, cancelled: watch::Sender::new(false) }
     }
 
     /// The node's task list.
@@ -49,10 +46,7 @@ impl TaskScope {
     /// Cancels all current and future tasks, and waits until they are dropped.
     pub async fn cancel(&self) {
         self.cancelled.send_replace(true);
-        if tokio::time::timeout(CANCEL_TIMEOUT, self.cancelled.closed())
-            .await
-            .is_err()
-        {
+        if tokio::time::timeout(CANCEL_TIMEOUT, self.cancelled.closed()).await.is_err() {
             tracing::warn!("a cluster task did not stop in time");
         }
     }

@@ -128,10 +128,7 @@ pub(crate) fn read_marker(marker: &Marker) -> Result<Option<(LogId, StoredMember
 
 fn marker(applied: &LogId, membership: &StoredMembership) -> Marker {
     // Raft counts from zero, a marker from one: zero is "before the first".
-    Marker {
-        index: applied.index + 1,
-        driver: DriverState::new(applied, membership).encode().into(),
-    }
+    Marker { index: applied.index + 1, driver: DriverState::new(applied, membership).encode().into() }
 }
 
 fn event_count(heads: &[(Tenant, Position)], purged: &AtomicU64) -> u64 {
@@ -158,10 +155,7 @@ impl MachineThread {
             events: event_count(&heads, &purged_events),
             heads,
             applied: durable.as_ref().map(|(id, _)| *id),
-            membership: durable
-                .as_ref()
-                .map(|(_, membership)| membership.clone())
-                .unwrap_or_default(),
+            membership: durable.as_ref().map(|(_, membership)| membership.clone()).unwrap_or_default(),
             durable,
         }));
         let (stalled, stopping) = (Arc::<AtomicBool>::default(), Arc::<AtomicBool>::default());
@@ -239,11 +233,7 @@ impl MachineThread {
         };
         let mut has_views = false;
         if own.values().all(|position| *position == 0) {
-            match self
-                .stage_views(&*source, &from)
-                .await
-                .inspect(|()| has_views = true)
-            {
+            match self.stage_views(&*source, &from).await.inspect(|()| has_views = true) {
                 Ok(()) => tracing::info!("received a snapshot of the views"),
                 Err(error) => tracing::info!(%error, "no view snapshot is available; folding the log"),
             }
@@ -251,11 +241,7 @@ impl MachineThread {
         source.prepare(&from, has_views).await?;
         let (feed, lines) = sync_channel(2);
         let (done, taken) = oneshot::channel();
-        let takeover = SnapshotInstall {
-            lines,
-            applied,
-            membership,
-        };
+        let takeover = SnapshotInstall { lines, applied, membership };
         self.jobs.send(Job::Adopt(takeover, done)).map_err(|_| gone())?;
         let wanted: Vec<(Tenant, Position, Position)> = content
             .heads
@@ -277,10 +263,7 @@ impl MachineThread {
     /// Makes everything applied so far durable.
     pub async fn checkpoint(&self) -> Result<Marker, MachineError> {
         let (done, made) = oneshot::channel();
-        let lost = || MachineError::Io {
-            what: "cannot write a checkpoint".into(),
-            source: gone(),
-        };
+        let lost = || MachineError::Io { what: "cannot write a checkpoint".into(), source: gone() };
         self.jobs.send(Job::Checkpoint(done)).map_err(|_| lost())?;
         made.await.unwrap_or_else(|_| Err(lost()))
     }
@@ -315,9 +298,7 @@ async fn fetch(
     wanted.sort_by_key(|(tenant, ..)| *tenant != system);
     let mut checkpoint: Option<Record> = None;
     for (tenant, mut at, to) in wanted {
-        let archived = checkpoint
-            .as_ref()
-            .map_or(0, |record| record.span(&tenant).archived.seq);
+        let archived = checkpoint.as_ref().map_or(0, |record| record.span(&tenant).archived.seq);
         if let Some(install_progress) = install_progress.lock().as_mut() {
             install_progress.of = install_progress.of.saturating_sub(archived.saturating_sub(at));
         }
@@ -327,20 +308,14 @@ async fn fetch(
             let lines = lines.and_then(|mut lines| {
                 lines.truncate(usize::try_from(to - at).unwrap_or(usize::MAX));
                 if lines.is_empty() {
-                    return Err(io::Error::other(format!(
-                        "{from} has no line of {tenant} after {at}"
-                    )));
+                    return Err(io::Error::other(format!("{from} has no line of {tenant} after {at}")));
                 }
                 Ok(lines)
             });
             if tenant == system
                 && let Ok(lines) = &lines
             {
-                checkpoint = lines
-                    .iter()
-                    .rev()
-                    .find_map(|line| Record::of_line(line))
-                    .or(checkpoint);
+                checkpoint = lines.iter().rev().find_map(|line| Record::of_line(line)).or(checkpoint);
             }
             let taken = lines.as_ref().ok().map(|lines| lines.len() as u64);
             let item = lines.map(|lines| Some((tenant.clone(), lines)));
@@ -379,10 +354,8 @@ impl Worker {
                 Job::Heads(done) => drop(done.send(self.machine.heads())),
                 Job::Adopt(takeover, done) => drop(done.send(self.adopt(takeover))),
                 Job::Export(done) => {
-                    let (progress, views) = (
-                        self.progress.lock().clone(),
-                        ViewExport::new(self.machine.export()),
-                    );
+                    let (progress, views) =
+                        (self.progress.lock().clone(), ViewExport::new(self.machine.export()));
                     drop(done.send((progress, self.machine.heads(), views)));
                 }
                 Job::Stage(pages, done) => drop(done.send(self.machine.stage(pages))),
@@ -411,9 +384,7 @@ impl Worker {
             self.stalled.store(false, Ordering::SeqCst);
             let outcomes = result.map_err(io::Error::other)?;
             if outcomes.len() != responders.len() {
-                return Err(io::Error::other(
-                    "the state machine did not return a result for every entry",
-                ));
+                return Err(io::Error::other("the state machine did not return a result for every entry"));
             }
             let events = event_count(&self.machine.heads(), &self.purged_events);
             {
@@ -470,11 +441,7 @@ impl Worker {
     }
 
     fn adopt(&mut self, takeover: SnapshotInstall) -> io::Result<()> {
-        let SnapshotInstall {
-            lines,
-            applied,
-            membership,
-        } = takeover;
+        let SnapshotInstall { lines, applied, membership } = takeover;
         let own = self.progress.lock().applied.map_or(0, |id| id.index + 1);
         if applied.index < own {
             return Err(io::Error::other("the snapshot is older than the applied state"));
@@ -482,15 +449,11 @@ impl Worker {
         let mut next = || {
             let ended = |_| Err(io::Error::other("the transfer ended early"));
             let lines = lines.recv().unwrap_or_else(ended);
-            lines.map_err(|source| MachineError::Io {
-                what: "cannot fetch another node's log".into(),
-                source,
-            })
+            lines
+                .map_err(|source| MachineError::Io { what: "cannot fetch another node's log".into(), source })
         };
         let marker = marker(&applied, &membership);
-        self.machine
-            .install_snapshot(&mut next, marker)
-            .map_err(io::Error::other)?;
+        self.machine.install_snapshot(&mut next, marker).map_err(io::Error::other)?;
         let heads = self.machine.heads();
         let index = applied.index + 1;
         {
@@ -531,25 +494,15 @@ impl RaftStateMachine<TypeConfig> for MachineThread {
                 MachineThread::apply(self, std::mem::take(&mut chunk)).await?;
             }
         }
-        if chunk.is_empty() {
-            Ok(())
-        } else {
-            MachineThread::apply(self, chunk).await
-        }
+        if chunk.is_empty() { Ok(()) } else { MachineThread::apply(self, chunk).await }
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
-        Some(SnapshotBuilder {
-            machine: self.clone(),
-            checkpoint: force,
-        })
+        Some(SnapshotBuilder { machine: self.clone(), checkpoint: force })
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        SnapshotBuilder {
-            machine: self.clone(),
-            checkpoint: true,
-        }
+        SnapshotBuilder { machine: self.clone(), checkpoint: true }
     }
 
     async fn install_snapshot(
@@ -557,9 +510,7 @@ impl RaftStateMachine<TypeConfig> for MachineThread {
         meta: &SnapshotMetaOf<TypeConfig>,
         content: Self::SnapshotData,
     ) -> Result<(), io::Error> {
-        let applied = meta
-            .last_log_id
-            .ok_or_else(|| io::Error::other("the snapshot is empty"))?;
+        let applied = meta.last_log_id.ok_or_else(|| io::Error::other("the snapshot is empty"))?;
         tracing::info!(entry = applied.index, "installing a snapshot");
         self.adopt(applied, meta.last_membership.clone(), &content).await
     }
@@ -580,15 +531,9 @@ impl MachineThread {
     fn durable(&self) -> Option<SnapshotOf<TypeConfig, SnapshotContent>> {
         let progress = self.progress.lock();
         let (applied, membership) = progress.durable.clone()?;
-        let meta = SnapshotMetaOf::<TypeConfig> {
-            last_log_id: Some(applied),
-            last_membership: membership,
-        };
+        let meta = SnapshotMetaOf::<TypeConfig> { last_log_id: Some(applied), last_membership: membership };
         let heads = progress.heads.clone();
-        let snapshot = SnapshotContent {
-            heads,
-            ..SnapshotContent::default()
-        };
+        let snapshot = SnapshotContent { heads, ..SnapshotContent::default() };
         Some(Snapshot { meta, snapshot })
     }
 }
@@ -607,9 +552,9 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         if self.checkpoint {
             self.machine.checkpoint().await.map_err(io::Error::other)?;
         }
-        Ok(self.machine.durable().unwrap_or_else(|| Snapshot {
-            meta: Default::default(),
-            snapshot: SnapshotContent::default(),
-        }))
+        Ok(self
+            .machine
+            .durable()
+            .unwrap_or_else(|| Snapshot { meta: Default::default(), snapshot: SnapshotContent::default() }))
     }
 }

@@ -17,10 +17,7 @@ impl Members {
     pub fn of(membership: &Membership<u64, Member>) -> Self {
         Self {
             configs: membership.get_joint_config().clone(),
-            nodes: membership
-                .nodes()
-                .map(|(id, member)| (*id, member.clone()))
-                .collect(),
+            nodes: membership.nodes().map(|(id, member)| (*id, member.clone())).collect(),
         }
     }
 
@@ -70,10 +67,7 @@ impl DriverState {
         }
         let applied = id_in(state.applied);
         let members_at = state.members_at.map(id_in);
-        Ok((
-            applied,
-            StoredMembership::new(members_at, state.members.membership()?),
-        ))
+        Ok((applied, StoredMembership::new(members_at, state.members.membership()?)))
     }
 }
 

@@ -112,10 +112,7 @@ impl RaftNetworkFactory<TypeConfig> for Link {
     type Network = Peer;
 
     async fn new_client(&mut self, _target: u64, member: &Member) -> Peer {
-        Peer {
-            link: self.clone(),
-            node: self.reachable(member),
-        }
+        Peer { link: self.clone(), node: self.reachable(member) }
     }
 }
 
@@ -128,10 +125,7 @@ struct SnapshotReceiver {
 impl SnapshotReceiver {
     fn new(link: &Link, node: &NodeId, views: ViewExport) -> Self {
         link.receivers.lock().insert(node.clone(), views);
-        Self {
-            link: link.clone(),
-            node: node.clone(),
-        }
+        Self { link: link.clone(), node: node.clone() }
     }
 }
 
@@ -158,9 +152,7 @@ fn network(error: &(impl std::error::Error + 'static)) -> RPCError<TypeConfig> {
 impl Peer {
     async fn request(&self, request: &Request, limit: Duration) -> Result<Reply, RPCError<TypeConfig>> {
         let Some(mesh) = self.link.get() else {
-            return Err(unreachable(&io::Error::other(
-                "the cluster network has not started yet",
-            )));
+            return Err(unreachable(&io::Error::other("the cluster network has not started yet")));
         };
         if self.link.is_muted() {
             return Err(unreachable(&io::Error::other("this node's disk is stalled")));
@@ -168,12 +160,10 @@ impl Peer {
         if let Some(reason) = self.link.integrity.refusal(&self.node) {
             return Err(unreachable(&io::Error::other(reason)));
         }
-        mesh.request(&self.node, request, limit)
-            .await
-            .map_err(|error| match error {
-                MeshError::Unreachable { .. } => unreachable(&error),
-                MeshError::Lost { .. } | MeshError::Refused { .. } => network(&error),
-            })
+        mesh.request(&self.node, request, limit).await.map_err(|error| match error {
+            MeshError::Unreachable { .. } => unreachable(&error),
+            MeshError::Lost { .. } | MeshError::Refused { .. } => network(&error),
+        })
     }
 
     /// Offers this node's log as a snapshot, and returns once the peer has installed it.
@@ -192,10 +182,7 @@ impl Peer {
         request: &VoteRequest<TypeConfig>,
         pre: bool,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        match self
-            .request(&Request::Vote(vote_request_out(request, pre)), SHORT)
-            .await?
-        {
+        match self.request(&Request::Vote(vote_request_out(request, pre)), SHORT).await? {
             Reply::Vote(answer) => Ok(voted_in(answer)),
             other => Err(network(&other.unexpected())),
         }

@@ -114,17 +114,9 @@ impl ClusterOptions {
 
     /// This node's member record, without addresses.
     pub(crate) fn member(&self) -> Member {
-        let description = self
-            .peers
-            .as_ref()
-            .map(|peers| (peers.label.clone(), peers.facts.get()));
+        let description = self.peers.as_ref().map(|peers| (peers.label.clone(), peers.facts.get()));
         let (label, facts) = description.unwrap_or_default();
-        Member {
-            name: self.node.to_string(),
-            label,
-            facts,
-            ..Member::default()
-        }
+        Member { name: self.node.to_string(), label, facts, ..Member::default() }
     }
 }
 

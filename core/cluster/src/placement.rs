@@ -228,10 +228,7 @@ impl PlacementEpoch {
         if striped.peek().is_none() {
             return self.placement.owners(cid, self.classes.of(cid));
         }
-        let copies = self
-            .classes
-            .noted(cid)
-            .map(|copies| self.placement.owners(cid, copies));
+        let copies = self.classes.noted(cid).map(|copies| self.placement.owners(cid, copies));
         let mut owners = copies.unwrap_or_default();
         for (stripe, scheme, piece) in striped {
             owners.extend(self.placement.holders(stripe, scheme).get(piece).cloned());
@@ -250,17 +247,11 @@ mod tests {
     fn member(name: &str, circuit: Option<&str>) -> Member {
         let mut facts = Facts::default();
         facts.domains.circuit = circuit.map(str::to_owned);
-        Member {
-            name: name.to_owned(),
-            facts,
-            ..Member::default()
-        }
+        Member { name: name.to_owned(), facts, ..Member::default() }
     }
 
     fn members(of: &[(&str, Option<&str>)]) -> Vec<(u64, Member)> {
-        (1..)
-            .zip(of.iter().map(|(name, circuit)| member(name, *circuit)))
-            .collect()
+        (1..).zip(of.iter().map(|(name, circuit)| member(name, *circuit))).collect()
     }
 
     fn raw(number: u32) -> Cid {
@@ -269,18 +260,11 @@ mod tests {
 
     #[test]
     fn copies_are_behind_different_breakers_where_that_can_be() {
-        let members = members(&[
-            ("a", Some("1")),
-            ("b", Some("1")),
-            ("c", Some("2")),
-            ("d", Some("2")),
-        ]);
+        let members = members(&[("a", Some("1")), ("b", Some("1")), ("c", Some("2")), ("d", Some("2"))]);
         let placement = Placement::new(&members);
         for number in 0..200 {
             let owners = placement.owners(&raw(number), 2);
-            let left = owners
-                .iter()
-                .filter(|owner| ["a", "b"].contains(&owner.0.as_str()));
+            let left = owners.iter().filter(|owner| ["a", "b"].contains(&owner.0.as_str()));
             assert_eq!((owners.len(), left.count()), (2, 1), "{owners:?}");
         }
     }
@@ -323,9 +307,7 @@ mod tests {
     fn pieces_are_on_different_nodes_and_copies_beside_them() {
         let members = members(&[("a", None), ("b", None), ("c", None), ("d", None)]);
         let placement = Placement::new(&members);
-        let blocks: Vec<_> = (0..2u8)
-            .map(|n| stead_block::Block::raw(vec![n; 9].into()))
-            .collect();
+        let blocks: Vec<_> = (0..2u8).map(|n| stead_block::Block::raw(vec![n; 9].into())).collect();
         let scheme = Scheme { k: 2, m: 1 };
         let stripe = Stripe::encode(scheme, &blocks).expect("coded").0;
         let cid = stripe.block().expect("a block").cid;
@@ -356,11 +338,7 @@ mod tests {
         let placement = Placement::new(&members(&[("a", None), ("b", None)]));
         let holders = placement.holders(&raw(1), Scheme { k: 4, m: 2 });
         assert_eq!(holders.len(), 6);
-        assert!(
-            Placement::new(&[])
-                .holders(&raw(1), Scheme { k: 2, m: 1 })
-                .is_empty()
-        );
+        assert!(Placement::new(&[]).holders(&raw(1), Scheme { k: 2, m: 1 }).is_empty());
     }
 
     #[test]

@@ -52,10 +52,7 @@ pub(crate) async fn recover(options: &ClusterOptions, wal: &Wal) -> Result<(), C
         BTreeMap::from([(options.number, options.member())]),
     );
     let alone = alone.map_err(|error| ClusterError::Raft(error.to_string()))?;
-    let entry = Entry {
-        log_id: log_id(in_term, next),
-        payload: Payload::Membership(alone),
-    };
+    let entry = Entry { log_id: log_id(in_term, next), payload: Payload::Membership(alone) };
     let (done, written) = oneshot::channel();
     let failed = || ClusterError::io("cannot record the forced recovery");
     let append = wal.append(
@@ -70,9 +67,6 @@ pub(crate) async fn recover(options: &ClusterOptions, wal: &Wal) -> Result<(), C
     written.and_then(|result| result).map_err(failed())?;
     stead_runtime::durable::remove_if_present(&options.mirror, &path)
         .map_err(ClusterError::io(format!("cannot remove {}", path.display())))?;
-    tracing::warn!(
-        entry = next,
-        "recovered as a single-node cluster; other nodes must join again"
-    );
+    tracing::warn!(entry = next, "recovered as a single-node cluster; other nodes must join again");
     Ok(())
 }

@@ -41,9 +41,7 @@ pub(crate) fn answer() -> (Done, impl Future<Output = io::Result<()>>) {
         let _ = send.send(result);
     });
     (done, async move {
-        receive
-            .await
-            .unwrap_or_else(|_| Err(io::Error::other("the write-ahead log has stopped")))
+        receive.await.unwrap_or_else(|_| Err(io::Error::other("the write-ahead log has stopped")))
     })
 }
 
@@ -102,10 +100,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
         let (last_purged_log_id, last_log_id) = self.0.bounds();
-        Ok(LogState {
-            last_purged_log_id,
-            last_log_id,
-        })
+        Ok(LogState { last_purged_log_id, last_log_id })
     }
 
     async fn get_log_reader(&mut self) -> Self {
@@ -132,8 +127,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        self.0
-            .append(entries, Box::new(move |result| callback.io_completed(result)))
+        self.0.append(entries, Box::new(move |result| callback.io_completed(result)))
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {

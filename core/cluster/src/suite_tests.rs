@@ -104,9 +104,7 @@ suite! {
 async fn a_snapshot_of_nobodys_is_refused_with_a_clear_error() {
     let (_dir, store, mut machine) = build();
     let (_dir_2, _, mut other) = build();
-    Store::apply_multiple(store, other.clone())
-        .await
-        .expect("applies");
+    Store::apply_multiple(store, other.clone()).await.expect("applies");
     let mut builder = other.try_create_snapshot_builder(true).await.expect("is forced");
     let snapshot = builder.build_snapshot().await.expect("is built");
     let refused = machine

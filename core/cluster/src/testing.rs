@@ -24,10 +24,7 @@ pub fn event_id(n: u64) -> EventId {
 pub fn append(n: u64, size: usize) -> Append {
     let bytes: Vec<u8> = (0..size).map(|at| (at as u64 ^ n) as u8).collect();
     let cid = cids::raw(&n.to_be_bytes());
-    let via = body::Via {
-        protocol: "s3".into(),
-        ..Default::default()
-    };
+    let via = body::Via { protocol: "s3".into(), ..Default::default() };
     Append {
         node: None,
         tenant: Tenant::main(),
@@ -47,11 +44,7 @@ pub fn append(n: u64, size: usize) -> Append {
             cause: None,
             id: event_id(n),
         }],
-        blocks: if size == 0 {
-            Vec::new()
-        } else {
-            vec![(cid, Bytes::from(bytes))]
-        },
+        blocks: if size == 0 { Vec::new() } else { vec![(cid, Bytes::from(bytes))] },
     }
 }
 
@@ -115,11 +108,7 @@ impl Fake {
     pub fn crashed(&self) -> Self {
         let inner = self.0.lock();
         let held = inner.durable.clone();
-        Self(Arc::new(Mutex::new(Inner {
-            now: held.clone(),
-            durable: held,
-            ..Inner::default()
-        })))
+        Self(Arc::new(Mutex::new(Inner { now: held.clone(), durable: held, ..Inner::default() })))
     }
 }
 
@@ -137,10 +126,7 @@ fn outcome(now: &mut Held, append: &Append) -> Outcome {
     }
     let first = now.ids.len() as u64 + 1;
     now.ids.extend(append.events.iter().map(|event| event.id));
-    Ok(Appended {
-        first,
-        last: now.ids.len() as u64,
-    })
+    Ok(Appended { first, last: now.ids.len() as u64 })
 }
 
 impl Machine for Fake {
@@ -154,17 +140,8 @@ impl Machine for Fake {
         inner.calls.push(entries.len());
         let mut answers = Vec::new();
         for entry in entries {
-            assert!(
-                entry.marker.index > inner.now.marker.index,
-                "an entry is applied once, in order"
-            );
-            answers.push(
-                entry
-                    .appends
-                    .iter()
-                    .map(|append| outcome(&mut inner.now, append))
-                    .collect(),
-            );
+            assert!(entry.marker.index > inner.now.marker.index, "an entry is applied once, in order");
+            answers.push(entry.appends.iter().map(|append| outcome(&mut inner.now, append)).collect());
             inner.now.marker = entry.marker;
         }
         Ok(answers)
@@ -196,10 +173,7 @@ pub fn options(dir: &Path) -> ClusterOptions {
 /// The same for a node that may have others beside it, and has them where it is a `member`.
 pub fn options_of_several(dir: &Path, member: bool) -> ClusterOptions {
     let alone = options(dir);
-    let local = LocalOptions {
-        tasks: alone.tasks.clone(),
-        ..LocalOptions::default()
-    };
+    let local = LocalOptions { tasks: alone.tasks.clone(), ..LocalOptions::default() };
     let (packs, state) = (dir.join("blocks"), dir.join("state"));
     let store = BlockStore::open(&packs, &state, local, alone.space.clone()).expect("opens");
     let peers = PeerOptions {
@@ -218,8 +192,5 @@ pub fn options_of_several(dir: &Path, member: bool) -> ClusterOptions {
         announce: false,
         hint: None,
     };
-    ClusterOptions {
-        peers: Some(peers),
-        ..alone
-    }
+    ClusterOptions { peers: Some(peers), ..alone }
 }

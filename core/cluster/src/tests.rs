@@ -11,9 +11,7 @@ use stead_log::{Log, LogError};
 use stead_runtime::Space;
 
 async fn open(dir: &Path, machine: &Fake) -> Arc<RaftLog> {
-    start(options(dir), Box::new(machine.clone()), None)
-        .await
-        .expect("starts")
+    start(options(dir), Box::new(machine.clone()), None).await.expect("starts")
 }
 
 async fn append_all(log: &Arc<RaftLog>, numbers: std::ops::Range<u64>) {
@@ -48,21 +46,12 @@ async fn appends_are_answered_in_order_and_survive_a_stop() {
         let appended = log.append(append(n, 100)).await.expect("is accepted");
         assert_eq!((appended.first, appended.last), (n + 1, n + 1));
     }
-    assert!(matches!(
-        log.append(rejected(99)).await,
-        Err(LogError::Rejected(_))
-    ));
+    assert!(matches!(log.append(rejected(99)).await, Err(LogError::Rejected(_))));
     let status = log.status();
     assert_eq!((status.leader, status.voters.as_slice()), (Some(1), &[1][..]));
     log.stop().await.expect("stops");
-    assert!(matches!(
-        log.append(append(99, 0)).await,
-        Err(LogError::Unavailable(_))
-    ));
-    assert_eq!(
-        machine.durable().index,
-        status.applied.expect("something was") + 1
-    );
+    assert!(matches!(log.append(append(99, 0)).await, Err(LogError::Unavailable(_))));
+    assert_eq!(machine.durable().index, status.applied.expect("something was") + 1);
 
     let restarted = machine.crashed();
     let log = open(dir.path(), &restarted).await;
@@ -87,10 +76,7 @@ async fn a_crash_loses_nothing_that_was_answered() {
     let second = open(after.path(), &restarted).await;
     let mut ids = restarted.ids();
     assert_eq!(ids, machine.ids(), "the replay gives the same order");
-    assert!(
-        restarted.calls().iter().any(|entries| *entries > 1),
-        "a replay passes several entries at once"
-    );
+    assert!(restarted.calls().iter().any(|entries| *entries > 1), "a replay passes several entries at once");
     ids.sort_unstable();
     assert_eq!(ids, (0..300).map(event_id).collect::<Vec<_>>());
     append_all(&second, 300..310).await;
@@ -106,10 +92,7 @@ async fn concurrent_appends_share_entries_and_syncs() {
     let before = log.status();
     append_all(&log, 0..256).await;
     let after = log.status();
-    let (syncs, entries) = (
-        after.wal_syncs - before.wal_syncs,
-        after.wal_entries - before.wal_entries,
-    );
+    let (syncs, entries) = (after.wal_syncs - before.wal_syncs, after.wal_entries - before.wal_entries);
     assert!(syncs <= entries, "{syncs} syncs for {entries} entries");
     assert!(entries <= 64, "{entries} entries for 256 appends");
     log.stop().await.expect("stops");
@@ -122,10 +105,7 @@ async fn what_is_not_an_append_is_refused() {
     let mut empty = append(0, 0);
     empty.events.clear();
     assert!(matches!(log.append(empty).await, Err(LogError::Invalid(_))));
-    assert!(matches!(
-        log.append(append(0, 65_537)).await,
-        Err(LogError::Invalid(_))
-    ));
+    assert!(matches!(log.append(append(0, 65_537)).await, Err(LogError::Invalid(_))));
     log.append(append(0, 65_536)).await.expect("just fits");
     log.stop().await.expect("stops");
 }
@@ -136,24 +116,17 @@ async fn a_full_disk_refuses_at_once_and_a_full_machine_is_asked_again() {
     let mut full = options(dir.path());
     full.space = Space::new(dir.path(), u64::MAX);
     let machine = Fake::default();
-    let log = start(full, Box::new(machine.clone()), None)
-        .await
-        .expect("starts");
+    let log = start(full, Box::new(machine.clone()), None).await.expect("starts");
     assert!(matches!(log.append(append(0, 10)).await, Err(LogError::Full)));
     log.stop().await.expect("stops");
 
     let log = open(dir.path(), &machine).await;
     machine.fail_apply([Failure::Full, Failure::Full]);
-    log.append(append(0, 10))
-        .await
-        .expect("is applied when there is room");
+    log.append(append(0, 10)).await.expect("is applied when there is room");
     machine.fail_checkpoint([Failure::Full]);
     assert!(matches!(log.checkpoint().await, Err(LogError::Full)));
     log.checkpoint().await.expect("there is room now");
-    assert_eq!(
-        machine.durable().index,
-        log.status().applied.expect("applied") + 1
-    );
+    assert_eq!(machine.durable().index, log.status().applied.expect("applied") + 1);
     log.stop().await.expect("stops");
 }
 
@@ -167,9 +140,8 @@ async fn a_start_without_room_to_apply_says_so_instead_of_waiting() {
     let empty = Fake::default();
     empty.fail_apply(vec![Failure::Full; 1000]);
     let begun = start(options(dir.path()), Box::new(empty), None);
-    let refused = tokio::time::timeout(Duration::from_secs(20), begun)
-        .await
-        .expect("it does not wait for room");
+    let refused =
+        tokio::time::timeout(Duration::from_secs(20), begun).await.expect("it does not wait for room");
     assert!(matches!(refused, Err(crate::ClusterError::Full)));
     let roomy = Fake::default();
     let log = open(dir.path(), &roomy).await;
@@ -211,14 +183,8 @@ async fn a_broken_machine_makes_the_log_unavailable_and_a_restart_applies_again(
     let log = open(dir.path(), &machine).await;
     log.append(append(0, 10)).await.expect("is accepted");
     machine.fail_apply([Failure::Broken]);
-    assert!(matches!(
-        log.append(append(1, 10)).await,
-        Err(LogError::Unavailable(_))
-    ));
-    assert!(matches!(
-        log.append(append(2, 10)).await,
-        Err(LogError::Unavailable(_))
-    ));
+    assert!(matches!(log.append(append(1, 10)).await, Err(LogError::Unavailable(_))));
+    assert!(matches!(log.append(append(2, 10)).await, Err(LogError::Unavailable(_))));
     assert!(log.stop().await.is_err() || log.status().durable <= log.status().applied);
     let restarted = machine.crashed();
     let log = open(dir.path(), &restarted).await;
@@ -253,10 +219,7 @@ async fn a_write_ahead_log_that_was_lost_is_begun_behind_what_is_durable() {
     for n in 0..2 {
         let log = open(dir.path(), &restarted).await;
         assert!(log.status().applied > applied);
-        assert_eq!(
-            log.append(append(100 + n, 0)).await.expect("is accepted").first,
-            21 + n
-        );
+        assert_eq!(log.append(append(100 + n, 0)).await.expect("is accepted").first, 21 + n);
         log.stop().await.expect("stops");
     }
     assert_eq!(restarted.ids().len(), 22);
@@ -269,9 +232,7 @@ async fn the_log_is_purged_below_what_is_durable_only() {
     let mut seldom = options(dir.path());
     seldom.checkpoint_every = Duration::from_secs(3600);
     seldom.checkpoint_bytes = u64::MAX;
-    let log = start(seldom, Box::new(machine.clone()), None)
-        .await
-        .expect("starts");
+    let log = start(seldom, Box::new(machine.clone()), None).await.expect("starts");
     let files = || std::fs::read_dir(dir.path().join("raft")).expect("lists").count();
     for round in 0..40 {
         let tasks = stead_runtime::Tasks::new();
@@ -315,9 +276,7 @@ async fn checkpoints_are_made_after_time_and_after_bytes() {
     let machine = Fake::default();
     let mut often = options(dir.path());
     often.checkpoint_every = Duration::from_millis(50);
-    let log = start(often, Box::new(machine.clone()), None)
-        .await
-        .expect("starts");
+    let log = start(often, Box::new(machine.clone()), None).await.expect("starts");
     log.append(append(0, 10)).await.expect("is accepted");
     let until = log.status().applied.expect("applied") + 1;
     for _ in 0..100 {
@@ -335,12 +294,8 @@ async fn what_is_kept_for_a_takeover_is_purged_behind_it_though_nobody_writes() 
     let dir = tempfile::tempdir().expect("a directory");
     let mut often = options(dir.path());
     often.checkpoint_every = Duration::from_millis(50);
-    let log = start(often, Box::new(Fake::default()), None)
-        .await
-        .expect("starts");
-    log.consensus
-        .link
-        .set_snapshot_receivers(BTreeSet::from([NodeId("away".into())]));
+    let log = start(often, Box::new(Fake::default()), None).await.expect("starts");
+    log.consensus.link.set_snapshot_receivers(BTreeSet::from([NodeId("away".into())]));
     log.append(append(0, 10)).await.expect("is accepted");
     log.checkpoint().await.expect("makes a checkpoint");
     tokio::time::sleep(Duration::from_millis(200)).await;

@@ -52,9 +52,8 @@ impl FromStr for Ticket {
         if body.len() > MAX {
             return Err(TicketError("it is too long".into()));
         }
-        let bytes = URL_SAFE_NO_PAD
-            .decode(body)
-            .map_err(|_| TicketError("it is truncated or mistyped".into()))?;
+        let bytes =
+            URL_SAFE_NO_PAD.decode(body).map_err(|_| TicketError("it is truncated or mistyped".into()))?;
         let ticket: Self = serde_ipld_dagcbor::from_slice(&bytes)
             .map_err(|_| TicketError("it is truncated or mistyped".into()))?;
         if ticket.addresses.is_empty() {
@@ -75,10 +74,7 @@ mod tests {
             addresses: vec!["127.0.0.1:7304".parse().expect("is an address")],
         };
         let word = ticket.to_string();
-        assert_eq!(
-            format!(" {word}\n").parse::<Ticket>().expect("is a ticket"),
-            ticket
-        );
+        assert_eq!(format!(" {word}\n").parse::<Ticket>().expect("is a ticket"), ticket);
         for cut in 0..word.len() {
             assert!(word[..cut].parse::<Ticket>().is_err(), "{cut}");
         }

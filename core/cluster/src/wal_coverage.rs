@@ -45,10 +45,8 @@ impl WalCoverage {
             Some((id, stored)) => (Some(id), is_sole_voter(stored.membership())),
             None => (None, number == FOUNDER),
         };
-        let wal = ReadOnlyWal::open(&WalOptions {
-            member: member.is_some(),
-            ..last_known::options(dir, durable)
-        })?;
+        let wal =
+            ReadOnlyWal::open(&WalOptions { member: member.is_some(), ..last_known::options(dir, durable) })?;
         let next = durable.map_or(0, |id| id.index + 1);
         // A new member has an empty WAL while it installs its first snapshot, but no checkpoint either.
         let emptied = wal.last().is_none() && durable.is_some();

@@ -23,11 +23,7 @@ pub fn hint_at(text: &str, offset: usize) -> Option<String> {
 
 /// [`hint_at`] for the position of a `serde_json` syntax error, whose column counts bytes from 1.
 pub fn json_hint(text: &str, line: usize, column: usize) -> Option<String> {
-    let start: usize = text
-        .split_inclusive('\n')
-        .take(line.checked_sub(1)?)
-        .map(str::len)
-        .sum();
+    let start: usize = text.split_inclusive('\n').take(line.checked_sub(1)?).map(str::len).sum();
     let offset = start + column.checked_sub(1)?;
     // A CRLF inside a string means that the closing quote is missing.
     hint_at(text, offset).filter(|_| !text.as_bytes()[offset..].starts_with(b"\r\n"))
@@ -79,11 +75,7 @@ mod tests {
         for line in 0..5 {
             for column in 0..4 {
                 let hint = json_hint("{ \r\n\u{a0}ü}", line, column);
-                assert_eq!(
-                    hint.is_some(),
-                    matches!((line, column), (2, 1 | 2)),
-                    "{line}:{column}"
-                );
+                assert_eq!(hint.is_some(), matches!((line, column), (2, 1 | 2)), "{line}:{column}");
                 assert!(hint.is_none_or(|hint| hint.starts_with("Line 2, column 1 has a no-break space")));
             }
         }

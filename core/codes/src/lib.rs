@@ -56,9 +56,7 @@ pub fn page(code: Code) -> Option<&'static Page> {
 
 /// Makes a module's page known to this process. The first page for a code wins.
 pub fn register(page: Page) {
-    registered()
-        .entry(page.code)
-        .or_insert_with(|| Box::leak(Box::new(page)));
+    registered().entry(page.code).or_insert_with(|| Box::leak(Box::new(page)));
 }
 
 fn registered() -> MutexGuard<'static, BTreeMap<Code, &'static Page>> {
@@ -88,12 +86,7 @@ mod tests {
     #[test]
     fn codes_are_unique_and_ascending_and_every_page_is_complete() {
         for pair in pages().windows(2) {
-            assert!(
-                pair[0].code < pair[1].code,
-                "{} before {}",
-                pair[0].code,
-                pair[1].code
-            );
+            assert!(pair[0].code < pair[1].code, "{} before {}", pair[0].code, pair[1].code);
         }
         for page in pages() {
             for text in [page.title, page.meaning, page.next] {

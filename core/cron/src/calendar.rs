@@ -29,9 +29,7 @@ pub struct Calendar {
 }
 
 pub(crate) fn zoned(time: Timestamp, zone: &TimeZone) -> ZonedDateTime {
-    jiff::Timestamp::from_second(time.as_secs())
-        .unwrap_or_default()
-        .to_zoned_datetime(zone.clone())
+    jiff::Timestamp::from_second(time.as_secs()).unwrap_or_default().to_zoned_datetime(zone.clone())
 }
 
 impl Calendar {
@@ -40,15 +38,9 @@ impl Calendar {
         let Some(name) = &self.time_zone else {
             return Ok(TimeZone::UTC);
         };
-        let zone = TimeZoneDatabase::bundled()
-            .get(name)
-            .ok()
-            .filter(|zone| !zone.is_unknown());
+        let zone = TimeZoneDatabase::bundled().get(name).ok().filter(|zone| !zone.is_unknown());
         zone.ok_or_else(|| {
-            format!(
-                "unknown time zone {:?}; use a name such as Europe/Berlin",
-                format!("{name:.64}")
-            )
+            format!("unknown time zone {:?}; use a name such as Europe/Berlin", format!("{name:.64}"))
         })
     }
 
@@ -59,11 +51,7 @@ impl Calendar {
             ));
         }
         // In a crontab, a day or weekday that starts with `*` makes both fields apply.
-        let needs_both = cron
-            .split(' ')
-            .skip(2)
-            .step_by(2)
-            .any(|field| field.starts_with("*/"));
+        let needs_both = cron.split(' ').skip(2).step_by(2).any(|field| field.starts_with("*/"));
         let parser = CronParser::builder()
             .dom_and_dow(needs_both)
             .seconds(Seconds::Disallowed)
@@ -83,10 +71,7 @@ impl Calendar {
         let Some(last) = last.filter(|last| *last <= now.plus_secs(CLOCK_TOLERANCE_SECS)) else {
             return now;
         };
-        let by_cron = self
-            .cron
-            .as_ref()
-            .and_then(|cron| self.occurrence(cron, last).ok());
+        let by_cron = self.cron.as_ref().and_then(|cron| self.occurrence(cron, last).ok());
         by_cron.unwrap_or_else(|| last.plus_secs(every_secs.min(u32::MAX.into()) as i64))
     }
 
@@ -98,10 +83,7 @@ impl Calendar {
 
     /// The most snapshots that the rules add.
     pub fn extra_snapshots(&self) -> usize {
-        [self.keep_daily, self.keep_weekly, self.keep_monthly]
-            .map(usize::from)
-            .iter()
-            .sum()
+        [self.keep_daily, self.keep_weekly, self.keep_monthly].map(usize::from).iter().sum()
     }
 
     /// Validates a requested interval and calendar, and returns those to store. With a cron expression, the interval
@@ -124,30 +106,19 @@ impl Calendar {
         if let Some(cron) = calendar.cron.take() {
             let cron = Vec::from_iter(cron.split_whitespace()).join(" ");
             let first = calendar.occurrence(&cron, now)?;
-            let gap = calendar
-                .occurrence(&cron, first)?
-                .as_secs()
-                .abs_diff(first.as_secs());
+            let gap = calendar.occurrence(&cron, first)?.as_secs().abs_diff(first.as_secs());
             (every_secs, calendar.cron) = (gap.min(366 * 86_400), Some(cron));
         }
-        Ok((
-            every_secs,
-            Some(calendar).filter(|calendar| *calendar != Self::default()),
-        ))
+        Ok((every_secs, Some(calendar).filter(|calendar| *calendar != Self::default())))
     }
 
     /// The rules in words, such as `24, 7 daily, 6 monthly`.
     pub fn describe_retention(&self, keep: usize) -> String {
-        let rules = [
-            (self.keep_daily, "daily"),
-            (self.keep_weekly, "weekly"),
-            (self.keep_monthly, "monthly"),
-        ];
+        let rules =
+            [(self.keep_daily, "daily"), (self.keep_weekly, "weekly"), (self.keep_monthly, "monthly")];
         rules
             .iter()
             .filter(|(count, _)| *count > 0)
-            .fold(keep.to_string(), |text, (count, rule)| {
-                format!("{text}, {count} {rule}")
-            })
+            .fold(keep.to_string(), |text, (count, rule)| format!("{text}, {count} {rule}"))
     }
 }

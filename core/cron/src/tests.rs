@@ -8,11 +8,7 @@ fn utc(text: &str) -> Timestamp {
 }
 
 fn in_berlin(cron: &str) -> Calendar {
-    Calendar {
-        cron: Some(cron.into()),
-        time_zone: Some("Europe/Berlin".into()),
-        ..Calendar::default()
-    }
+    Calendar { cron: Some(cron.into()), time_zone: Some("Europe/Berlin".into()), ..Calendar::default() }
 }
 
 #[test]
@@ -23,10 +19,7 @@ fn a_nightly_job_runs_once_on_the_days_of_a_clock_change() {
     ] {
         for pair in runs.map(utc).windows(2) {
             let started = pair[0].plus_secs(2);
-            assert_eq!(
-                in_berlin("30 2 * * *").next_run(1, Some(started), started),
-                pair[1]
-            );
+            assert_eq!(in_berlin("30 2 * * *").next_run(1, Some(started), started), pair[1]);
         }
     }
 }
@@ -50,61 +43,27 @@ fn a_weekend_is_not_overdue_and_a_wrong_clock_does_not_postpone() {
         ["2027-01-11T20:00", "2027-01-12T09:00"].map(|now| weekdays.is_overdue(86_400, friday, 60, utc(now))),
         [false, true]
     );
-    assert_eq!(
-        weekdays.next_run(86_400, Some(utc("2037-01-01T00:00")), friday),
-        friday
-    );
+    assert_eq!(weekdays.next_run(86_400, Some(utc("2037-01-01T00:00")), friday), friday);
 }
 
 #[test]
 fn requests_are_validated_and_older_programs_keep_the_rules() {
     let now = utc("2027-01-01T00:00");
-    for cron in [
-        "",
-        "* * * *",
-        "* * * * * *",
-        "61 * * * *",
-        "*/0 * * * *",
-        "0 0 30 2 *",
-        "@reboot",
-        "é * * * *",
-    ] {
-        assert!(
-            Calendar::resolve((0, Some(in_berlin(cron))), None, now).is_err(),
-            "{cron}"
-        );
+    for cron in
+        ["", "* * * *", "* * * * * *", "61 * * * *", "*/0 * * * *", "0 0 30 2 *", "@reboot", "é * * * *"]
+    {
+        assert!(Calendar::resolve((0, Some(in_berlin(cron))), None, now).is_err(), "{cron}");
     }
-    let stored = Calendar::resolve(
-        (
-            0,
-            Some(Calendar {
-                keep_monthly: 6,
-                ..in_berlin("@daily")
-            }),
-        ),
-        None,
-        now,
-    )
-    .unwrap();
-    assert_eq!(
-        Calendar::resolve((86_400, None), Some(stored.clone()), now).unwrap(),
-        stored
-    );
+    let stored =
+        Calendar::resolve((0, Some(Calendar { keep_monthly: 6, ..in_berlin("@daily") })), None, now).unwrap();
+    assert_eq!(Calendar::resolve((86_400, None), Some(stored.clone()), now).unwrap(), stored);
     let (interval, hourly) = Calendar::resolve((3600, None), Some(stored), now).unwrap();
-    assert_eq!(
-        (interval, hourly.map(|hourly| (hourly.cron, hourly.keep_monthly))),
-        (3600, Some((None, 6)))
-    );
+    assert_eq!((interval, hourly.map(|hourly| (hourly.cron, hourly.keep_monthly))), (3600, Some((None, 6))));
 }
 
 #[test]
 fn pruning_after_every_run_leaves_the_last_snapshot_of_each_period() {
-    let calendar = Calendar {
-        keep_daily: 3,
-        keep_weekly: 3,
-        keep_monthly: 4,
-        ..in_berlin("@hourly")
-    };
+    let calendar = Calendar { keep_daily: 3, keep_weekly: 3, keep_monthly: 4, ..in_berlin("@hourly") };
     let (mut kept, mut now) = (Vec::new(), utc("2026-09-01T00:00"));
     while now <= utc("2027-01-06T12:00") {
         let mut retention = calendar.retention(2);
@@ -112,15 +71,8 @@ fn pruning_after_every_run_leaves_the_last_snapshot_of_each_period() {
         kept.retain(|created| retention.keep(*created));
         now = now.plus_secs(3600);
     }
-    let days = [
-        "2027-01-05",
-        "2027-01-04",
-        "2027-01-03",
-        "2026-12-31",
-        "2026-12-27",
-        "2026-11-30",
-        "2026-10-31",
-    ];
+    let days =
+        ["2027-01-05", "2027-01-04", "2027-01-03", "2026-12-31", "2026-12-27", "2026-11-30", "2026-10-31"];
     assert_eq!(kept[..2], ["2027-01-06T12:00", "2027-01-06T11:00"].map(utc));
     assert_eq!(kept[2..], days.map(|day| utc(&format!("{day}T22:00"))));
 }

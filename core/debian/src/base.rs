@@ -37,11 +37,7 @@ impl Base {
         let suite = self.suite.map_or_else(host_suite, Ok)?;
         if self.sources.is_empty() {
             host_suite()?;
-            self.sources = HOST_SOURCES
-                .iter()
-                .map(PathBuf::from)
-                .filter(|file| file.exists())
-                .collect();
+            self.sources = HOST_SOURCES.iter().map(PathBuf::from).filter(|file| file.exists()).collect();
         }
         let mut key = Sha256::new_with_prefix(format!("{BASE_SCRIPT}{suite}{:?}", self.packages));
         for file in &self.sources {
@@ -70,8 +66,6 @@ fn host_suite() -> Result<String> {
     let value = |key| release.lines().find_map(|line| line.strip_prefix(key));
     match (value("ID="), value("VERSION_CODENAME=")) {
         (Some("debian"), Some(suite)) => Ok(suite.into()),
-        _ => Err(Error::other(
-            "this host does not run Debian, so --suite and --sources are required",
-        )),
+        _ => Err(Error::other("this host does not run Debian, so --suite and --sources are required")),
     }
 }

@@ -11,18 +11,9 @@ const FILES: &[(&str, &str)] = &[
     // systemd generates an id at the first boot, without running its interactive setup.
     ("etc/machine-id", ""),
     ("etc/hosts", "127.0.0.1 localhost\n::1 localhost\n"),
-    (
-        "etc/systemd/system.conf.d/stead.conf",
-        "[Manager]\nRuntimeWatchdogSec=2min\n",
-    ),
-    (
-        "etc/systemd/resolved.conf.d/stead.conf",
-        "[Resolve]\nLLMNR=no\nMulticastDNS=no\n",
-    ),
-    (
-        "etc/ssh/sshd_config.d/stead.conf",
-        "AuthenticationMethods publickey\n",
-    ),
+    ("etc/systemd/system.conf.d/stead.conf", "[Manager]\nRuntimeWatchdogSec=2min\n"),
+    ("etc/systemd/resolved.conf.d/stead.conf", "[Resolve]\nLLMNR=no\nMulticastDNS=no\n"),
+    ("etc/ssh/sshd_config.d/stead.conf", "AuthenticationMethods publickey\n"),
     (
         "etc/systemd/system/ssh.service.d/stead.conf",
         "[Unit]\nConditionPathExists=/root/.ssh/authorized_keys\n\n\
@@ -46,11 +37,7 @@ impl Overlay {
             overlay.add(path, text, 0o644)?;
         }
         if let Some(keys) = ssh_keys {
-            overlay.add(
-                "root/.ssh/authorized_keys",
-                public_keys(keys, " AAAA", "SSH")?,
-                0o644,
-            )?;
+            overlay.add("root/.ssh/authorized_keys", public_keys(keys, " AAAA", "SSH")?, 0o644)?;
         }
         Ok(overlay)
     }
@@ -84,9 +71,7 @@ impl Overlay {
 /// Normalizes a key file, and keeps private keys out of the image.
 pub fn public_keys(text: &str, marker: &str, kind: &str) -> Result<String> {
     if text.contains("PRIVATE KEY") || !text.contains(marker) {
-        return Err(Error::other(format!(
-            "the key file must contain only {kind} public keys"
-        )));
+        return Err(Error::other(format!("the key file must contain only {kind} public keys")));
     }
     Ok(stead_text::strip_bom(text).replace("\r\n", "\n"))
 }

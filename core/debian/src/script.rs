@@ -13,34 +13,22 @@ pub fn script(text: &str) -> Command {
 }
 
 fn search_path() -> String {
-    format!(
-        "{}:/usr/sbin:/sbin",
-        std::env::var("PATH").unwrap_or("/usr/bin".into())
-    )
+    format!("{}:/usr/sbin:/sbin", std::env::var("PATH").unwrap_or("/usr/bin".into()))
 }
 
 /// Fails unless these programs are installed. Each comes with the name of its Debian package.
 pub fn check_tools(tools: &[(&str, &str)]) -> Result<()> {
     let is_installed = |program| std::env::split_paths(&search_path()).any(|dir| dir.join(program).is_file());
     let missing = tools.iter().filter(|(program, _)| !is_installed(program));
-    match missing
-        .map(|(_, package)| *package)
-        .collect::<Vec<_>>()
-        .join(" ")
-        .as_str()
-    {
+    match missing.map(|(_, package)| *package).collect::<Vec<_>>().join(" ").as_str() {
         "" => Ok(()),
-        packages => Err(Error::other(format!(
-            "tools are missing; run `apt-get install {packages}`"
-        ))),
+        packages => Err(Error::other(format!("tools are missing; run `apt-get install {packages}`"))),
     }
 }
 
 pub(crate) fn shell(script: &str, fakeroot: bool) -> Command {
     let mut command = Command::new(if fakeroot { "fakeroot" } else { "env" });
-    command
-        .args(["sh", "-euc", script, "sh"])
-        .env("PATH", search_path());
+    command.args(["sh", "-euc", script, "sh"]).env("PATH", search_path());
     command
 }
 
@@ -53,8 +41,5 @@ pub fn run(command: &mut Command) -> Result<()> {
     let log = String::from_utf8_lossy(&output.stderr);
     let lines: Vec<_> = log.lines().collect();
     let tail = lines[lines.len().saturating_sub(ERROR_LINES)..].join("\n");
-    Err(Error::other(format!(
-        "a step failed ({}):\n{tail}",
-        output.status
-    )))
+    Err(Error::other(format!("a step failed ({}):\n{tail}", output.status)))
 }

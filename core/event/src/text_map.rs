@@ -18,16 +18,9 @@ pub(crate) fn serialize<S: Serializer>(map: &TextMap, serializer: S) -> Result<S
         return map.serialize(serializer);
     }
     let escape = |name: &str| {
-        if only_slashes(name) {
-            format!("{name}/")
-        } else {
-            name.to_owned()
-        }
+        if only_slashes(name) { format!("{name}/") } else { name.to_owned() }
     };
-    let escaped: TextMap = map
-        .iter()
-        .map(|(name, value)| (escape(name), value.clone()))
-        .collect();
+    let escaped: TextMap = map.iter().map(|(name, value)| (escape(name), value.clone())).collect();
     escaped.serialize(serializer)
 }
 
@@ -37,11 +30,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
         return Ok(map);
     }
     let unescape = |name: String| {
-        if only_slashes(&name) {
-            name[1..].to_owned()
-        } else {
-            name
-        }
+        if only_slashes(&name) { name[1..].to_owned() } else { name }
     };
     map.into_iter()
         .map(|(name, value)| match unescape(name) {

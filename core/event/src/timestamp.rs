@@ -39,9 +39,7 @@ impl Timestamp {
 
     /// The date and time in UTC. A timestamp outside the years -9999 to 9999 becomes the epoch.
     pub fn to_datetime(self) -> DateTime {
-        EPOCH
-            .checked_add(SignedDuration::from_micros(self.0))
-            .unwrap_or(EPOCH)
+        EPOCH.checked_add(SignedDuration::from_micros(self.0)).unwrap_or(EPOCH)
     }
 }
 
@@ -65,11 +63,7 @@ impl From<SystemTime> for Timestamp {
 impl From<Timestamp> for SystemTime {
     fn from(at: Timestamp) -> Self {
         let distance = Duration::from_micros(at.0.unsigned_abs());
-        if at.0 < 0 {
-            Self::UNIX_EPOCH - distance
-        } else {
-            Self::UNIX_EPOCH + distance
-        }
+        if at.0 < 0 { Self::UNIX_EPOCH - distance } else { Self::UNIX_EPOCH + distance }
     }
 }
 
@@ -144,9 +138,7 @@ impl Serialize for Timestamp {
 
 impl<'de> Deserialize<'de> for Timestamp {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer)?
-            .parse()
-            .map_err(serde::de::Error::custom)
+        String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
     }
 }
 
@@ -168,29 +160,21 @@ mod tests {
         let utc: Timestamp = "2026-11-20T13:00:00Z".parse().unwrap();
         assert_eq!("2026-11-20T14:00:00+01:00".parse::<Timestamp>().unwrap(), utc);
         assert_eq!("2026-11-20 13:00:00-00:00".parse::<Timestamp>().unwrap(), utc);
-        assert_eq!(
-            "2026-11-20t13:00:00.000000999z".parse::<Timestamp>().unwrap(),
-            utc
-        );
+        assert_eq!("2026-11-20t13:00:00.000000999z".parse::<Timestamp>().unwrap(), utc);
     }
 
     #[test]
     fn long_fractions_and_leap_seconds_are_accepted() {
         assert_eq!(parse_rfc3339("1970-01-01T00:00:00.1234567899Z"), Ok(123_456_789));
-        assert_eq!(
-            parse_rfc3339("1970-01-01T01:00:00.1234567899+01:00"),
-            Ok(123_456_789)
-        );
+        assert_eq!(parse_rfc3339("1970-01-01T01:00:00.1234567899+01:00"), Ok(123_456_789));
         assert_eq!(parse_rfc3339("1969-12-31T23:59:60Z"), Ok(-1));
     }
 
     #[test]
     fn the_first_and_last_years_round_trip() {
-        for text in [
-            "0000-01-01T00:00:00.000000Z",
-            "1969-12-31T23:59:59.999999Z",
-            "9999-12-31T23:59:59.999999Z",
-        ] {
+        for text in
+            ["0000-01-01T00:00:00.000000Z", "1969-12-31T23:59:59.999999Z", "9999-12-31T23:59:59.999999Z"]
+        {
             let at: Timestamp = text.parse().unwrap();
             assert_eq!(at.to_string(), text);
             assert_eq!(Timestamp::from(SystemTime::from(at)), at);

@@ -83,16 +83,10 @@ fn the_golden_line_and_its_cid_stay() {
 #[test]
 fn all_fields_of_a_put_are_written_in_sorted_order() {
     let mut event = golden();
-    let Body::ObjectPut(put) = &mut event.body else {
-        unreachable!()
-    };
+    let Body::ObjectPut(put) = &mut event.body else { unreachable!() };
     // The generator of the property tests leaves these two out.
     put.stripes = Some(cids::raw(b"stripes"));
-    put.encryption = Some(Encryption {
-        check: "00".into(),
-        holder: KeyHolder::Node,
-        salt: "01".into(),
-    });
+    put.encryption = Some(Encryption { check: "00".into(), holder: KeyHolder::Node, salt: "01".into() });
     (put.source, put.upload) = (Some("photos/a".into()), Some("1".into()));
     let line = event.to_line().unwrap();
     let ipld: Ipld = serde_ipld_dagjson::from_slice(&line).unwrap();
@@ -102,11 +96,7 @@ fn all_fields_of_a_put_are_written_in_sorted_order() {
 #[test]
 fn sha256sum_of_the_line_is_the_digest_in_its_cid() {
     let line = golden().to_line().unwrap();
-    let mut tool = Command::new("sha256sum")
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut tool = Command::new("sha256sum").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     tool.stdin.take().unwrap().write_all(&line).unwrap();
     let said = String::from_utf8(tool.wait_with_output().unwrap().stdout).unwrap();
     let digest = hex::encode(cids::digest(&line_cid(&line)).unwrap());
@@ -116,10 +106,7 @@ fn sha256sum_of_the_line_is_the_digest_in_its_cid() {
 #[test]
 fn a_newer_version_and_an_unknown_kind_are_named() {
     let newer = GOLDEN.replace(r#""v":1"#, r#""v":2"#);
-    assert!(matches!(
-        Event::from_line(newer.as_bytes()),
-        Err(EventError::TooNew(2))
-    ));
+    assert!(matches!(Event::from_line(newer.as_bytes()), Err(EventError::TooNew(2))));
     let unknown = GOLDEN.replace("object.put", "object.hum");
     assert!(
         matches!(Event::from_line(unknown.as_bytes()), Err(EventError::UnknownKind(kind)) if kind == "object.hum")
@@ -141,18 +128,12 @@ fn what_is_no_event_is_malformed() {
         GOLDEN.replace(r#""seq":42"#, r#""seq":"42""#),
         GOLDEN.replace(r#""v":1"#, r#""v":1,"w":0"#),
         GOLDEN.replace("2026-11-20T", "2026-13-20T"),
-        GOLDEN.replace(
-            "018bcfe5680070018203040506070809",
-            "018BCFE5680070018203040506070809",
-        ),
+        GOLDEN.replace("018bcfe5680070018203040506070809", "018BCFE5680070018203040506070809"),
         GOLDEN.replace("baguqee", "zaguqee"),
         GOLDEN.replace(r#""//":"root""#, r#""/":"root""#),
     ];
     for line in bad {
-        assert!(
-            matches!(Event::from_line(line.as_bytes()), Err(EventError::Malformed(_))),
-            "{line}"
-        );
+        assert!(matches!(Event::from_line(line.as_bytes()), Err(EventError::Malformed(_))), "{line}");
     }
 }
 
@@ -169,17 +150,11 @@ fn deep_nesting_is_an_error_and_not_a_stack_overflow() {
 fn an_event_that_is_written_otherwise_is_not_canonical() {
     let spaced = GOLDEN.replace(r#""seq":42"#, r#""seq": 42"#);
     assert_eq!(Event::from_line(spaced.as_bytes()).unwrap(), golden());
-    for other in [
-        spaced,
-        GOLDEN
-            .replace(r#""actor":"ana","#, "")
-            .replace(r#""v":1"#, r#""v":1,"actor":"ana""#),
-    ] {
+    for other in
+        [spaced, GOLDEN.replace(r#""actor":"ana","#, "").replace(r#""v":1"#, r#""v":1,"actor":"ana""#)]
+    {
         assert!(
-            matches!(
-                Event::from_canonical_line(other.as_bytes()),
-                Err(EventError::NotCanonical)
-            ),
+            matches!(Event::from_canonical_line(other.as_bytes()), Err(EventError::NotCanonical)),
             "{other}"
         );
     }
@@ -187,13 +162,7 @@ fn an_event_that_is_written_otherwise_is_not_canonical() {
 
 #[test]
 fn an_ext_body_that_would_not_read_back_is_refused_before_it_is_proposed() {
-    let ext = |body| {
-        Body::from(Ext {
-            body,
-            owner: "web".into(),
-            version: 1,
-        })
-    };
+    let ext = |body| Body::from(Ext { body, owner: "web".into(), version: 1 });
     let slash = Ipld::Map(BTreeMap::from([("/".into(), Ipld::String("x".into()))]));
     for bad in [
         slash.clone(),
@@ -205,11 +174,7 @@ fn an_ext_body_that_would_not_read_back_is_refused_before_it_is_proposed() {
     ] {
         assert!(ext(bad.clone()).check().is_err(), "{bad:?}");
     }
-    assert!(
-        ext(Ipld::Map(BTreeMap::from([("a/".into(), Ipld::Bytes(vec![1]))])))
-            .check()
-            .is_ok()
-    );
+    assert!(ext(Ipld::Map(BTreeMap::from([("a/".into(), Ipld::Bytes(vec![1]))]))).check().is_ok());
 }
 
 #[test]

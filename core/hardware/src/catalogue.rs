@@ -54,9 +54,7 @@ impl Catalogue {
 
     /// The generic bound for an unknown item of this kind.
     pub fn bound(&self, kind: PartKind, disk: Option<DiskKind>) -> Option<&Part> {
-        self.parts
-            .values()
-            .find(|part| part.bound && part.kind == kind && part.disk_kind == disk)
+        self.parts.values().find(|part| part.bound && part.kind == kind && part.disk_kind == disk)
     }
 }
 
@@ -86,11 +84,7 @@ mod tests {
     fn what_is_built_in_can_be_read_and_no_name_is_there_twice() {
         let lab = Lab::read(BUILT_IN).expect("the catalogue");
         assert_eq!(lab.parts.len(), Catalogue::built_in().parts.len());
-        assert!(
-            lab.parts
-                .iter()
-                .all(|part| !part.source.is_empty() && !part.method.is_empty())
-        );
+        assert!(lab.parts.iter().all(|part| !part.source.is_empty() && !part.method.is_empty()));
     }
 
     #[test]
@@ -100,15 +94,8 @@ mod tests {
         let each = kinds.map(|kind| (kind, None)).into_iter();
         for (kind, disk) in each.chain(DISKS.map(|disk| (PartKind::Disk, Some(disk)))) {
             let bound = all.bound(kind, disk).expect("a bound");
-            assert!(
-                bound.idle_w.is_some() && bound.stress_w.is_some(),
-                "{}",
-                bound.name
-            );
-            for part in all
-                .parts()
-                .filter(|part| part.kind == kind && part.disk_kind == disk)
-            {
+            assert!(bound.idle_w.is_some() && bound.stress_w.is_some(), "{}", bound.name);
+            for part in all.parts().filter(|part| part.kind == kind && part.disk_kind == disk) {
                 assert!(holds(bound.idle_w, part.idle_w), "{} idle", part.name);
                 assert!(holds(bound.start_w, part.start_w), "{} start", part.name);
                 for most in [part.stress_w, part.geekbench_w, part.hpl_w] {
@@ -120,10 +107,7 @@ mod tests {
 
     #[test]
     fn a_file_s_own_part_wins() {
-        let mut part = Catalogue::built_in()
-            .get("Raspberry Pi 4 model B")
-            .expect("it")
-            .clone();
+        let mut part = Catalogue::built_in().get("Raspberry Pi 4 model B").expect("it").clone();
         part.idle_w = Some(Interval::exactly(1.9));
         let with = Catalogue::built_in().clone().with(&[part]);
         let found = with.get("Raspberry Pi 4 model B").expect("it");

@@ -22,19 +22,14 @@ impl Resolved {
     /// form one failure domain.
     pub fn cluster_map(&self) -> ClusterMap {
         let nodes = self.members().map(|(id, machine)| self.map_node(id, machine));
-        ClusterMap {
-            nodes: nodes.collect(),
-        }
+        ClusterMap { nodes: nodes.collect() }
     }
 
     fn map_node(&self, id: ThingId, machine: &Machine) -> Node {
         let thing = self.thing(id);
         let data = thing.disks.iter().filter(|disk| disk.data);
         let disks: Vec<Disk> = data
-            .map(|disk| Disk {
-                id: disk.name.clone(),
-                weight: (disk.size_gb * BYTES_PER_GB) as u64,
-            })
+            .map(|disk| Disk { id: disk.name.clone(), weight: (disk.size_gb * BYTES_PER_GB) as u64 })
             .collect();
         let holds = machine.role() == Role::Storage;
         let name = |id: ThingId| self.thing(id).name.clone();
@@ -64,7 +59,6 @@ impl Resolved {
             link if link.to == id => Some(link.from),
             _ => None,
         });
-        ends.filter(|end| self.thing(*end).kind == ThingKind::Switch)
-            .collect()
+        ends.filter(|end| self.thing(*end).kind == ThingKind::Switch).collect()
     }
 }

@@ -17,10 +17,7 @@ impl Place {
     pub fn of(text: &str, byte: usize) -> Self {
         let before = text.get(..byte).unwrap_or(text);
         let line = before.rsplit('\n').next().unwrap_or_default();
-        Self {
-            line: before.matches('\n').count() + 1,
-            column: line.chars().count() + 1,
-        }
+        Self { line: before.matches('\n').count() + 1, column: line.chars().count() + 1 }
     }
 }
 
@@ -97,13 +94,7 @@ pub struct LabError {
 impl LabError {
     /// An error without a position.
     pub fn new(kind: LabErrorKind, message: impl Into<String>, next: impl Into<String>) -> Self {
-        Self {
-            kind,
-            place: None,
-            about: None,
-            message: message.into(),
-            next: next.into(),
-        }
+        Self { kind, place: None, about: None, message: message.into(), next: next.into() }
     }
 
     /// Sets the position from a byte offset.

@@ -42,19 +42,11 @@ pub(super) struct Field {
 use ValueType::{Count, Figure, Flag, Name, Names, Policy, Range, Tables, Text, Word};
 
 const fn may(name: &'static str, holds: ValueType) -> Field {
-    Field {
-        name,
-        holds,
-        required: false,
-    }
+    Field { name, holds, required: false }
 }
 
 const fn must(name: &'static str, holds: ValueType) -> Field {
-    Field {
-        name,
-        holds,
-        required: true,
-    }
+    Field { name, holds, required: true }
 }
 
 const MONEY: ValueType = Figure("the file's currency");
@@ -111,14 +103,8 @@ const COMMON: &[Field] = &[
     may("price", MONEY),
 ];
 
-const UPS: Table = &[
-    COMMON,
-    &[
-        may("max_w", Figure("watts")),
-        may("battery_wh", Range("watt hours")),
-        may("plugs", Count),
-    ],
-];
+const UPS: Table =
+    &[COMMON, &[may("max_w", Figure("watts")), may("battery_wh", Range("watt hours")), may("plugs", Count)]];
 
 const PDU: Table = &[COMMON, &[may("plugs", Count), may("max_amps", Figure("amperes"))]];
 
@@ -132,12 +118,7 @@ const RACK: Table = &[&[
 
 const SWITCH: Table = &[
     COMMON,
-    &[
-        may("ports", Count),
-        may("poe_budget_w", Figure("watts")),
-        may("network", Names),
-        may("uplink", Flag),
-    ],
+    &[may("ports", Count), may("poe_budget_w", Figure("watts")), may("network", Names), may("uplink", Flag)],
 ];
 
 const NODE: Table = &[

@@ -32,17 +32,13 @@ impl Interval {
 
     /// An exact value.
     pub const fn exactly(value: f64) -> Self {
-        Self {
-            low: value,
-            high: value,
-        }
+        Self { low: value, high: value }
     }
 
     /// An interval between two non-negative bounds.
     pub fn new(low: f64, high: f64) -> Result<Self, IntervalError> {
         let fits = low.is_finite() && high.is_finite() && 0.0 <= low && low <= high;
-        fits.then_some(Self { low, high })
-            .ok_or(IntervalError { low, high })
+        fits.then_some(Self { low, high }).ok_or(IntervalError { low, high })
     }
 
     /// Whether both bounds are equal.
@@ -52,18 +48,12 @@ impl Interval {
 
     /// The narrowest interval that contains both.
     pub fn hull(self, other: Self) -> Self {
-        Self {
-            low: self.low.min(other.low),
-            high: self.high.max(other.high),
-        }
+        Self { low: self.low.min(other.low), high: self.high.max(other.high) }
     }
 
     /// The maximum of each bound.
     pub fn max(self, other: Self) -> Self {
-        Self {
-            low: self.low.max(other.low),
-            high: self.high.max(other.high),
-        }
+        Self { low: self.low.max(other.low), high: self.high.max(other.high) }
     }
 }
 
@@ -71,10 +61,7 @@ impl Add for Interval {
     type Output = Self;
 
     fn add(self, other: Self) -> Self {
-        Self {
-            low: self.low + other.low,
-            high: self.high + other.high,
-        }
+        Self { low: self.low + other.low, high: self.high + other.high }
     }
 }
 
@@ -89,10 +76,7 @@ impl Mul<f64> for Interval {
 
     /// Scales by a non-negative factor.
     fn mul(self, factor: f64) -> Self {
-        Self {
-            low: self.low * factor,
-            high: self.high * factor,
-        }
+        Self { low: self.low * factor, high: self.high * factor }
     }
 }
 
@@ -145,10 +129,7 @@ mod tests {
     #[test]
     fn sums_stay_as_wide_as_what_is_in_them() {
         let all = [Interval::exactly(2.0), Interval { low: 1.0, high: 4.0 }];
-        assert_eq!(
-            all.into_iter().sum::<Interval>(),
-            Interval { low: 3.0, high: 6.0 }
-        );
+        assert_eq!(all.into_iter().sum::<Interval>(), Interval { low: 3.0, high: 6.0 });
         assert_eq!(all[1] * 2.0, Interval { low: 2.0, high: 8.0 });
     }
 }

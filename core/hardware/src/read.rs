@@ -51,17 +51,10 @@ impl Lab {
     pub fn read_or_all(text: &str) -> Result<Self, Vec<LabError>> {
         if text.len() > MAX_BYTES {
             let message = format!("the file is {} bytes long; the limit is {MAX_BYTES}", text.len());
-            return Err(vec![LabError::new(
-                Kind::TooLarge,
-                message,
-                "Use one file per lab.",
-            )]);
+            return Err(vec![LabError::new(Kind::TooLarge, message, "Use one file per lab.")]);
         }
         let tables = DeTable::parse(text).map_err(|error| vec![syntax(text, &error)])?;
-        let mut walk = Walk {
-            text,
-            errors: Vec::new(),
-        };
+        let mut walk = Walk { text, errors: Vec::new() };
         walk.table(tables.get_ref(), fields::LAB, "the file", 0..text.len());
         if !walk.errors.is_empty() {
             walk.errors.sort_by_key(|error| error.place);
@@ -106,10 +99,7 @@ pub fn locate(text: &str, errors: &mut [LabError]) {
         }
     }
     for error in errors.iter_mut().filter(|error| error.place.is_none()) {
-        let about = error
-            .about
-            .as_deref()
-            .map(|name| name.split('/').next().unwrap_or(name));
+        let about = error.about.as_deref().map(|name| name.split('/').next().unwrap_or(name));
         let byte = about.and_then(|name| places.get(name));
         error.place = byte.map(|byte| Place::of(text, *byte));
     }
@@ -292,11 +282,8 @@ impl Walk<'_> {
     }
 
     fn unit_error(&self, field: &Field, unit: &str, text: &str, span: &Range<usize>) -> LabError {
-        let message = format!(
-            "`{}` must be a number in {unit}, not the string \"{}\"",
-            field.name,
-            short(text)
-        );
+        let message =
+            format!("`{}` must be a number in {unit}, not the string \"{}\"", field.name, short(text));
         let next = match in_unit(text, unit) {
             Some(number) => format!("Write `{} = {number}` if that is {number} {unit}.", field.name),
             None => format!("Use a number in {unit}, without quotes or a unit."),

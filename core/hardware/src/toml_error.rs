@@ -57,10 +57,7 @@ mod tests {
     #[test]
     fn the_character_and_its_position_are_named() {
         for (text, expected) in [
-            (
-                "[gc]\r\ndays\u{a0}= 1",
-                "Line 2, column 5 has a no-break space (U+00A0)",
-            ),
+            ("[gc]\r\ndays\u{a0}= 1", "Line 2, column 5 has a no-break space (U+00A0)"),
             ("\u{feff}a =\u{a0}1", "column 4 has a no-break space"),
             ("a = 1\n\u{a0}\nb = 2", "Line 2, column 1"),
             ("a = \u{201c}x y\u{201d}", "typographic quote"),
@@ -76,11 +73,7 @@ mod tests {
     #[test]
     fn strings_and_comments_are_not_blamed() {
         for text in ["a = \"\\\"\u{a0}\" x", "a = x # \u{a0}", "a = '\u{a0}'\nb ="] {
-            assert_eq!(
-                hint(text, &text.parse::<toml::Table>().unwrap_err()),
-                None,
-                "{text}"
-            );
+            assert_eq!(hint(text, &text.parse::<toml::Table>().unwrap_err()), None, "{text}");
         }
     }
 

@@ -38,11 +38,7 @@ impl Candidates {
         let owners = host.cluster().block_owners(&cids::raw(subject.as_bytes()));
         let mut online: Vec<_> = nodes.into_iter().map(|node| node.node).collect();
         online.sort_by_key(|node| (node != own, !owners.contains(node)));
-        Self {
-            online,
-            required,
-            topology,
-        }
+        Self { online, required, topology }
     }
 }
 
@@ -59,10 +55,8 @@ impl Journals {
             async move {
                 serde_ipld_dagcbor::to_writer(&mut request, &(id, operation))
                     .map_err(JournalError::unavailable)?;
-                let response = host
-                    .cluster()
-                    .request_peer(&node, host.address_request(request), REQUEST_TIMEOUT)
-                    .await;
+                let response =
+                    host.cluster().request_peer(&node, host.address_request(request), REQUEST_TIMEOUT).await;
                 let response = response.map_err(JournalError::unavailable)?;
                 serde_ipld_dagcbor::from_slice::<Outcome>(&response).map_err(JournalError::unavailable)?
             }
@@ -83,22 +77,17 @@ impl Journals {
             loaded: Default::default(),
         });
         let this = journals.clone();
-        host.registry()
-            .add_binary_rpc(host.name(), prefix, move |request| {
-                let (this, request) = (this.clone(), serde_ipld_dagcbor::from_slice(request));
-                async move {
-                    let (id, operation): (String, Operation) = request.map_err(|error| error.to_string())?;
-                    let outcome = this.request(&this.node, &id, operation).await;
-                    serde_ipld_dagcbor::to_vec(&outcome)
-                        .map(Bytes::from)
-                        .map_err(|error| error.to_string())
-                }
-                .boxed()
-            });
+        host.registry().add_binary_rpc(host.name(), prefix, move |request| {
+            let (this, request) = (this.clone(), serde_ipld_dagcbor::from_slice(request));
+            async move {
+                let (id, operation): (String, Operation) = request.map_err(|error| error.to_string())?;
+                let outcome = this.request(&this.node, &id, operation).await;
+                serde_ipld_dagcbor::to_vec(&outcome).map(Bytes::from).map_err(|error| error.to_string())
+            }
+            .boxed()
+        });
         let this = journals.clone();
-        host.provide(Arc::new(SleepInhibitor(Box::new(move || {
-            !this.loaded.lock().is_empty()
-        }))));
+        host.provide(Arc::new(SleepInhibitor(Box::new(move || !this.loaded.lock().is_empty()))));
         host.provide(journals.clone());
         journals
     }
@@ -134,14 +123,8 @@ impl Journals {
         subject: &str,
         writer: &Writer,
     ) -> Result<Option<Descriptor>, JournalError> {
-        let (
-            Candidates {
-                mut online,
-                required,
-                topology,
-            },
-            current,
-        ) = (Candidates::find(host, subject).await, writer.descriptor());
+        let (Candidates { mut online, required, topology }, current) =
+            (Candidates::find(host, subject).await, writer.descriptor());
         let stalling = writer.stalling_replicas();
         online.retain(|node| !stalling.contains(node));
         let degraded =
@@ -152,9 +135,7 @@ impl Journals {
         if !is_better(&online[..count]) {
             return Ok(None);
         }
-        let new = self
-            .create_on(Operation::Create, &online, required, count)
-            .await?;
+        let new = self.create_on(Operation::Create, &online, required, count).await?;
         if is_better(&new.replicas) {
             return Ok(Some(new));
         }

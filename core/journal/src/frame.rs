@@ -21,10 +21,7 @@ fn checksum(sequence: u64, payload: &[u8]) -> u32 {
 /// Frames the concatenation of `parts`.
 pub(crate) fn encode(sequence: u64, parts: &[&[u8]]) -> Bytes {
     let length: usize = parts.iter().map(|part| part.len()).sum();
-    assert!(
-        (1..=MAX_RECORD_BYTES).contains(&length),
-        "invalid record length {length}"
-    );
+    assert!((1..=MAX_RECORD_BYTES).contains(&length), "invalid record length {length}");
     let mut frame = Vec::with_capacity(HEADER_BYTES + length);
     frame.put_u32_le(length as u32);
     frame.put_u32_le(0);
@@ -39,9 +36,8 @@ pub(crate) fn walk(mut input: Bytes, first: u64) -> impl Iterator<Item = (Bytes,
     (first..u64::MAX).map_while(move |sequence| {
         let (length, rest) = input.split_first_chunk()?;
         let (crc, rest) = rest.split_first_chunk()?;
-        let payload = rest
-            .get(..u32::from_le_bytes(*length) as usize)
-            .filter(|payload| !payload.is_empty())?;
+        let payload =
+            rest.get(..u32::from_le_bytes(*length) as usize).filter(|payload| !payload.is_empty())?;
         let valid = checksum(sequence, payload) == u32::from_le_bytes(*crc);
         let size = HEADER_BYTES + payload.len();
         Some((input.split_to(size), valid))

@@ -43,9 +43,7 @@ pub struct Active {
 impl fmt::Display for Active {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.kind, self.name)?;
-        self.tenant
-            .iter()
-            .try_for_each(|tenant| write!(f, " of tenant {tenant}"))
+        self.tenant.iter().try_for_each(|tenant| write!(f, " of tenant {tenant}"))
     }
 }
 
@@ -58,10 +56,8 @@ impl Active {
 
     /// The place of its replica in a node's data directory.
     pub fn directory(&self, data: &Path) -> PathBuf {
-        let data = self
-            .tenant
-            .as_ref()
-            .map_or_else(|| data.to_owned(), |tenant| tenants::directory(data, tenant));
+        let data =
+            self.tenant.as_ref().map_or_else(|| data.to_owned(), |tenant| tenants::directory(data, tenant));
         data.join(DIRECTORY).join(self.module).join(&self.descriptor.id)
     }
 
@@ -71,9 +67,7 @@ impl Active {
         let mut running = registry.all_services::<Journals>().into_iter();
         let result = match running.find(|journals| dir.starts_with(&journals.dir)) {
             Some(journals) => {
-                let replica = journals
-                    .replica(&self.descriptor.id)
-                    .map_err(|error| error.to_string())?;
+                let replica = journals.replica(&self.descriptor.id).map_err(|error| error.to_string())?;
                 replica.lock().verify(self.checkpoint)
             }
             None => Segments::list(&dir)
@@ -93,14 +87,7 @@ pub fn inventory(registry: &Registry, views: &Views) -> Result<Vec<Active>, Stat
         for (module, Owner { kind, list }) in registry.declared() {
             for (name, descriptor, checkpoint) in list(&views.module(module, &tenant)?)? {
                 let tenant = Some(tenant.clone()).filter(|tenant| *tenant != Tenant::main());
-                journals.push(Active {
-                    module,
-                    descriptor,
-                    kind,
-                    name,
-                    tenant,
-                    checkpoint,
-                });
+                journals.push(Active { module, descriptor, kind, name, tenant, checkpoint });
             }
         }
     }

@@ -10,12 +10,7 @@ use stead_placement::map::{DomainKind, Domains};
 const USUAL_REPLICAS: usize = 3;
 const MAX_REPLICAS: usize = 5;
 /// Largest first.
-const KINDS: [DomainKind; 4] = [
-    DomainKind::Site,
-    DomainKind::Rack,
-    DomainKind::Circuit,
-    DomainKind::Switch,
-];
+const KINDS: [DomainKind; 4] = [DomainKind::Site, DomainKind::Rack, DomainKind::Circuit, DomainKind::Switch];
 
 pub(crate) struct Member {
     pub id: NodeId,
@@ -49,23 +44,14 @@ impl Topology {
                 *counts.entry(domain).or_default() += 1;
             }
             for (domain, count) in counts {
-                let votes = voters()
-                    .filter(|voter| voter.domains.get(kind) == Some(domain))
-                    .count();
+                let votes = voters().filter(|voter| voter.domains.get(kind) == Some(domain)).count();
                 fatal_domains += usize::from(2 * count > replicas.len() && 2 * votes < voters().count());
             }
         }
-        let wanted = if voters().count() < MAX_REPLICAS {
-            USUAL_REPLICAS
-        } else {
-            MAX_REPLICAS
-        };
+        let wanted = if voters().count() < MAX_REPLICAS { USUAL_REPLICAS } else { MAX_REPLICAS };
         Risk {
             fatal_domains,
-            count_error: (
-                wanted.saturating_sub(replicas.len()),
-                replicas.len().saturating_sub(wanted),
-            ),
+            count_error: (wanted.saturating_sub(replicas.len()), replicas.len().saturating_sub(wanted)),
         }
     }
 
@@ -76,17 +62,12 @@ impl Topology {
             let (chosen, rest) = candidates.split_at_mut(index);
             let neighbours = |node: &NodeId, kind| {
                 let domain = self.domain(node, kind);
-                chosen
-                    .iter()
-                    .filter(|other| domain.is_some() && self.domain(other, kind) == domain)
-                    .count()
+                chosen.iter().filter(|other| domain.is_some() && self.domain(other, kind) == domain).count()
             };
             let best = (0..rest.len()).min_by_key(|index| KINDS.map(|kind| neighbours(&rest[*index], kind)));
             rest[..=best.unwrap_or(0)].rotate_right(1);
         }
-        (2..=most)
-            .min_by_key(|count| self.risk(&candidates[..*count]))
-            .unwrap_or(most)
+        (2..=most).min_by_key(|count| self.risk(&candidates[..*count])).unwrap_or(most)
     }
 }
 
@@ -98,10 +79,7 @@ mod tests {
     fn sites_of_replicas(nodes: &str) -> String {
         let member = |(index, site): (usize, char)| Member {
             id: NodeId(format!("{site}{index}").to_lowercase()),
-            domains: Domains {
-                site: Some(site.to_ascii_lowercase().into()),
-                ..Domains::default()
-            },
+            domains: Domains { site: Some(site.to_ascii_lowercase().into()), ..Domains::default() },
             voter: site.is_uppercase(),
         };
         let topology = Topology(nodes.char_indices().map(member).collect());

@@ -38,11 +38,7 @@ impl Journals {
     ) -> Result<Sealed, JournalError> {
         let ignore_lease = takeover.writer_stopped;
         let seal = |node| async move {
-            (
-                node,
-                self.request(node, &journal.id, Operation::Seal { ignore_lease })
-                    .await,
-            )
+            (node, self.request(node, &journal.id, Operation::Seal { ignore_lease }).await)
         };
         let replicas = match crate::salvage::is_adopted(&self.dir.join(&journal.id)) {
             true => std::slice::from_ref(&self.node),
@@ -57,9 +53,7 @@ impl Journals {
                 false if requests.len() <= skip && ends.len() >= journal.write_quorum() => None,
 
                 // Replicas beyond the quorum may have records that a damaged disk has lost.
-                false => tokio::time::timeout(self.lease / 3, requests.next())
-                    .await
-                    .unwrap_or_default(),
+                false => tokio::time::timeout(self.lease / 3, requests.next()).await.unwrap_or_default(),
             };
             let Some((node, outcome)) = next else { break };
             skip *= usize::from(*node != journal.writer);
@@ -69,11 +63,7 @@ impl Journals {
                 Err(error) => errors.push(format!("node {}: {error}", node.short())),
             }
         }
-        let required = if takeover.accept_loss {
-            0
-        } else {
-            journal.read_quorum()
-        };
+        let required = if takeover.accept_loss { 0 } else { journal.read_quorum() };
         let Some(spare) = ends.len().checked_sub(required) else {
             return Err(JournalError::Unavailable(format!(
                 "{} of {required} required journal replicas are available ({})",
@@ -89,11 +79,7 @@ impl Journals {
             );
         }
         ends.sort_by_key(|(end, node)| std::cmp::Reverse((*end, *node == self.node)));
-        Ok(Sealed {
-            id: journal.id.clone(),
-            ends,
-            spare,
-        })
+        Ok(Sealed { id: journal.id.clone(), ends, spare })
     }
 
     /// Returns the records from `checkpoint` on. They include every flushed record, and have no gaps.

@@ -74,26 +74,15 @@ impl Replica {
         if extent.damaged {
             tracing::error!(?dir, "a journal replica is damaged");
         } else if let Some(&first) = segments.starts.last() {
-            let (file, used) = (
-                File::options().write(true).open(segments.path(first))?,
-                extent.bytes as u64,
-            );
+            let (file, used) = (File::options().write(true).open(segments.path(first))?, extent.bytes as u64);
             file.set_len(used)?;
             // The previous process may have been killed before its sync.
             file.sync_all()?;
             mirror.truncated(&segments.path(first), used);
-            tail = Some(Tail {
-                path: segments.path(first),
-                file,
-                used,
-                length: used,
-            });
+            tail = Some(Tail { path: segments.path(first), file, used, length: used });
         }
         sync_dir(&dir)?;
-        let files = segments
-            .starts
-            .iter()
-            .filter_map(|first| fs::metadata(segments.path(*first)).ok());
+        let files = segments.starts.iter().filter_map(|first| fs::metadata(segments.path(*first)).ok());
         let hold = space.hold(files.map(|file| file.len()).sum());
         Ok(Self {
             holds: [(extent.end, hold)].into(),
@@ -111,9 +100,8 @@ impl Replica {
 
     /// Reads all records that no checkpoint covers.
     pub fn verify(&mut self, checkpoint: u64) -> io::Result<()> {
-        let result = self
-            .check_files()
-            .and_then(|()| self.segments.verify(checkpoint.max(self.checkpoint)..self.end));
+        let result =
+            self.check_files().and_then(|()| self.segments.verify(checkpoint.max(self.checkpoint)..self.end));
         self.damaged |= result.is_err();
         result
     }
@@ -139,9 +127,7 @@ impl Replica {
                 .truncate(false)
                 .open(self.segments.dir.join(WATERMARK_FILE))?,
         };
-        self.watermark
-            .insert(file)
-            .write_all_at(&encode_watermark(self.end), 0)
+        self.watermark.insert(file).write_all_at(&encode_watermark(self.end), 0)
     }
 
     /// Renews the lease, syncs the new frames and drops segments before `checkpoint`. Frames that would leave a gap
@@ -173,21 +159,14 @@ impl Replica {
         {
             self.start_segment(checkpoint)?;
         }
-        while self
-            .segments
-            .starts
-            .get(1)
-            .is_some_and(|next| *next <= checkpoint)
-        {
+        while self.segments.starts.get(1).is_some_and(|next| *next <= checkpoint) {
             remove_if_present(&self.mirror, &self.segments.path(self.segments.starts[0]))?;
             self.segments.starts.remove(0);
         }
         let Some(duplicates) = self.end.checked_sub(first) else {
             return Ok(self.end);
         };
-        let sizes: Vec<_> = frame::split(frames.clone(), first)
-            .map(|frame| frame.len())
-            .collect();
+        let sizes: Vec<_> = frame::split(frames.clone(), first).map(|frame| frame.len()).collect();
         if sizes.iter().sum::<usize>() != frames.len() {
             return Err(JournalError::unavailable("received a damaged journal record"));
         }
@@ -214,12 +193,7 @@ impl Replica {
         self.mirror.replaced(&self.segments.path(first))?;
         self.segments.starts.push(first);
         self.segments.starts.dedup();
-        self.tail = Some(Tail {
-            path: self.segments.path(first),
-            file,
-            used: 0,
-            length: 0,
-        });
+        self.tail = Some(Tail { path: self.segments.path(first), file, used: 0, length: 0 });
         Ok(())
     }
 
@@ -237,10 +211,7 @@ impl Replica {
             tail.file.write_all_at(&padding, used)?;
             tail.length = used + padding.len() as u64;
         }
-        self.mirror
-            .written(&tail.path, tail.used, &[frames, &padding], || {
-                tail.file.sync_data()
-            })?;
+        self.mirror.written(&tail.path, tail.used, &[frames, &padding], || tail.file.sync_data())?;
         tail.used = used;
         Ok(())
     }

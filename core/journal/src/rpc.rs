@@ -110,11 +110,7 @@ impl Journals {
         let now = self.now();
         match operation {
             Operation::Create | Operation::CreateInReserve => {}
-            Operation::Append {
-                first,
-                frames,
-                checkpoint,
-            } => {
+            Operation::Append { first, frames, checkpoint } => {
                 response.end = replica.append(first, frames, checkpoint, &self.space, now)?;
             }
             Operation::Seal { ignore_lease } => {
@@ -131,12 +127,8 @@ impl Journals {
         if let Some(replica) = loaded.get(id) {
             return Ok(replica.clone());
         }
-        let replica = Arc::new(Mutex::new(Replica::load(
-            self.dir.join(id),
-            &self.space,
-            &self.mirror,
-            self.now(),
-        )?));
+        let replica =
+            Arc::new(Mutex::new(Replica::load(self.dir.join(id), &self.space, &self.mirror, self.now())?));
         loaded.insert(id.to_owned(), replica.clone());
         Ok(replica)
     }
@@ -164,9 +156,8 @@ impl Journals {
         let mut full = false;
         while journal.replicas.len() < wanted && !candidates.is_empty() {
             let (nodes, rest) = candidates.split_at(candidates.len().min(wanted - journal.replicas.len()));
-            for (node, outcome) in nodes
-                .iter()
-                .zip(self.request_each(nodes, &journal.id, operation.clone()).await)
+            for (node, outcome) in
+                nodes.iter().zip(self.request_each(nodes, &journal.id, operation.clone()).await)
             {
                 match outcome {
                     Ok(_) => journal.replicas.push(node.clone()),
@@ -191,17 +182,13 @@ impl Journals {
     /// Deletes a journal in the background. The module's state must no longer name it, nor name it later.
     pub fn remove(self: &Arc<Self>, journal: Descriptor) {
         let (this, mut shutdown) = (self.clone(), self.tasks.shutdown_signal());
-        self.tasks.spawn(
-            stead_runtime::TaskKind::Background,
-            "journal-remove",
-            async move {
-                // The sweep deletes the replicas that this misses.
-                tokio::select! {
-                    _ = this.request_each(&journal.replicas, &journal.id, Operation::Remove) => {}
-                    () = shutdown.wait() => {}
-                }
-            },
-        );
+        self.tasks.spawn(stead_runtime::TaskKind::Background, "journal-remove", async move {
+            // The sweep deletes the replicas that this misses.
+            tokio::select! {
+                _ = this.request_each(&journal.replicas, &journal.id, Operation::Remove) => {}
+                () = shutdown.wait() => {}
+            }
+        });
     }
 
     /// Deletes this node's replicas of obsolete journals, and returns how many remain.

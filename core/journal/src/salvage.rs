@@ -15,10 +15,7 @@ pub(crate) fn is_adopted(replica: &Path) -> bool {
 /// Refuses links, which may lead into a running node.
 fn subdirectories(dir: &Path) -> io::Result<Vec<PathBuf>> {
     if dir.is_symlink() {
-        return Err(io::Error::other(format!(
-            "{} is a link; copy it instead",
-            dir.display()
-        )));
+        return Err(io::Error::other(format!("{} is a link; copy it instead", dir.display())));
     }
     if !dir.try_exists()? {
         return Ok(Vec::new());

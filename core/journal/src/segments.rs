@@ -33,20 +33,13 @@ pub(crate) struct Extent {
 impl Extent {
     /// An interrupted write can leave valid frames after an invalid one, but only if that has an unwritten sector.
     pub fn of(segment: Bytes, first: u64) -> Self {
-        let mut extent = Self {
-            end: first,
-            ..Self::default()
-        };
+        let mut extent = Self { end: first, ..Self::default() };
         let (mut offset, mut damaged) = (0, false);
         for ((frame, valid), sequence) in frame::walk(segment, first).zip(first..) {
             let (head, rest) = frame.split_at(frame.len().min(SECTOR_BYTES - offset % SECTOR_BYTES));
             offset += frame.len();
             if valid {
-                extent = Self {
-                    end: sequence + 1,
-                    bytes: offset,
-                    damaged,
-                };
+                extent = Self { end: sequence + 1, bytes: offset, damaged };
             } else if rest
                 .chunks(SECTOR_BYTES)
                 .chain([head])
@@ -74,10 +67,7 @@ impl Segments {
             starts.extend(first.and_then(|first| first.parse::<u64>().ok()));
         }
         starts.sort_unstable();
-        Ok(Self {
-            dir: dir.to_owned(),
-            starts,
-        })
+        Ok(Self { dir: dir.to_owned(), starts })
     }
 
     pub fn path(&self, first: u64) -> PathBuf {
@@ -111,9 +101,7 @@ impl Segments {
             return Ok(Vec::new());
         };
         let frames = frame::walk(fs::read(self.path(first))?.into(), first).skip((from - first) as usize);
-        Ok(frames
-            .map_while(|(frame, valid)| valid.then_some(frame))
-            .collect())
+        Ok(frames.map_while(|(frame, valid)| valid.then_some(frame)).collect())
     }
 
     /// Fails unless all of these records are readable.
@@ -121,10 +109,7 @@ impl Segments {
         while !records.is_empty() {
             match self.read(records.start)?.len() {
                 0 => {
-                    return Err(io::Error::other(format!(
-                        "record {} is damaged or missing",
-                        records.start
-                    )));
+                    return Err(io::Error::other(format!("record {} is damaged or missing", records.start)));
                 }
                 count => records.start += count as u64,
             }

@@ -34,11 +34,7 @@ pub struct Attachment {
 impl Attachment {
     /// The attachment that the event at `position` starts.
     pub fn new(journal: Descriptor, sequence: u64, position: Position) -> Self {
-        Self {
-            journal,
-            sequence,
-            position,
-        }
+        Self { journal, sequence, position }
     }
 }
 

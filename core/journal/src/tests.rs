@@ -15,11 +15,7 @@ use std::time::Duration;
 use stead_event::NodeId;
 use stead_runtime::{Clock, ManualTime, Rng, Space, Tasks};
 
-const STOPPED: Takeover = Takeover {
-    writer_stopped: true,
-    writer_unreachable: false,
-    accept_loss: false,
-};
+const STOPPED: Takeover = Takeover { writer_stopped: true, writer_unreachable: false, accept_loss: false };
 
 fn id(node: usize) -> NodeId {
     NodeId(node.to_string().repeat(64))
@@ -34,17 +30,10 @@ struct Lab {
 impl Lab {
     /// Node 0 writes a journal with three replicas.
     async fn new() -> (Self, Descriptor, Writer) {
-        let lab = Self {
-            dir: tempfile::tempdir().unwrap(),
-            time: ManualTime::new(0),
-            online: Arc::default(),
-        };
+        let lab =
+            Self { dir: tempfile::tempdir().unwrap(), time: ManualTime::new(0), online: Arc::default() };
         (0..3).for_each(|node| lab.start(node, 0));
-        let journal = lab
-            .node(0)
-            .create_on(Operation::Create, &[id(0), id(1), id(2)], 3, 3)
-            .await
-            .unwrap();
+        let journal = lab.node(0).create_on(Operation::Create, &[id(0), id(1), id(2)], 3, 3).await.unwrap();
         let writer = Writer::start(lab.node(0), journal.clone());
         (lab, journal, writer)
     }
@@ -104,9 +93,7 @@ impl Lab {
         checkpoint: u64,
     ) -> Result<Vec<Bytes>, JournalError> {
         let journals = self.node(node);
-        journals
-            .read(&journals.seal(journal, STOPPED).await?, checkpoint)
-            .await
+        journals.read(&journals.seal(journal, STOPPED).await?, checkpoint).await
     }
 }
 
@@ -130,11 +117,7 @@ async fn flushed_records_survive_restarts_checkpoints_and_the_loss_of_the_writer
                     flushed = records.len();
                     writer.flush(flushed as u64).await.unwrap();
                 }
-                _ => records.push(
-                    writer
-                        .append(&[&rng.bytes::<8>().repeat(1 + rng.below(2000) as usize)])
-                        .1,
-                ),
+                _ => records.push(writer.append(&[&rng.bytes::<8>().repeat(1 + rng.below(2000) as usize)]).1),
             }
         }
         let checkpoint = writer.pending().start as usize;
@@ -198,10 +181,7 @@ async fn recovery_needs_a_quorum_unless_loss_is_accepted() {
     lab.start(2, 0);
     let error = lab.recover(1, &journal, 0).await.unwrap_err();
     assert!(error.to_string().starts_with("1 of 2 required"), "{error}");
-    let force = Takeover {
-        accept_loss: true,
-        ..STOPPED
-    };
+    let force = Takeover { accept_loss: true, ..STOPPED };
     let sealed = lab.node(2).seal(&journal, force).await.unwrap();
     assert_eq!(lab.node(2).read(&sealed, 0).await.unwrap(), ["first"]);
 }
@@ -223,16 +203,10 @@ async fn checkpoints_free_segments_and_another_replica_covers_damage() {
     damage(1);
     [0, 2].into_iter().for_each(|node| lab.start(node, 0));
     let records = lab.recover(1, &journal, 10).await.unwrap();
-    assert_eq!(
-        (records.len(), records[0][0], &records[10][..]),
-        (11, 10, &b"last"[..])
-    );
+    assert_eq!((records.len(), records[0][0], &records[10][..]), (11, 10, &b"last"[..]));
     damage(0);
     let error = lab.recover(1, &journal, 10).await.unwrap_err();
-    assert!(
-        error.to_string().starts_with("cannot read journal record 10"),
-        "{error}"
-    );
+    assert!(error.to_string().starts_with("cannot read journal record 10"), "{error}");
 }
 
 #[tokio::test]
@@ -246,12 +220,7 @@ async fn full_disks_fail_flushes_but_keep_the_lease() {
     lab.time.sleep(LEASE);
     writer.lease().await.unwrap();
     writer.truncate(1);
-    writer.switch(
-        lab.node(0)
-            .create_on(Operation::Create, &[id(1), id(2), id(0)], 1, 2)
-            .await
-            .unwrap(),
-    );
+    writer.switch(lab.node(0).create_on(Operation::Create, &[id(1), id(2), id(0)], 1, 2).await.unwrap());
     write(&writer, b"second").await.unwrap();
     assert_eq!(lab.recover(1, &writer.descriptor(), 1).await.unwrap(), ["second"]);
 }
@@ -264,8 +233,7 @@ async fn the_sweep_keeps_current_and_new_journals_and_a_stale_writer_revives_non
     let node = lab.node(1);
     node.create_on(Operation::Create, &[id(1)], 1, 1).await.unwrap();
     let sweep = async |ids: &[String]| {
-        node.sweep(async { Ok::<_, JournalError>(ids.iter().cloned().collect()) })
-            .await
+        node.sweep(async { Ok::<_, JournalError>(ids.iter().cloned().collect()) }).await
     };
     assert_eq!(sweep(std::slice::from_ref(&journal.id)).await, Ok(2));
     assert_eq!(sweep(&[]).await, Ok(1));

@@ -84,11 +84,8 @@ impl State {
 
     fn has_lease(&self, journals: &Journals) -> bool {
         let (now, lease) = (journals.now(), journals.lease);
-        let valid = |replica: &Progress| {
-            replica
-                .renewed
-                .is_some_and(|at| now < at + lease - lease / HEARTBEATS)
-        };
+        let valid =
+            |replica: &Progress| replica.renewed.is_some_and(|at| now < at + lease - lease / HEARTBEATS);
         self.count(valid) >= self.journal.write_quorum()
     }
 
@@ -146,12 +143,7 @@ impl Writer {
         drop(state);
         let senders = (0..journal.replicas.len()).map(|index| {
             let sender = self.shared.clone().replicate(journal.clone(), index);
-            AbortOnDropHandle::new(
-                self.shared
-                    .journals
-                    .tasks
-                    .spawn(TaskKind::Core, "journal-sender", sender),
-            )
+            AbortOnDropHandle::new(self.shared.journals.tasks.spawn(TaskKind::Core, "journal-sender", sender))
         });
         *self.senders.lock() = senders.collect();
     }
@@ -227,16 +219,13 @@ impl Writer {
 
     /// Waits until the lease is valid. No other writer exists then, so the owner may serve a read.
     pub async fn lease(&self) -> Result<(), JournalError> {
-        self.wait(|state| Ok(state.has_lease(&self.shared.journals)))
-            .await
+        self.wait(|state| Ok(state.has_lease(&self.shared.journals))).await
     }
 
     /// The end of the durable records, if the lease is valid. A read of only those records need not wait.
     pub fn readable_end(&self) -> Option<u64> {
         let state = self.shared.state.lock();
-        state
-            .has_lease(&self.shared.journals)
-            .then(|| state.durable_end())
+        state.has_lease(&self.shared.journals).then(|| state.durable_end())
     }
 
     /// The replicas that have not responded for a whole lease, if the journal has no quorum without them.
@@ -287,18 +276,8 @@ impl Shared {
             };
             let may_delay = journal.replicas[index] != self.journals.node
                 && (1..SMALL_BATCH_BYTES).contains(&frames.len());
-            let (sent, append) = (
-                self.journals.now(),
-                Operation::Append {
-                    first,
-                    frames,
-                    checkpoint,
-                },
-            );
-            let outcome = self
-                .journals
-                .request(&journal.replicas[index], &journal.id, append)
-                .await;
+            let (sent, append) = (self.journals.now(), Operation::Append { first, frames, checkpoint });
+            let outcome = self.journals.request(&journal.replicas[index], &journal.id, append).await;
             if matches!(outcome, Ok(_) | Err(JournalError::Full)) {
                 progress.renewed = Some(sent);
             }
@@ -325,10 +304,7 @@ impl Shared {
                     if was_spare && may_delay {
                         tokio::time::sleep(SPARE_REPLICA_DELAY).await;
                     }
-                    requested
-                        .wait_for(|requested| *requested > progress.end)
-                        .await
-                        .map(drop)
+                    requested.wait_for(|requested| *requested > progress.end).await.map(drop)
                 };
                 let _ = tokio::time::timeout(self.journals.lease / HEARTBEATS, behind).await;
             }

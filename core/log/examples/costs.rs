@@ -51,19 +51,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let dir = std::env::temp_dir().join(format!("stead-log-costs-{}", rng.below(1 << 40)));
     let node = NodeId::from_public_key(&[7; 32]);
     let main = Tenant::main();
-    let mut writer = SegmentWriter::open(
-        &dir,
-        &main,
-        LogPoint::default(),
-        SegmentOptions::default(),
-        &Mirror::NONE,
-    )?;
+    let mut writer =
+        SegmentWriter::open(&dir, &main, LogPoint::default(), SegmentOptions::default(), &Mirror::NONE)?;
     let drafts: Vec<_> = (0..EVENTS).map(draft).collect();
     let each = |name: &str, count: u64, since: std::time::Instant| {
-        println!(
-            "{name:<40} {:>9.2} µs each",
-            since.elapsed().as_secs_f64() * 1e6 / count as f64
-        );
+        println!("{name:<40} {:>9.2} µs each", since.elapsed().as_secs_f64() * 1e6 / count as f64);
     };
     let since = clock.instant();
     for (number, draft) in drafts.into_iter().enumerate() {
@@ -77,10 +69,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     writer.sync()?;
     each("sync", 1, since);
     let point = writer.point();
-    println!(
-        "{} bytes a line",
-        point.offset / (point.head.seq - point.segment + 1)
-    );
+    println!("{} bytes a line", point.offset / (point.head.seq - point.segment + 1));
     let candidates = unsealed(&dir, &main)?;
     let since = clock.instant();
     if let Some(candidate) = candidates.first() {

@@ -110,9 +110,7 @@ fn check_heads(tail: &Tail, file: StateFile) -> Result<StateFile, SegmentError> 
         let lines = tail.read_segments(tenant, span.head.seq, 1, false)?;
         if lines.first().map(Line::cid) != span.head.cid {
             let position = span.head.seq;
-            return Err(file.invalid(format!(
-                "it does not match position {position} of the log of {tenant}"
-            )));
+            return Err(file.invalid(format!("it does not match position {position} of the log of {tenant}")));
         }
     }
     Ok(file)
@@ -132,11 +130,7 @@ pub fn last_record(tail: &Tail) -> Result<Option<Record>, SegmentError> {
             return Ok(last);
         };
         next = end.seq + 1;
-        last = lines
-            .iter()
-            .rev()
-            .find_map(|line| Record::of_line(&line.bytes))
-            .or(last);
+        last = lines.iter().rev().find_map(|line| Record::of_line(&line.bytes)).or(last);
     }
 }
 
@@ -200,18 +194,12 @@ pub(crate) fn read_consecutive(
     max: usize,
 ) -> Result<Vec<Line>, SegmentError> {
     let mut lines = read_kept(tail, tenant, from, max)?;
-    let count = lines
-        .iter()
-        .zip(from..)
-        .take_while(|(line, position)| line.seq == *position)
-        .count();
+    let count = lines.iter().zip(from..).take_while(|(line, position)| line.seq == *position).count();
     if count == 0 && !lines.is_empty() {
         let start = archived(tail, tenant) + 1;
         let reason = format!("position {from} was archived or dropped; the local log starts at {start}");
         let source = io::Error::new(io::ErrorKind::NotFound, reason);
-        return Err(SegmentError::io("read", &tail.dir().join(tenant.as_str()))(
-            source,
-        ));
+        return Err(SegmentError::io("read", &tail.dir().join(tenant.as_str()))(source));
     }
     lines.truncate(count);
     Ok(lines)

@@ -103,9 +103,7 @@ pub(crate) fn verify_signature(
     message: &[u8],
     signature: &str,
 ) -> Result<(), CheckpointError> {
-    let key = node
-        .public_key()
-        .and_then(|key| VerifyingKey::from_bytes(&key).ok());
+    let key = node.public_key().and_then(|key| VerifyingKey::from_bytes(&key).ok());
     let key = key.ok_or_else(|| CheckpointError::Node(node.0.clone()))?;
     let wrong = || CheckpointError::Signature(node.clone());
     let signature = STANDARD.decode(signature).map_err(|_| wrong())?;
@@ -118,14 +116,7 @@ impl Checkpoint {
     pub fn sign(key: &SigningKey, tenant: &Tenant, head: ChainHead, at: Timestamp) -> Option<Self> {
         let node = NodeId::from_public_key(&key.verifying_key().to_bytes());
         let (position, tenant) = (head.seq, tenant.clone());
-        let mut signed = Self {
-            at,
-            head: head.cid?,
-            node,
-            position,
-            signature: String::new(),
-            tenant,
-        };
+        let mut signed = Self { at, head: head.cid?, node, position, signature: String::new(), tenant };
         signed.signature = STANDARD.encode(key.sign(&signed.message()).to_bytes());
         Some(signed)
     }
@@ -160,29 +151,11 @@ impl Checkpoint {
         let text: Text =
             serde_ipld_dagjson::from_slice(text.trim().as_bytes()).map_err(|e| malformed(e.to_string()))?;
         if text.v != VERSION {
-            return Err(malformed(format!(
-                "unsupported version {}; expected {VERSION}",
-                text.v
-            )));
+            return Err(malformed(format!("unsupported version {}; expected {VERSION}", text.v)));
         }
-        let Text {
-            at,
-            head,
-            node,
-            position,
-            signature,
-            tenant,
-            ..
-        } = text;
+        let Text { at, head, node, position, signature, tenant, .. } = text;
         let signature = signature.ok_or_else(|| malformed("it has no signature".into()))?;
-        Ok(Self {
-            at,
-            head,
-            node,
-            position,
-            signature,
-            tenant,
-        })
+        Ok(Self { at, head, node, position, signature, tenant })
     }
 
     /// Verifies the signature against the node id, which is its public key. The caller decides whether to trust that
@@ -200,21 +173,12 @@ impl Checkpoint {
         let line = match tail.read(&self.tenant, position, 1)?.into_iter().next() {
             Some(line) if position > 0 => line,
             _ => {
-                return Err(CheckpointError::Shorter {
-                    tenant,
-                    found,
-                    position,
-                });
+                return Err(CheckpointError::Shorter { tenant, found, position });
             }
         };
         if line.cid() != self.head {
             let (found, expected) = (Box::new(line.cid()), Box::new(self.head));
-            return Err(CheckpointError::Rewritten {
-                tenant,
-                position,
-                found,
-                expected,
-            });
+            return Err(CheckpointError::Rewritten { tenant, position, found, expected });
         }
         Ok(())
     }

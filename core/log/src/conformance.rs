@@ -54,17 +54,11 @@ impl LedgerState {
     }
 
     fn end(&self, tenant: &Tenant) -> Position {
-        self.events
-            .get(tenant)
-            .map_or(0, |events| events.len() as Position)
+        self.events.get(tenant).map_or(0, |events| events.len() as Position)
     }
 
     fn accept(&mut self, append: Append) -> Outcome {
-        if let Some(failed) = append
-            .require
-            .iter()
-            .find(|require| !self.holds(&append.tenant, require))
-        {
+        if let Some(failed) = append.require.iter().find(|require| !self.holds(&append.tenant, require)) {
             return Err(Rejection(failed.clone()));
         }
         let first = self.end(&append.tenant) + 1;
@@ -74,16 +68,10 @@ impl LedgerState {
                 Body::BucketDeleted(BucketDeleted { bucket, .. }) => drop(self.buckets.remove(&bucket)),
                 _ => {}
             }
-            self.events
-                .entry(append.tenant.clone())
-                .or_default()
-                .push(draft.id);
+            self.events.entry(append.tenant.clone()).or_default().push(draft.id);
         }
         self.blocks += append.blocks.len() as u64;
-        Ok(Appended {
-            first,
-            last: self.end(&append.tenant),
-        })
+        Ok(Appended { first, last: self.end(&append.tenant) })
     }
 }
 
@@ -98,13 +86,7 @@ impl Machine for Ledger {
         for entry in entries {
             state.disorder += u64::from(entry.marker.index <= state.marker.index && state.marker.index > 0);
             state.marker = entry.marker;
-            outcomes.push(
-                entry
-                    .appends
-                    .into_iter()
-                    .map(|append| state.accept(append))
-                    .collect(),
-            );
+            outcomes.push(entry.appends.into_iter().map(|append| state.accept(append)).collect());
         }
         Ok(outcomes)
     }
@@ -122,36 +104,16 @@ fn draft(number: u64, body: Body) -> Draft {
     random[2..].copy_from_slice(&number.to_be_bytes());
     let at = Timestamp::from_micros(1_700_000_000_000_000);
     let id = EventId::new(1_700_000_000_000 + number, random);
-    Draft {
-        actor: Principal("conformance".into()),
-        at,
-        body,
-        cause: None,
-        id,
-    }
+    Draft { actor: Principal("conformance".into()), at, body, cause: None, id }
 }
 
 fn append(require: Vec<Precondition>, events: Vec<Draft>) -> Append {
-    Append {
-        node: None,
-        tenant: Tenant::main(),
-        require,
-        events,
-        blocks: Vec::new(),
-    }
+    Append { node: None, tenant: Tenant::main(), require, events, blocks: Vec::new() }
 }
 
 fn created(bucket: &str) -> Body {
-    let via = Via {
-        protocol: "test".into(),
-        ..Via::default()
-    };
-    BucketCreated {
-        owner: None,
-        bucket: bucket.into(),
-        via,
-    }
-    .into()
+    let via = Via { protocol: "test".into(), ..Via::default() };
+    BucketCreated { owner: None, bucket: bucket.into(), via }.into()
 }
 
 /// Runs every check. `make` builds a new driver over the given machine.
@@ -182,28 +144,15 @@ where
 }
 
 async fn positions_are_consecutive<L: Log + ?Sized>(log: &L, ledger: &Ledger) {
-    let one = log
-        .append(append(vec![], vec![draft(1, created("a"))]))
-        .await
-        .expect("a valid append");
+    let one = log.append(append(vec![], vec![draft(1, created("a"))])).await.expect("a valid append");
     assert_eq!(one, Appended { first: 1, last: 1 });
-    let three = vec![
-        draft(2, created("b")),
-        draft(3, created("c")),
-        draft(4, created("d")),
-    ];
+    let three = vec![draft(2, created("b")), draft(3, created("c")), draft(4, created("d"))];
     let mut batch = append(vec![], three);
     batch.blocks = vec![(cids::raw(b"x"), Bytes::from_static(b"x"))];
-    assert_eq!(
-        log.append(batch).await.expect("a valid append"),
-        Appended { first: 2, last: 4 }
-    );
+    assert_eq!(log.append(batch).await.expect("a valid append"), Appended { first: 2, last: 4 });
     let mut other = append(vec![], vec![draft(5, created("e"))]);
     other.tenant = Tenant::system();
-    assert_eq!(
-        log.append(other).await.expect("a valid append"),
-        Appended { first: 1, last: 1 }
-    );
+    assert_eq!(log.append(other).await.expect("a valid append"), Appended { first: 1, last: 1 });
     // An acknowledged append is visible immediately.
     ledger.with(|state| {
         assert_eq!(state.events[&Tenant::main()].len(), 4);
@@ -214,41 +163,25 @@ async fn positions_are_consecutive<L: Log + ?Sized>(log: &L, ledger: &Ledger) {
 
 async fn a_rejected_append_leaves_nothing<L: Log + ?Sized>(log: &L, ledger: &Ledger) {
     let absent = Precondition::BucketExists("nowhere".into());
-    let mut refused = append(
-        vec![Precondition::LogAt(0), absent.clone()],
-        vec![draft(1, created("a"))],
-    );
+    let mut refused = append(vec![Precondition::LogAt(0), absent.clone()], vec![draft(1, created("a"))]);
     refused.blocks = vec![(cids::raw(b"x"), Bytes::from_static(b"x"))];
     match log.append(refused).await {
         Err(LogError::Rejected(Rejection(why))) => assert_eq!(why, absent),
         other => panic!("the precondition does not hold, but: {other:?}"),
     }
     ledger.with(|state| assert!(state.events.is_empty() && state.buckets.is_empty() && state.blocks == 0));
-    let next = log
-        .append(append(vec![Precondition::LogAt(0)], vec![draft(2, created("a"))]))
-        .await;
-    assert_eq!(
-        next.expect("a valid append").first,
-        1,
-        "a rejection takes no position"
-    );
+    let next = log.append(append(vec![Precondition::LogAt(0)], vec![draft(2, created("a"))])).await;
+    assert_eq!(next.expect("a valid append").first, 1, "a rejection takes no position");
 }
 
 async fn what_is_not_valid_is_refused<L: Log + ?Sized>(log: &L, ledger: &Ledger) {
     let empty = log.append(append(vec![], vec![])).await;
     assert!(matches!(empty, Err(LogError::Invalid(_))), "{empty:?}");
     let mut large = append(vec![], vec![draft(1, created("a"))]);
-    large.blocks = vec![(
-        cids::raw(b"x"),
-        Bytes::from(vec![0; crate::command::INLINE_MAX + 1]),
-    )];
+    large.blocks = vec![(cids::raw(b"x"), Bytes::from(vec![0; crate::command::INLINE_MAX + 1]))];
     let large = log.append(large).await;
     assert!(matches!(large, Err(LogError::Invalid(_))), "{large:?}");
-    let odd = Ext {
-        body: Ipld::Float(f64::NAN),
-        owner: "test".into(),
-        version: 1,
-    };
+    let odd = Ext { body: Ipld::Float(f64::NAN), owner: "test".into(), version: 1 };
     let odd = log.append(append(vec![], vec![draft(2, odd.into())])).await;
     assert!(matches!(odd, Err(LogError::Invalid(_))), "{odd:?}");
     ledger.with(|state| assert!(state.events.is_empty()));
@@ -265,12 +198,7 @@ async fn of_racing_appends_one_wins<L: Log + ?Sized>(log: &L, ledger: &Ledger) {
 }
 
 async fn concurrent_appends_are_each_applied_once<L: Log + ?Sized>(log: &L, ledger: &Ledger) {
-    let pair = |number: u64| {
-        vec![
-            draft(2 * number, created("a")),
-            draft(2 * number + 1, created("b")),
-        ]
-    };
+    let pair = |number: u64| vec![draft(2 * number, created("a")), draft(2 * number + 1, created("b"))];
     let appended = join_all((0..200).map(|number| log.append(append(vec![], pair(number))))).await;
     let mut taken = BTreeSet::new();
     ledger.with(|state| {
@@ -279,10 +207,7 @@ async fn concurrent_appends_are_each_applied_once<L: Log + ?Sized>(log: &L, ledg
         for (number, appended) in appended.into_iter().enumerate() {
             let Appended { first, last } = appended.expect("a valid append");
             assert_eq!(last, first + 1, "the events of one append are neighbours");
-            assert!(
-                taken.insert(first) && taken.insert(last),
-                "each position is given once"
-            );
+            assert!(taken.insert(first) && taken.insert(last), "each position is given once");
             let ids: Vec<_> = pair(number as u64).into_iter().map(|draft| draft.id).collect();
             assert_eq!(events[first as usize - 1..last as usize], ids);
         }
@@ -290,14 +215,10 @@ async fn concurrent_appends_are_each_applied_once<L: Log + ?Sized>(log: &L, ledg
 }
 
 async fn a_checkpoint_reaches_the_machine<L: Log + ?Sized>(log: &L, ledger: &Ledger) {
-    log.append(append(vec![], vec![draft(1, created("a"))]))
-        .await
-        .expect("a valid append");
+    log.append(append(vec![], vec![draft(1, created("a"))])).await.expect("a valid append");
     let before = ledger.with(|state| state.checkpoints);
     log.checkpoint().await.expect("a checkpoint");
     assert!(ledger.with(|state| state.checkpoints) > before);
-    let next = log
-        .append(append(vec![Precondition::LogAt(1)], vec![draft(2, created("b"))]))
-        .await;
+    let next = log.append(append(vec![Precondition::LogAt(1)], vec![draft(2, created("b"))])).await;
     assert_eq!(next.expect("appending goes on").first, 2);
 }

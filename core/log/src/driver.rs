@@ -132,18 +132,14 @@ pub trait Machine: Send + 'static {
     /// instead of folding the lines.
     fn stage(&mut self, pages: StatePages) -> Result<(), MachineError> {
         drop(pages);
-        Err(MachineError::Damaged(
-            "this state machine cannot install derived state".into(),
-        ))
+        Err(MachineError::Damaged("this state machine cannot install derived state".into()))
     }
 
     /// Appends the lines of another machine that follow this one's own, and then stores `marker`, durably. After an
     /// error, reopen the machine to restore its previous state.
     fn install_snapshot(&mut self, next: NextLines<'_>, marker: Marker) -> Result<(), MachineError> {
         let _ = (next, marker);
-        Err(MachineError::Damaged(
-            "this state machine does not support snapshot installation".into(),
-        ))
+        Err(MachineError::Damaged("this state machine does not support snapshot installation".into()))
     }
 }
 
@@ -161,11 +157,7 @@ impl Append {
         if self.events.is_empty() {
             return Err(LogError::Invalid("it has no events"));
         }
-        if self
-            .blocks
-            .iter()
-            .any(|(_, bytes)| bytes.len() > crate::command::INLINE_MAX)
-        {
+        if self.blocks.iter().any(|(_, bytes)| bytes.len() > crate::command::INLINE_MAX) {
             return Err(LogError::Invalid("an inline block is too large"));
         }
         match self.events.iter().all(|draft| draft.body.check().is_ok()) {

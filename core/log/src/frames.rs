@@ -81,22 +81,14 @@ impl<W: Write> FrameWriter<W> {
         self.pending.extend_from_slice(line);
         self.pending.push(b'\n');
         self.next += 1;
-        if self.pending.len() >= FRAME_BYTES {
-            self.close_frame()
-        } else {
-            Ok(())
-        }
+        if self.pending.len() >= FRAME_BYTES { self.close_frame() } else { Ok(()) }
     }
 
     fn close_frame(&mut self) -> io::Result<()> {
         let bytes = self.compressor.compress(&self.pending)?;
         self.out.write_all(&bytes)?;
         let digest = Sha256::digest(&bytes).into();
-        self.frames.push(Frame {
-            first: self.pending_first,
-            offset: self.offset,
-            digest,
-        });
+        self.frames.push(Frame { first: self.pending_first, offset: self.offset, digest });
         self.offset += bytes.len() as u64;
         self.plain += self.pending.len() as u64;
         self.pending.clear();
@@ -174,20 +166,10 @@ impl SealedFile {
         let frame = |entry: &[u8]| {
             let mut digest = [0; 32];
             digest.copy_from_slice(&entry[16..]);
-            Frame {
-                first: u64_at(entry, 0),
-                offset: u64_at(entry, 8),
-                digest,
-            }
+            Frame { first: u64_at(entry, 0), offset: u64_at(entry, 8), digest }
         };
         let frames = index[..count * ENTRY].chunks_exact(ENTRY).map(frame).collect();
-        Ok(Self {
-            file,
-            frames,
-            end,
-            next: u64_at(&trailer, 0),
-            plain: u64_at(&trailer, 8),
-        })
+        Ok(Self { file, frames, end, next: u64_at(&trailer, 0), plain: u64_at(&trailer, 8) })
     }
 
     /// The number of frames.
@@ -216,9 +198,7 @@ impl SealedFile {
     pub(crate) fn read(&self, frame: usize) -> io::Result<Vec<u8>> {
         let start = self.frames[frame].offset;
         let end = self.frames.get(frame + 1).map_or(self.end, |frame| frame.offset);
-        let length = end
-            .checked_sub(start)
-            .filter(|length| *length <= 2 * FRAME_MAX as u64);
+        let length = end.checked_sub(start).filter(|length| *length <= 2 * FRAME_MAX as u64);
         let length = length.ok_or_else(|| damaged("invalid frame size in the index"))?;
         let mut bytes = vec![0; length as usize];
         self.file.read_exact_at(&mut bytes, start)?;
@@ -247,12 +227,7 @@ pub(crate) struct SealedStream {
 
 impl SealedStream {
     pub(crate) fn new(file: SealedFile) -> Self {
-        Self {
-            file,
-            next: 0,
-            frame: Vec::new(),
-            at: 0,
-        }
+        Self { file, next: 0, frame: Vec::new(), at: 0 }
     }
 }
 

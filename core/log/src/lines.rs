@@ -33,15 +33,7 @@ impl LineStream {
         } else {
             Box::new(handle)
         };
-        Ok(Self {
-            source,
-            file,
-            buffer: Vec::new(),
-            start: 0,
-            searched: 0,
-            lines: 0,
-            offset: 0,
-        })
+        Ok(Self { source, file, buffer: Vec::new(), start: 0, searched: 0, lines: 0, offset: 0 })
     }
 
     /// The number of the last returned line, from 1.
@@ -95,12 +87,7 @@ impl LineStream {
 
     fn damage(&self, source: DamageKind) -> SegmentError {
         let (segment, line) = (self.file.path.clone(), self.lines + 1);
-        SegmentError::Damaged(Damage {
-            segment,
-            line,
-            position: self.position(),
-            source,
-        })
+        SegmentError::Damaged(Damage { segment, line, position: self.position(), source })
     }
 
     fn fill(&mut self) -> Result<usize, SegmentError> {
@@ -122,21 +109,10 @@ impl LineStream {
 
 /// Classifies a read error: invalid data in a compressed segment is damage, and anything else is an I/O error.
 pub(crate) fn sealed_error(file: &SegmentFile, line: u64, at: Position, e: io::Error) -> SegmentError {
-    let bad = matches!(
-        e.kind(),
-        io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof
-    );
+    let bad = matches!(e.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof);
     if file.sealed && bad {
-        let source = DamageKind::Frame {
-            at,
-            why: e.to_string(),
-        };
-        return SegmentError::Damaged(Damage {
-            segment: file.path.clone(),
-            line,
-            position: at,
-            source,
-        });
+        let source = DamageKind::Frame { at, why: e.to_string() };
+        return SegmentError::Damaged(Damage { segment: file.path.clone(), line, position: at, source });
     }
     SegmentError::io("read", &file.path)(e)
 }
@@ -150,11 +126,8 @@ mod tests {
     #[test]
     fn a_segment_that_was_sealed_since_it_was_listed_is_read_all_the_same() {
         let dir = tempfile::tempdir().unwrap();
-        let listed = SegmentFile {
-            first: 1,
-            path: dir.path().join("00000000000000000001.jsonl"),
-            sealed: false,
-        };
+        let listed =
+            SegmentFile { first: 1, path: dir.path().join("00000000000000000001.jsonl"), sealed: false };
         let sealed = File::create(dir.path().join("00000000000000000001.jsonl.zst")).unwrap();
         let mut frames = FrameWriter::new(sealed, 1).unwrap();
         frames.line(b"one").unwrap();

@@ -30,21 +30,12 @@ impl<M: Machine> Log for MemoryLog<M> {
     async fn append(&self, append: Append) -> Result<Appended, LogError> {
         append.check()?;
         let mut machine = self.0.lock();
-        let marker = Marker {
-            index: machine.applied().index + 1,
-            ..Marker::default()
-        };
-        let entry = Committed {
-            marker,
-            term: 0,
-            appends: vec![append],
-        };
+        let marker = Marker { index: machine.applied().index + 1, ..Marker::default() };
+        let entry = Committed { marker, term: 0, appends: vec![append] };
         let outcomes = machine.apply(vec![entry]).map_err(unavailable)?;
         match outcomes.into_iter().flatten().next() {
             Some(outcome) => Ok(outcome?),
-            None => Err(LogError::Unavailable(
-                "the state machine returned no result".into(),
-            )),
+            None => Err(LogError::Unavailable("the state machine returned no result".into())),
         }
     }
 

@@ -52,10 +52,7 @@ impl Purge {
         };
         match (data.get("name")?, data.get("position")?) {
             (Ipld::String(name), Ipld::Integer(position)) if !["main", "system"].contains(&name.as_str()) => {
-                Some(Self {
-                    tenant: name.parse().ok()?,
-                    position: (*position).try_into().ok()?,
-                })
+                Some(Self { tenant: name.parse().ok()?, position: (*position).try_into().ok()? })
             }
             _ => None,
         }

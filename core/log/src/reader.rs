@@ -128,18 +128,13 @@ impl SegmentReader {
             if positions.start > last {
                 break;
             }
-            let held = cached
-                .lock()
-                .as_ref()
-                .filter(|(at, _)| *at == frame)
-                .map(|(_, lines)| lines.clone());
+            let held = cached.lock().as_ref().filter(|(at, _)| *at == frame).map(|(_, lines)| lines.clone());
             let lines = match held {
                 Some(lines) => lines,
                 None => {
                     let line = positions.start - self.file.first + 1;
-                    let read = file
-                        .read(frame)
-                        .map_err(|e| sealed_error(&self.file, line, positions.start, e))?;
+                    let read =
+                        file.read(frame).map_err(|e| sealed_error(&self.file, line, positions.start, e))?;
                     let read = Bytes::from(read);
                     *cached.lock() = Some((frame, read.clone()));
                     read
@@ -174,12 +169,7 @@ impl SegmentReader {
     /// Damage at a position of this segment.
     pub(crate) fn damage(&self, position: Position, source: DamageKind) -> SegmentError {
         let line = position.saturating_sub(self.file.first) + 1;
-        SegmentError::Damaged(Damage {
-            segment: self.file.path.clone(),
-            line,
-            position,
-            source,
-        })
+        SegmentError::Damaged(Damage { segment: self.file.path.clone(), line, position, source })
     }
 }
 

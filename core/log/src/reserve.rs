@@ -76,24 +76,21 @@ pub fn changes_settings(body: &Body) -> bool {
 }
 
 fn required_bytes(append: &Append) -> Option<u64> {
-    append
-        .events
-        .iter()
-        .try_fold(0, |bytes: u64, event| match &event.body {
-            Body::ObjectDeleted(_)
-            | Body::BucketDeleted(_)
-            | Body::KeyRevoked(_)
-            | Body::UploadAborted(_)
-            | Body::IpfsUnpinned(_)
-            | Body::IpfsUnpublished(_) => Some(DELETE_BYTES),
-            Body::BucketConfigured(configured)
-                if configured.document.is_none() && configured.name.starts_with(SNAPSHOT_DOCUMENT) =>
-            {
-                Some(DELETE_BYTES)
-            }
-            Body::BucketConfigured(configured) if configured.name == HISTORY_DOCUMENT => Some(DELETE_BYTES),
-            Body::Ext(ext) if ext.owner == PRUNE_OWNER => Some(bytes.max(PRUNE_BYTES)),
-            Body::Ext(ext) => module_event(ext),
-            _ => None,
-        })
+    append.events.iter().try_fold(0, |bytes: u64, event| match &event.body {
+        Body::ObjectDeleted(_)
+        | Body::BucketDeleted(_)
+        | Body::KeyRevoked(_)
+        | Body::UploadAborted(_)
+        | Body::IpfsUnpinned(_)
+        | Body::IpfsUnpublished(_) => Some(DELETE_BYTES),
+        Body::BucketConfigured(configured)
+            if configured.document.is_none() && configured.name.starts_with(SNAPSHOT_DOCUMENT) =>
+        {
+            Some(DELETE_BYTES)
+        }
+        Body::BucketConfigured(configured) if configured.name == HISTORY_DOCUMENT => Some(DELETE_BYTES),
+        Body::Ext(ext) if ext.owner == PRUNE_OWNER => Some(bytes.max(PRUNE_BYTES)),
+        Body::Ext(ext) => module_event(ext),
+        _ => None,
+    })
 }

@@ -39,12 +39,7 @@ pub fn unsealed(dir: &Path, tenant: &Tenant) -> Result<Vec<SealCandidate>, Segme
         }
         // The first line of the next segment links to the last line of this one.
         let (last, head) = before(next)?;
-        candidates.push(SealCandidate {
-            first: file.first,
-            last,
-            head,
-            path: file.path.clone(),
-        });
+        candidates.push(SealCandidate { first: file.first, last, head, path: file.path.clone() });
     }
     Ok(candidates)
 }
@@ -59,33 +54,17 @@ pub(crate) fn before(file: &SegmentFile) -> Result<(Position, Cid), SegmentError
     };
     let named = event.and_then(|event| match event.prev {
         Some(prev) if event.seq == expected => Ok((expected - 1, prev)),
-        Some(_) => Err(ChainError::Position {
-            expected,
-            found: event.seq,
-        }
-        .into()),
+        Some(_) => Err(ChainError::Position { expected, found: event.seq }.into()),
         None => Err(ChainError::Broken { at: expected }.into()),
     });
     let segment = file.path.clone();
-    named.map_err(|source| {
-        Damage {
-            segment,
-            line: 1,
-            position: expected,
-            source,
-        }
-        .into()
-    })
+    named.map_err(|source| Damage { segment, line: 1, position: expected, source }.into())
 }
 
 /// Verifies the segment's chain, and durably writes its compressed form as `.jsonl.zst.tmp`. The segment stays.
 pub fn compress(candidate: &SealCandidate) -> Result<PathBuf, SegmentError> {
     let target = candidate.path.with_added_extension("zst.tmp");
-    let file = SegmentFile {
-        first: candidate.first,
-        path: candidate.path.clone(),
-        sealed: false,
-    };
+    let file = SegmentFile { first: candidate.first, path: candidate.path.clone(), sealed: false };
     let mut lines = LineStream::open(&file)?;
     let out = File::create(&target).map_err(SegmentError::io("create", &target))?;
     let out = BufWriter::with_capacity(1 << 20, out);
@@ -96,37 +75,19 @@ pub fn compress(candidate: &SealCandidate) -> Result<PathBuf, SegmentError> {
         frames.line(line).map_err(SegmentError::io("write", &target))?;
         chain = Some(follow(chain, expected, line).map_err(|broken| {
             let source = DamageKind::from(broken);
-            Damage {
-                segment: file.path.clone(),
-                line: expected - file.first + 1,
-                position: expected,
-                source,
-            }
+            Damage { segment: file.path.clone(), line: expected - file.first + 1, position: expected, source }
         })?);
         expected += 1;
     }
-    if chain
-        != Some(ChainHead {
-            seq: candidate.last,
-            cid: Some(candidate.head),
-        })
-    {
+    if chain != Some(ChainHead { seq: candidate.last, cid: Some(candidate.head) }) {
         let (position, line) = (candidate.last, candidate.last - file.first + 1);
         let source = match expected > position {
             true => DamageKind::Changed(position),
             false => DamageKind::Truncated(expected),
         };
-        return Err(Damage {
-            segment: file.path,
-            line,
-            position,
-            source,
-        }
-        .into());
+        return Err(Damage { segment: file.path, line, position, source }.into());
     }
-    let written = frames
-        .finish()
-        .and_then(|out| out.into_inner().map_err(io::IntoInnerError::into_error));
+    let written = frames.finish().and_then(|out| out.into_inner().map_err(io::IntoInnerError::into_error));
     let out = written.map_err(SegmentError::io("write", &target))?;
     out.sync_all().map_err(SegmentError::io("sync", &target))?;
     Ok(target)
@@ -137,18 +98,12 @@ fn follow(chain: Option<ChainHead>, expected: Position, line: &[u8]) -> Result<C
     let mut chain = match chain {
         // The caller compares the last CID, which then vouches for every line without parsing it.
         Some(chain) if crate::tail::links_to(line, chain) => {
-            return Ok(ChainHead {
-                seq: expected,
-                cid: Some(line_cid(line)),
-            });
+            return Ok(ChainHead { seq: expected, cid: Some(line_cid(line)) });
         }
         Some(chain) => chain,
         None => {
             let event = Event::from_line(line).map_err(|source| ChainError::Line { expected, source })?;
-            ChainHead {
-                seq: expected - 1,
-                cid: event.prev,
-            }
+            ChainHead { seq: expected - 1, cid: event.prev }
         }
     };
     chain.follow(line)?;
@@ -167,20 +122,14 @@ pub fn install_sealed(
     same_lines(candidate, compressed)?;
     fs::rename(compressed, &target).map_err(SegmentError::io("rename", compressed))?;
     sync_dir(dir)?;
-    mirror
-        .replaced(&target)
-        .map_err(SegmentError::io("copy", &target))?;
+    mirror.replaced(&target).map_err(SegmentError::io("copy", &target))?;
     segment::remove(&open_path(dir, candidate.first), mirror)?;
     sync_dir(dir)?;
     Ok(target)
 }
 
 fn same_lines(candidate: &SealCandidate, compressed: &Path) -> Result<(), SegmentError> {
-    let file = SegmentFile {
-        first: candidate.first,
-        path: compressed.to_owned(),
-        sealed: true,
-    };
+    let file = SegmentFile { first: candidate.first, path: compressed.to_owned(), sealed: true };
     let damaged = |e| sealed_error(&file, 1, candidate.first, e);
     let handle = File::open(compressed).map_err(SegmentError::io("open", compressed))?;
     let mut sealed = SealedStream::new(SealedFile::open(handle).map_err(damaged)?);
@@ -201,14 +150,8 @@ fn same_lines(candidate: &SealCandidate, compressed: &Path) -> Result<(), Segmen
             )));
         }
     }
-    match plain
-        .read(&mut chunk)
-        .map_err(SegmentError::io("read", &candidate.path))?
-    {
+    match plain.read(&mut chunk).map_err(SegmentError::io("read", &candidate.path))? {
         0 => Ok(()),
-        _ => Err(damaged(io::Error::new(
-            io::ErrorKind::InvalidData,
-            "it lacks lines of the segment",
-        ))),
+        _ => Err(damaged(io::Error::new(io::ErrorKind::InvalidData, "it lacks lines of the segment"))),
     }
 }

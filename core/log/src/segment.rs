@@ -23,11 +23,7 @@ pub struct LogPoint {
 
 impl Default for LogPoint {
     fn default() -> Self {
-        Self {
-            head: ChainHead::default(),
-            segment: 1,
-            offset: 0,
-        }
+        Self { head: ChainHead::default(), segment: 1, offset: 0 }
     }
 }
 
@@ -40,9 +36,7 @@ pub struct SegmentOptions {
 
 impl Default for SegmentOptions {
     fn default() -> Self {
-        Self {
-            rotate_bytes: ROTATE_BYTES,
-        }
+        Self { rotate_bytes: ROTATE_BYTES }
     }
 }
 
@@ -128,10 +122,7 @@ impl SegmentError {
         let Self::Io { source, .. } = self else {
             return false;
         };
-        matches!(
-            source.kind(),
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-        )
+        matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
     }
 
     pub(crate) fn io(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
@@ -159,11 +150,7 @@ impl SegmentFile {
             Err(e) => e,
         };
         if failed.kind() == io::ErrorKind::NotFound && !self.sealed {
-            let sealed = Self {
-                path: self.path.with_added_extension("zst"),
-                sealed: true,
-                ..self.clone()
-            };
+            let sealed = Self { path: self.path.with_added_extension("zst"), sealed: true, ..self.clone() };
             if let Ok(handle) = File::open(&sealed.path) {
                 return Ok((sealed, handle));
             }

@@ -89,10 +89,7 @@ impl Tail {
             if own.is_dir() {
                 let files = segment::list(&own)?;
                 let head = last_head(&files)?;
-                inner
-                    .tenants
-                    .write()
-                    .insert(tenant, Arc::new(TenantTail::new(own, files, head)));
+                inner.tenants.write().insert(tenant, Arc::new(TenantTail::new(own, files, head)));
             }
         }
         let tail = Self(Arc::new(inner));
@@ -123,12 +120,7 @@ impl Tail {
         }
         let dir = tenant_dir(&self.0.dir, tenant);
         let new = || Arc::new(TenantTail::new(dir, Vec::new(), ChainHead::default()));
-        self.0
-            .tenants
-            .write()
-            .entry(tenant.clone())
-            .or_insert_with(new)
-            .clone()
+        self.0.tenants.write().entry(tenant.clone()).or_insert_with(new).clone()
     }
 
     /// Makes reads past the head wait until the guard is dropped. The engine holds it from before it commits the views
@@ -151,11 +143,7 @@ impl Tail {
 
     /// The published head; before the first event, position zero.
     pub fn head(&self, tenant: &Tenant) -> ChainHead {
-        self.0
-            .tenants
-            .read()
-            .get(tenant)
-            .map_or_else(ChainHead::default, |own| *own.head.borrow())
+        self.0.tenants.read().get(tenant).map_or_else(ChainHead::default, |own| *own.head.borrow())
     }
 
     /// Every tenant with a log, sorted.
@@ -219,10 +207,7 @@ impl Tail {
             return Ok(Vec::new());
         }
         let last = head.seq.min(from.saturating_add(max as u64 - 1));
-        let mut batch = Batch {
-            parse,
-            ..Batch::new(from, last, head)
-        };
+        let mut batch = Batch { parse, ..Batch::new(from, last, head) };
         let outcome = self.tenant(tenant).collect(&mut batch);
         batch.finish(outcome)
     }
@@ -248,20 +233,13 @@ impl Tail {
 
 impl std::fmt::Debug for Tail {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Tail")
-            .field("dir", &self.0.dir)
-            .finish_non_exhaustive()
+        f.debug_struct("Tail").field("dir", &self.0.dir).finish_non_exhaustive()
     }
 }
 
 impl TenantTail {
     fn new(dir: PathBuf, files: Vec<SegmentFile>, head: ChainHead) -> Self {
-        Self {
-            dir,
-            head: watch::Sender::new(head),
-            files: RwLock::new(files),
-            open: Mutex::default(),
-        }
+        Self { dir, head: watch::Sender::new(head), files: RwLock::new(files), open: Mutex::default() }
     }
 
     /// Feeds lines into `batch` until it has enough, or until they run out.
@@ -284,10 +262,8 @@ impl TenantTail {
                 }
                 Err(e) if fresh => return Err(e),
                 Ok(None) if fresh => {
-                    let missing = io::Error::new(
-                        io::ErrorKind::NotFound,
-                        format!("no segment with position {next}"),
-                    );
+                    let missing =
+                        io::Error::new(io::ErrorKind::NotFound, format!("no segment with position {next}"));
                     return Err(SegmentError::io("open", &self.dir)(missing));
                 }
                 _ => {}
@@ -350,18 +326,7 @@ impl Batch {
         let room = usize::try_from(last - from + 1).unwrap_or(usize::MAX).min(1024);
         let chain = (from == 1).then(ChainHead::default);
         let lines = Vec::with_capacity(room);
-        Self {
-            lines,
-            bytes: 0,
-            next: from,
-            last,
-            end,
-            head,
-            chain,
-            parse: true,
-            done: false,
-            failed: None,
-        }
+        Self { lines, bytes: 0, next: from, last, end, head, chain, parse: true, done: false, failed: None }
     }
 
     fn take(&mut self, segment: &SegmentReader, seq: Position, line: &[u8]) -> ControlFlow<()> {
@@ -375,16 +340,9 @@ impl Batch {
             return ControlFlow::Break(());
         }
         self.bytes += line.len();
-        self.lines.push(Line {
-            seq,
-            bytes: Bytes::copy_from_slice(line),
-        });
+        self.lines.push(Line { seq, bytes: Bytes::copy_from_slice(line) });
         if seq == self.head.seq {
-            if self
-                .head
-                .cid
-                .is_some_and(|cid| Some(cid) != self.chain.and_then(|chain| chain.cid))
-            {
+            if self.head.cid.is_some_and(|cid| Some(cid) != self.chain.and_then(|chain| chain.cid)) {
                 self.lines.pop();
                 self.failed = Some(segment.damage(seq, DamageKind::Changed(seq)));
             }
@@ -393,36 +351,21 @@ impl Batch {
             self.last = seq;
             self.end = seq + 1;
         }
-        if self.done {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        }
+        if self.done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
     fn follow(&mut self, seq: Position, line: &[u8]) -> Result<(), ChainError> {
         let Some(chain) = &mut self.chain else {
             // The first line asked for: nothing before it has been read that could name it.
-            let mut chain = ChainHead {
-                seq: seq - 1,
-                cid: None,
-            };
+            let mut chain = ChainHead { seq: seq - 1, cid: None };
             let parsed = Event::from_line(line);
-            chain.cid = parsed
-                .map_err(|source| ChainError::Line {
-                    expected: seq,
-                    source,
-                })?
-                .prev;
+            chain.cid = parsed.map_err(|source| ChainError::Line { expected: seq, source })?.prev;
             chain.follow(line)?;
             self.chain = Some(chain);
             return Ok(());
         };
         if !self.parse && links_to(line, *chain) {
-            *chain = ChainHead {
-                seq,
-                cid: Some(line_cid(line)),
-            };
+            *chain = ChainHead { seq, cid: Some(line_cid(line)) };
             return Ok(());
         }
         chain.follow(line).map(drop)
@@ -455,20 +398,14 @@ impl Batch {
 
 /// Whether a line contains the CID of the previous one. Damage cannot produce a hash, so that line is then intact.
 pub(crate) fn links_to(line: &[u8], previous: ChainHead) -> bool {
-    previous
-        .cid
-        .is_none_or(|cid| memmem::find(line, cid.to_string().as_bytes()).is_some())
+    previous.cid.is_none_or(|cid| memmem::find(line, cid.to_string().as_bytes()).is_some())
 }
 
 /// The last line of a log that is an event; an unfinished or unreadable end is left out, so that a damaged
 /// segment does not keep the others from being read.
 fn last_head(files: &[SegmentFile]) -> Result<ChainHead, SegmentError> {
     for file in files.iter().rev() {
-        let found = if file.sealed {
-            last_sealed_line(file)
-        } else {
-            last_plain_line(file)
-        };
+        let found = if file.sealed { last_sealed_line(file) } else { last_plain_line(file) };
         match found {
             Ok(Some(head)) => return Ok(head),
             Ok(None) => {}
@@ -485,10 +422,7 @@ fn last_event(lines: &[u8]) -> Option<ChainHead> {
         let start = memchr::memrchr(b'\n', &rest[..end]).map_or(0, |before| before + 1);
         let line = &rest[start..end];
         if let Ok(event) = Event::from_canonical_line(line) {
-            return Some(ChainHead {
-                seq: event.seq,
-                cid: Some(line_cid(line)),
-            });
+            return Some(ChainHead { seq: event.seq, cid: Some(line_cid(line)) });
         }
         rest = &rest[..start];
     }

@@ -74,11 +74,7 @@ pub fn scan(
 ) -> Result<ChainHead, VerifyError> {
     let own = tenant_dir(dir, tenant);
     Walk::from(&own, from)?.run(&mut |event, line, _| {
-        if event.seq < from {
-            ControlFlow::Continue(())
-        } else {
-            each(event, line)
-        }
+        if event.seq < from { ControlFlow::Continue(()) } else { each(event, line) }
     })
 }
 
@@ -100,10 +96,7 @@ pub fn longest_valid(
     });
     match outcome {
         Ok(_) => Ok(Salvage { point, damage: None }),
-        Err(SegmentError::Damaged(damage)) => Ok(Salvage {
-            point,
-            damage: Some(damage),
-        }),
+        Err(SegmentError::Damaged(damage)) => Ok(Salvage { point, damage: Some(damage) }),
         Err(e) => Err(e),
     }
 }
@@ -143,16 +136,7 @@ struct LocatedLine {
 impl<'a> Walk<'a> {
     fn new(dir: &'a Path, files: Vec<SegmentFile>, start: LogPoint, chain: Option<ChainHead>) -> Self {
         let given = chain.unwrap_or_default();
-        Self {
-            dir,
-            files,
-            start,
-            chain,
-            expected: None,
-            stream: None,
-            next_file: 0,
-            given,
-        }
+        Self { dir, files, start, chain, expected: None, stream: None, next_file: 0, given }
     }
 
     /// Starts with the segment that holds `position`.
@@ -162,16 +146,8 @@ impl<'a> Walk<'a> {
         files.drain(..reached.saturating_sub(1));
         let first = files.first().map_or(1, |file| file.first);
         // If that segment is missing, the walk reports the gap before the next one.
-        let start = LogPoint {
-            segment: first.min(position.max(1)),
-            ..LogPoint::default()
-        };
-        Ok(Self::new(
-            dir,
-            files,
-            start,
-            (start.segment == 1).then(ChainHead::default),
-        ))
+        let start = LogPoint { segment: first.min(position.max(1)), ..LogPoint::default() };
+        Ok(Self::new(dir, files, start, (start.segment == 1).then(ChainHead::default)))
     }
 
     /// Visits every line that its successor confirms. Returns the head after the last one.
@@ -228,10 +204,7 @@ impl<'a> Walk<'a> {
             return chain.follow(line);
         }
         let expected = self.start.segment;
-        let mut chain = ChainHead {
-            seq: expected - 1,
-            cid: None,
-        };
+        let mut chain = ChainHead { seq: expected - 1, cid: None };
         let parsed = Event::from_line(line).map_err(|source| ChainError::Line { expected, source })?;
         chain.cid = parsed.prev;
         let event = chain.follow(line)?;
@@ -240,22 +213,9 @@ impl<'a> Walk<'a> {
     }
 
     fn hold(&self, event: Event, raw: LocatedLine) -> Unconfirmed {
-        let head = ChainHead {
-            seq: event.seq,
-            cid: self.chain.and_then(|chain| chain.cid),
-        };
-        let point = LogPoint {
-            head,
-            segment: self.files[raw.segment].first,
-            offset: raw.offset,
-        };
-        Unconfirmed {
-            event,
-            line: raw.line,
-            point,
-            segment: raw.segment,
-            number: raw.number,
-        }
+        let head = ChainHead { seq: event.seq, cid: self.chain.and_then(|chain| chain.cid) };
+        let point = LogPoint { head, segment: self.files[raw.segment].first, offset: raw.offset };
+        Unconfirmed { event, line: raw.line, point, segment: raw.segment, number: raw.number }
     }
 
     fn release(&mut self, held: Option<Unconfirmed>, visit: Visitor) -> ControlFlow<()> {
@@ -277,10 +237,7 @@ impl<'a> Walk<'a> {
     ) -> SegmentError {
         let position = self.chain.map_or(0, |chain| chain.seq) + 1;
         let cid = Some(line_cid(&second.line));
-        let by_head = self
-            .expected
-            .filter(|expected| expected.seq == position)
-            .map(|head| head.cid == cid);
+        let by_head = self.expected.filter(|expected| expected.seq == position).map(|head| head.cid == cid);
         let by_next = || match self.next_raw() {
             Ok(Some(third)) => Event::from_line(&third.line).ok().map(|third| third.prev == cid),
             _ => None,
@@ -293,12 +250,7 @@ impl<'a> Walk<'a> {
             }
             (Some(false), held) => {
                 let _ = self.release(held, visit); // the damage is reported in any case
-                self.damage(
-                    second.segment,
-                    second.number,
-                    position,
-                    DamageKind::Changed(position),
-                )
+                self.damage(second.segment, second.number, position, DamageKind::Changed(position))
             }
             // Not known, so neither is handed out.
             _ => self.damage(second.segment, second.number, position, broken.into()),
@@ -307,12 +259,7 @@ impl<'a> Walk<'a> {
 
     fn damage(&self, segment: usize, line: u64, position: Position, source: DamageKind) -> SegmentError {
         let segment = self.files[segment].path.clone();
-        SegmentError::Damaged(Damage {
-            segment,
-            line,
-            position,
-            source,
-        })
+        SegmentError::Damaged(Damage { segment, line, position, source })
     }
 
     /// The error for a log that ends before `position`.
@@ -322,12 +269,7 @@ impl<'a> Walk<'a> {
             None => segment::open_path(self.dir, position),
         };
         let line = self.stream.as_ref().map_or(0, LineStream::line_number) + 1;
-        SegmentError::Damaged(Damage {
-            segment,
-            line,
-            position,
-            source: DamageKind::Truncated(position),
-        })
+        SegmentError::Damaged(Damage { segment, line, position, source: DamageKind::Truncated(position) })
     }
 
     fn next_raw(&mut self) -> Result<Option<LocatedLine>, SegmentError> {
@@ -337,12 +279,7 @@ impl<'a> Walk<'a> {
                 if let Some(line) = stream.next()? {
                     let line = line.to_vec();
                     let (number, offset) = (stream.line_number(), stream.offset());
-                    return Ok(Some(LocatedLine {
-                        line,
-                        segment,
-                        number,
-                        offset,
-                    }));
+                    return Ok(Some(LocatedLine { line, segment, number, offset }));
                 }
             }
             if self.next_file == self.files.len() {
@@ -361,11 +298,7 @@ impl<'a> Walk<'a> {
             None => self.start.segment,
         };
         if file.first != expected {
-            let source = ChainError::Position {
-                expected,
-                found: file.first,
-            }
-            .into();
+            let source = ChainError::Position { expected, found: file.first }.into();
             return Err(self.damage(self.next_file, 1, expected, source));
         }
         let mut stream = LineStream::open(file)?;

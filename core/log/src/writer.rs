@@ -64,10 +64,7 @@ impl SegmentWriter {
         // Names too are to survive a power cut: of the tenant's directory, and of the one that it is in.
         let above = dir.parent().filter(|parent| parent.is_dir());
         [Some(dir), above].into_iter().flatten().try_for_each(sync_dir)?;
-        let at = LogPoint {
-            segment: at.segment.max(1),
-            ..at
-        };
+        let at = LogPoint { segment: at.segment.max(1), ..at };
         set_aside_after(&own, at.segment, mirror)?;
         let mut writer = Self {
             dir: own,
@@ -145,9 +142,7 @@ impl SegmentWriter {
             || memchr::memchr(b'\n', line).is_some()
             || !crate::tail::links_to(line, head)
         {
-            return Err(
-                EventError::Malformed(format!("a line does not follow position {}", head.seq)).into(),
-            );
+            return Err(EventError::Malformed(format!("a line does not follow position {}", head.seq)).into());
         }
         self.put(head.seq + 1, line);
         Ok(())
@@ -156,33 +151,18 @@ impl SegmentWriter {
     /// Buffers a line that follows the last one.
     fn put(&mut self, seq: Position, line: &[u8]) {
         if self.point.offset >= self.options.rotate_bytes || crate::archive::is_rotation(line) {
-            self.point = LogPoint {
-                segment: seq,
-                offset: 0,
-                ..self.point
-            };
+            self.point = LogPoint { segment: seq, offset: 0, ..self.point };
         }
-        let LogPoint {
-            segment,
-            offset: start,
-            ..
-        } = self.point;
+        let LogPoint { segment, offset: start, .. } = self.point;
         if self.pending.last().is_none_or(|last| last.segment != segment) {
-            self.pending.push(Pending {
-                segment,
-                start,
-                bytes: Vec::new(),
-            });
+            self.pending.push(Pending { segment, start, bytes: Vec::new() });
         }
         if let Some(last) = self.pending.last_mut() {
             last.bytes.extend_from_slice(line);
             last.bytes.push(b'\n');
         }
         self.point.offset += line.len() as u64 + 1;
-        self.point.head = ChainHead {
-            seq,
-            cid: Some(line_cid(line)),
-        };
+        self.point.head = ChainHead { seq, cid: Some(line_cid(line)) };
     }
 
     /// Writes the buffered lines without syncing, in one call per segment. After an error, retry or call
@@ -216,11 +196,7 @@ impl SegmentWriter {
 
     fn switch_to(&mut self, segment: Position) -> Result<(), SegmentError> {
         let path = open_path(&self.dir, segment);
-        let file = OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .open(&path);
+        let file = OpenOptions::new().write(true).create(true).truncate(false).open(&path);
         let file = file.map_err(SegmentError::io("create", &path))?;
         if let Some((_, old)) = self.file.replace((segment, file))
             && self.dirty
@@ -245,15 +221,10 @@ impl SegmentWriter {
         self.point = to;
         // Truncate the files too, so that no reader sees those lines. Buffered lines are written again.
         let at = match self.pending.first() {
-            Some(first) => LogPoint {
-                segment: first.segment,
-                offset: first.start,
-                ..to
-            },
+            Some(first) => LogPoint { segment: first.segment, offset: first.start, ..to },
             None => to,
         };
-        self.written_from
-            .retain(|segment, start| (*segment, *start) < (at.segment, at.offset));
+        self.written_from.retain(|segment, start| (*segment, *start) < (at.segment, at.offset));
         self.drop_segments_after(at.segment)?;
         // A file that was just rotated may have unsynced lines.
         self.unsynced.extend(self.file.take().map(|(_, old)| old));
@@ -267,21 +238,14 @@ impl SegmentWriter {
 
     fn no_such(&self, at: LogPoint) -> SegmentError {
         let tenant = self.tenant.clone();
-        SegmentError::NoSuchPoint {
-            tenant,
-            segment: at.segment,
-            offset: at.offset,
-        }
+        SegmentError::NoSuchPoint { tenant, segment: at.segment, offset: at.offset }
     }
 
     fn drop_segments_after(&mut self, segment: Position) -> Result<(), SegmentError> {
         if self.file.as_ref().is_some_and(|(first, _)| *first > segment) {
             self.file = None;
         }
-        for file in segment::list(&self.dir)?
-            .iter()
-            .filter(|file| file.first > segment)
-        {
+        for file in segment::list(&self.dir)?.iter().filter(|file| file.first > segment) {
             segment::remove(&file.path, &self.mirror)?;
             self.dir_dirty = true;
         }
@@ -292,9 +256,7 @@ impl SegmentWriter {
     /// refuses further syncs, and must be reopened at the last durable point.
     pub fn sync(&mut self) -> Result<(), SegmentError> {
         if self.sync_failed {
-            return Err(SegmentError::SyncFailed {
-                path: self.dir.clone(),
-            });
+            return Err(SegmentError::SyncFailed { path: self.dir.clone() });
         }
         self.flush()?;
         let synced = self.sync_files();
@@ -360,15 +322,9 @@ fn open_at(
         return Ok(None);
     }
     if !plain.exists() && sealed.exists() {
-        let file = SegmentFile {
-            first: at.segment,
-            path: sealed.clone(),
-            sealed: true,
-        };
+        let file = SegmentFile { first: at.segment, path: sealed.clone(), sealed: true };
         let opened = File::open(&sealed).map_err(SegmentError::io("open", &sealed))?;
-        let size = SealedFile::open(opened)
-            .map_err(|e| sealed_error(&file, 1, at.segment, e))?
-            .plain_bytes();
+        let size = SealedFile::open(opened).map_err(|e| sealed_error(&file, 1, at.segment, e))?.plain_bytes();
         if size == at.offset && at.offset >= options.rotate_bytes {
             return Ok(None);
         }
@@ -377,10 +333,7 @@ fn open_at(
     if !plain.exists() {
         return Err(None);
     }
-    let file = OpenOptions::new()
-        .write(true)
-        .open(&plain)
-        .map_err(SegmentError::io("open", &plain))?;
+    let file = OpenOptions::new().write(true).open(&plain).map_err(SegmentError::io("open", &plain))?;
     let length = file.metadata().map_err(SegmentError::io("read", &plain))?.len();
     if length < at.offset {
         return Err(None);
@@ -388,8 +341,7 @@ fn open_at(
     // A sealed form of this segment would be outdated.
     segment::remove(&sealed, mirror)?;
     if length > at.offset {
-        file.set_len(at.offset)
-            .map_err(SegmentError::io("truncate", &plain))?;
+        file.set_len(at.offset).map_err(SegmentError::io("truncate", &plain))?;
         mirror.truncated(&plain, at.offset);
     }
     Ok(Some(file))
@@ -406,8 +358,6 @@ fn unseal(file: &SegmentFile, plain: &Path, bytes: u64, mirror: &Mirror) -> Resu
         let written = out.write_all(line).and_then(|()| out.write_all(b"\n"));
         written.map_err(SegmentError::io("write", &temporary))?;
     }
-    let out = out
-        .into_inner()
-        .map_err(|e| SegmentError::io("write", &temporary)(e.into_error()))?;
+    let out = out.into_inner().map_err(|e| SegmentError::io("write", &temporary)(e.into_error()))?;
     durable::rename(mirror, &out, &temporary, plain).map_err(SegmentError::io("rename", &temporary))
 }

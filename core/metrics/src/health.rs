@@ -37,12 +37,7 @@ impl Collector for Health {
         )?)?;
         for (name, help, label, values) in [
             ("health_check", levels, "check", checks),
-            (
-                "affected_objects",
-                "References with missing blocks",
-                "state",
-                objects,
-            ),
+            ("affected_objects", "References with missing blocks", "state", objects),
         ] {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
             for (key, value) in values {

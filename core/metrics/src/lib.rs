@@ -208,33 +208,15 @@ impl Metrics {
 
     /// Counts a request.
     pub fn record_request(&self, request: CompletedRequest) {
-        let CompletedRequest {
-            gateway,
-            operation,
-            status,
-            took,
-        } = request;
-        self.0
-            .requests
-            .get_or_create(&RequestLabels {
-                gateway,
-                operation,
-                status,
-            })
-            .inc();
-        self.0
-            .seconds
-            .get_or_create(&OperationLabels { gateway, operation })
-            .observe(took.as_secs_f64());
+        let CompletedRequest { gateway, operation, status, took } = request;
+        self.0.requests.get_or_create(&RequestLabels { gateway, operation, status }).inc();
+        self.0.seconds.get_or_create(&OperationLabels { gateway, operation }).observe(took.as_secs_f64());
         self.0.live.record_request(operation, status, took);
     }
 
     /// Counts bytes of bodies received.
     pub fn received(&self, gateway: &'static str, bytes: u64) {
-        self.0
-            .received
-            .get_or_create(&GatewayLabel { gateway })
-            .inc_by(bytes);
+        self.0.received.get_or_create(&GatewayLabel { gateway }).inc_by(bytes);
         self.0.live.received(bytes);
     }
 
@@ -291,11 +273,7 @@ impl Metrics {
         gauges.read(&sample);
         self.0.webhooks.read(sample.position);
         if let Some(probe) = &*self.0.probe.lock() {
-            let RaftStats {
-                fsyncs,
-                term,
-                wal_entries,
-            } = probe();
+            let RaftStats { fsyncs, term, wal_entries } = probe();
             gauges.fsyncs.set(signed(fsyncs));
             gauges.term.set(signed(term));
             gauges.wal_entries.set(signed(wal_entries));
@@ -361,12 +339,7 @@ impl Gauges {
         registry.register("log_position", "Last applied log position", self.position.clone());
         registry.register("blocks", "Blocks stored", self.blocks.clone());
         registry.register_with_unit("blocks", "Blocks stored", Unit::Bytes, self.block_bytes.clone());
-        registry.register_with_unit(
-            "disk_free",
-            "Free disk space",
-            Unit::Bytes,
-            self.disk_free.clone(),
-        );
+        registry.register_with_unit("disk_free", "Free disk space", Unit::Bytes, self.disk_free.clone());
         registry.register_with_unit(
             "process_resident",
             "Resident memory",
@@ -395,12 +368,8 @@ impl Gauges {
         self.tasks.set(signed(sample.tasks as u64));
         if let Some(process) = process() {
             self.resident.set(signed(process.resident_bytes));
-            self.cpu
-                .get_or_create(&ModeLabel { mode: Mode::user })
-                .set(process.user_seconds);
-            self.cpu
-                .get_or_create(&ModeLabel { mode: Mode::system })
-                .set(process.system_seconds);
+            self.cpu.get_or_create(&ModeLabel { mode: Mode::user }).set(process.user_seconds);
+            self.cpu.get_or_create(&ModeLabel { mode: Mode::system }).set(process.system_seconds);
         }
     }
 }
@@ -444,12 +413,7 @@ mod tests {
     fn counts_come_out_as_text() {
         let metrics = Metrics::new();
         let took = Duration::from_millis(3);
-        metrics.record_request(CompletedRequest {
-            gateway: "s3",
-            operation: "GetObject",
-            status: 200,
-            took,
-        });
+        metrics.record_request(CompletedRequest { gateway: "s3", operation: "GetObject", status: 200, took });
         metrics.sent("s3", 4096);
         metrics.appended(2);
         metrics.connections("s3").inc();

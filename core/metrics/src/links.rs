@@ -30,11 +30,7 @@ pub struct Link {
 
 impl Labelled for Link {
     fn labels(&self) -> Vec<(&'static str, &str)> {
-        vec![
-            ("node", &self.node),
-            ("name", &self.name),
-            ("interface", &self.interface),
-        ]
+        vec![("node", &self.node), ("name", &self.name), ("interface", &self.interface)]
     }
 }
 
@@ -50,29 +46,19 @@ impl Collector for Links {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let (links, bytes) = ((self.0)(), Some(&Unit::Bytes));
         let up = ("up", "Whether the link can carry traffic", None);
-        family(&mut encoder, up, &links, |link| {
-            Some(ConstGauge::new(i64::from(link.up)))
-        })?;
+        family(&mut encoder, up, &links, |link| Some(ConstGauge::new(i64::from(link.up))))?;
         let speed = ("speed_bytes_per_second", "Measured send rate of the link", None);
-        family(&mut encoder, speed, &links, |link| {
-            Some(ConstGauge::new(link.bytes_per_second? as f64))
-        })?;
+        family(&mut encoder, speed, &links, |link| Some(ConstGauge::new(link.bytes_per_second? as f64)))?;
         let sent = ("sent", "Message bytes sent over the link", bytes);
-        family(&mut encoder, sent, &links, |link| {
-            Some(ConstCounter::new(link.sent_bytes))
-        })?;
+        family(&mut encoder, sent, &links, |link| Some(ConstCounter::new(link.sent_bytes)))?;
         let received = ("received", "Message bytes received over the link", bytes);
-        family(&mut encoder, received, &links, |link| {
-            Some(ConstCounter::new(link.received_bytes))
-        })
+        family(&mut encoder, received, &links, |link| Some(ConstCounter::new(link.received_bytes)))
     }
 }
 
 impl super::Metrics {
     /// Calls `links` at each scrape.
     pub fn set_links(&self, links: Box<dyn Fn() -> Vec<Link> + Send + Sync>) {
-        self.register("link", |registry| {
-            registry.register_collector(Box::new(Links(links)))
-        });
+        self.register("link", |registry| registry.register_collector(Box::new(Links(links))));
     }
 }

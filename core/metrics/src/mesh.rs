@@ -63,10 +63,7 @@ pub(super) fn family<T: Labelled, M: EncodeMetric>(
     peers: &[T],
     value: impl Fn(&T) -> Option<M>,
 ) -> Result<(), Error> {
-    let values: Vec<_> = peers
-        .iter()
-        .filter_map(|peer| Some((peer, value(peer)?)))
-        .collect();
+    let values: Vec<_> = peers.iter().filter_map(|peer| Some((peer, value(peer)?))).collect();
     let Some((_, first)) = values.first() else {
         return Ok(());
     };
@@ -82,33 +79,16 @@ impl Collector for Mesh {
         let peers = self.0.lock().as_ref().map(|list| list()).unwrap_or_default();
         let bytes = Some(&Unit::Bytes);
         let connected = ("mesh_connected", "Whether the peer is connected", None);
-        family(&mut encoder, connected, &peers, |peer| {
-            Some(ConstGauge::new(i64::from(peer.connected)))
-        })?;
-        let round_trip = (
-            "mesh_round_trip",
-            "Round-trip time to the peer",
-            Some(&Unit::Seconds),
-        );
+        family(&mut encoder, connected, &peers, |peer| Some(ConstGauge::new(i64::from(peer.connected))))?;
+        let round_trip = ("mesh_round_trip", "Round-trip time to the peer", Some(&Unit::Seconds));
         family(&mut encoder, round_trip, &peers, |peer| {
             Some(ConstGauge::new(peer.round_trip?.as_secs_f64()))
         })?;
         let counters: [Count<'_>; 4] = [
-            ("mesh_sent", "Datagrams sent to a node", bytes, |peer| {
-                peer.sent_bytes
-            }),
-            ("mesh_received", "Datagrams received from a node", bytes, |peer| {
-                peer.received_bytes
-            }),
-            ("mesh_sent_packets", "Packets sent to a node", None, |peer| {
-                peer.sent_packets
-            }),
-            (
-                "mesh_lost_packets",
-                "Packets lost on the way to a node",
-                None,
-                |peer| peer.lost_packets,
-            ),
+            ("mesh_sent", "Datagrams sent to a node", bytes, |peer| peer.sent_bytes),
+            ("mesh_received", "Datagrams received from a node", bytes, |peer| peer.received_bytes),
+            ("mesh_sent_packets", "Packets sent to a node", None, |peer| peer.sent_packets),
+            ("mesh_lost_packets", "Packets lost on the way to a node", None, |peer| peer.lost_packets),
         ];
         for (name, help, unit, count) in counters {
             family(&mut encoder, (name, help, unit), &peers, |peer| {

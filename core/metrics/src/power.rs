@@ -75,22 +75,14 @@ pub(super) struct Power {
 impl Power {
     pub(super) fn register(&self, registry: &mut Registry) {
         registry.register("power_watts", "Power draw of a device", self.watts.clone());
-        registry.register(
-            "power_month_watt_hours",
-            "Energy recorded this month (UTC)",
-            self.month.clone(),
-        );
+        registry.register("power_month_watt_hours", "Energy recorded this month (UTC)", self.month.clone());
         registry.register(
             "ups_on_battery",
             "Whether a UPS is on battery; absent if unknown",
             self.on_battery.clone(),
         );
         registry.register("ups_charge_percent", "UPS battery charge", self.charge.clone());
-        registry.register(
-            "ups_runtime_seconds",
-            "Remaining UPS battery runtime",
-            self.runtime.clone(),
-        );
+        registry.register("ups_runtime_seconds", "Remaining UPS battery runtime", self.runtime.clone());
         registry.register("power_failures", "Failed power readings", self.failed.clone());
     }
 }
@@ -105,18 +97,12 @@ impl super::Metrics {
         power.charge.clear();
         power.runtime.clear();
         for (source, device, watts) in &round.watts {
-            let labels = DeviceLabels {
-                source: source.clone(),
-                device: device.clone(),
-            };
+            let labels = DeviceLabels { source: source.clone(), device: device.clone() };
             power.watts.get_or_create(&labels).set(*watts);
         }
         power.month.get_or_create(&[]).set(round.month_watt_hours);
         for ups in &round.upses {
-            let labels = UpsLabels {
-                source: ups.source.clone(),
-                ups: ups.ups.clone(),
-            };
+            let labels = UpsLabels { source: ups.source.clone(), ups: ups.ups.clone() };
             power.on_battery.get_or_create(&labels).set(ups.on_battery.into());
             if let Some(charge) = ups.charge {
                 power.charge.get_or_create(&labels).set(charge);
@@ -126,9 +112,7 @@ impl super::Metrics {
             }
         }
         for source in &round.failed {
-            let label = SourceLabel {
-                source: source.clone(),
-            };
+            let label = SourceLabel { source: source.clone() };
             power.failed.get_or_create(&label).inc();
         }
     }
@@ -148,10 +132,7 @@ mod tests {
             encode(&mut text, &metrics.0.registry).unwrap();
             text
         };
-        assert!(
-            !text().contains("stead_power_month_watt_hours{"),
-            "nothing is measured"
-        );
+        assert!(!text().contains("stead_power_month_watt_hours{"), "nothing is measured");
         let mut round = PowerSample {
             watts: vec![("shelly 10.0.0.5".into(), "switch:0".into(), 8.5)],
             month_watt_hours: 12.5,

@@ -68,9 +68,7 @@ pub(super) struct Live {
 }
 
 fn bucket(took: Duration) -> usize {
-    let times = u64::try_from(took.as_micros())
-        .unwrap_or(u64::MAX)
-        .div_ceil(FIRST_MICROS);
+    let times = u64::try_from(took.as_micros()).unwrap_or(u64::MAX).div_ceil(FIRST_MICROS);
     (times.max(1).next_power_of_two().trailing_zeros() as usize).min(BUCKETS - 1)
 }
 

@@ -19,27 +19,12 @@ pub struct TransferMetrics {
 
 impl TransferMetrics {
     pub(super) fn register(&self, registry: &mut Registry) {
-        let Self {
-            limit,
-            used,
-            waits,
-            spooled,
-        } = self.clone();
+        let Self { limit, used, waits, spooled } = self.clone();
         let registry = registry.sub_registry_with_prefix("transfer");
-        registry.register_with_unit(
-            "buffer_limit",
-            "Size of the transfer buffer budget",
-            Unit::Bytes,
-            limit,
-        );
+        registry.register_with_unit("buffer_limit", "Size of the transfer buffer budget", Unit::Bytes, limit);
         registry.register_with_unit("buffer_used", "Transfer buffer memory in use", Unit::Bytes, used);
         registry.register("buffer_waits", "Times a transfer waited for memory", waits);
-        registry.register_with_unit(
-            "spooled",
-            "Bytes written to temporary files",
-            Unit::Bytes,
-            spooled,
-        );
+        registry.register_with_unit("spooled", "Bytes written to temporary files", Unit::Bytes, spooled);
     }
 }
 

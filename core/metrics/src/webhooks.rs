@@ -24,18 +24,12 @@ pub(super) struct Webhooks {
 }
 
 fn label(webhook: &str) -> WebhookLabel {
-    WebhookLabel {
-        webhook: webhook.to_owned(),
-    }
+    WebhookLabel { webhook: webhook.to_owned() }
 }
 
 impl Webhooks {
     pub(super) fn register(&self, registry: &mut Registry) {
-        registry.register(
-            "webhook_records",
-            "Records delivered to a webhook",
-            self.delivered.clone(),
-        );
+        registry.register("webhook_records", "Records delivered to a webhook", self.delivered.clone());
         registry.register(
             "webhook_retries",
             "Failed webhook deliveries, which are retried",
@@ -60,11 +54,7 @@ impl Webhooks {
 impl super::Metrics {
     /// Counts delivered records.
     pub fn webhook_delivered(&self, webhook: &str, records: u64) {
-        self.0
-            .webhooks
-            .delivered
-            .get_or_create(&label(webhook))
-            .inc_by(records);
+        self.0.webhooks.delivered.get_or_create(&label(webhook)).inc_by(records);
     }
 
     /// Counts a failed delivery.

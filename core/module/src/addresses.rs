@@ -22,18 +22,13 @@ crate::settings! {
 
 impl ClusterSettings {
     fn validate(&self) -> Result<(), String> {
-        if self
-            .listen_address
-            .is_some_and(|address| !address.is_unspecified())
-        {
+        if self.listen_address.is_some_and(|address| !address.is_unspecified()) {
             return Err("cluster.listen_address must be 0.0.0.0 or ::, because all nodes share it".into());
         }
         let is_label = |label: &str| {
             (1..=63).contains(&label.len())
                 && label.trim_matches('-') == label
-                && label
-                    .bytes()
-                    .all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+                && label.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
         };
         // Apps and nodes add a label of up to 63 bytes. Browsers read a numeric last label as an address.
         let is_name = |name: &str| {
@@ -66,9 +61,7 @@ pub fn primary_address() -> Option<IpAddr> {
     let listed = || {
         let interfaces = if_addrs::get_if_addrs().ok()?.into_iter();
         let usable = interfaces.filter(|interface| {
-            let is_internal = INTERNAL_INTERFACES
-                .iter()
-                .any(|prefix| interface.name.starts_with(prefix));
+            let is_internal = INTERNAL_INTERFACES.iter().any(|prefix| interface.name.starts_with(prefix));
             !is_internal && !interface.is_loopback() && !interface.is_link_local()
         });
         let best = usable.min_by_key(|interface| (!interface.is_oper_up(), interface.ip().is_ipv6()));
@@ -95,17 +88,12 @@ impl Registry {
     /// The address that a running module listens on.
     pub fn listener_address(&self, module: &str) -> Option<SocketAddr> {
         let listeners = self.of_main().services::<Bound>();
-        listeners
-            .iter()
-            .find(|bound| bound.0 == module)
-            .map(|bound| bound.1)
+        listeners.iter().find(|bound| bound.0 == module).map(|bound| bound.1)
     }
 
     /// The `cluster.name` setting.
     pub fn cluster_name(&self) -> Option<String> {
-        ClusterSettings::read(&self.service::<Effective>()?.values.get())
-            .ok()?
-            .name
+        ClusterSettings::read(&self.service::<Effective>()?.values.get()).ok()?.name
     }
 
     /// Like [`Self::endpoints`], but a module that listens on all addresses has the [primary](primary_address) one.
@@ -127,18 +115,11 @@ impl Registry {
 
     /// A module's URL for links that any node can serve: the proxy's, or one with the cluster's name, or this node's.
     pub fn cluster_url(&self, module: &str) -> Option<String> {
-        let url = self
-            .service::<ApiContext>()?
-            .node()
-            .facts()
-            .endpoints
-            .remove(module)?;
+        let url = self.service::<ApiContext>()?.node().facts().endpoints.remove(module)?;
         if self.reachable_endpoints().get(module) != Some(&url) {
             return Some(url);
         }
-        let is_loopback = self
-            .listener_address(module)
-            .is_none_or(|bound| bound.ip().is_loopback());
+        let is_loopback = self.listener_address(module).is_none_or(|bound| bound.ip().is_loopback());
         let resolves_here = |name: &String| !is_loopback || name.rsplit('.').next() == Some("localhost");
         let url = match self.cluster_name().filter(resolves_here) {
             Some(name) => with_host(&url, &name),
@@ -157,33 +138,18 @@ mod tests {
 
     #[test]
     fn only_an_address_is_replaced() {
-        assert_eq!(
-            with_host("http://127.0.0.1:7300", "nas.test"),
-            "http://nas.test:7300"
-        );
+        assert_eq!(with_host("http://127.0.0.1:7300", "nas.test"), "http://nas.test:7300");
         assert_eq!(with_host("https://[::1]", "nas.test"), "https://nas.test");
-        assert_eq!(
-            with_host("https://s3.example.org:1", "nas.test"),
-            "https://s3.example.org:1"
-        );
+        assert_eq!(with_host("https://s3.example.org:1", "nas.test"), "https://s3.example.org:1");
     }
 
     #[test]
     fn the_name_is_a_host_name() {
         let is_valid = |name: &str| {
             let name = Some(name.to_owned());
-            ClusterSettings {
-                name,
-                listen_address: None,
-            }
-            .validate()
-            .is_ok()
+            ClusterSettings { name, listen_address: None }.validate().is_ok()
         };
         assert!(["stead", "stead.local", "1.home.arpa"].into_iter().all(is_valid));
-        assert!(
-            !["", "a..b", "a.", "-a", "Stead", "10.0.0.1", "https://a", "a b"]
-                .into_iter()
-                .any(is_valid)
-        );
+        assert!(!["", "a..b", "a.", "-a", "Stead", "10.0.0.1", "https://a", "a b"].into_iter().any(is_valid));
     }
 }

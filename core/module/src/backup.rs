@@ -39,14 +39,9 @@ pub async fn prepare(registry: &Registry) -> Vec<(String, Cid)> {
     // Another member may have written to a tenant or a database that this one does not know yet.
     let mut current = catch_up().await;
     let mut missing = Vec::new();
-    let own = registry
-        .services::<BeforeBackup>()
-        .into_iter()
-        .map(|hook| (String::new(), hook));
-    let tenants = registry
-        .tenant_services()
-        .into_iter()
-        .map(|(tenant, hook)| (format!(" of tenant {tenant}"), hook));
+    let own = registry.services::<BeforeBackup>().into_iter().map(|hook| (String::new(), hook));
+    let tenants =
+        registry.tenant_services().into_iter().map(|(tenant, hook)| (format!(" of tenant {tenant}"), hook));
     for (suffix, hook) in Vec::from_iter(own.chain(tenants)) {
         missing.extend(hook.0().await.into_iter().map(|name| name + &suffix));
     }
@@ -54,11 +49,7 @@ pub async fn prepare(registry: &Registry) -> Vec<(String, Cid)> {
     if current.is_ok() {
         current = catch_up().await;
     }
-    missing.extend(
-        current
-            .err()
-            .map(|failure| format!("recent writes ({})", failure.message)),
-    );
+    missing.extend(current.err().map(|failure| format!("recent writes ({})", failure.message)));
     let absent = |name: String| {
         let cid = cids::raw(&cids::raw(name.as_bytes()).to_bytes());
         (name, cid)
@@ -98,8 +89,6 @@ impl BackupLease {
 
     /// Ends a lease that was not renewed.
     pub fn expire(&self) {
-        self.0
-            .lock()
-            .take_if(|(_, renewed)| renewed.elapsed() > Self::TIMEOUT);
+        self.0.lock().take_if(|(_, renewed)| renewed.elapsed() > Self::TIMEOUT);
     }
 }

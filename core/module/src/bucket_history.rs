@@ -56,10 +56,7 @@ fn parse_period(text: &str) -> std::result::Result<Period, String> {
 
 fn read_period<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<Option<Period>, D::Error> {
     let text = Option::<String>::deserialize(deserializer)?;
-    text.as_deref()
-        .map(parse_period)
-        .transpose()
-        .map_err(serde::de::Error::custom)
+    text.as_deref().map(parse_period).transpose().map_err(serde::de::Error::custom)
 }
 
 impl Limits {
@@ -80,8 +77,7 @@ impl Limits {
 
     /// Whether the period is shorter than that of `old`.
     pub fn shortens(&self, old: &Self) -> bool {
-        self.period
-            .is_some_and(|new| old.period.is_none_or(|old| new < old))
+        self.period.is_some_and(|new| old.period.is_none_or(|old| new < old))
     }
 }
 
@@ -111,9 +107,7 @@ impl Policy {
     pub async fn save(&self, context: &WriteContext, bucket: &str, caller: Caller) -> Result {
         let document = (self.limits != Limits::default()).then(|| serde_json::json!(self).to_string());
         let objects = Objects::new(context.clone());
-        Ok(objects
-            .configure_bucket(bucket, HISTORY_DOCUMENT, document, caller)
-            .await?)
+        Ok(objects.configure_bucket(bucket, HISTORY_DOCUMENT, document, caller).await?)
     }
 
     /// The period that applies now, or `None` if only the global one does.
@@ -168,11 +162,7 @@ pub struct BucketCollected {
 
 /// Fails unless all members can discard a single bucket's history.
 pub fn require_support(host: &Host) -> Result {
-    match host
-        .cluster()
-        .members_lacking(&feature(MODULE, Discarded::KIND))
-        .pop()
-    {
+    match host.cluster().members_lacking(&feature(MODULE, Discarded::KIND)).pop() {
         Some((_, name)) => Err(conflict(
             format!("node {name} has not reported support for the history limits of buckets"),
             "upgrade all members, then try again",

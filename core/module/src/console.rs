@@ -42,9 +42,7 @@ crate::settings! {
 impl Registry {
     /// The `web.url` setting, or else the [cluster's URL](Self::cluster_url) of the console. It has no trailing slash.
     pub fn console_url(&self) -> Option<String> {
-        let configured = ConsoleSettings::read(&self.service::<Effective>()?.values.get())
-            .ok()?
-            .url;
+        let configured = ConsoleSettings::read(&self.service::<Effective>()?.values.get()).ok()?.url;
         let url = configured.or_else(|| self.cluster_url("web"))?;
         Some(url.trim_end_matches('/').to_ascii_lowercase())
     }

@@ -170,11 +170,7 @@ mod tests {
                 return Ok(Attempt::Failed("500".into()));
             }
             self.received.push(*message);
-            Ok(if *message == 2 {
-                Attempt::Rejected("400".into())
-            } else {
-                Attempt::Delivered
-            })
+            Ok(if *message == 2 { Attempt::Rejected("400".into()) } else { Attempt::Delivered })
         }
 
         async fn save(&mut self, message: &u8, error: Option<&str>) -> Result<(), Failure> {

@@ -60,8 +60,7 @@ impl Manifest {
 impl Registry {
     /// Whether the cluster is a drill.
     pub fn is_drill(&self) -> bool {
-        self.service::<Drill>()
-            .is_some_and(|drill| *drill.active.borrow())
+        self.service::<Drill>().is_some_and(|drill| *drill.active.borrow())
     }
 
     /// Refuses an action during a drill.

@@ -14,10 +14,7 @@ pub struct Election {
 impl Election {
     /// `duty` names the work in the log.
     pub fn new(duty: &'static str) -> Self {
-        Self {
-            duty,
-            elected: Mutex::default(),
-        }
+        Self { duty, elected: Mutex::default() }
     }
 
     /// Returns the elected node, and logs a takeover.

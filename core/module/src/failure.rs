@@ -32,15 +32,8 @@ impl Failure {
     /// A failure with the code's own next step.
     pub fn new(code: Code, message: impl Into<String>) -> Self {
         let code = code.to_string();
-        let next = crate::codes::explain(&code)
-            .map(|page| page.next.to_owned())
-            .unwrap_or_default();
-        Self {
-            code,
-            message: message.into(),
-            next,
-            exit: FAILED,
-        }
+        let next = crate::codes::explain(&code).map(|page| page.next.to_owned()).unwrap_or_default();
+        Self { code, message: message.into(), next, exit: FAILED }
     }
 
     /// Whether it has this code.
@@ -56,10 +49,7 @@ impl Failure {
 
     /// An invalid command line.
     pub fn usage(message: impl Into<String>) -> Self {
-        Self {
-            exit: USAGE,
-            ..Self::new(crate::codes::USAGE, message)
-        }
+        Self { exit: USAGE, ..Self::new(crate::codes::USAGE, message) }
     }
 
     /// A file that could not be read or written.
@@ -75,12 +65,7 @@ impl Failure {
 
 impl From<wire::Problem> for Failure {
     fn from(error: wire::Problem) -> Self {
-        Self {
-            code: error.code,
-            message: error.detail,
-            next: error.next,
-            exit: FAILED,
-        }
+        Self { code: error.code, message: error.detail, next: error.next, exit: FAILED }
     }
 }
 

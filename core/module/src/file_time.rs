@@ -13,11 +13,7 @@ pub fn mtime(metadata: &TextMap) -> Option<i64> {
     let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
     let fraction: u32 = format!("{fraction:0<9.9}").parse().ok()?;
     let sign = if seconds.starts_with('-') { -1 } else { 1 };
-    seconds
-        .parse::<i64>()
-        .ok()?
-        .checked_mul(NANOS)?
-        .checked_add(sign * i64::from(fraction))
+    seconds.parse::<i64>().ok()?.checked_mul(NANOS)?.checked_add(sign * i64::from(fraction))
 }
 
 /// The stored time, or else that of the upload.

@@ -11,28 +11,17 @@ pub struct LatestChecks(pub watch::Receiver<(Instant, Vec<Check>)>);
 
 /// A check that looked and found no problem.
 pub fn ok(name: &str, message: impl Into<String>) -> Check {
-    Check {
-        verdict: Verdict::Ok,
-        ..warn(name, message, "")
-    }
+    Check { verdict: Verdict::Ok, ..warn(name, message, "") }
 }
 
 /// A problem that makes the node degraded, with the operator's next step.
 pub fn warn(name: &str, message: impl Into<String>, next: impl Into<String>) -> Check {
-    Check {
-        name: name.to_owned(),
-        verdict: Verdict::Warn,
-        message: message.into(),
-        next: next.into(),
-    }
+    Check { name: name.to_owned(), verdict: Verdict::Warn, message: message.into(), next: next.into() }
 }
 
 /// A critical problem, with the operator's next step.
 pub fn fail(name: &str, message: impl Into<String>, next: impl Into<String>) -> Check {
-    Check {
-        verdict: Verdict::Fail,
-        ..warn(name, message, next)
-    }
+    Check { verdict: Verdict::Fail, ..warn(name, message, next) }
 }
 
 const NAMES_MARK: &str = "; affected: ";

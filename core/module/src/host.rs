@@ -60,20 +60,12 @@ impl Host {
     }
 
     pub(crate) fn with_core(&self, core: Arc<Core>) -> Self {
-        Self {
-            core: core.into(),
-            listener: Arc::default(),
-            ..self.clone()
-        }
+        Self { core: core.into(), listener: Arc::default(), ..self.clone() }
     }
 
     /// A handle to another module's state, with this module's tasks.
     pub(crate) fn as_module(&self, name: &'static str) -> Self {
-        Self {
-            name,
-            listener: Arc::default(),
-            ..self.clone()
-        }
+        Self { name, listener: Arc::default(), ..self.clone() }
     }
 
     /// Whether this node is a [`Witness`].
@@ -129,10 +121,7 @@ impl Host {
     /// Takes the listener that [`Manifest::listen`](crate::Manifest::listen) declared.
     pub fn listener(&self) -> Result<Listener, Failure> {
         self.listener.lock().take().ok_or_else(|| {
-            let message = format!(
-                "module {} declares no listener, or has already taken it",
-                self.name
-            );
+            let message = format!("module {} declares no listener, or has already taken it", self.name);
             Failure::new(codes::START, message)
         })
     }
@@ -170,10 +159,7 @@ impl Host {
 
     /// The default connection limits, with the node's drain time.
     pub fn listen_options(&self) -> ListenOptions {
-        ListenOptions {
-            drain: self.core.drain,
-            ..ListenOptions::new(self.name)
-        }
+        ListenOptions { drain: self.core.drain, ..ListenOptions::new(self.name) }
     }
 
     /// Publishes the address of a listener that the module bound itself.

@@ -169,9 +169,7 @@ impl Runner {
     pub fn list(&self) -> Result<Vec<Job>, Failure> {
         let (mut jobs, mut attempts) = (self.source.jobs()?, self.attempts.lock());
         attempts.retain(|name, attempt| {
-            let Some(job) = jobs
-                .iter_mut()
-                .find(|job| job.name == *name && job.kind == attempt.job.kind)
+            let Some(job) = jobs.iter_mut().find(|job| job.name == *name && job.kind == attempt.job.kind)
             else {
                 return attempt.ended.is_none();
             };
@@ -236,30 +234,18 @@ impl Runner {
         let (mut attempts, mut count) = (self.attempts.lock(), 1);
         if let Some(previous) = attempts.get(&job.name) {
             let is_retry = (&previous.job.kind, previous.job.last_run) == (&job.kind, job.last_run);
-            if previous
-                .ended
-                .is_none_or(|(_, ended)| is_retry && ended.elapsed() < previous.delay)
-            {
+            if previous.ended.is_none_or(|(_, ended)| is_retry && ended.elapsed() < previous.delay) {
                 return;
             }
             count += if is_retry { previous.count } else { 0 };
         }
         let (this, delay) = (self.clone(), BACKOFF.delay(count, &self.host.context().rng));
-        attempts.insert(
-            job.name.clone(),
-            Attempt {
-                job: job.clone(),
-                ended: None,
-                count,
-                delay,
-            },
-        );
+        attempts.insert(job.name.clone(), Attempt { job: job.clone(), ended: None, count, delay });
         self.host.spawn("job", async move {
             let _slot = this.slots.acquire().await;
             let failure = this.source.clone().run_job(&job).await.err();
-            let error = failure
-                .filter(|failure| !failure.is(codes::PRECONDITION))
-                .map(|failure| failure.message);
+            let error =
+                failure.filter(|failure| !failure.is(codes::PRECONDITION)).map(|failure| failure.message);
             if let Some(error) = &error {
                 tracing::warn!(job.kind, job.name, error, "a scheduled job failed");
             }

@@ -37,9 +37,7 @@ pub struct StoreClass(pub fn(&Views, &str) -> Result<Option<String>, StateError>
 /// The backups in a target, newest kit first. This does not contact the target.
 pub fn find_target(registry: &Registry, target: &str) -> Result<Vec<BackupSource>, ApiError> {
     let Some(sources) = registry.of_main().service::<BackupSources>() else {
-        return Err(ApiError::invalid(format!(
-            "only a running node can read backup target {target:.80}"
-        )));
+        return Err(ApiError::invalid(format!("only a running node can read backup target {target:.80}")));
     };
     let mut sources = sources.0();
     sources.retain(|source| source.target == target);
@@ -66,17 +64,9 @@ pub fn read_segment(
     previous: Option<ChainHead>,
     each: impl FnMut(Line) -> io::Result<()>,
 ) -> io::Result<()> {
-    let store = stores
-        .iter()
-        .find(|store| store.contains(&segment.cid))
-        .or(stores.first());
+    let store = stores.iter().find(|store| store.contains(&segment.cid)).or(stores.first());
     let store = store.ok_or(io::ErrorKind::NotFound)?;
-    read_sealed(
-        segment,
-        store.file_blocks(segment.cid, segment.size),
-        previous,
-        each,
-    )
+    read_sealed(segment, store.file_blocks(segment.cid, segment.size), previous, each)
 }
 
 /// The archived part of one log.
@@ -115,11 +105,7 @@ impl Archive {
     /// Passes on every line in order, checking the hash chain. Returns the last one's position and CID. Blocking.
     pub fn read(&self, mut each: impl FnMut(Line) -> io::Result<()>) -> io::Result<Option<ChainHead>> {
         let mut head: Option<ChainHead> = None;
-        for (segment, destination) in self
-            .parts
-            .chain()
-            .take_while(|(segment, _)| segment.last <= self.end)
-        {
+        for (segment, destination) in self.parts.chain().take_while(|(segment, _)| segment.last <= self.end) {
             let place = destination.as_ref().map(ToString::to_string).unwrap_or_default();
             let stores = self.stores.get(&place).map_or(&[][..], Vec::as_slice);
             let after = head.map_or(self.parts.dropped, |head| head.seq);
@@ -129,17 +115,12 @@ impl Archive {
                 false => Ok(()),
             });
             read.map_err(|error| {
-                let LogSealed {
-                    tenant, first, last, ..
-                } = segment;
+                let LogSealed { tenant, first, last, .. } = segment;
                 io::Error::other(format!(
                     "cannot read positions {first} to {last} of {tenant} from {place}: {error}"
                 ))
             })?;
-            head = Some(ChainHead {
-                seq: segment.last,
-                cid: Some(segment.head),
-            });
+            head = Some(ChainHead { seq: segment.last, cid: Some(segment.head) });
         }
         Ok(head)
     }
@@ -165,20 +146,13 @@ pub fn scan(
     mut each: impl FnMut(&Line) -> Result<(), ApiError>,
 ) -> Result<(), ApiError> {
     let head = context.tail.head(tenant).seq;
-    let read = if matches!(depth, Depth::Indexed) {
-        read_indexed
-    } else {
-        read_kept
-    };
+    let read = if matches!(depth, Depth::Indexed) { read_indexed } else { read_kept };
     let local = |mut next: Position, last: Position, each: &mut dyn FnMut(&Line) -> Result<(), ApiError>| {
         while next <= last {
             let lines = read(&context.tail, tenant, next, BATCH_LINES).map_err(ApiError::log_damaged)?;
             let missing = || ApiError::log_damaged(format!("the log of {tenant} has no position {next}"));
             let end = lines.last().ok_or_else(missing)?.seq;
-            lines
-                .iter()
-                .take_while(|line| line.seq <= last)
-                .try_for_each(&mut *each)?;
+            lines.iter().take_while(|line| line.seq <= last).try_for_each(&mut *each)?;
             next = end + 1;
         }
         Ok::<_, ApiError>(())

@@ -118,10 +118,7 @@ pub type Losses<'a> = BoxFuture<'a, Result<Vec<Loss>, ApiError>>;
 pub struct Assessor(pub for<'a> fn(&'a Host, &'a Proposal) -> Losses<'a>);
 
 /// Declares the warnings of `stead apply` for one kind of resource, about data that stays recoverable.
-pub struct Warner(
-    pub &'static str,
-    pub for<'a> fn(&'a Scope, &'a Change) -> BoxFuture<'a, Vec<String>>,
-);
+pub struct Warner(pub &'static str, pub for<'a> fn(&'a Scope, &'a Change) -> BoxFuture<'a, Vec<String>>);
 
 /// The node's own part of the assessment: object history and replicas. The node provides it as a service.
 pub struct NodeAssessor(pub Box<dyn Fn(Host, Proposal) -> Losses<'static> + Send + Sync>);

@@ -57,22 +57,14 @@ impl Manifest {
     /// Declares a TCP listener and its setting, `NAME.listen`. Get it with [`Host::listener`](crate::Host::listener).
     #[must_use]
     pub fn listen(mut self, scheme: &'static str, default_port: u16) -> Self {
-        self.port = Some(Port {
-            scheme,
-            number: default_port,
-            tls: true,
-        });
+        self.port = Some(Port { scheme, number: default_port, tls: true });
         self
     }
 
     /// Like [`Self::listen`], for a protocol whose clients cannot use TLS.
     #[must_use]
     pub fn listen_without_tls(mut self, scheme: &'static str, default_port: u16) -> Self {
-        self.port = Some(Port {
-            scheme,
-            number: default_port,
-            tls: false,
-        });
+        self.port = Some(Port { scheme, number: default_port, tls: false });
         self
     }
 

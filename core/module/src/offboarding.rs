@@ -22,11 +22,7 @@ pub struct Arrangement {
 impl Arrangement {
     /// An arrangement of this kind and name.
     pub fn new(kind: &str, name: impl Into<String>, description: impl Into<String>) -> Self {
-        Self {
-            kind: kind.to_owned(),
-            name: name.into(),
-            description: description.into(),
-        }
+        Self { kind: kind.to_owned(), name: name.into(), description: description.into() }
     }
 }
 
@@ -65,8 +61,6 @@ impl Host {
     /// The parts of all modules, each with the host to pass to it.
     pub fn offboarding(&self) -> Vec<(Self, &dyn Offboarding)> {
         let parts = self.registry().declared::<Box<dyn Offboarding>>();
-        parts
-            .map(|(module, part)| (self.as_module(module), &**part))
-            .collect()
+        parts.map(|(module, part)| (self.as_module(module), &**part)).collect()
     }
 }

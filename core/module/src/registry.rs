@@ -46,21 +46,14 @@ pub struct Registry {
 impl Registry {
     /// A registry in which no module runs yet.
     pub fn new(manifests: Vec<Manifest>) -> Self {
-        Self {
-            manifests: manifests.into(),
-            ..Self::default()
-        }
+        Self { manifests: manifests.into(), ..Self::default() }
     }
 
     /// The registry of a tenant other than `main`. It also finds the services of modules that run only once.
     #[must_use]
     pub fn for_tenant(&self, tenant: &Tenant) -> Self {
         let entries = self.tenants.write().entry(tenant.clone()).or_default().clone();
-        Self {
-            entries,
-            main: Some(self.of_main().entries),
-            ..self.clone()
-        }
+        Self { entries, main: Some(self.of_main().entries), ..self.clone() }
     }
 
     /// Drops all services of a tenant.
@@ -72,11 +65,7 @@ impl Registry {
     /// The registry of the main tenant.
     #[must_use]
     pub fn of_main(&self) -> Self {
-        Self {
-            entries: self.main.as_ref().unwrap_or(&self.entries).clone(),
-            main: None,
-            ..self.clone()
-        }
+        Self { entries: self.main.as_ref().unwrap_or(&self.entries).clone(), main: None, ..self.clone() }
     }
 
     /// The services of a type in all tenants.
@@ -91,11 +80,7 @@ impl Registry {
     pub(crate) fn tenant_services<T: Any + Send + Sync>(&self) -> Vec<(Tenant, Arc<T>)> {
         let tenants = self.tenants.read();
         let of = |(tenant, entries): (&Tenant, &Entries)| {
-            Vec::from_iter(
-                matching(entries, |_| true)
-                    .into_iter()
-                    .map(|service| (tenant.clone(), service)),
-            )
+            Vec::from_iter(matching(entries, |_| true).into_iter().map(|service| (tenant.clone(), service)))
         };
         tenants.iter().flat_map(of).collect()
     }
@@ -107,9 +92,7 @@ impl Registry {
 
     /// All modules' declarations of one type, each with its module's name.
     pub fn declared<T: Any>(&self) -> impl Iterator<Item = (&'static str, &T)> {
-        self.manifests
-            .iter()
-            .flat_map(|manifest| manifest.declared().map(|item| (manifest.name, item)))
+        self.manifests.iter().flat_map(|manifest| manifest.declared().map(|item| (manifest.name, item)))
     }
 
     /// Makes a service available by its type until `owner` is [removed](Self::remove).
@@ -120,12 +103,8 @@ impl Registry {
 
     /// The first service of a type, if its module runs.
     pub fn service<T: Any + Send + Sync>(&self) -> Option<Arc<T>> {
-        let runs_once = |owner: &str| {
-            !self
-                .manifests
-                .iter()
-                .any(|module| module.name == owner && module.is_per_tenant())
-        };
+        let runs_once =
+            |owner: &str| !self.manifests.iter().any(|module| module.name == owner && module.is_per_tenant());
         self.services()
             .into_iter()
             .next()
@@ -139,11 +118,7 @@ impl Registry {
 
     /// Removes everything that `owner` registered.
     pub fn remove(&self, owner: &str) {
-        let removed: Vec<_> = self
-            .entries
-            .write()
-            .extract_if(.., |entry| entry.owner == owner)
-            .collect();
+        let removed: Vec<_> = self.entries.write().extract_if(.., |entry| entry.owner == owner).collect();
         // Destructors may use the registry, so they run after the lock is released.
         drop(removed);
     }
@@ -171,9 +146,7 @@ impl Registry {
     /// The addresses of the running modules, by name.
     pub fn endpoints(&self) -> BTreeMap<String, String> {
         let endpoints = self.of_main().services::<Endpoint>().into_iter();
-        endpoints
-            .map(|endpoint| (endpoint.0.to_owned(), endpoint.1.clone()))
-            .collect()
+        endpoints.map(|endpoint| (endpoint.0.to_owned(), endpoint.1.clone())).collect()
     }
 
     /// See [`Host::health_check`](crate::Host::health_check).
@@ -190,17 +163,9 @@ impl Registry {
         let checks = self.services::<HealthCheck>();
         let mut results: Vec<_> = checks.iter().flat_map(|check| check.0()).collect();
         for (tenant, check) in self.tenant_services::<HealthCheck>() {
-            let problems = check.0()
-                .into_iter()
-                .filter(|(_, check)| check.verdict != Verdict::Ok);
+            let problems = check.0().into_iter().filter(|(_, check)| check.verdict != Verdict::Ok);
             results.extend(problems.map(|(code, check)| {
-                (
-                    code,
-                    Check {
-                        message: format!("tenant {tenant}: {}", check.message),
-                        ..check
-                    },
-                )
+                (code, Check { message: format!("tenant {tenant}: {}", check.message), ..check })
             }));
         }
         results
@@ -222,10 +187,7 @@ impl Registry {
         if let Some((tenant, request)) = crate::tenants::addressee(request) {
             let (this, request) = (self.clone(), request.to_vec());
             return Box::pin(async move {
-                let core = this
-                    .tenant_core(&tenant)
-                    .await
-                    .map_err(|failure| failure.message)?;
+                let core = this.tenant_core(&tenant).await.map_err(|failure| failure.message)?;
                 core.registry.dispatch(&request).await
             });
         }
@@ -240,10 +202,6 @@ impl Registry {
 
 fn matching<T: Any + Send + Sync>(entries: &Entries, is_wanted: impl Fn(&str) -> bool) -> Vec<Arc<T>> {
     let entries = entries.read();
-    let matching = entries
-        .iter()
-        .filter(|entry| entry.kind == TypeId::of::<T>() && is_wanted(entry.owner));
-    matching
-        .filter_map(|entry| entry.value.clone().downcast().ok())
-        .collect()
+    let matching = entries.iter().filter(|entry| entry.kind == TypeId::of::<T>() && is_wanted(entry.owner));
+    matching.filter_map(|entry| entry.value.clone().downcast().ok()).collect()
 }

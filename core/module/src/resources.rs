@@ -41,10 +41,7 @@ pub fn conflict(message: impl Into<String>, next: impl Into<String>) -> ApiError
 
 /// The error for a restore under a name that is in use.
 pub fn name_taken(kind: &str, name: &str) -> ApiError {
-    conflict(
-        format!("{kind}/{name} already exists"),
-        "choose another name with --as, or delete it first",
-    )
+    conflict(format!("{kind}/{name} already exists"), "choose another name with --as, or delete it first")
 }
 
 /// The order of creation. Deletion uses the reverse. Kinds of one stage follow the order of their declarations.
@@ -118,28 +115,19 @@ impl Kind {
     /// Sets [`Self::for_tenants`].
     #[must_use]
     pub fn for_tenants(self) -> Self {
-        Self {
-            for_tenants: true,
-            ..self
-        }
+        Self { for_tenants: true, ..self }
     }
 
     /// Sets [`Self::reversible`].
     #[must_use]
     pub fn reversible(self) -> Self {
-        Self {
-            reversible: true,
-            ..self
-        }
+        Self { reversible: true, ..self }
     }
 
     /// Sets [`Self::actions`].
     #[must_use]
     pub fn actions(self, prefix: &'static str) -> Self {
-        Self {
-            actions: Some(prefix),
-            ..self
-        }
+        Self { actions: Some(prefix), ..self }
     }
 
     /// Sets [`Self::tables`].
@@ -186,18 +174,12 @@ pub struct Item {
 impl Item {
     /// A resource without a definition.
     pub fn named(name: impl Into<String>) -> Self {
-        Self {
-            name: name.into(),
-            ..Self::default()
-        }
+        Self { name: name.into(), ..Self::default() }
     }
 
     /// A resource that a file can declare.
     pub fn defined(name: impl Into<String>, definition: impl serde::Serialize) -> Self {
-        Self {
-            definition: Some(without_nulls(json!(definition))),
-            ..Self::named(name)
-        }
+        Self { definition: Some(without_nulls(json!(definition))), ..Self::named(name) }
     }
 }
 

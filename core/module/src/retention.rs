@@ -38,11 +38,7 @@ impl<T> Holds<T> {
         self.0.retain(|hold| hold.end(context) > context.retention_now());
         let delay_secs = periods.trash.in_force(context).as_secs();
         if delay_secs > 0 {
-            self.0.push(Hold {
-                limit,
-                since: context.now(),
-                delay_secs,
-            });
+            self.0.push(Hold { limit, since: context.now(), delay_secs });
         }
     }
 
@@ -92,11 +88,7 @@ impl Period {
 
     fn change(&mut self, secs: u64, since: Timestamp, delay_secs: u64) {
         if secs < self.configured_secs {
-            self.holds.0.push(Hold {
-                limit: self.configured_secs,
-                since,
-                delay_secs,
-            });
+            self.holds.0.push(Hold { limit: self.configured_secs, since, delay_secs });
         }
         self.configured_secs = secs;
     }
@@ -136,13 +128,8 @@ impl Periods {
         if self.trash.configured_secs == 0 && follows_changes {
             return deleted;
         }
-        let held = holds
-            .iter()
-            .map(|hold| deleted.plus_secs(hold.limit as i64).min(hold.end(context)));
-        held.fold(
-            deleted.plus_secs(self.trash.configured_secs as i64),
-            Timestamp::max,
-        )
+        let held = holds.iter().map(|hold| deleted.plus_secs(hold.limit as i64).min(hold.end(context)));
+        held.fold(deleted.plus_secs(self.trash.configured_secs as i64), Timestamp::max)
     }
 }
 

@@ -114,10 +114,7 @@ fn decode<R: DeserializeOwned>(response: Result<Bytes, MemberError>) -> Result<R
 }
 
 fn decode_all<R: DeserializeOwned>(responses: Responses<Bytes>) -> Responses<R> {
-    responses
-        .into_iter()
-        .map(|(node, response)| (node, decode(response)))
-        .collect()
+    responses.into_iter().map(|(node, response)| (node, decode(response))).collect()
 }
 
 /// The name and the fields of a request.
@@ -144,35 +141,21 @@ impl Registry {
         Q: Rpc,
         F: Future<Output = Result<Q::Response, String>> + Send + 'static,
     {
-        assert!(
-            self.handler(Q::NAME).is_none(),
-            "module {owner} adds a second handler for {}",
-            Q::NAME
-        );
+        assert!(self.handler(Q::NAME).is_none(), "module {owner} adds a second handler for {}", Q::NAME);
         let state = state.clone();
         let call = move |fields: &str| {
             let response = serde_json::from_str(fields).map(|request| handler(state.clone(), request));
             async move {
                 let response = response.map_err(|error| format!("invalid {} request: {error}", Q::NAME))?;
-                serde_json::to_vec(&response.await?)
-                    .map(Bytes::from)
-                    .map_err(|error| error.to_string())
+                serde_json::to_vec(&response.await?).map(Bytes::from).map_err(|error| error.to_string())
             }
             .boxed()
         };
-        self.provide(
-            owner,
-            Arc::new(Handler {
-                name: Q::NAME,
-                call: Box::new(call),
-            }),
-        );
+        self.provide(owner, Arc::new(Handler { name: Q::NAME, call: Box::new(call) }));
     }
 
     fn handler(&self, name: &str) -> Option<Arc<Handler>> {
-        self.services::<Handler>()
-            .into_iter()
-            .find(|handler| handler.name == name)
+        self.services::<Handler>().into_iter().find(|handler| handler.name == name)
     }
 
     pub(crate) fn dispatch_by_name(&self, request: &[u8]) -> Option<Response> {
@@ -223,15 +206,9 @@ impl Host {
     ) -> BoxFuture<'a, Result<Bytes, MemberError>> {
         let exchange = async move {
             if *node == self.context().node {
-                return self
-                    .registry()
-                    .dispatch(&request)
-                    .await
-                    .map_err(MemberError::refused);
+                return self.registry().dispatch(&request).await.map_err(MemberError::refused);
             }
-            let response = self
-                .cluster()
-                .request_peer(node, self.address_request(request), timeout);
+            let response = self.cluster().request_peer(node, self.address_request(request), timeout);
             response.await.map_err(|error| match error {
                 RequestError::Refused(message) => MemberError::refused(message),
                 RequestError::Unavailable(_) => MemberError::Unreachable,
@@ -244,14 +221,9 @@ impl Host {
 
     fn send_to_all(&self, request: Vec<u8>, timeout: Duration) -> BoxFuture<'_, Responses<Bytes>> {
         Box::pin(async move {
-            let replies = self
-                .cluster()
-                .broadcast(self.address_request(request), timeout)
-                .await;
+            let replies = self.cluster().broadcast(self.address_request(request), timeout).await;
             let mut responses = Vec::from_iter(
-                replies
-                    .into_iter()
-                    .map(|(node, reply)| (node, reply.map_err(MemberError::refused))),
+                replies.into_iter().map(|(node, reply)| (node, reply.map_err(MemberError::refused))),
             );
             for (peer, is_witness) in self.cluster().peer_ids() {
                 match responses.iter_mut().find(|(node, _)| *node == peer) {
@@ -287,14 +259,7 @@ impl Host {
                                 .await
                                 .iter()
                                 .any(|now| now.node == member.node && now.up == Some(false));
-                    (
-                        member.node,
-                        if is_offline {
-                            Err(MemberError::Offline)
-                        } else {
-                            response
-                        },
-                    )
+                    (member.node, if is_offline { Err(MemberError::Offline) } else { response })
                 });
             }
             join_all(requests).await
@@ -338,11 +303,7 @@ mod tests {
 
     #[test]
     fn a_malformed_request_is_refused() {
-        assert!(
-            call(br#"{"Add":"two"}"#)
-                .unwrap_err()
-                .starts_with("invalid Add request")
-        );
+        assert!(call(br#"{"Add":"two"}"#).unwrap_err().starts_with("invalid Add request"));
     }
 
     #[test]

@@ -23,15 +23,8 @@ pub fn select<'a, T>(
         [member] => Ok(member),
         [] => Err(format!("no node is called {selector:?}")),
         _ => {
-            let ids: Vec<_> = found
-                .iter()
-                .map(|member| NodeId::short_of(identify(member).0))
-                .collect();
-            Err(format!(
-                "{selector:?} matches {} nodes; use one of their ids: {}",
-                ids.len(),
-                ids.join(", ")
-            ))
+            let ids: Vec<_> = found.iter().map(|member| NodeId::short_of(identify(member).0)).collect();
+            Err(format!("{selector:?} matches {} nodes; use one of their ids: {}", ids.len(), ids.join(", ")))
         }
     }
 }
@@ -42,12 +35,7 @@ mod tests {
 
     #[test]
     fn ambiguous_and_short_selectors_are_rejected() {
-        let members = [
-            ("cafe01", "attic"),
-            ("beef02", "attic"),
-            ("f00d03", "cafe"),
-            ("abcd04", ""),
-        ];
+        let members = [("cafe01", "attic"), ("beef02", "attic"), ("f00d03", "cafe"), ("abcd04", "")];
         let id = |selector| select(&members, selector, |member| *member).map(|member| member.0);
         assert_eq!(id("beef"), Ok("beef02"));
         assert!(id("attic").unwrap_err().ends_with("cafe01, beef02"));

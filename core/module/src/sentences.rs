@@ -69,24 +69,16 @@ pub struct Description {
 impl Registry {
     /// The rules of the core and of all modules.
     pub fn sentences(&self) -> Sentences {
-        let core = core_events::RULES
-            .iter()
-            .flat_map(|(module, resource, rules)| expand(module, resource, rules));
-        Sentences(
-            self.declared::<Sentence>()
-                .map(|(_, rule)| *rule)
-                .chain(core)
-                .collect(),
-        )
+        let core =
+            core_events::RULES.iter().flat_map(|(module, resource, rules)| expand(module, resource, rules));
+        Sentences(self.declared::<Sentence>().map(|(_, rule)| *rule).chain(core).collect())
     }
 }
 
 impl Sentences {
     /// Whether every event of a kind has a sentence.
     pub fn covers(&self, module: &str, kind: &str) -> bool {
-        self.0
-            .iter()
-            .any(|rule| rule.pattern == kind && [module, "*"].contains(&rule.module))
+        self.0.iter().any(|rule| rule.pattern == kind && [module, "*"].contains(&rule.module))
     }
 
     /// Describes a line of the log.
@@ -123,10 +115,7 @@ struct Event<'a> {
 
 impl<'a> Event<'a> {
     fn of(line: &'a Value) -> Self {
-        let (text, body) = (
-            |value: &'a Value| value.as_str().unwrap_or_default(),
-            &line["body"],
-        );
+        let (text, body) = (|value: &'a Value| value.as_str().unwrap_or_default(), &line["body"]);
         let inner = &body["body"];
         match text(&line["kind"]) {
             "ext" => Self {
@@ -135,12 +124,7 @@ impl<'a> Event<'a> {
                 subject: &inner["subject"],
                 data: inner.get("data").unwrap_or(inner),
             },
-            kind => Self {
-                module: "",
-                kind,
-                subject: &Value::Null,
-                data: body,
-            },
+            kind => Self { module: "", kind, subject: &Value::Null, data: body },
         }
     }
 
@@ -182,14 +166,6 @@ impl<'a> Event<'a> {
 
     fn render(&self, template: &str) -> String {
         let parts = template.split(['{', '}']).enumerate();
-        parts
-            .map(|(index, part)| {
-                if index % 2 == 0 {
-                    part.to_owned()
-                } else {
-                    self.field(part)
-                }
-            })
-            .collect()
+        parts.map(|(index, part)| if index % 2 == 0 { part.to_owned() } else { self.field(part) }).collect()
     }
 }

@@ -52,10 +52,7 @@ pub struct Declaration {
 impl Declaration {
     /// The declaration of `T`.
     pub fn of<T: Section>() -> Self {
-        Self {
-            settings: T::settings(),
-            check: |values| T::read(values).map(drop),
-        }
+        Self { settings: T::settings(), check: |values| T::read(values).map(drop) }
     }
 }
 
@@ -132,11 +129,7 @@ impl Host {
         let values = self.require::<Effective>()?.values.clone();
         // Subscribe before reading, so that no change is missed.
         let changes = values.changes();
-        Ok(Watch {
-            current: self.settings()?,
-            values,
-            changes,
-        })
+        Ok(Watch { current: self.settings()?, values, changes })
     }
 
     /// Whether the operator has set the setting with this full name.

@@ -43,18 +43,12 @@ impl Manifest {
 impl Host {
     /// The state that [`Manifest::state`] declared.
     pub fn state(&self) -> State {
-        State {
-            host: self.clone(),
-            tenant: None,
-        }
+        State { host: self.clone(), tenant: None }
     }
 
     /// The module's state in the system log, which belongs to no tenant.
     pub fn system_state(&self) -> State {
-        State {
-            host: self.clone(),
-            tenant: Some(Tenant::system()),
-        }
+        State { host: self.clone(), tenant: Some(Tenant::system()) }
     }
 }
 
@@ -75,10 +69,7 @@ impl State {
 
     /// Like [`Self::read`], but contacts no other node and may be stale.
     pub fn read_local(&self, caller: &Caller) -> Result<Reader, StateError> {
-        self.host
-            .context()
-            .views
-            .module(self.host.name(), self.tenant(caller))
+        self.host.context().views.module(self.host.name(), self.tenant(caller))
     }
 
     /// Returns once this node has applied an event of `subject` after `revision`.
@@ -101,9 +92,7 @@ impl State {
 
     /// Whether every member can fold an event kind. It allows a few seconds for their reports.
     pub async fn is_supported(&self, kind: &str) -> bool {
-        transaction::wait_for_support(self, [feature(self.host.name(), kind)].into())
-            .await
-            .is_ok()
+        transaction::wait_for_support(self, [feature(self.host.name(), kind)].into()).await.is_ok()
     }
 
     /// Starts an atomic change to the state of the caller's tenant.
@@ -112,10 +101,7 @@ impl State {
     }
 
     fn tenant<'a>(&'a self, caller: &'a Caller) -> &'a Tenant {
-        self.tenant
-            .as_ref()
-            .or(caller.identity.tenant())
-            .unwrap_or(&self.host.context().tenant)
+        self.tenant.as_ref().or(caller.identity.tenant()).unwrap_or(&self.host.context().tenant)
     }
 }
 

@@ -23,10 +23,7 @@ pub struct AttachStores(pub fn(&ReadContext, &Path) -> Arc<dyn Stores>);
 pub fn restored_at(data: &Path) -> Position {
     try_restored_at(data).unwrap_or_else(|failure| {
         // The node has checked the file at startup. A higher guess would discard its own stores and journal records.
-        tracing::error!(
-            error = failure.message,
-            "assuming that this directory was not restored"
-        );
+        tracing::error!(error = failure.message, "assuming that this directory was not restored");
         0
     })
 }

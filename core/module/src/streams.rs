@@ -62,11 +62,7 @@ impl<S> Sessions<S> {
 
     /// All sessions.
     pub fn list(&self) -> Vec<Arc<S>> {
-        self.0
-            .lock()
-            .values()
-            .map(|(session, _)| session.clone())
-            .collect()
+        self.0.lock().values().map(|(session, _)| session.clone()).collect()
     }
 
     /// Removes a session.
@@ -81,11 +77,7 @@ impl<S> Sessions<S> {
 
     /// Removes the sessions that have been idle for `limit`. `kind` names them in the log.
     pub fn expire(&self, kind: &str, limit: Duration) {
-        let count = self
-            .0
-            .lock()
-            .extract_if(|_, (_, used)| used.elapsed() >= limit)
-            .count();
+        let count = self.0.lock().extract_if(|_, (_, used)| used.elapsed() >= limit).count();
         if count > 0 {
             tracing::info!(kind, count, "closed sessions whose clients stopped polling");
         }
@@ -104,10 +96,7 @@ impl<T: Send + 'static> Outbox<T> {
     /// Serves the chunks of a new queue.
     pub fn channel() -> (mpsc::Sender<T>, Self) {
         let (sender, mut receiver) = mpsc::channel(QUEUED_CHUNKS);
-        (
-            sender,
-            Self::new(stream::poll_fn(move |context| receiver.poll_recv(context))),
-        )
+        (sender, Self::new(stream::poll_fn(move |context| receiver.poll_recv(context))))
     }
 
     /// Returns the chunks that are ready, after waiting at most `wait` for the first. `None` is the end of the output.
@@ -172,9 +161,7 @@ mod tests {
         }
         drop(sender);
         let mut written = Vec::<u8>::new();
-        write_from(&mut queue, &mut written, <[u8]>::is_empty)
-            .await
-            .unwrap();
+        write_from(&mut queue, &mut written, <[u8]>::is_empty).await.unwrap();
         assert_eq!(written, b"a");
         write_from(&mut queue, &mut written, |_| false).await.unwrap();
         assert_eq!(written, b"abc");

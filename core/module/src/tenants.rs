@@ -56,8 +56,7 @@ impl Registry {
 impl Host {
     /// The same module's handle to the caller's tenant.
     pub async fn of(&self, caller: &Caller) -> Result<Self, Failure> {
-        self.for_tenant(caller.identity.tenant().unwrap_or(&self.context().tenant))
-            .await
+        self.for_tenant(caller.identity.tenant().unwrap_or(&self.context().tenant)).await
     }
 
     /// The same module's handle to a tenant.
@@ -72,14 +71,7 @@ impl Host {
     pub fn address_request(&self, request: Vec<u8>) -> bytes::Bytes {
         match self.context().is_main() {
             true => request.into(),
-            false => [
-                &[RPC_MARK],
-                self.context().tenant.as_str().as_bytes(),
-                &[0],
-                &request,
-            ]
-            .concat()
-            .into(),
+            false => [&[RPC_MARK], self.context().tenant.as_str().as_bytes(), &[0], &request].concat().into(),
         }
     }
 }

@@ -16,11 +16,7 @@ pub fn size(bytes: u64) -> String {
 
 /// A number and its noun: `1 object`, `2 objects`.
 pub fn count(n: u64, noun: &str) -> String {
-    if n == 1 {
-        format!("1 {noun}")
-    } else {
-        format!("{n} {noun}s")
-    }
+    if n == 1 { format!("1 {noun}") } else { format!("{n} {noun}s") }
 }
 
 /// A duration in seconds as its two largest units: `3 d 4 h`, `12 s`.

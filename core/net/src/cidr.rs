@@ -26,10 +26,7 @@ impl Network {
     /// The error names the first invalid entry.
     pub(crate) fn parse_list(entries: &[String]) -> Result<Vec<Self>, String> {
         let invalid = |entry| format!("{entry:?} is not an IP address or a CIDR network such as 10.0.0.0/24");
-        entries
-            .iter()
-            .map(|entry| Self::parse(entry).ok_or_else(|| invalid(entry)))
-            .collect()
+        entries.iter().map(|entry| Self::parse(entry).ok_or_else(|| invalid(entry))).collect()
     }
 
     /// Whether the network contains an address.
@@ -63,21 +60,9 @@ mod tests {
             ("2001:db8::/32", "2001:db9::1", false),
         ] {
             let network = Network::parse(network).unwrap();
-            assert_eq!(
-                network.contains(address.parse().unwrap()),
-                has,
-                "{network:?} {address}"
-            );
+            assert_eq!(network.contains(address.parse().unwrap()), has, "{network:?} {address}");
         }
-        for bad in [
-            "",
-            "1.2.3",
-            "1.2.3.4/33",
-            "1.2.3.4/",
-            "1.2.3.4/+8",
-            "::/129",
-            "a/8",
-        ] {
+        for bad in ["", "1.2.3", "1.2.3.4/33", "1.2.3.4/", "1.2.3.4/+8", "::/129", "a/8"] {
             assert_eq!(Network::parse(bad), None, "{bad}");
         }
         assert!(

@@ -83,16 +83,8 @@ mod tests {
 
     #[test]
     fn malformed_headers_are_rejected() {
-        for header in [
-            "",
-            "0-1",
-            "items=0-1",
-            "bytes=",
-            "bytes=-",
-            "bytes=5-2",
-            "bytes=+1-2",
-            "bytes=0-1,x",
-        ] {
+        for header in ["", "0-1", "items=0-1", "bytes=", "bytes=-", "bytes=5-2", "bytes=+1-2", "bytes=0-1,x"]
+        {
             assert_eq!(parse(header), None, "{header}");
             assert_eq!(parse_single(header), None, "{header}");
         }

@@ -66,12 +66,7 @@ impl Node {
 
     /// Replaces the shared settings. Fails if the document is invalid or `change.revision` is not the current one.
     pub async fn set_settings(&self, change: wire::SetConfig) -> Result<wire::ConfigChanged, Failure> {
-        let via = Via {
-            protocol: "library".into(),
-            remote: None,
-            agent: None,
-            request: None,
-        };
+        let via = Via { protocol: "library".into(), remote: None, agent: None, request: None };
         let owner = Caller::new(Identity::local("owner"), via);
         Ok(self.up_to_date().await?.set_config(change, owner).await?)
     }

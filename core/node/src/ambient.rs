@@ -75,10 +75,9 @@ impl Ambient {
             secrets,
             limits: Limits::default(),
         });
-        context.keyring().apply(
-            Keyring::parse(&crate::directory::read_keyring(data)?.unwrap_or_default()),
-            &[],
-        );
+        context
+            .keyring()
+            .apply(Keyring::parse(&crate::directory::read_keyring(data)?.unwrap_or_default()), &[]);
         if let Some((_, attach)) = registry.declared::<AttachStores>().next() {
             context.set_stores(attach.0(&context, data));
         }

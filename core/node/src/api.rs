@@ -20,13 +20,7 @@ type NodeRef = State<Arc<NodeState>>;
 /// The context in which all API handlers of this node run.
 pub(crate) fn context(node: Arc<NodeState>) -> ApiContext {
     let write = node.running.as_ref().map(|running| running.write.clone());
-    ApiContext::new(
-        node.data.clone(),
-        node.read.clone(),
-        write,
-        node.registry.clone(),
-        node,
-    )
+    ApiContext::new(node.data.clone(), node.read.clone(), write, node.registry.clone(), node)
 }
 
 #[async_trait]
@@ -40,11 +34,7 @@ impl NodeInfo for NodeState {
             maintenance::report_routes(),
             maintenance::routes(),
         ];
-        groups
-            .into_iter()
-            .flatten()
-            .map(|route| route.with_state(self.clone()))
-            .collect()
+        groups.into_iter().flatten().map(|route| route.with_state(self.clone())).collect()
     }
 
     async fn status(&self) -> Result<wire::Status, ApiError> {
@@ -69,15 +59,11 @@ impl NodeInfo for NodeState {
     }
 
     fn power(&self) -> Option<wire::Power> {
-        self.registry
-            .service::<stead_module::machine::PowerReadings>()?
-            .get()
+        self.registry.service::<stead_module::machine::PowerReadings>()?.get()
     }
 
     fn root_key(&self) -> Option<String> {
-        self.root_key
-            .as_deref()
-            .map(|key| self.read.credentials().successor(key))
+        self.root_key.as_deref().map(|key| self.read.credentials().successor(key))
     }
 
     fn locate(&self, tenant: &Tenant, position: Position) -> Option<wire::Place> {

@@ -45,10 +45,7 @@ impl Policy {
         if age_secs.is_none() && keep_bytes.is_none() {
             return Err(ApiError::invalid("archiving needs a limit of age or size"));
         }
-        Ok(Self {
-            to: to.try_into().map_err(ApiError::invalid)?,
-            limits: Limits { age_secs, keep_bytes },
-        })
+        Ok(Self { to: to.try_into().map_err(ApiError::invalid)?, limits: Limits { age_secs, keep_bytes } })
     }
 }
 
@@ -89,19 +86,13 @@ pub(crate) fn status(node: &NodeState) -> Result<LogArchive, ApiError> {
     });
     let describe = |parts: &LogParts| {
         let dropped = (parts.dropped > 0).then_some((parts.dropped, &Destination::Drop));
-        let moved = parts
-            .chain()
-            .filter_map(|(segment, to)| Some((segment.last, to.as_ref()?)));
+        let moved = parts.chain().filter_map(|(segment, to)| Some((segment.last, to.as_ref()?)));
         let mut archived: Vec<ArchivedRange> = Vec::new();
         for (last, to) in dropped.into_iter().chain(moved) {
             let first = archived.last().map_or(1, |range| range.last + 1);
             match archived.last_mut() {
                 Some(range) if range.to == to.to_string() => range.last = last,
-                _ => archived.push(ArchivedRange {
-                    first,
-                    last,
-                    to: to.to_string(),
-                }),
+                _ => archived.push(ArchivedRange { first, last, to: to.to_string() }),
             }
         }
         ArchivedLog {
@@ -128,25 +119,15 @@ pub(crate) async fn run(
     running.write.caught_up().await?;
     require_ready_members(node).await?;
     let previous = block_in_place(|| last_record(node))?;
-    let is_damaged = || {
-        node.read
-            .tail
-            .checkpoint()
-            .is_some_and(|file| file.verify().is_err())
-    };
-    let installed = if block_in_place(is_damaged) {
-        reinstall(node).await
-    } else {
-        install(node).await
-    };
+    let is_damaged = || node.read.tail.checkpoint().is_some_and(|file| file.verify().is_err());
+    let installed = if block_in_place(is_damaged) { reinstall(node).await } else { install(node).await };
     match installed {
         Ok(true) => {}
         Ok(false) => return Err(refused("the views are being rebuilt")),
         // An older checkpoint or the whole log will do. Otherwise, the replay fails.
-        Err(error) => tracing::warn!(
-            error = error.body.detail,
-            "replacing a state checkpoint that is unusable"
-        ),
+        Err(error) => {
+            tracing::warn!(error = error.body.detail, "replacing a state checkpoint that is unusable")
+        }
     }
     let mut selection = Selection::default();
     if let Job::Archive(policy) = &job {
@@ -170,20 +151,14 @@ pub(crate) async fn run(
     Ok(LogArchived {
         segments: selection.segments,
         bytes: selection.bytes,
-        through: selection
-            .heads
-            .iter()
-            .map(|(tenant, head)| (tenant.to_string(), head.seq))
-            .collect(),
+        through: selection.heads.iter().map(|(tenant, head)| (tenant.to_string(), head.seq)).collect(),
         waiting: selection.waiting,
         archive: status(node)?,
     })
 }
 
 async fn require_ready_members(node: &NodeState) -> Result<(), ApiError> {
-    collect::obstacle(node, CHECKPOINTED)
-        .await?
-        .map_or(Ok(()), |reason| Err(refused(reason)))
+    collect::obstacle(node, CHECKPOINTED).await?.map_or(Ok(()), |reason| Err(refused(reason)))
 }
 
 fn line_rules(node: &NodeState) -> Result<LineRules, ApiError> {
@@ -192,15 +167,11 @@ fn line_rules(node: &NodeState) -> Result<LineRules, ApiError> {
     for (module, kinds) in registry.declared::<RoutineKinds>() {
         rules.routine.extend(kinds.0.iter().map(|kind| (module, *kind)));
     }
-    rules
-        .origins
-        .extend(registry.declared::<ObjectOrigin>().map(|(_, origin)| origin.0));
+    rules.origins.extend(registry.declared::<ObjectOrigin>().map(|(_, origin)| origin.0));
     for LogParts { tenant, .. } in tenant_logs(node)? {
         for (_, readers) in registry.declared::<LogReaders>() {
             let readers = readers.0(&views.of(&tenant), &tenant)?;
-            rules
-                .readers
-                .extend(readers.into_iter().map(|reader| (tenant.clone(), reader)));
+            rules.readers.extend(readers.into_iter().map(|reader| (tenant.clone(), reader)));
         }
     }
     Ok(rules)
@@ -243,37 +214,25 @@ async fn make_checkpoint(
     .await?;
     // A member may have begun to copy the log during the replay.
     require_ready_members(node).await?;
-    let through: BTreeMap<_, _> = selection
-        .heads
-        .iter()
-        .map(|(tenant, head)| (tenant.clone(), head.seq))
-        .collect();
+    let through: BTreeMap<_, _> =
+        selection.heads.iter().map(|(tenant, head)| (tenant.clone(), head.seq)).collect();
     let moved = match job {
         Job::Archive(Policy { to, .. }) => Some(Moved { through, to }),
         _ => None,
     };
     let record = Record::sign(&running.key, logs, moved, stored.root, stored.size);
-    let body = record
-        .body(previous.map_or(0, |(position, _)| position))
-        .map_err(refused)?;
+    let body = record.body(previous.map_or(0, |(position, _)| position)).map_err(refused)?;
     match root::append(&running.write, Tenant::system(), Vec::new(), body).await {
         Err(LogError::Rejected(_)) => return Err(refused("another node has just made one")),
         appended => appended.map_err(ObjectError::from)?,
     }
-    tracing::info!(
-        bytes = stored.size,
-        segments = selection.segments,
-        "made a state checkpoint"
-    );
+    tracing::info!(bytes = stored.size, segments = selection.segments, "made a state checkpoint");
     Ok(())
 }
 
 /// The [position](Record::position) of the checkpoint that this node uses.
 fn installed(node: &NodeState) -> Option<u64> {
-    node.read
-        .tail
-        .checkpoint()
-        .map(|file| file.span(&Tenant::system()).head.seq)
+    node.read.tail.checkpoint().map(|file| file.span(&Tenant::system()).head.seq)
 }
 
 /// The archives of all logs.
@@ -285,20 +244,13 @@ impl Archives {
     async fn open(node: &NodeState) -> Result<Self, ApiError> {
         let mut archives = BTreeMap::new();
         for tenant in node.read.views.tenants() {
-            archives.insert(
-                tenant.clone(),
-                Archive::open(&node.registry, &node.read, &tenant).await?,
-            );
+            archives.insert(tenant.clone(), Archive::open(&node.registry, &node.read, &tenant).await?);
         }
         Ok(Self(archives))
     }
 
     fn reader(&self) -> BoxedReader<'_> {
-        Box::new(|tenant, each| {
-            self.0
-                .get(tenant)
-                .map_or(Ok(()), |archive| archive.read(each).map(drop))
-        })
+        Box::new(|tenant, each| self.0.get(tenant).map_or(Ok(()), |archive| archive.read(each).map(drop)))
     }
 }
 
@@ -310,22 +262,14 @@ fn last_record(node: &NodeState) -> Result<Option<(Position, Record)>, ApiError>
     let line =
         archive::line(&node.read.tail, &Tenant::system(), file.first).map_err(ApiError::log_damaged)?;
     let record = line.and_then(|line| Record::of_line(&line.bytes));
-    let missing = || {
-        ApiError::log_damaged(format!(
-            "position {} of the system log is no checkpoint",
-            file.first
-        ))
-    };
+    let missing =
+        || ApiError::log_damaged(format!("position {} of the system log is no checkpoint", file.first));
     Ok(Some((file.first, record.ok_or_else(missing)?)))
 }
 
 /// Puts the latest checkpoint in use on this node. Returns false if that has to wait. The caller holds `log_upkeep`.
 async fn install(node: &NodeState) -> Result<bool, ApiError> {
-    let is_gone = node
-        .read
-        .tail
-        .checkpoint()
-        .is_some_and(|file| !file.path().exists());
+    let is_gone = node.read.tail.checkpoint().is_some_and(|file| !file.path().exists());
     if last_checkpoint(&node.read.views)?.map(|file| file.last) == installed(node) && !is_gone {
         return Ok(true);
     }
@@ -338,12 +282,7 @@ async fn reinstall(node: &NodeState) -> Result<bool, ApiError> {
         return Ok(true);
     };
     // A restart must not replay from before the checkpoint.
-    node.running()?
-        .write
-        .log()
-        .checkpoint()
-        .await
-        .map_err(ObjectError::from)?;
+    node.running()?.write.log().checkpoint().await.map_err(ObjectError::from)?;
     let read = node.read.clone();
     let installed = blocking(move || install_checkpoint(&read.views, &read.store, &record)).await;
     installed
@@ -352,9 +291,7 @@ async fn reinstall(node: &NodeState) -> Result<bool, ApiError> {
 
 fn store_class(node: &NodeState, name: &str) -> Result<String, ApiError> {
     let lookup = node.registry.declared::<StoreClass>().next();
-    let class = lookup
-        .map(|(_, lookup)| lookup.0(&node.read.views, name))
-        .transpose()?;
+    let class = lookup.map(|(_, lookup)| lookup.0(&node.read.views, name)).transpose()?;
     let unknown =
         || ApiError::invalid(format!("there is no store {name:.80}")).next("run `stead store list`");
     class.flatten().ok_or_else(unknown)
@@ -365,10 +302,7 @@ async fn move_to_stores(node: &NodeState) -> Result<(), ApiError> {
     let mut by_store: BTreeMap<String, Vec<_>> = BTreeMap::new();
     for (segment, destination) in tenant_logs(node)?.into_iter().flat_map(|parts| parts.sealed) {
         if let Some(Destination::Store(name)) = destination {
-            by_store
-                .entry(name)
-                .or_default()
-                .push((segment_number(&segment.cid), segment.cid));
+            by_store.entry(name).or_default().push((segment_number(&segment.cid), segment.cid));
         }
     }
     for (name, segments) in by_store {

@@ -30,18 +30,13 @@ pub(crate) fn validate(builder: &Builder, settings: &Settings) -> Result<(), Fai
         return require_packs(&builder.data);
     };
     if !settings.storage.blocks.is_empty() {
-        return Err(Failure::new(
-            codes::SETTINGS,
-            "storage.blocks cannot be used with a custom backend",
-        )
-        .next("remove the setting"));
+        return Err(Failure::new(codes::SETTINGS, "storage.blocks cannot be used with a custom backend")
+            .next("remove the setting"));
     }
     // Pins are local to a node, so GC is not safe on storage that several members share.
     if backend.properties().redundant && builder.joining.is_some() {
-        return Err(
-            Failure::usage("a node whose backend provides its own redundancy cannot join a cluster")
-                .next("run it as a single node"),
-        );
+        return Err(Failure::usage("a node whose backend provides its own redundancy cannot join a cluster")
+            .next("run it as a single node"));
     }
     Ok(())
 }
@@ -57,28 +52,21 @@ pub(crate) async fn bind(
         let (name, marker) = (backend.properties().name, directory.path().join(MARKER));
         let refuse = |reason: &str| {
             let data = directory.path().display();
-            Failure::new(
-                codes::START,
-                format!("cannot use the {name} backend for {data}: {reason}"),
-            )
-            .next("supply the original backend, or use a new directory with an empty backend")
+            Failure::new(codes::START, format!("cannot use the {name} backend for {data}: {reason}"))
+                .next("supply the original backend, or use a new directory with an empty backend")
         };
         let failed = |error: BlockError| refuse(&error.to_string()).next("check the backend and start again");
         let io_failed = |error| Failure::io(format_args!("cannot access {}", marker.display()), &error);
         if marker.is_file() {
             let token = std::fs::read_to_string(&marker).map_err(io_failed)?;
             let matches = backend.owner().map_err(failed)? == Some(token);
-            return matches
-                .then_some(())
-                .ok_or_else(|| refuse("it does not hold this node's blocks"));
+            return matches.then_some(()).ok_or_else(|| refuse("it does not hold this node's blocks"));
         }
         if marker.symlink_metadata().is_ok() {
             return Err(refuse("the directory stores its blocks in packs"));
         }
         if !directory.has_history() && backend.list(None, 1).map_err(failed)?.is_empty() {
-            backend
-                .claim(&format!("{}:{}", node.0, hex::encode(rng.bytes::<16>())))
-                .map_err(failed)?;
+            backend.claim(&format!("{}:{}", node.0, hex::encode(rng.bytes::<16>()))).map_err(failed)?;
         }
         // An earlier start may have claimed the backend and crashed before it wrote the marker.
         match backend.owner().map_err(failed)? {

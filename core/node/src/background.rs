@@ -38,9 +38,7 @@ pub(super) fn spawn(ambient: &Ambient, operations: Arc<NodeState>) {
         }
     });
     let archiving = operations.clone();
-    ambient.until_stopped("log-archive", async move {
-        crate::archive::maintain(&archiving).await
-    });
+    ambient.until_stopped("log-archive", async move { crate::archive::maintain(&archiving).await });
     let setting_aside = operations.clone();
     every(ambient, "ballast", (BALLAST_EVERY, BALLAST_EVERY), move || {
         let operations = setting_aside.clone();
@@ -84,10 +82,7 @@ async fn say_places(live: &Live, raft: &RaftLog, name: &str, facts: &Adjustable<
     let mut changes = live.changes();
     loop {
         let domains = live.now().domains(name);
-        facts.set(Facts {
-            domains,
-            ..facts.get()
-        });
+        facts.set(Facts { domains, ..facts.get() });
         // Retry until the cluster has recorded this node's location.
         if let Err(error) = raft.describe().await {
             tracing::debug!(%error, "cannot report this node's location to the cluster yet");

@@ -34,13 +34,8 @@ impl Node {
             let (repository, at) = (Repository::open_or_init(&dir)?, backups.0.read.now());
             let created = backups.create(&repository, &|_| {});
             let created = created.and_then(|created| require_complete(&created).map(|()| created));
-            if let Err(error) = last_backup::record(
-                &backups.0,
-                LastBackup {
-                    at,
-                    complete: created.is_ok(),
-                },
-            ) {
+            if let Err(error) = last_backup::record(&backups.0, LastBackup { at, complete: created.is_ok() })
+            {
                 tracing::warn!(%error, "cannot record the outcome of the backup");
             }
             created
@@ -76,9 +71,7 @@ impl Backups {
         // A lagging node would otherwise appear older than the previous snapshot.
         source.catch_up()?;
         key_files::check_shared(node)?;
-        source.missing = source
-            .runtime
-            .block_on(stead_module::backup::prepare(&node.registry));
+        source.missing = source.runtime.block_on(stead_module::backup::prepare(&node.registry));
         let files = restore::node_files(&node.data, &node.registry)?;
         Ok(repository.create(&mut source, files, node.read.now(), progress)?)
     }
@@ -91,18 +84,9 @@ pub fn require_complete(created: &Created) -> Result<(), Failure> {
     };
     let items = count(created.missing.names.len() as u64, "item");
     let message = format!("the snapshot is incomplete: the cluster could not supply {items}");
-    let message = with_names(
-        message,
-        [format!("{first:?}")],
-        created.missing.names.len() as u64,
-    );
+    let message = with_names(message, [format!("{first:?}")], created.missing.names.len() as u64);
     let mut next = "bring offline nodes and disks back, free space on full ones, run `stead scrub`, and repeat the backup".to_owned();
-    if created
-        .missing
-        .names
-        .iter()
-        .any(|name| name.ends_with(" (segment)"))
-    {
+    if created.missing.names.iter().any(|name| name.ends_with(" (segment)")) {
         next += "; `stead log checkpoint --state` replaces a lost checkpoint, and `stead log archive --drop` gives up lost segments";
     }
     Err(Failure::new(codes::BACKUP_DAMAGED, message).next(next))
@@ -112,10 +96,7 @@ pub fn require_complete(created: &Created) -> Result<(), Failure> {
 pub fn check_separate(target: &Path, source: &Path) -> Result<(), Failure> {
     let absolute = std::path::absolute(target).unwrap_or_default();
     let existing = absolute.ancestors().find_map(|path| path.canonicalize().ok());
-    if existing
-        .zip(source.canonicalize().ok())
-        .is_some_and(|(target, source)| target.starts_with(source))
-    {
+    if existing.zip(source.canonicalize().ok()).is_some_and(|(target, source)| target.starts_with(source)) {
         let message = format!("{} is inside {}", target.display(), source.display());
         return Err(Failure::new(codes::BACKUP_REFUSED, message)
             .next("keep the backup and the data directory apart, preferably on different disks"));
@@ -136,9 +117,7 @@ struct LocalSource {
 
 impl LocalSource {
     fn catch_up(&self) -> Result<(), BackupError> {
-        self.runtime
-            .block_on(self.context.caught_up())
-            .map_err(source_error)
+        self.runtime.block_on(self.context.caught_up()).map_err(source_error)
     }
 }
 
@@ -154,22 +133,11 @@ impl Source for LocalSource {
             .store
             .guard(stead_module::bucket_history::backup_roots(&names).map_err(source_error)?);
         let heads = names.heads().map_err(source_error)?;
-        let missing = self.missing.clone().into_iter().map(|(name, cid)| {
-            Ok(Root {
-                cid,
-                name,
-                partial: false,
-            })
-        });
+        let missing =
+            self.missing.clone().into_iter().map(|(name, cid)| Ok(Root { cid, name, partial: false }));
         // The cluster no longer has these, so a target keeps them only if it has them already.
         let archived = stead_view::segments_in_backups(&self.context.views).map_err(source_error)?;
-        let archived = archived.into_iter().map(|(name, cid)| {
-            Ok(Root {
-                cid,
-                name,
-                partial: true,
-            })
-        });
+        let archived = archived.into_iter().map(|(name, cid)| Ok(Root { cid, name, partial: true }));
         self.roots =
             Box::new(missing.chain(archived).chain(names.all_references().flat_map(
                 |reference| match reference {
@@ -194,19 +162,14 @@ impl Source for LocalSource {
     }
 
     fn lines(&mut self, tenant: &Tenant, from: Position, limit: usize) -> Result<Vec<Bytes>, BackupError> {
-        let lines = self
-            .context
-            .tail
-            .read(tenant, from, limit)
-            .map_err(|error| BackupError::Source(error.into()))?;
+        let lines =
+            self.context.tail.read(tenant, from, limit).map_err(|error| BackupError::Source(error.into()))?;
         Ok(lines.into_iter().map(|line| line.bytes).collect())
     }
 
     fn blocks(&mut self, cids: &[Cid]) -> Result<Vec<Option<Bytes>>, BackupError> {
         if self.context.tasks.shutdown_signal().is_set() {
-            return Err(BackupError::Source(
-                Failure::new(codes::NOT_RUNNING, "the node is stopping").into(),
-            ));
+            return Err(BackupError::Source(Failure::new(codes::NOT_RUNNING, "the node is stopping").into()));
         }
         let read = |cid| match self.context.store.read(cid) {
             Ok(bytes) => Ok(Some(bytes)),
@@ -219,11 +182,7 @@ impl Source for LocalSource {
 
 fn roots(reference: &Reference) -> impl Iterator<Item = Root> {
     let cids = [reference.root].into_iter().chain(reference.stripes);
-    cids.map(|cid| Root {
-        cid,
-        name: reference.label(),
-        partial: reference.partial,
-    })
+    cids.map(|cid| Root { cid, name: reference.label(), partial: reference.partial })
 }
 
 fn source_error(error: impl Into<ObjectError>) -> BackupError {

@@ -62,12 +62,7 @@ pub(super) async fn maintain(data: &Path, space: &Space) {
 
 fn fill(path: &Path) -> io::Result<()> {
     let mut open = OpenOptions::new();
-    let file: File = open
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(path)?;
+    let file: File = open.write(true).create(true).truncate(true).mode(0o600).open(path)?;
     rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, BYTES)?;
     file.sync_all()
 }

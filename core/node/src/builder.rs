@@ -91,10 +91,7 @@ impl Builder {
 
     /// Joins a cluster, unless the node is already a member. `on_code` receives the code that a member must approve.
     pub fn join(mut self, target: JoinTarget, on_code: impl Fn(&str) + Send + Sync + 'static) -> Self {
-        self.joining = Some(Joining {
-            target,
-            on_code: Arc::new(on_code),
-        });
+        self.joining = Some(Joining { target, on_code: Arc::new(on_code) });
         self
     }
 
@@ -127,26 +124,19 @@ impl Builder {
         let manifests: Vec<_> = self.modules.iter().map(|module| module.manifest()).collect();
         let mut names = BTreeSet::new();
         for name in manifests.iter().map(|manifest| manifest.name) {
-            let valid = name
-                .bytes()
-                .all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+            let valid = name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
             if !valid || !(1..=32).contains(&name.len()) {
                 let rule = "use 1 to 32 lowercase letters, digits or hyphens";
                 return Err(Failure::usage(format!("invalid module name {name:?}")).next(rule));
             }
             if [CORE, MESH].contains(&name) || !names.insert(name) {
-                return Err(
-                    Failure::usage(format!("the module name {name} is already in use"))
-                        .next("rename the module"),
-                );
+                return Err(Failure::usage(format!("the module name {name} is already in use"))
+                    .next("rename the module"));
             }
         }
         let listeners = self.addresses.by_name.keys().filter(|name| *name != MESH);
-        if let Some(unknown) = self
-            .enabled
-            .iter()
-            .chain(listeners)
-            .find(|name| !names.contains(name.as_str()))
+        if let Some(unknown) =
+            self.enabled.iter().chain(listeners).find(|name| !names.contains(name.as_str()))
         {
             let known = Vec::from_iter(names).join(", ");
             return Err(

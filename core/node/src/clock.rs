@@ -113,12 +113,7 @@ impl ClusterClock {
         let provisional = !inner.state.observed && inner.state.is_plausible(system);
         let in_sync = (system - time).abs() < SECOND;
         let time = if provisional || in_sync { system } else { time };
-        Sample {
-            system,
-            time,
-            retention: retention.min(time),
-            synchronized: inner.state.is_synchronized(),
-        }
+        Sample { system, time, retention: retention.min(time), synchronized: inner.state.is_synchronized() }
     }
 
     /// Everything stamped before the result is at least `age` old. An age of zero needs no trusted clock.

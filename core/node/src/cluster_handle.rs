@@ -71,12 +71,7 @@ impl Cluster for ClusterHandle {
 
     async fn pending_joins(&self) -> Vec<JoinRequest> {
         let requests = self.raft.pending_joins().await.into_iter();
-        requests
-            .map(|request| JoinRequest {
-                node: request.node,
-                code: request.code,
-            })
-            .collect()
+        requests.map(|request| JoinRequest { node: request.node, code: request.code }).collect()
     }
 
     async fn request_peer(
@@ -85,10 +80,7 @@ impl Cluster for ClusterHandle {
         request: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, RequestError> {
-        self.raft
-            .request_peer(peer, request, timeout)
-            .await
-            .map_err(request_error)
+        self.raft.request_peer(peer, request, timeout).await.map_err(request_error)
     }
 
     async fn broadcast(&self, request: Bytes, timeout: Duration) -> Vec<(NodeId, Result<Bytes, String>)> {

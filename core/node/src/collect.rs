@@ -51,10 +51,7 @@ struct SavedSchedule {
 impl SavedSchedule {
     fn load(data: &Path, now: Timestamp) -> Self {
         let kept: Option<Self> = crate::state_file::read_json(&data.join(FILE));
-        kept.unwrap_or(Self {
-            since: now,
-            has_run: false,
-        })
+        kept.unwrap_or(Self { since: now, has_run: false })
     }
 
     async fn save(self, node: &NodeState) {
@@ -84,10 +81,7 @@ fn retention(node: &NodeState) -> Result<Duration, ApiError> {
 }
 
 fn clocks(node: &NodeState) -> Clocks {
-    Clocks {
-        up: node.uptime(),
-        slept: node.read.clock.slept(),
-    }
+    Clocks { up: node.uptime(), slept: node.read.clock.slept() }
 }
 
 /// Runs GC at the configured interval, and soon after another node has pruned history. Otherwise, repair could copy
@@ -102,16 +96,9 @@ pub(super) async fn run_scheduled(node: &NodeState) {
     let mut seen = pruned(node).await;
     let listed = crate::jobs::Listed::new(node, "gc");
     let list = |kept: SavedSchedule, left| {
-        listed.update(
-            node.live.now().gc.every_hours,
-            kept.has_run.then_some(kept.since),
-            left,
-        )
+        listed.update(node.live.now().gc.every_hours, kept.has_run.then_some(kept.since), left)
     };
-    list(
-        kept,
-        until(after(kept.since, period(node)), node.read.now()).max(settle(period(node), share)),
-    );
+    list(kept, until(after(kept.since, period(node)), node.read.now()).max(settle(period(node), share)));
     // The delay lets a clock that stopped while the machine was off synchronize.
     tokio::time::sleep(settle(period(node), share)).await;
     let now = node.read.now();
@@ -129,11 +116,7 @@ pub(super) async fn run_scheduled(node: &NodeState) {
         if is_further(pruned(node).await, seen, period) || moved != moves() {
             pause.follow(period);
         }
-        let left = if period.is_zero() {
-            LOOK
-        } else {
-            pause.left(clocks(node), period)
-        };
+        let left = if period.is_zero() { LOOK } else { pause.left(clocks(node), period) };
         list(kept, left);
         if !left.is_zero() {
             tokio::select! {
@@ -159,10 +142,7 @@ pub(super) async fn run_scheduled(node: &NodeState) {
 /// Up to when history is pruned, by whichever node.
 async fn pruned(node: &NodeState) -> Option<Timestamp> {
     let views = node.read.views.clone();
-    blocking(move || views.names()?.pruned_before())
-        .await
-        .ok()
-        .flatten()
+    blocking(move || views.names()?.pruned_before()).await.ok().flatten()
 }
 
 /// Whether another node has pruned history. The small advance of every routine run does not count.
@@ -192,9 +172,7 @@ async fn collect(node: &NodeState, clean: &mut Option<Contents>) -> Result<(), A
             .names()?
             .tenants()?
             .iter()
-            .try_fold(false, |any, names| {
-                Ok::<_, ApiError>(any || names.has_history_before(cutoff)?)
-            })
+            .try_fold(false, |any, names| Ok::<_, ApiError>(any || names.has_history_before(cutoff)?))
     };
     let is_unchanged = clean.take().as_ref() == Some(&before) && !has_history()?;
     if is_unchanged && buckets::expired(node).await?.is_empty() {
@@ -203,18 +181,12 @@ async fn collect(node: &NodeState, clean: &mut Option<Contents>) -> Result<(), A
         return Ok(());
     }
     let done = run_as_member(node, wire::Collect::default()).await?;
-    let (after, events) = (contents(node), |contents: &Contents| {
-        contents.0.iter().sum::<u64>()
-    });
+    let (after, events) = (contents(node), |contents: &Contents| contents.0.iter().sum::<u64>());
     // The only new event may be the run's own.
     let undisturbed =
         events(&after) == events(&before) + u64::from(done.pruned) && after.1 + done.deleted == before.1;
     *clean = (undisturbed && done.protected + done.unreadable == 0).then_some(after);
-    tracing::info!(
-        deleted = done.deleted,
-        freed_bytes = done.freed_bytes,
-        "garbage collection finished"
-    );
+    tracing::info!(deleted = done.deleted, freed_bytes = done.freed_bytes, "garbage collection finished");
     Ok(())
 }
 
@@ -241,13 +213,7 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let write = |text: &[u8]| std::fs::write(data.path().join(FILE), text).unwrap();
         assert_eq!(SavedSchedule::load(data.path(), at(1)).since, at(1));
-        write(
-            &serde_json::to_vec(&SavedSchedule {
-                has_run: true,
-                since: NOW,
-            })
-            .unwrap(),
-        );
+        write(&serde_json::to_vec(&SavedSchedule { has_run: true, since: NOW }).unwrap());
         assert_eq!(SavedSchedule::load(data.path(), at(1)).since, NOW);
         write(b"rubbish");
         assert_eq!(SavedSchedule::load(data.path(), at(1)).since, at(1));

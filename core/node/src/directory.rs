@@ -35,13 +35,7 @@ pub const SECRET_KEY: &str = "secret.key";
 const SOCKET: &str = "stead.sock";
 
 /// The entries that a new data directory may already contain.
-const FOREIGN_ALLOWED: [&str; 5] = [
-    crate::settings::FILE,
-    LOCK_FILE,
-    FORMAT_FILE,
-    "lost+found",
-    SOCKET,
-];
+const FOREIGN_ALLOWED: [&str; 5] = [crate::settings::FILE, LOCK_FILE, FORMAT_FILE, "lost+found", SOCKET];
 
 /// The root access key, kept so that programs can read it. On a witness, it is empty.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -71,11 +65,7 @@ impl Directory {
 
     fn prepare(path: &Path) -> Result<Self, Failure> {
         if !path.exists() {
-            DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(path)
-                .map_err(|e| unusable(path, &e))?;
+            DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(|e| unusable(path, &e))?;
             // Its name in the parent is to survive a power cut as well; a parent that cannot be opened is not
             // ours to sync.
             if let Some(parent) = path.parent().and_then(|parent| fs::File::open(parent).ok()) {
@@ -103,33 +93,20 @@ impl Directory {
                 true
             }
         };
-        Ok(Self {
-            path: path.to_owned(),
-            mirror: Mirror::new(path),
-            fresh,
-            _lock: Some(lock),
-        })
+        Ok(Self { path: path.to_owned(), mirror: Mirror::new(path), fresh, _lock: Some(lock) })
     }
 
     /// Opens a directory that exists, to read it: locked as far as that can be done without writing, so that a
     /// directory or a file system that is read-only can be read as well.
     pub fn open(path: &Path) -> Result<Self, Failure> {
         if !is_stead(path)? {
-            return Err(Failure::new(
-                codes::NO_DIRECTORY,
-                format!("no Stead data in {}", path.display()),
-            ));
+            return Err(Failure::new(codes::NO_DIRECTORY, format!("no Stead data in {}", path.display())));
         }
         check_owner(path)?;
         restoring::check_finished(path)?;
         let lock = lock_to_read(path)?;
         read_format(path)?;
-        Ok(Self {
-            path: path.to_owned(),
-            mirror: Mirror::new(path),
-            fresh: false,
-            _lock: lock,
-        })
+        Ok(Self { path: path.to_owned(), mirror: Mirror::new(path), fresh: false, _lock: lock })
     }
 
     /// The directory's path.
@@ -190,10 +167,7 @@ impl Directory {
                 return Ok(key);
             }
             Err(e) if e.kind() == io::ErrorKind::NotFound => {
-                return Err(Failure::new(
-                    codes::KEY_FILE,
-                    format!("{} is missing", path.display()),
-                ));
+                return Err(Failure::new(codes::KEY_FILE, format!("{} is missing", path.display())));
             }
             Err(e) => return Err(Failure::io(format_args!("cannot read {}", path.display()), &e)),
         };
@@ -203,20 +177,15 @@ impl Directory {
                 codes::KEY_FILE,
                 format!("{} is readable by others (mode {mode:o})", path.display()),
             )
-            .next(format!(
-                "run `chmod 600 {}`, and check whether the key was exposed",
-                path.display()
-            )));
+            .next(format!("run `chmod 600 {}`, and check whether the key was exposed", path.display())));
         }
         let mut key = [0; 32];
-        hex::decode_to_slice(text.trim(), &mut key)
-            .map(|()| key)
-            .map_err(|_| {
-                Failure::new(
-                    codes::KEY_FILE,
-                    format!("{} does not contain 64 hexadecimal digits", path.display()),
-                )
-            })
+        hex::decode_to_slice(text.trim(), &mut key).map(|()| key).map_err(|_| {
+            Failure::new(
+                codes::KEY_FILE,
+                format!("{} does not contain 64 hexadecimal digits", path.display()),
+            )
+        })
     }
 
     /// Whether a missing key may be generated, because no data depends on an earlier one.
@@ -301,35 +270,22 @@ fn unusable(path: &Path, source: &io::Error) -> Failure {
     let message = format!("cannot use {} as a data directory: {source}", path.display());
     match source.kind() {
         ReadOnlyFilesystem | PermissionDenied => Failure::new(codes::READ_ONLY, message),
-        _ => Failure::io(
-            format_args!("cannot use {} as a data directory", path.display()),
-            source,
-        ),
+        _ => Failure::io(format_args!("cannot use {} as a data directory", path.display()), source),
     }
 }
 
 fn check_owner(path: &Path) -> Result<(), Failure> {
     let meta = fs::metadata(path).map_err(|e| unusable(path, &e))?;
     if !meta.is_dir() {
-        return Err(Failure::new(
-            codes::NO_DIRECTORY,
-            format!("{} is not a directory", path.display()),
-        ));
+        return Err(Failure::new(codes::NO_DIRECTORY, format!("{} is not a directory", path.display())));
     }
     let me = rustix::process::geteuid().as_raw();
     if meta.uid() != me {
         return Err(Failure::new(
             codes::OWNER,
-            format!(
-                "{} belongs to user {}, and this process runs as user {me}",
-                path.display(),
-                meta.uid()
-            ),
+            format!("{} belongs to user {}, and this process runs as user {me}", path.display(), meta.uid()),
         )
-        .next(format!(
-            "run stead as that user, or change the owner: chown -R {me} {}",
-            path.display()
-        )));
+        .next(format!("run stead as that user, or change the owner: chown -R {me} {}", path.display())));
     }
     Ok(())
 }
@@ -337,10 +293,7 @@ fn check_owner(path: &Path) -> Result<(), Failure> {
 fn check_writable(path: &Path) -> Result<(), Failure> {
     let meta = fs::metadata(path).map_err(|e| unusable(path, &e))?;
     if meta.mode() & 0o200 == 0 {
-        return Err(Failure::new(
-            codes::READ_ONLY,
-            format!("{} is read-only", path.display()),
-        ));
+        return Err(Failure::new(codes::READ_ONLY, format!("{} is read-only", path.display())));
     }
     Ok(())
 }
@@ -401,10 +354,7 @@ fn hold(path: &Path, file: &mut File) -> Result<(), Failure> {
             } else {
                 format!("process {}", pid.trim())
             };
-            return Err(Failure::new(
-                codes::LOCKED,
-                format!("{} is in use by {who}", path.display()),
-            ));
+            return Err(Failure::new(codes::LOCKED, format!("{} is in use by {who}", path.display())));
         }
         Err(TryLockError::Error(e)) => return Err(unusable(path, &e)),
     }
@@ -457,11 +407,7 @@ fn read_format(path: &Path) -> Result<Option<u32>, Failure> {
         )),
         _ => Err(Failure::new(
             codes::FORMAT_FILE,
-            format!(
-                "{} does not contain a format version: {:?}",
-                at.display(),
-                text.trim()
-            ),
+            format!("{} does not contain a format version: {:?}", at.display(), text.trim()),
         )),
     }
 }
@@ -517,12 +463,7 @@ mod tests {
         let held = Directory::create_or_open(&path).unwrap();
         let second = refused(Directory::create_or_open(&path));
         assert!(second.is(codes::LOCKED));
-        assert!(
-            second
-                .message
-                .contains(&format!("process {}", std::process::id())),
-            "{second}"
-        );
+        assert!(second.message.contains(&format!("process {}", std::process::id())), "{second}");
         drop(held);
 
         fs::write(path.join(FORMAT_FILE), "4\n").unwrap();
@@ -561,11 +502,6 @@ mod tests {
         directory.node_key(&Rng::seeded(1)).unwrap();
         let path = temp.path().join(NODE_KEY);
         fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
-        assert!(
-            directory
-                .node_key(&Rng::seeded(1))
-                .unwrap_err()
-                .is(codes::KEY_FILE)
-        );
+        assert!(directory.node_key(&Rng::seeded(1)).unwrap_err().is(codes::KEY_FILE));
     }
 }

@@ -84,10 +84,7 @@ pub(super) async fn change(
     // The pool cannot tell lost blocks from garbage, and the operator may be about to discard the old disk.
     let lost = crate::health::check_references(&node).await?.lost_live;
     if is_removal && lost > 0 {
-        let message = format!(
-            "the disks were changed, but {} could not be rebuilt",
-            count(lost, "object")
-        );
+        let message = format!("the disks were changed, but {} could not be rebuilt", count(lost, "object"));
         let next = "keep the old disks: mount them and run `stead disk add`, or run `stead scrub` to repair from backups";
         return Err(Failure::new(codes::BLOCK_DAMAGED, message).next(next).into());
     }
@@ -118,11 +115,9 @@ pub(super) async fn empty(
         Ok(emptied)
     };
     match blocking(emptying).await {
-        Ok(emptied) => Ok(wire::EmptiedDisk {
-            moved: emptied.moved,
-            bytes: emptied.bytes,
-            stuck: emptied.stuck,
-        }),
+        Ok(emptied) => {
+            Ok(wire::EmptiedDisk { moved: emptied.moved, bytes: emptied.bytes, stuck: emptied.stuck })
+        }
         Err(error @ BlockError::Directory { .. }) => {
             let refused = ApiError::new(StatusCode::NOT_FOUND, codes::SETTINGS, error.to_string());
             Err(refused.next(next))

@@ -32,10 +32,7 @@ pub(super) async fn examine(node: &NodeState) -> Doctor {
     let mut report = health::evaluate_within(node, QUORUM_TIMEOUT).await;
     // On a running node, the modules check their own journals.
     if node.running.is_none() {
-        report.add(
-            stead_module::codes::BLOCK_DAMAGED,
-            crate::scrub::journals::check(node).await,
-        );
+        report.add(stead_module::codes::BLOCK_DAMAGED, crate::scrub::journals::check(node).await);
     }
     let health = Some(Health::of(&report.warnings()));
     checks.extend(report.into_checks());
@@ -49,10 +46,7 @@ fn directory(node: &NodeState) -> Check {
     match std::fs::metadata(&node.data) {
         Ok(meta) if meta.mode() & 0o077 != 0 => warn(
             "directory",
-            format!(
-                "{path} is accessible to other users (mode {:o})",
-                meta.mode() & 0o777
-            ),
+            format!("{path} is accessible to other users (mode {:o})", meta.mode() & 0o777),
             format!("run `chmod 700 {path}`"),
         ),
         Ok(_) if rustix::fs::access(&node.data, rustix::fs::Access::WRITE_OK).is_err() => warn(
@@ -61,11 +55,7 @@ fn directory(node: &NodeState) -> Check {
             "make it writable before `stead up`",
         ),
         Ok(_) => ok("directory", format!("{path} exists and is private")),
-        Err(e) => fail(
-            "directory",
-            format!("cannot access {path}: {e}"),
-            "check that the disk is mounted",
-        ),
+        Err(e) => fail("directory", format!("cannot access {path}: {e}"), "check that the disk is mounted"),
     }
 }
 
@@ -78,35 +68,22 @@ pub(super) fn private_files(node: &NodeState) -> Check {
         let path = node.data.join(name);
         match std::fs::metadata(&path) {
             Ok(meta) if meta.mode() & 0o077 != 0 => {
-                let message = format!(
-                    "{} is readable by other users (mode {:o})",
-                    path.display(),
-                    meta.mode() & 0o777
-                );
+                let message =
+                    format!("{} is readable by other users (mode {:o})", path.display(), meta.mode() & 0o777);
                 return fail(
                     "keys",
                     message,
-                    format!(
-                        "run `chmod 600 {}`, and rotate any exposed credentials",
-                        path.display()
-                    ),
+                    format!("run `chmod 600 {}`, and rotate any exposed credentials", path.display()),
                 );
             }
             Ok(_) => {}
             Err(e) => {
                 let message = format!("cannot access {}: {e}", path.display());
-                return fail(
-                    "keys",
-                    message,
-                    "copy it from another member or from a restored backup",
-                );
+                return fail("keys", message, "copy it from another member or from a restored backup");
             }
         }
     }
-    ok(
-        "keys",
-        "the key files are complete, and readable only by their owner",
-    )
+    ok("keys", "the key files are complete, and readable only by their owner")
 }
 
 pub(super) fn settings(node: &NodeState) -> Check {
@@ -134,26 +111,16 @@ pub(super) fn space(node: &NodeState) -> Check {
             let [shown, limit] = [free, reserve].map(stead_module::text::size);
             // Uploads stop just above the reserve, so they alone never bring the free space below it.
             if free < reserve || !node.read.store.has_space_for(BLOCK_BYTES) {
-                fail(
-                    "disk",
-                    format!("{shown} free: writes are refused, to keep {limit} in reserve"),
-                    next(),
-                )
+                fail("disk", format!("{shown} free: writes are refused, to keep {limit} in reserve"), next())
             } else if free < reserve.saturating_mul(8) {
-                warn(
-                    "disk",
-                    format!("{shown} free, of which {limit} is reserved"),
-                    next(),
-                )
+                warn("disk", format!("{shown} free, of which {limit} is reserved"), next())
             } else {
                 ok("disk", format!("{shown} free"))
             }
         }
-        Err(e) => warn(
-            "disk",
-            format!("cannot determine the free space: {e}"),
-            "check that the disk is mounted",
-        ),
+        Err(e) => {
+            warn("disk", format!("cannot determine the free space: {e}"), "check that the disk is mounted")
+        }
     }
 }
 
@@ -176,10 +143,7 @@ async fn logs(node: &NodeState) -> Vec<Check> {
         let name = format!("log of {tenant}");
         checks.push(match node.verify_log(tenant, Arc::new(|_| {})).await {
             Ok(log) => match log.damage {
-                None => ok(
-                    &name,
-                    format!("hash chain verified up to position {}", log.position),
-                ),
+                None => ok(&name, format!("hash chain verified up to position {}", log.position)),
                 // Recorded as a finding, which the health checks report.
                 Some(_) => continue,
             },
@@ -195,11 +159,9 @@ pub(super) fn views(node: &NodeState) -> Check {
     let next = "run `stead view rebuild`";
     match node.read.views.names().and_then(|names| names.buckets()) {
         Err(e) => fail("views", e.to_string(), next),
-        Ok(_) if folded < head && node.running.is_none() => warn(
-            "views",
-            format!("the views are at {folded}, the log at {head}"),
-            next,
-        ),
+        Ok(_) if folded < head && node.running.is_none() => {
+            warn("views", format!("the views are at {folded}, the log at {head}"), next)
+        }
         Ok(_) => ok("views", format!("readable at position {folded}")),
     }
 }
@@ -207,10 +169,7 @@ pub(super) fn views(node: &NodeState) -> Check {
 fn sealed(node: &NodeState, references: &ReferenceReport) -> Check {
     let count = super::overview::upkeep(node).sealed_segments;
     if count == 0 || references.is_ok() && references.skipped == 0 {
-        return ok(
-            "sealed segments",
-            format!("{count} sealed, all also stored as blocks"),
-        );
+        return ok("sealed segments", format!("{count} sealed, all also stored as blocks"));
     }
     match references.affected.iter().find(|object| object.kind == "segment") {
         Some(segment) => warn(
@@ -218,10 +177,7 @@ fn sealed(node: &NodeState, references: &ReferenceReport) -> Check {
             format!("blocks of {segment} are missing"),
             "run `stead scrub` on the running node",
         ),
-        None => ok(
-            "sealed segments",
-            format!("{count} sealed; the blocks check covers their copies"),
-        ),
+        None => ok("sealed segments", format!("{count} sealed; the blocks check covers their copies")),
     }
 }
 
@@ -246,21 +202,14 @@ pub(super) async fn consensus_within(node: &NodeState, timeout: Duration) -> Che
     let found = tokio::time::timeout(timeout, consensus(node)).await;
     found.unwrap_or_else(|_| {
         let message = format!("no quorum confirmed within {timeout:?}");
-        fail(
-            "consensus",
-            message,
-            "run `stead node list` to see which nodes are offline",
-        )
+        fail("consensus", message, "run `stead node list` to see which nodes are offline")
     })
 }
 
 /// Checks the local Raft state, without any request.
 fn raft(node: &NodeState) -> Check {
     let Some(running) = &node.running else {
-        return ok(
-            "consensus",
-            "the node is not running; checked the data directory only",
-        );
+        return ok("consensus", "the node is not running; checked the data directory only");
     };
     if running.raft.is_removed() {
         return fail(
@@ -277,10 +226,7 @@ fn raft(node: &NodeState) -> Check {
         );
     }
     let status = running.raft.status();
-    let leader_name = running
-        .raft
-        .leader_name()
-        .map(|id| running.raft.display_name(&id));
+    let leader_name = running.raft.leader_name().map(|id| running.raft.display_name(&id));
     match status.leader {
         Some(leader) => ok(
             "consensus",
@@ -291,10 +237,6 @@ fn raft(node: &NodeState) -> Check {
                 stead_module::text::count(status.voters.len() as u64, "voter")
             ),
         ),
-        None => fail(
-            "consensus",
-            "no leader: writes are unavailable",
-            "check the node's log",
-        ),
+        None => fail("consensus", "no leader: writes are unavailable", "check the node's log"),
     }
 }

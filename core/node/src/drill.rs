@@ -19,16 +19,8 @@ pub(super) async fn begin(
     }
     let cluster = members::cluster(raft, node).await;
     let loss = find(&cluster, &wanted.what)?.clone();
-    let cut: Vec<&ClusterNode> = cluster
-        .nodes
-        .iter()
-        .filter(|node| loss.ids.contains(&node.id))
-        .collect();
-    let drill = wire::Drill {
-        leader: cut.iter().any(|node| node.leader),
-        seconds: wanted.seconds,
-        loss,
-    };
+    let cut: Vec<&ClusterNode> = cluster.nodes.iter().filter(|node| loss.ids.contains(&node.id)).collect();
+    let drill = wire::Drill { leader: cut.iter().any(|node| node.leader), seconds: wanted.seconds, loss };
     if wanted.forecast_only {
         return Ok(drill);
     }
@@ -36,9 +28,7 @@ pub(super) async fn begin(
         return Err(refused(why).next("`stead cluster can-lose` shows which failures the cluster tolerates"));
     }
     let nodes: Vec<NodeId> = cut.iter().map(|node| NodeId(node.id.clone())).collect();
-    raft.drill(&nodes, wanted.seconds)
-        .await
-        .map_err(members::api_error)?;
+    raft.drill(&nodes, wanted.seconds).await.map_err(members::api_error)?;
     Ok(drill)
 }
 
@@ -50,15 +40,10 @@ fn refused(why: String) -> ApiError {
 fn unsafe_now(loss: &NodeLoss, cut: &[&ClusterNode]) -> Option<String> {
     let what = format!("{} {}", loss.kind, loss.name);
     if let Some(away) = cut.iter().find(|node| node.state != "up") {
-        return Some(format!(
-            "cannot run a drill on {what}: {} is already offline",
-            away.name
-        ));
+        return Some(format!("cannot run a drill on {what}: {} is already offline", away.name));
     }
     if cut.iter().any(|node| node.this) {
-        return Some(format!(
-            "a drill on {what} would isolate this node; run it from another node"
-        ));
+        return Some(format!("a drill on {what} would isolate this node; run it from another node"));
     }
     match (loss.service_goes_on, loss.data_stays) {
         (true, true) => None,
@@ -87,10 +72,8 @@ fn find<'a>(cluster: &'a wire::Cluster, what: &str) -> Result<&'a NodeLoss, ApiE
         [] => Err(refused(format!("no node or failure domain is named {what:?}"))
             .next("`stead cluster can-lose` lists the nodes and failure domains")),
         _ => {
-            let kinds: Vec<String> = found
-                .iter()
-                .map(|loss| format!("{} {}", loss.kind, loss.name))
-                .collect();
+            let kinds: Vec<String> =
+                found.iter().map(|loss| format!("{} {}", loss.kind, loss.name)).collect();
             Err(refused(format!("{what:?} is ambiguous: {}", kinds.join(" or ")))
                 .next("specify the kind and name, or a node id"))
         }

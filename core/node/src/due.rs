@@ -48,9 +48,6 @@ mod tests {
     #[test]
     fn nodes_have_shares_of_their_own() {
         let shares = ["00000000ff", "80000000ff", "ffffffffff"].map(|key| share(&NodeId(key.into())));
-        assert!(
-            shares[0] == 0.0 && shares[2] == 1.0 && (0.4..0.6).contains(&shares[1]),
-            "{shares:?}"
-        );
+        assert!(shares[0] == 0.0 && shares[2] == 1.0 && (0.4..0.6).contains(&shares[1]), "{shares:?}");
     }
 }

@@ -83,11 +83,7 @@ impl Report {
             *level = (*level).max(check.verdict as u64);
         }
         let objects = node.findings.references().into_iter().flat_map(|report| {
-            [
-                ("degraded", report.degraded),
-                ("unverified", report.unverified),
-                ("lost", report.lost),
-            ]
+            [("degraded", report.degraded), ("unverified", report.unverified), ("lost", report.lost)]
         });
         let objects = objects.map(|(state, count)| (state.to_owned(), count));
         node.read.metrics.set_health(levels, objects.collect());
@@ -112,10 +108,8 @@ async fn wait_for_references(node: &NodeState) {
 
 /// The checks that query other nodes.
 async fn remote_checks(node: &NodeState, quorum_timeout: Duration) -> Vec<(Code, Check)> {
-    let (consensus, cluster) = tokio::join!(
-        doctor::consensus_within(node, quorum_timeout),
-        cluster::checks(node)
-    );
+    let (consensus, cluster) =
+        tokio::join!(doctor::consensus_within(node, quorum_timeout), cluster::checks(node));
     let mut checks = vec![(codes::UNAVAILABLE, consensus)];
     checks.extend(cluster);
     checks
@@ -147,10 +141,7 @@ fn local_checks(node: &NodeState) -> Vec<(Code, Check)> {
     checks.extend(crate::archive::check(node));
     for (tenant, damage) in node.findings.damaged_logs() {
         let next = codes::next_step(codes::LOG_DAMAGED);
-        checks.push((
-            codes::LOG_DAMAGED,
-            doctor::fail(&format!("log of {tenant}"), damage, next),
-        ));
+        checks.push((codes::LOG_DAMAGED, doctor::fail(&format!("log of {tenant}"), damage, next)));
     }
     checks.extend(node.registry.checks());
     checks

@@ -38,11 +38,7 @@ impl HistorySize {
         let bytes = blocking(move || views.names()?.history_bytes()).await?;
         let now = read.clock.instant();
         let lifetime = now.duration_since(started).saturating_sub(CHEAP_SCAN) * CACHE_FACTOR;
-        *cache() = Some(Measurement {
-            bytes,
-            expires: now + lifetime,
-            pruned_before,
-        });
+        *cache() = Some(Measurement { bytes, expires: now + lifetime, pruned_before });
         Ok(bytes)
     }
 }
@@ -67,9 +63,7 @@ mod tests {
         // GC skips an empty log, so append its event directly.
         let write = &node.core.context;
         let prune = stead_view::names::prune_body(read.now());
-        crate::root::append(write, write.tenant.clone(), Vec::new(), prune)
-            .await
-            .unwrap();
+        crate::root::append(write, write.tenant.clone(), Vec::new(), prune).await.unwrap();
         assert_eq!(size.bytes(read).await.unwrap(), 0);
         node.stop().await.unwrap();
     }

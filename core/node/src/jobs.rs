@@ -20,18 +20,10 @@ impl<'a> Listed<'a> {
             node.running.as_ref().map(|running| Arc::downgrade(&running.raft)),
         );
         node.registry.add_jobs(crate::CORE, move || {
-            let (mut job, raft) = (
-                shared.lock().clone(),
-                raft.as_ref().and_then(std::sync::Weak::upgrade),
-            );
+            let (mut job, raft) = (shared.lock().clone(), raft.as_ref().and_then(std::sync::Weak::upgrade));
             // Names need not be unique.
-            let name = raft
-                .map(|raft| raft.display_name(&id))
-                .filter(|name| name != id.short());
-            job.name = name.map_or_else(
-                || id.short().to_owned(),
-                |name| format!("{name} ({})", id.short()),
-            );
+            let name = raft.map(|raft| raft.display_name(&id)).filter(|name| name != id.short());
+            job.name = name.map_or_else(|| id.short().to_owned(), |name| format!("{name} ({})", id.short()));
             Ok(vec![job])
         });
         Self(node, job)

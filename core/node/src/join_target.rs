@@ -38,10 +38,7 @@ impl FromStr for JoinTarget {
     fn from_str(text: &str) -> Result<Self, String> {
         let text = text.trim();
         if Ticket::has_prefix(text) {
-            return text
-                .parse::<Ticket>()
-                .map(Self::Ticket)
-                .map_err(|error| error.to_string());
+            return text.parse::<Ticket>().map(Self::Ticket).map_err(|error| error.to_string());
         }
         let wrong = || format!("{text:?} is neither an address (HOST or HOST:PORT) nor a ticket (stead1-…)");
         let usual = settings::Mesh::default().listen.port();
@@ -234,10 +231,7 @@ mod tests {
             long.as_str(),
         ] {
             let refused = wrong.parse::<JoinTarget>();
-            assert!(
-                refused.as_ref().is_err_and(|why| why.contains("ticket")),
-                "{wrong:?}: {refused:?}"
-            );
+            assert!(refused.as_ref().is_err_and(|why| why.contains("ticket")), "{wrong:?}: {refused:?}");
         }
     }
 
@@ -258,10 +252,7 @@ mod tests {
         let whom = JoinTarget::Ticket(ticket("[2001:db8::7]:7305"));
         assert!(whom.find(Ipv6Addr::LOCALHOST.into()).await.is_err());
         let beside = ticket("127.0.0.2:7305");
-        assert_eq!(
-            JoinTarget::Ticket(beside.clone()).find(here).await.unwrap(),
-            beside
-        );
+        assert_eq!(JoinTarget::Ticket(beside.clone()).find(here).await.unwrap(), beside);
         // An existing member continues even if the target is unreachable.
         assert_eq!(JoinTarget::Ticket(beyond.clone()).hint(here).await, Some(beyond));
         assert_eq!(JoinTarget::At("127.0.0.1".into(), 1).hint(here).await, None);

@@ -20,10 +20,7 @@ pub(crate) async fn catch_up(node: &NodeState) -> bool {
     let Some(running) = &node.running else {
         return false;
     };
-    matches!(
-        tokio::time::timeout(BARRIER_TIMEOUT, running.write.log().caught_up()).await,
-        Ok(Ok(_))
-    )
+    matches!(tokio::time::timeout(BARRIER_TIMEOUT, running.write.log().caught_up()).await, Ok(Ok(_)))
 }
 
 impl<'a> InUse<'a> {
@@ -32,28 +29,21 @@ impl<'a> InUse<'a> {
         let mut journals = inventory(&node.registry, &node.read.views).ok()?;
         // After a restore, the log names journals of the original cluster.
         journals.retain(|journal| {
-            members
-                .iter()
-                .any(|member| journal.descriptor.replicas.contains(&member.node))
+            members.iter().any(|member| journal.descriptor.replicas.contains(&member.node))
         });
         Some(Self { journals, members })
     }
 
     fn spare(&self, journal: &Active, is_available: impl Fn(&NodeStatus) -> bool) -> Option<usize> {
-        journal.descriptor.spare_replicas(|id| {
-            self.members
-                .iter()
-                .any(|member| member.node == *id && is_available(member))
-        })
+        journal
+            .descriptor
+            .spare_replicas(|id| self.members.iter().any(|member| member.node == *id && is_available(member)))
     }
 
     /// The journal that tolerates the fewest further node failures, and their number.
     pub fn weakest(&self) -> Option<(usize, &Active)> {
         let spare = |journal| self.spare(journal, |member| member.up == Some(true)).unwrap_or(0);
-        self.journals
-            .iter()
-            .map(|journal| (spare(journal), journal))
-            .min_by_key(|(spare, _)| *spare)
+        self.journals.iter().map(|journal| (spare(journal), journal)).min_by_key(|(spare, _)| *spare)
     }
 
     /// Whether the nodes that stay online can recover every journal.
@@ -61,9 +51,7 @@ impl<'a> InUse<'a> {
         let stays = |member: &NodeStatus| {
             member.up == Some(true) && !loss.nodes.iter().any(|lost| lost.0 == member.node.0)
         };
-        self.journals
-            .iter()
-            .all(|journal| self.spare(journal, stays).is_some())
+        self.journals.iter().all(|journal| self.spare(journal, stays).is_some())
     }
 
     /// The journals with a replica on this member, which the other online members could not recover.

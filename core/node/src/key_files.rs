@@ -32,22 +32,14 @@ pub(super) fn check_shared(node: &NodeState) -> Result<(), Failure> {
 fn check_keyring(node: &NodeState) -> Result<(), Failure> {
     // The file is read after the directory, because a key is stored before its event.
     let (directory, keyring) = (Directory::open(&node.read.views), Keyring::default());
-    keyring.apply(
-        Keyring::parse(&read_keyring(&node.data)?.unwrap_or_default()),
-        &[],
-    );
+    keyring.apply(Keyring::parse(&read_keyring(&node.data)?.unwrap_or_default()), &[]);
     // Another check reports an unreadable directory.
-    let (missing, _) = directory
-        .and_then(|directory| directory.compare_keys(&keyring))
-        .unwrap_or_default();
+    let (missing, _) = directory.and_then(|directory| directory.compare_keys(&keyring)).unwrap_or_default();
     if missing.is_empty() || is_witness(&node.data) {
         return Ok(());
     }
-    let message = format!(
-        "{} lacks {}",
-        node.data.join(keyring::FILE).display(),
-        count(missing.len() as u64, "key")
-    );
+    let message =
+        format!("{} lacks {}", node.data.join(keyring::FILE).display(), count(missing.len() as u64, "key"));
     Err(Failure::new(codes::KEY_FILE, message).next(
         "bring another member online, or append the keyring of a restored backup to this file, without replacing it; \
          if the keys are gone for good, run `stead key rotate --abandon-lost-keys`",
@@ -70,8 +62,5 @@ fn read(node: &NodeState, name: &str) -> Option<[u8; 32]> {
 
 fn mismatch(node: &NodeState, name: &str) -> Failure {
     let path = node.data.join(name);
-    Failure::new(
-        codes::KEY_FILE,
-        format!("{} is missing, damaged or not this node's key", path.display()),
-    )
+    Failure::new(codes::KEY_FILE, format!("{} is missing, damaged or not this node's key", path.display()))
 }

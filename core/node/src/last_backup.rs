@@ -24,10 +24,7 @@ fn load(node: &NodeState) -> Option<Record> {
 }
 
 pub(super) fn record(node: &NodeState, last: LastBackup) -> io::Result<()> {
-    let last_success = last
-        .complete
-        .then_some(last.at)
-        .or_else(|| load(node)?.last_success);
+    let last_success = last.complete.then_some(last.at).or_else(|| load(node)?.last_success);
     write_private(
         &node.read.mirror,
         &node.data.join(FILE),
@@ -40,9 +37,7 @@ pub(super) fn check(node: &NodeState) -> Check {
     let Some(Record { last, last_success }) = load(node) else {
         return doctor::ok("backup", "none recorded on this node; see `stead backup --help`");
     };
-    node.read
-        .metrics
-        .set_last_backup(last_success.unwrap_or_default());
+    node.read.metrics.set_last_backup(last_success.unwrap_or_default());
     let when = moment(last.at);
     let max_hours = node.live.now().backup.max_age_hours;
     if last.complete && max_hours > 0 && last.at.plus_secs(max_hours as i64 * 3600) < node.read.now() {
@@ -56,33 +51,18 @@ pub(super) fn check(node: &NodeState) -> Check {
         return doctor::ok("backup", format!("last created {when}"));
     }
     let next = "repeat `stead backup create` on this node, and follow the next step that it prints";
-    doctor::warn(
-        "backup",
-        format!("the last backup ({when}) failed or is incomplete"),
-        next,
-    )
+    doctor::warn("backup", format!("the last backup ({when}) failed or is incomplete"), next)
 }
 
 /// Names the data that is newer than every backup. It is a note: a cluster without backups is not degraded.
 pub(super) async fn coverage(node: &NodeState) -> Result<Check, ApiError> {
     const NAME: &str = "backup coverage";
-    let targets = node
-        .registry
-        .declared::<stead_module::backup::LastBackup>()
-        .map(|(_, last)| last.0(&node.read));
-    let last = targets
-        .chain([load(node).and_then(|record| record.last_success)])
-        .flatten()
-        .max();
+    let targets =
+        node.registry.declared::<stead_module::backup::LastBackup>().map(|(_, last)| last.0(&node.read));
+    let last = targets.chain([load(node).and_then(|record| record.last_success)]).flatten().max();
     let (mut uncovered, mut bytes) = (Vec::new(), 0);
-    let tenants = Vec::from_iter(
-        node.read
-            .views
-            .names()?
-            .tenants()?
-            .iter()
-            .map(|names| names.tenant().clone()),
-    );
+    let tenants =
+        Vec::from_iter(node.read.views.names()?.tenants()?.iter().map(|names| names.tenant().clone()));
     for tenant in tenants {
         let (context, prefix) = match tenant == node.read.tenant {
             true => (node.read.clone(), String::new()),
@@ -105,22 +85,12 @@ pub(super) async fn coverage(node: &NodeState) -> Result<Check, ApiError> {
     }
     let total = uncovered.len() as u64;
     if total == 0 {
-        return Ok(doctor::ok(
-            NAME,
-            "no bucket, database or volume is newer than the last backup",
-        ));
+        return Ok(doctor::ok(NAME, "no bucket, database or volume is newer than the last backup"));
     }
-    let summary = format!(
-        "this node knows no backup of {} ({})",
-        count(total, "resource"),
-        size(bytes)
-    );
+    let summary = format!("this node knows no backup of {} ({})", count(total, "resource"), size(bytes));
     let advice = "run `stead backup create`, with a directory or `--target NAME`; `stead backup target` schedules backups";
     Ok(Check {
         next: advice.to_owned(),
-        ..doctor::ok(
-            NAME,
-            stead_module::health::with_names(summary, uncovered.into_iter().take(5), total),
-        )
+        ..doctor::ok(NAME, stead_module::health::with_names(summary, uncovered.into_iter().take(5), total))
     })
 }

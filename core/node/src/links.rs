@@ -62,9 +62,7 @@ pub(crate) fn start(node: &NodeState, raft: &Arc<RaftLog>, listen: IpAddr) {
     }
     raft.use_adapters(Arc::new(move || {
         let interfaces = if_addrs::get_if_addrs().unwrap_or_default().into_iter();
-        interfaces
-            .filter_map(|interface| adapter(interface, &names, listen))
-            .collect()
+        interfaces.filter_map(|interface| adapter(interface, &names, listen)).collect()
     }));
     let raft = Arc::downgrade(raft);
     node.read.metrics.set_links(Box::new(move || {
@@ -134,11 +132,7 @@ pub(crate) fn check(node: &NodeState) -> Option<Check> {
     if let Some(name) = unusable_interface(&node.live.initial().links.interfaces) {
         let message =
             format!("links.interfaces lists {name:?}, which does not exist or has no usable address");
-        return Some(warn(
-            "links",
-            message,
-            "compare links.interfaces with `ip address`",
-        ));
+        return Some(warn("links", message, "compare links.interfaces with `ip address`"));
     }
     let up = links.iter().filter(|link| link.state == LinkState::Up).count();
     (!links.is_empty()).then(|| ok("links", format!("{up}/{} links up", links.len())))
@@ -150,9 +144,7 @@ fn unusable_interface(names: &[String]) -> Option<&String> {
     }
     let mut usable = if_addrs::get_if_addrs().unwrap_or_default();
     usable.retain(|interface| adapter(interface.clone(), names, interface.ip()).is_some());
-    names
-        .iter()
-        .find(|name| usable.iter().all(|interface| interface.name != **name))
+    names.iter().find(|name| usable.iter().all(|interface| interface.name != **name))
 }
 
 #[cfg(test)]
@@ -161,28 +153,10 @@ mod tests {
 
     #[test]
     fn container_and_vpn_interfaces_are_not_adapters() {
-        for name in [
-            "docker0",
-            "br-1a2b3c4d5e6f",
-            "stead0",
-            "stv1f",
-            "wg0",
-            "tailscale0",
-            "virbr0",
-            "cni0",
-        ] {
+        for name in ["docker0", "br-1a2b3c4d5e6f", "stead0", "stv1f", "wg0", "tailscale0", "virbr0", "cni0"] {
             assert!(is_virtual(name), "{name}");
         }
-        for name in [
-            "eth0",
-            "enp3s0.10",
-            "bond0",
-            "br0",
-            "br-lan",
-            "vmbr0",
-            "wlan0",
-            "ib0",
-        ] {
+        for name in ["eth0", "enp3s0.10", "bond0", "br0", "br-lan", "vmbr0", "wlan0", "ib0"] {
             assert!(!is_virtual(name), "{name}");
         }
     }

@@ -45,29 +45,16 @@ impl Addresses {
         };
         let setting = format!("{}.listen", module.name);
         // An optional module has no flag of its own, so its setting takes precedence over the base address.
-        let derived = self
-            .derived(port.number)
-            .filter(|_| module.always_on || !live.is_set(&setting));
+        let derived = self.derived(port.number).filter(|_| module.always_on || !live.is_set(&setting));
         let overridden = self.by_name.get(module.name).copied().or(derived);
-        let everywhere = live
-            .initial()
-            .cluster
-            .listen_address
-            .filter(|_| !live.is_set(&setting));
+        let everywhere = live.initial().cluster.listen_address.filter(|_| !live.is_set(&setting));
         let address = overridden
             .or(everywhere.map(|ip| (ip, port.number).into()))
             .or_else(|| live.value(&setting))
             .unwrap_or((Ipv4Addr::LOCALHOST, port.number).into());
-        let proxies = live
-            .initial()
-            .proxy
-            .networks()
-            .map_err(|why| Failure::new(codes::SETTINGS, why))?;
+        let proxies = live.initial().proxy.networks().map_err(|why| Failure::new(codes::SETTINGS, why))?;
         let listener = Listener::bind(address).await.map_err(|error| {
-            Failure::new(
-                codes::LISTEN,
-                format!("cannot listen on {address} for {}: {error}", module.name),
-            )
+            Failure::new(codes::LISTEN, format!("cannot listen on {address} for {}: {error}", module.name))
         })?;
         live.listens(Listening {
             setting,
@@ -102,10 +89,7 @@ pub(crate) fn url(scheme: &str, mut address: SocketAddr, tls: Option<&ServerTls>
         None => format!("{scheme}://{address}"),
     };
     // Browsers omit the default port from `Host`, which share links sign.
-    url.strip_suffix(":443")
-        .filter(|_| scheme == "https")
-        .unwrap_or(&url)
-        .to_owned()
+    url.strip_suffix(":443").filter(|_| scheme == "https").unwrap_or(&url).to_owned()
 }
 
 /// The host name that clients must use, if the certificate has no IP address.
@@ -121,21 +105,12 @@ mod tests {
 
     #[test]
     fn ports_follow_the_base_address() {
-        for (base, default, expected) in [
-            (9000, 7302, 9002),
-            (9000, 5432, 5432),
-            (0, 7302, 0),
-            (0, 5432, 0),
-            (65535, 7301, 0),
-        ] {
-            let addresses = Addresses {
-                base: Some((Ipv4Addr::UNSPECIFIED, base).into()),
-                ..Addresses::default()
-            };
-            assert_eq!(
-                addresses.derived(default),
-                Some((Ipv4Addr::UNSPECIFIED, expected).into())
-            );
+        for (base, default, expected) in
+            [(9000, 7302, 9002), (9000, 5432, 5432), (0, 7302, 0), (0, 5432, 0), (65535, 7301, 0)]
+        {
+            let addresses =
+                Addresses { base: Some((Ipv4Addr::UNSPECIFIED, base).into()), ..Addresses::default() };
+            assert_eq!(addresses.derived(default), Some((Ipv4Addr::UNSPECIFIED, expected).into()));
         }
     }
 }

@@ -24,19 +24,14 @@ pub fn read(root: &Path) -> Machine {
         let kib: f64 = line.split_whitespace().nth(1)?.parse().ok()?;
         Some(kib * 1024.0 / 1e9)
     });
-    let rapl = entries(&at("sys/class/powercap"))
-        .iter()
-        .any(|path| file_name(path).starts_with("intel-rapl:"));
+    let rapl =
+        entries(&at("sys/class/powercap")).iter().any(|path| file_name(path).starts_with("intel-rapl:"));
     Machine {
         hostname: text(&at("proc/sys/kernel/hostname")),
         product: model(root),
         memory_gb: memory.map(|gb| (gb * 10.0).round() / 10.0),
         cores: cores(&at("sys/devices/system/cpu")),
-        disks: entries(&at("sys/block"))
-            .iter()
-            .filter_map(|path| disk(path))
-            .take(MOST_ENTRIES)
-            .collect(),
+        disks: entries(&at("sys/block")).iter().filter_map(|path| disk(path)).take(MOST_ENTRIES).collect(),
         cards: entries(&at("sys/class/net"))
             .iter()
             .filter_map(|path| card(path))
@@ -85,18 +80,14 @@ fn entries(path: &Path) -> Vec<PathBuf> {
 }
 
 fn file_name(path: &Path) -> &str {
-    path.file_name()
-        .and_then(|name| name.to_str())
-        .unwrap_or_default()
+    path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
 }
 
 /// Threads that are of one core of one package count once.
 fn cores(path: &Path) -> Option<usize> {
     let mut found = BTreeSet::new();
     for cpu in entries(path) {
-        let numbered = file_name(&cpu)
-            .strip_prefix("cpu")
-            .is_some_and(|rest| rest.parse::<u32>().is_ok());
+        let numbered = file_name(&cpu).strip_prefix("cpu").is_some_and(|rest| rest.parse::<u32>().is_ok());
         if numbered {
             let own = file_name(&cpu).to_owned();
             let package = text(&cpu.join("topology/physical_package_id")).unwrap_or_default();
@@ -110,18 +101,14 @@ fn cores(path: &Path) -> Option<usize> {
 /// A disk that is one: no part of another, no memory, nothing that is taken out.
 fn disk(path: &Path) -> Option<MachineDisk> {
     let name = file_name(path);
-    let made_up = [
-        "loop", "ram", "zram", "dm-", "md", "sr", "fd", "nbd", "rbd", "drbd", "bcache",
-    ];
+    let made_up = ["loop", "ram", "zram", "dm-", "md", "sr", "fd", "nbd", "rbd", "drbd", "bcache"];
     let boot_area = name.starts_with("mmcblk") && name.contains("boot");
     if made_up.iter().any(|start| name.starts_with(start)) || boot_area {
         return None;
     }
     let sectors = number(&path.join("size")).filter(|sectors| *sectors > 0)?;
     let device = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-    let usb = device
-        .components()
-        .any(|part| part.as_os_str().to_string_lossy().starts_with("usb"));
+    let usb = device.components().any(|part| part.as_os_str().to_string_lossy().starts_with("usb"));
     let spins = number(&path.join("queue/rotational")) == Some(1);
     let kind = match (name, spins, usb) {
         (name, _, _) if name.starts_with("nvme") => "nvme",
@@ -168,11 +155,7 @@ mod tests {
         let temp = tempfile::tempdir().expect("a directory");
         let root = temp.path();
         write(root, "proc/sys/kernel/hostname", "attic\n");
-        write(
-            root,
-            "proc/meminfo",
-            "MemTotal:        8130752 kB\nMemFree: 1 kB\n",
-        );
+        write(root, "proc/meminfo", "MemTotal:        8130752 kB\nMemFree: 1 kB\n");
         write(root, "sys/class/dmi/id/sys_vendor", "Dell Inc.\n");
         write(root, "sys/class/dmi/id/product_name", "OptiPlex 780\n");
         for (thread, core) in [(0, 0), (1, 1), (2, 0), (3, 1)] {
@@ -181,11 +164,9 @@ mod tests {
             write(root, &format!("{cpu}/core_id"), &format!("{core}\n"));
         }
         write(root, "sys/devices/system/cpu/cpufreq/x", "");
-        for (disk, sectors, spins) in [
-            ("sda", "15628053168", "1"),
-            ("nvme0n1", "1953525168", "0"),
-            ("loop0", "8", "0"),
-        ] {
+        for (disk, sectors, spins) in
+            [("sda", "15628053168", "1"), ("nvme0n1", "1953525168", "0"), ("loop0", "8", "0")]
+        {
             write(root, &format!("sys/block/{disk}/size"), sectors);
             write(root, &format!("sys/block/{disk}/queue/rotational"), spins);
         }
@@ -201,15 +182,9 @@ mod tests {
         let host = read(root);
         assert_eq!(host.hostname.as_deref(), Some("attic"));
         assert_eq!(host.product.as_deref(), Some("Dell Inc. OptiPlex 780"));
-        assert_eq!(
-            (host.memory_gb, host.cores, host.rapl),
-            (Some(8.3), Some(2), true)
-        );
-        let disks: Vec<_> = host
-            .disks
-            .iter()
-            .map(|disk| (disk.name.as_str(), disk.kind.as_str(), disk.size_gb))
-            .collect();
+        assert_eq!((host.memory_gb, host.cores, host.rapl), (Some(8.3), Some(2), true));
+        let disks: Vec<_> =
+            host.disks.iter().map(|disk| (disk.name.as_str(), disk.kind.as_str(), disk.size_gb)).collect();
         assert_eq!(disks, [("nvme0n1", "nvme", 1_000.0), ("sda", "hdd-3.5", 8_002.0)]);
         let cards: Vec<_> = host
             .cards

@@ -60,11 +60,7 @@ impl Membership {
 
 /// An address to listen on at later starts, when the machine may have another one than this.
 fn lasting(address: IpAddr) -> IpAddr {
-    if address.is_loopback() {
-        address
-    } else {
-        unspecified_like(address)
-    }
+    if address.is_loopback() { address } else { unspecified_like(address) }
 }
 
 /// The secrets that a new member receives.
@@ -117,16 +113,7 @@ pub(super) fn record_founder(data: &Path, mirror: &Mirror, port: u16) -> Result<
     if read(data)?.is_some() {
         return Ok(());
     }
-    save(
-        data,
-        mirror,
-        &Membership {
-            number: FOUNDER,
-            port,
-            address: None,
-            known: Vec::new(),
-        },
-    )
+    save(data, mirror, &Membership { number: FOUNDER, port, address: None, known: Vec::new() })
 }
 
 /// Remembers where the mesh of a member listens, where that is another port than before.
@@ -155,9 +142,7 @@ pub(super) fn shared(storage_key: Option<&[u8; 32]>, data: &Path, rng: &Rng) -> 
         tls: data.join(TLS_CACHE).exists(),
         settings: Revision::load(data),
     };
-    serde_json::to_vec(&shared)
-        .map(Into::into)
-        .map_err(|error| error.to_string())
+    serde_json::to_vec(&shared).map(Into::into).map_err(|error| error.to_string())
 }
 
 /// This node's failure domains, capacity and power data.
@@ -168,11 +153,7 @@ pub(super) fn facts(data: &Path, live: &Live, registry: &Registry, name: &str) -
         0 => stead_block::PackStore::capacity(&data.join("blocks"), &settings.storage.blocks) >> 30 << 30,
         gib => gib << 30,
     };
-    Facts {
-        domains: settings.domains(name),
-        capacity,
-        start: wake_facts(live, registry),
-    }
+    Facts { domains: settings.domains(name), capacity, start: wake_facts(live, registry) }
 }
 
 /// The detected MAC addresses and the catalogue's power figures, as adjusted by the module that publishes them.
@@ -183,11 +164,7 @@ fn wake_facts(live: &Live, registry: &Registry) -> Start {
     let machine = machine::read(Path::new("/"));
     let (start, run) = inventory::watts(&machine).unwrap_or_default();
     let detected = Start {
-        cards: machine
-            .cards
-            .into_iter()
-            .filter_map(|card| card.address)
-            .collect(),
+        cards: machine.cards.into_iter().filter_map(|card| card.address).collect(),
         start_watts: start.ceil() as u32,
         run_watts: run.ceil() as u32,
         breaker_watts: 0,
@@ -214,10 +191,7 @@ pub(super) async fn join(
     if directory.has_history() {
         return Err(Failure::new(
             codes::CLUSTER,
-            format!(
-                "{} already contains data, so it cannot join a cluster",
-                directory.path().display()
-            ),
+            format!("{} already contains data, so it cannot join a cluster", directory.path().display()),
         )
         .next("join with an empty directory, then copy the objects over with `stead cp` or `rclone`"));
     }
@@ -234,25 +208,12 @@ pub(super) async fn join(
     };
     let ticket = joining.target.find(listen.ip()).await?;
     let joined = stead_cluster::join(&ticket, options, &*joining.on_code, (rng, tasks)).await;
-    let Joined {
-        number,
-        endpoint,
-        secrets,
-        members,
-    } = joined.map_err(failure)?;
-    let given: Shared = serde_json::from_slice(&secrets).map_err(|e| {
-        Failure::new(
-            codes::CLUSTER,
-            format!("invalid join response from the cluster: {e}"),
-        )
-    })?;
+    let Joined { number, endpoint, secrets, members } = joined.map_err(failure)?;
+    let given: Shared = serde_json::from_slice(&secrets)
+        .map_err(|e| Failure::new(codes::CLUSTER, format!("invalid join response from the cluster: {e}")))?;
     let mut storage_key = [0; 32];
-    hex::decode_to_slice(&given.storage_key, &mut storage_key).map_err(|e| {
-        Failure::new(
-            codes::CLUSTER,
-            format!("invalid join response from the cluster: {e}"),
-        )
-    })?;
+    hex::decode_to_slice(&given.storage_key, &mut storage_key)
+        .map_err(|e| Failure::new(codes::CLUSTER, format!("invalid join response from the cluster: {e}")))?;
 
     // A witness receives a random key and an empty credential.
     directory.save_storage_key(&storage_key)?;
@@ -263,17 +224,10 @@ pub(super) async fn join(
     }
     if given.settings.revision > 0 {
         let data = directory.path();
-        given
-            .settings
-            .save(data, directory.mirror())
-            .map_err(|error| Failure::io(data.display(), &error))?;
+        given.settings.save(data, directory.mirror()).map_err(|error| Failure::io(data.display(), &error))?;
     }
-    let membership = Membership {
-        number,
-        port: endpoint.port(),
-        address: Some(lasting(listen.ip())),
-        known: members,
-    };
+    let membership =
+        Membership { number, port: endpoint.port(), address: Some(lasting(listen.ip())), known: members };
     // Save the membership last, because this commits the join.
     save(directory.path(), directory.mirror(), &membership)?;
     Ok((membership, endpoint, ticket))
@@ -296,9 +250,7 @@ pub(super) fn api_error(error: ClusterError) -> ApiError {
         ClusterError::Refused(_) | ClusterError::Outdated(_) => (StatusCode::CONFLICT, codes::CLUSTER),
         _ => (StatusCode::BAD_GATEWAY, codes::CLUSTER),
     };
-    let next = codes::explain(&code.to_string())
-        .map(|page| page.next)
-        .unwrap_or_default();
+    let next = codes::explain(&code.to_string()).map(|page| page.next).unwrap_or_default();
     ApiError::new(status, code, error.to_string()).next(next)
 }
 
@@ -310,16 +262,10 @@ pub(super) fn find<'a>(nodes: &'a [NodeStatus], name: &str) -> Result<&'a NodeSt
 /// The cluster as the API tells it.
 pub(super) async fn cluster(raft: &Arc<RaftLog>, state: &NodeState) -> wire::Cluster {
     let own = &state.read.node;
-    let (mut nodes, waiting, copies, is_current) = tokio::join!(
-        raft.nodes(),
-        raft.pending_joins(),
-        raft.repair_progress(),
-        journals::catch_up(state)
-    );
+    let (mut nodes, waiting, copies, is_current) =
+        tokio::join!(raft.nodes(), raft.pending_joins(), raft.repair_progress(), journals::catch_up(state));
     // A member that has just failed is marked offline while the requests above time out.
-    if nodes
-        .iter()
-        .any(|node| node.up == Some(true) && node.node != *own && !copies.contains_key(&node.node))
+    if nodes.iter().any(|node| node.up == Some(true) && node.node != *own && !copies.contains_key(&node.node))
     {
         nodes = raft.nodes().await;
     }
@@ -338,10 +284,8 @@ pub(super) async fn cluster(raft: &Arc<RaftLog>, state: &NodeState) -> wire::Clu
             (can_lose, because) = (0, "this node cannot list the current journals yet".into())
         }
         Some(Some((spare, journal))) if (spare as u64) < can_lose => {
-            (can_lose, because) = (
-                spare as u64,
-                format!("the journal of {journal} has too few replicas online for more"),
-            );
+            (can_lose, because) =
+                (spare as u64, format!("the journal of {journal} has too few replicas online for more"));
         }
         _ => {}
     }
@@ -356,16 +300,9 @@ pub(super) async fn cluster(raft: &Arc<RaftLog>, state: &NodeState) -> wire::Clu
         leader: nodes.iter().find(|node| node.leader).map(name),
         can_lose,
         because,
-        losses: survival
-            .losses
-            .iter()
-            .map(|loss| shown_loss(loss, &nodes, &survivable))
-            .collect(),
+        losses: survival.losses.iter().map(|loss| shown_loss(loss, &nodes, &survivable)).collect(),
         waiting: waiting.collect(),
-        nodes: nodes
-            .iter()
-            .map(|node| shown(node, own, copies.get(&node.node)))
-            .collect(),
+        nodes: nodes.iter().map(|node| shown(node, own, copies.get(&node.node))).collect(),
     }
 }
 
@@ -436,11 +373,9 @@ pub(super) fn voting(votes: &[(usize, usize)]) -> String {
         format!("{up}/{all} {who} online (quorum {quorum})")
     };
     match *votes {
-        [old, new] => format!(
-            "the voters are changing: {}, and {}",
-            of(old, "old voters"),
-            of(new, "new voters")
-        ),
+        [old, new] => {
+            format!("the voters are changing: {}, and {}", of(old, "old voters"), of(new, "new voters"))
+        }
         _ => of(votes.first().copied().unwrap_or_default(), "voters"),
     }
 }
@@ -510,15 +445,8 @@ mod tests {
             let known: Membership = serde_json::from_str(text).expect("is a membership");
             known.listen(usual).to_string()
         };
-        assert_eq!(
-            at(r#"{"number": 2, "port": 7405, "address": "0.0.0.0"}"#),
-            "0.0.0.0:7405"
-        );
-        assert_eq!(
-            at(r#"{"number": 2, "port": 7405}"#),
-            "127.0.0.1:7305",
-            "an older file"
-        );
+        assert_eq!(at(r#"{"number": 2, "port": 7405, "address": "0.0.0.0"}"#), "0.0.0.0:7405");
+        assert_eq!(at(r#"{"number": 2, "port": 7405}"#), "127.0.0.1:7305", "an older file");
         let kept = |at: &str| lasting(at.parse().expect("is an address")).to_string();
         assert_eq!([kept("127.0.0.2"), kept("10.0.0.2")], ["127.0.0.2", "0.0.0.0"]);
         assert_eq!([kept("::1"), kept("2001:db8::2")], ["::1", "::"]);
@@ -542,21 +470,13 @@ mod tests {
         let (count, because) = of(&three, Some(1), 2);
         assert_eq!((count, because.contains("3/3 voters")), (1, true), "{because}");
         let (count, because) = of(&three, Some(1), 0);
-        assert_eq!(
-            (count, because.contains("only 1 replica")),
-            (0, true),
-            "{because}"
-        );
+        assert_eq!((count, because.contains("only 1 replica")), (0, true), "{because}");
         let mut away = three.clone();
         for node in &mut away[1..] {
             node.up = Some(false);
         }
         let (count, because) = of(&away, None, 0);
-        assert_eq!(
-            (count, because.contains("writes are unavailable")),
-            (0, true),
-            "{because}"
-        );
+        assert_eq!((count, because.contains("writes are unavailable")), (0, true), "{because}");
     }
 
     #[test]

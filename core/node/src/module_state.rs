@@ -15,9 +15,7 @@ const SETTINGS_FEATURE: &str = "settings.v2";
 
 /// The schemas of all registered modules, enabled or not.
 pub(crate) fn schemas(registry: &Registry) -> Result<Modules, Failure> {
-    let schemas = registry
-        .declared::<Schema>()
-        .map(|(name, schema)| (name, schema.clone()));
+    let schemas = registry.declared::<Schema>().map(|(name, schema)| (name, schema.clone()));
     Modules::new(schemas)
         .map_err(|error| Failure::usage(error.to_string()).next("correct the module's manifest"))
 }
@@ -37,9 +35,7 @@ pub(crate) fn writable_schemas(
 pub(crate) fn features(registry: &Registry) -> BTreeSet<String> {
     let schemas = registry.declared::<Schema>();
     let kinds = schemas.flat_map(|(name, schema)| schema.kinds().map(move |kind| feature(name, kind)));
-    kinds
-        .chain([FEATURE, SETTINGS_FEATURE].map(str::to_owned))
-        .collect()
+    kinds.chain([FEATURE, SETTINGS_FEATURE].map(str::to_owned)).collect()
 }
 
 /// Reports this node's features, refuses joining nodes that cannot fold the log, and adds the health check.
@@ -50,9 +46,8 @@ pub(crate) fn attach(registry: &Registry, raft: &RaftLog, views: &Views) {
         let Ok(modules) = log.module_status() else {
             return own.clone();
         };
-        let kinds = modules
-            .iter()
-            .flat_map(|status| status.kinds.iter().map(|kind| feature(&status.module, kind)));
+        let kinds =
+            modules.iter().flat_map(|status| status.kinds.iter().map(|kind| feature(&status.module, kind)));
         kinds.collect()
     }));
 
@@ -65,10 +60,7 @@ pub(crate) fn attach(registry: &Registry, raft: &RaftLog, views: &Views) {
             let message = format!(
                 "{problem}; this node refuses GC and backups, and does not check the module's blocks"
             );
-            (
-                codes::MODULE_STATE,
-                health::warn("modules", message, codes::next_step(codes::MODULE_STATE)),
-            )
+            (codes::MODULE_STATE, health::warn("modules", message, codes::next_step(codes::MODULE_STATE)))
         };
         problems.into_iter().map(warn).collect()
     });
@@ -78,10 +70,7 @@ pub(crate) fn attach(registry: &Registry, raft: &RaftLog, views: &Views) {
 pub(crate) fn require_roots(names: &Names, action: &str) -> Result<(), Failure> {
     match names.unknown_roots() {
         Ok(None) => Ok(()),
-        Ok(Some(reason)) => Err(Failure::new(
-            codes::MODULE_STATE,
-            format!("{action} refused: {reason}"),
-        )),
+        Ok(Some(reason)) => Err(Failure::new(codes::MODULE_STATE, format!("{action} refused: {reason}"))),
         Err(error) => Err(Failure::new(codes::STATE_DAMAGED, error.to_string())),
     }
 }

@@ -142,18 +142,12 @@ impl Supervisor {
             Some(listener) => Some(listener),
             None => self.addresses.bind(manifest, &self.live).await?,
         };
-        let tls = core
-            .registry
-            .service::<ServerTls>()
-            .filter(|_| manifest.port.is_none_or(|port| port.tls));
+        let tls = core.registry.service::<ServerTls>().filter(|_| manifest.port.is_none_or(|port| port.tls));
         let listener = match tls.as_deref() {
             Some(tls) => listener.map(|listener| listener.with_tls(tls.clone())),
             None => listener,
         };
-        slot.allowed = listener
-            .as_ref()
-            .map(|listener| listener.allow_list().clone())
-            .unwrap_or_default();
+        slot.allowed = listener.as_ref().map(|listener| listener.allow_list().clone()).unwrap_or_default();
         self.update_allow_list(slot, manifest.name);
         let address = listener.as_ref().and_then(Listener::address);
         let host = slot.host.insert(Host::new(manifest.name, core.clone(), listener));
@@ -176,12 +170,8 @@ impl Supervisor {
 
     fn update_allow_list(&self, slot: &Slot, module: &str) {
         // The settings have been validated.
-        let _ = slot.allowed.set(
-            &self
-                .live
-                .value::<Vec<String>>(&format!("{module}.allow"))
-                .unwrap_or_default(),
-        );
+        let _ =
+            slot.allowed.set(&self.live.value::<Vec<String>>(&format!("{module}.allow")).unwrap_or_default());
     }
 
     /// Stops all modules in reverse order. The node has already drained their connections.
@@ -197,9 +187,7 @@ impl Slot {
         self.listener = None;
         let Some(host) = &self.host else { return };
         host.tasks().shutdown();
-        host.tasks()
-            .drain(TaskKind::Listener, host.listen_options().drain + CORE_DRAIN)
-            .await;
+        host.tasks().drain(TaskKind::Listener, host.listen_options().drain + CORE_DRAIN).await;
         host.tasks().drain(TaskKind::Connection, CORE_DRAIN).await;
         self.finish().await;
     }
@@ -207,10 +195,7 @@ impl Slot {
     async fn finish(&mut self) {
         self.listener = None;
         let Some(host) = &self.host else { return };
-        if tokio::time::timeout(CORE_DRAIN, self.module.stop(host))
-            .await
-            .is_err()
-        {
+        if tokio::time::timeout(CORE_DRAIN, self.module.stop(host)).await.is_err() {
             tracing::warn!(module = host.name(), "the module's stop timed out");
         }
         host.tasks().drain(TaskKind::Background, CORE_DRAIN).await;

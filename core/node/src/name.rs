@@ -15,7 +15,5 @@ pub(super) fn resolve(directory: &Directory, given: Option<String>) -> String {
     {
         tracing::warn!(%error, "cannot save the node's name; pass --name again at the next start");
     }
-    given
-        .or(saved.filter(|name| !name.is_empty()))
-        .unwrap_or_else(members::label)
+    given.or(saved.filter(|name| !name.is_empty())).unwrap_or_else(members::label)
 }

@@ -51,23 +51,14 @@ impl Node {
 
     /// Returns when the node should be stopped: the cluster is shutting down, consensus failed, or a module asked.
     pub async fn stop_requested(&self) {
-        let _ = self
-            .core
-            .stop_requested
-            .subscribe()
-            .wait_for(|requested| *requested)
-            .await;
+        let _ = self.core.stop_requested.subscribe().wait_for(|requested| *requested).await;
     }
 
     /// Stops this node's containers and virtual machines, and writes their volumes back. Call it before [`Self::stop`]
     /// when the machine shuts down. Otherwise they keep running, and their volumes wait for the node's next start.
     pub async fn stop_workloads(&self) {
         let host = stead_module::Host::new(crate::CORE, self.core.clone(), None);
-        host.stop_workloads(
-            [host.context().node.to_string()].into(),
-            crate::shutdown::WORKLOAD_GRACE,
-        )
-        .await;
+        host.stop_workloads([host.context().node.to_string()].into(), crate::shutdown::WORKLOAD_GRACE).await;
     }
 
     /// Drains requests, stops the modules, writes a checkpoint and unlocks the data directory.

@@ -47,9 +47,7 @@ pub async fn open(directory: Directory, registry: stead_module::Registry) -> Res
     let key = directory.node_key(&ambient.rng)?;
     let secrets = SecretBox::new(directory.storage_key(&ambient.rng)?);
     let (store, views, tail) = parts(&data, settings, &ambient, &registry).await?;
-    let read = ambient
-        .context(node_id(&key), store, views, tail, secrets, (&registry, &data))
-        .await?;
+    let read = ambient.context(node_id(&key), store, views, tail, secrets, (&registry, &data)).await?;
     let operations = Arc::new(
         NodeState::new(&data, &ambient, read, live.clone(), registry, None).with_directory(directory, key),
     );

@@ -20,9 +20,7 @@ const MIN_RESERVE: u64 = 16 << 20;
 pub(super) fn reserve(data: &Path, settings: &Settings) -> u64 {
     let wanted = settings.storage.reserve_mib << 20;
     let whole = rustix::fs::statvfs(data).map(|stat| stat.f_blocks.saturating_mul(stat.f_frsize));
-    whole
-        .map_or(wanted, |whole| wanted.min(whole / 10))
-        .max(MIN_RESERVE)
+    whole.map_or(wanted, |whole| wanted.min(whole / 10)).max(MIN_RESERVE)
 }
 
 pub(super) async fn open_store(
@@ -46,9 +44,8 @@ pub(super) async fn open_store(
         read_only,
         ..LocalOptions::default()
     };
-    let packs = blocking(move || PackStore::open(&packs, &state, options, space))
-        .await
-        .map_err(|e| match e {
+    let packs =
+        blocking(move || PackStore::open(&packs, &state, options, space)).await.map_err(|e| match e {
             BlockError::Full => full(data),
             e @ BlockError::Directory { .. } => Failure::new(codes::SETTINGS, format!("storage.blocks: {e}"))
                 .next("list each directory once; it must be new or belong to this node"),
@@ -88,10 +85,7 @@ pub(super) async fn open_engine(
 
 /// The error for a log or views that cannot be opened.
 pub(super) fn engine_failure(data: &Path, error: &ViewError) -> Failure {
-    let failure = Failure::new(
-        codes::START,
-        format!("cannot open the log and its views: {error}"),
-    );
+    let failure = Failure::new(codes::START, format!("cannot open the log and its views: {error}"));
     match error {
         _ if error.is_full() => full(data),
         ViewError::Log { source, .. } if !matches!(**source, SegmentError::Io { .. }) => {
@@ -124,26 +118,19 @@ pub(super) async fn start_raft(
     };
     let disks = ambient.disks.clone();
     let opened = Box::new(move || disks.start());
-    let hooks = StartHooks {
-        poll,
-        opened,
-        purged_events: stead_view::purged_events(&engine),
-    };
-    stead_cluster::start(options, Box::new(engine), Some(hooks))
-        .await
-        .map_err(|e| match e {
-            ClusterError::Full => full(data),
-            ClusterError::Refused(reason) => super::quarantine::failure(data, reason),
-            ClusterError::Outdated(reason) => {
-                Failure::new(codes::CLUSTER, reason).next(stead_cluster::UPGRADE_STEP)
-            }
-            // As it is asked for: nobody is to start it again.
-            e @ ClusterError::Stopped => Failure {
-                exit: failure::OK,
-                ..Failure::new(codes::START, e.to_string())
-            },
-            e => super::wal::start_failure(&e),
-        })
+    let hooks = StartHooks { poll, opened, purged_events: stead_view::purged_events(&engine) };
+    stead_cluster::start(options, Box::new(engine), Some(hooks)).await.map_err(|e| match e {
+        ClusterError::Full => full(data),
+        ClusterError::Refused(reason) => super::quarantine::failure(data, reason),
+        ClusterError::Outdated(reason) => {
+            Failure::new(codes::CLUSTER, reason).next(stead_cluster::UPGRADE_STEP)
+        }
+        // As it is asked for: nobody is to start it again.
+        e @ ClusterError::Stopped => {
+            Failure { exit: failure::OK, ..Failure::new(codes::START, e.to_string()) }
+        }
+        e => super::wal::start_failure(&e),
+    })
 }
 
 /// The error for a disk that is too full to apply the last acknowledged writes.

@@ -22,19 +22,13 @@ fn found(node: &NodeState) -> MutexGuard<'_, wire::Upkeep> {
 
 /// Remembers a scrub.
 pub(super) fn scrubbed(node: &NodeState, result: &wire::Scrubbed) {
-    found(node).scrub = Some(wire::LastScrub {
-        at: node.read.now(),
-        result: result.clone(),
-    });
+    found(node).scrub = Some(wire::LastScrub { at: node.read.now(), result: result.clone() });
 }
 
 /// Remembers a collection.
 pub(super) fn collected(node: &NodeState, result: &wire::Collected) {
     if !result.dry_run {
-        found(node).gc = Some(wire::LastCollect {
-            at: node.read.now(),
-            result: result.clone(),
-        });
+        found(node).gc = Some(wire::LastCollect { at: node.read.now(), result: result.clone() });
     }
 }
 
@@ -50,11 +44,7 @@ pub(super) fn upkeep(node: &NodeState) -> wire::Upkeep {
             wal_bytes: raft.wal_bytes,
             position: node.read.views.position(&node.read.tenant),
         }),
-        sealed_segments: tenants
-            .iter()
-            .filter_map(sealed)
-            .map(|segments| segments.len() as u64)
-            .sum(),
+        sealed_segments: tenants.iter().filter_map(sealed).map(|segments| segments.len() as u64).sum(),
         ..found(node).clone()
     }
 }
@@ -62,11 +52,5 @@ pub(super) fn upkeep(node: &NodeState) -> wire::Upkeep {
 pub(super) fn warning(code: Code, what: String, next: String) -> wire::Warning {
     let code = code.to_string();
     let explain = format!("/api/v1/explain/{code}");
-    wire::Warning {
-        code,
-        what,
-        next,
-        explain,
-        critical: false,
-    }
+    wire::Warning { code, what, next, explain, critical: false }
 }

@@ -7,20 +7,12 @@ use stead_objects::ReadContext;
 
 pub(super) fn set_probe(read: &ReadContext, raft: &Arc<RaftLog>) {
     let mesh = raft.clone();
-    read.metrics
-        .set_mesh(Box::new(move || mesh.traffic().into_iter().map(peer).collect()));
+    read.metrics.set_mesh(Box::new(move || mesh.traffic().into_iter().map(peer).collect()));
     let raft = raft.clone();
     read.metrics.set_probe(Box::new(move || {
         let status = raft.status();
-        let held = status
-            .last_log
-            .unwrap_or(0)
-            .saturating_sub(status.purged.unwrap_or(0));
-        stead_metrics::RaftStats {
-            fsyncs: status.wal_syncs,
-            term: status.term,
-            wal_entries: held,
-        }
+        let held = status.last_log.unwrap_or(0).saturating_sub(status.purged.unwrap_or(0));
+        stead_metrics::RaftStats { fsyncs: status.wal_syncs, term: status.term, wal_entries: held }
     }));
 }
 

@@ -16,9 +16,7 @@ pub(super) async fn listen(usual: SocketAddr, joining: &JoinTarget) -> SocketAdd
         return everywhere(usual, Ipv4Addr::UNSPECIFIED.into());
     }
     let at = joining.addresses().await;
-    let here = LOOPBACK
-        .into_iter()
-        .find(|own| at.iter().any(|at| has_route(*own, *at)));
+    let here = LOOPBACK.into_iter().find(|own| at.iter().any(|at| has_route(*own, *at)));
     if let Some(own) = here {
         return SocketAddr::new(own, usual.port());
     }

@@ -62,11 +62,10 @@ pub(super) fn discardable_bytes(node: &NodeState) -> Result<u64, stead_module::F
 
 /// Handles collection requests from peers.
 pub(super) fn serve_peers(node: &Arc<NodeState>) {
-    node.registry
-        .handle(crate::CORE, node, |node, Collect(options)| async move {
-            let outcome = collect::run_as_member(&node, options).await;
-            Ok(outcome.map_err(|error| format!("{error}. Next step: {}", error.body.next)))
-        });
+    node.registry.handle(crate::CORE, node, |node, Collect(options)| async move {
+        let outcome = collect::run_as_member(&node, options).await;
+        Ok(outcome.map_err(|error| format!("{error}. Next step: {}", error.body.next)))
+    });
 }
 
 /// Collects on every member concurrently, and reports each member's outcome.

@@ -36,10 +36,7 @@ pub fn hold(data: &Path) -> Result<Directory, Failure> {
     }
     Err(Failure::new(
         codes::CLUSTER,
-        format!(
-            "{} has never been part of a multi-node cluster, so it needs no recovery",
-            data.display()
-        ),
+        format!("{} has never been part of a multi-node cluster, so it needs no recovery", data.display()),
     ))
 }
 
@@ -65,20 +62,11 @@ pub async fn losses(
     let (store, views, tail) = offline::parts(&data, settings, &ambient, registry).await?;
     // The context attaches the external stores, whose blocks are not lost. Listing them needs no key.
     let secrets = stead_auth::SecretBox::new([0; 32]);
-    let read = ambient
-        .context(own.clone(), store, views, tail, secrets, (registry, &data))
-        .await?;
+    let read = ambient.context(own.clone(), store, views, tail, secrets, (registry, &data)).await?;
     let registry = registry.clone();
-    let looked = blocking(move || {
-        look(
-            &data,
-            &own,
-            &registry,
-            (&read.store, &read.views, &read.tail),
-            progress,
-        )
-    })
-    .await;
+    let looked =
+        blocking(move || look(&data, &own, &registry, (&read.store, &read.views, &read.tail), progress))
+            .await;
     looked.map_err(|why| Failure::new(codes::START, format!("cannot inspect the local data: {why}")))
 }
 
@@ -129,10 +117,7 @@ fn missing(
     }
     let mut tally = Tally::default();
     for (bucket, _) in buckets {
-        let mut query = VersionQuery {
-            max: PAGE,
-            ..VersionQuery::default()
-        };
+        let mut query = VersionQuery { max: PAGE, ..VersionQuery::default() };
         loop {
             let page = names.list_versions(&bucket, &query)?;
             for VersionEntry { key, latest, record } in page.versions {
@@ -168,12 +153,7 @@ fn add_module_rows(
     for reference in names.all_references() {
         let reference = reference?;
         if reference.kind == ReferenceKind::Module && !has_tree(store, in_wal, reference.root)? {
-            tally.add(LostName {
-                bucket: reference.bucket,
-                key: reference.key,
-                version: None,
-                bytes: 0,
-            });
+            tally.add(LostName { bucket: reference.bucket, key: reference.key, version: None, bytes: 0 });
         }
     }
     Ok(())

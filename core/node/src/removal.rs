@@ -35,20 +35,14 @@ pub(super) async fn remove(state: &NodeState, name: &str, force: bool) -> Result
     let nodes = raft.nodes().await;
     let node = find(&nodes, name).map_err(api_error)?.node.clone();
     for _ in 0..TRIES {
-        let judged = if force {
-            None
-        } else {
-            Some(check(state, &node).await?)
-        };
+        let judged = if force { None } else { Some(check(state, &node).await?) };
         // Two nodes with the same data may each be removable, but not both, so the second removal is checked again.
         if raft.remove(&node, judged).await.map_err(api_error)? {
             return Ok(());
         }
         tokio::time::sleep(PAUSE).await;
     }
-    Err(api_error(ClusterError::Refused(
-        "another membership change is in progress; try again".into(),
-    )))
+    Err(api_error(ClusterError::Refused("another membership change is in progress; try again".into())))
 }
 
 /// Fails if the removal would lose data, or if that cannot be determined in time. Returns the membership that was
@@ -140,11 +134,7 @@ fn judge(nodes: &[NodeStatus], survival: &Survival, gone: &NodeId, answers: bool
              `stead node list` shows `in sync`"
         )
     } else {
-        let answering = if others.iter().all(|other| other.up == Some(true)) {
-            ""
-        } else {
-            " online"
-        };
+        let answering = if others.iter().all(|other| other.up == Some(true)) { "" } else { " online" };
         let first = if node.draining {
             "wait until it is drained".to_owned()
         } else {
@@ -164,10 +154,7 @@ mod tests {
     use crate::members::example;
 
     fn node(name: &str) -> NodeStatus {
-        NodeStatus {
-            leader: name == "a",
-            ..example(name)
-        }
+        NodeStatus { leader: name == "a", ..example(name) }
     }
 
     /// The objection to removing b, followed by `;` if it may be temporary.
@@ -203,11 +190,7 @@ mod tests {
         assert_eq!(said(node("b"), true, &["b"]), "");
         let wanted = "b stores data that no other node has: run `stead node drain b` first";
         assert_eq!(said(node("b"), false, &[]), wanted);
-        let asleep = NodeStatus {
-            up: Some(false),
-            asleep: true,
-            ..node("b")
-        };
+        let asleep = NodeStatus { up: Some(false), asleep: true, ..node("b") };
         assert_eq!(said(asleep, false, &[]), wanted);
         let comparing = said(node("b"), false, &["a"]);
         assert!(
@@ -218,33 +201,21 @@ mod tests {
 
     #[test]
     fn the_dead_and_witnesses_go_whatever_is_lost() {
-        let dead = NodeStatus {
-            up: Some(false),
-            ..node("b")
-        };
+        let dead = NodeStatus { up: Some(false), ..node("b") };
         assert_eq!(said(dead, false, &[]), "");
-        let witness = NodeStatus {
-            witness: true,
-            ..node("b")
-        };
+        let witness = NodeStatus { witness: true, ..node("b") };
         assert_eq!(said(witness, false, &[]), "");
     }
 
     #[test]
     fn nobody_goes_while_nobody_knows_how_it_is() {
-        let unknown = NodeStatus {
-            up: None,
-            ..node("b")
-        };
+        let unknown = NodeStatus { up: None, ..node("b") };
         assert_eq!(said(unknown, false, &[]), "no leader: cannot remove a node now;");
     }
 
     #[test]
     fn nobody_goes_while_too_few_voters_answer() {
-        let few = Survival {
-            spare_votes: None,
-            ..survival(false, &["a"])
-        };
+        let few = Survival { spare_votes: None, ..survival(false, &["a"]) };
         let said = judge(&[node("a"), node("b")], &few, &NodeId("b".into()), true);
         assert!(said.is_some_and(|said| matches!(said.why, ClusterError::NoLeader(_)) && said.may_pass));
     }

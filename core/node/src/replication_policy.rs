@@ -40,10 +40,7 @@ impl BucketPolicy {
         let text = |error: ViewError| error.to_string();
         let wanted = self.buckets().map_err(text)?;
         let mut classes = Classes::default();
-        if wanted
-            .values()
-            .all(|keep| *keep == Redundancy::Replicas(DEFAULT_REPLICAS))
-        {
+        if wanted.values().all(|keep| *keep == Redundancy::Replicas(DEFAULT_REPLICAS)) {
             return Ok(classes);
         }
         let names = self.views.names().map_err(text)?;
@@ -145,11 +142,7 @@ impl ReplicationPolicy for BucketPolicy {
     }
 
     fn position(&self) -> Option<u64> {
-        let tenants = self
-            .views
-            .tenants()
-            .into_iter()
-            .filter(|tenant| tenant.as_str() != "system");
+        let tenants = self.views.tenants().into_iter().filter(|tenant| tenant.as_str() != "system");
         Some(tenants.map(|tenant| self.views.position(&tenant)).sum())
     }
 
@@ -177,9 +170,7 @@ mod tests {
         let context = node.context();
         let policy = BucketPolicy::new(context.views.clone(), context.store.clone());
         let classes_after = async |body: Body| {
-            root::append(context, context.tenant.clone(), Vec::new(), body)
-                .await
-                .unwrap();
+            root::append(context, context.tenant.clone(), Vec::new(), body).await.unwrap();
             policy.classes().map(drop)
         };
         let replicas = |count: u8| BucketConfigured {
@@ -188,24 +179,11 @@ mod tests {
             document: Some(count.to_string()),
             via: Via::default(),
         };
-        let created = BucketCreated {
-            bucket: "photos".into(),
-            owner: None,
-            via: Via::default(),
-        };
-        let foreign = Ext {
-            body: true.into(),
-            owner: "notes".into(),
-            version: 1,
-        };
+        let created = BucketCreated { bucket: "photos".into(), owner: None, via: Via::default() };
+        let foreign = Ext { body: true.into(), owner: "notes".into(), version: 1 };
         classes_after(created.into()).await.unwrap();
         classes_after(replicas(1).into()).await.unwrap();
-        assert!(
-            classes_after(foreign.into())
-                .await
-                .unwrap_err()
-                .contains("module notes")
-        );
+        assert!(classes_after(foreign.into()).await.unwrap_err().contains("module notes"));
         classes_after(replicas(4).into()).await.unwrap();
         node.stop().await.unwrap();
     }

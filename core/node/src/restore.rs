@@ -40,10 +40,7 @@ pub fn node_files(data: &Path, registry: &Registry) -> Result<BTreeMap<String, S
             Ok(text) => drop(files.insert(name.to_owned(), text)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
-                return Err(Failure::io(
-                    format_args!("cannot read {}", path.display()),
-                    &error,
-                ));
+                return Err(Failure::io(format_args!("cannot read {}", path.display()), &error));
             }
         }
     }
@@ -54,10 +51,7 @@ pub fn node_files(data: &Path, registry: &Registry) -> Result<BTreeMap<String, S
 
 /// Reads the keyring for [`stead_backup::Source::growing_files`].
 pub fn growing_files(data: &Path) -> Result<BTreeMap<String, String>, Failure> {
-    Ok(directory::read_keyring(data)?
-        .map(|text| (keyring::FILE.to_owned(), text))
-        .into_iter()
-        .collect())
+    Ok(directory::read_keyring(data)?.map(|text| (keyring::FILE.to_owned(), text)).into_iter().collect())
 }
 
 impl Builder {
@@ -67,15 +61,8 @@ impl Builder {
         crate::startup::require_multi_thread()?;
         let registry = self.registry()?;
         let (repository, snapshot) = block_in_place(|| open(backup.as_ref(), snapshot, &self.data))?;
-        let (copied, _) = run(
-            &repository,
-            &snapshot,
-            &self.data,
-            &registry,
-            Options::default(),
-            &|_| {},
-        )
-        .await?;
+        let (copied, _) =
+            run(&repository, &snapshot, &self.data, &registry, Options::default(), &|_| {}).await?;
         Ok(copied)
     }
 }
@@ -105,16 +92,11 @@ pub async fn run(
     snapshot: &Snapshot,
     data: &Path,
     registry: &Registry,
-    Options {
-        allow_incomplete,
-        drill,
-    }: Options,
+    Options { allow_incomplete, drill }: Options,
     progress: &(dyn Fn(Totals) + Sync),
 ) -> Result<(Totals, Missing), Failure> {
     if !allow_incomplete {
-        require_complete(&block_in_place(|| {
-            repository.find_missing(snapshot).map_err(Failure::from)
-        })?)?;
+        require_complete(&block_in_place(|| repository.find_missing(snapshot).map_err(Failure::from))?)?;
     }
     let schema = Schema::new(registry)?;
     let (prepared, prepared_text) = schema.read_file(data)?;
@@ -122,10 +104,7 @@ pub async fn run(
     let original = snapshot.files.get(settings::FILE).map_or("", String::as_str);
     let merge = |shared: &str| {
         merge_settings(&schema, &prepared_text, original, shared).map_err(|error| {
-            Failure::new(
-                codes::SETTINGS,
-                format!("cannot merge the settings: {}", error.message()),
-            )
+            Failure::new(codes::SETTINGS, format!("cannot merge the settings: {}", error.message()))
         })
     };
     let write = |name: &str, text: &str| {
@@ -139,21 +118,15 @@ pub async fn run(
     })?;
     let directory = Directory::begin_restore(data)?;
     let mut binding = Binding::acquire(data, &prepared.storage.blocks)?;
-    let saved = FILES
-        .iter()
-        .filter_map(|(name, restored)| Some((*restored, snapshot.files.get(*name)?)));
+    let saved = FILES.iter().filter_map(|(name, restored)| Some((*restored, snapshot.files.get(*name)?)));
     for (name, text) in saved.chain([(settings::FILE, &settings)]) {
         write(name, text)?;
     }
 
     write(stead_module::stores::REWOUND_FILE, "")?;
-    write(
-        stead_module::stores::RESTORED_FILE,
-        &snapshot.position().to_string(),
-    )?;
-    for (tenant, position) in snapshot
-        .positions()
-        .filter(|(tenant, _)| !matches!(tenant.as_str(), "main" | "system"))
+    write(stead_module::stores::RESTORED_FILE, &snapshot.position().to_string())?;
+    for (tenant, position) in
+        snapshot.positions().filter(|(tenant, _)| !matches!(tenant.as_str(), "main" | "system"))
     {
         let own = stead_module::tenants::directory(data, tenant);
         let position = position.to_string();
@@ -221,11 +194,7 @@ fn merge_settings(
     let used_bitswap = original.contains("bitswap") || shared.contains("bitswap");
     let (mut merged, original): (DocumentMut, DocumentMut) = (prepared.parse()?, original.parse()?);
     let mut add = |table: &str, key: &str, value: Item| {
-        if let Some(table) = merged
-            .entry(table)
-            .or_insert_with(toml_edit::table)
-            .as_table_like_mut()
-        {
+        if let Some(table) = merged.entry(table).or_insert_with(toml_edit::table).as_table_like_mut() {
             table.entry(key).or_insert(value);
         }
     };

@@ -54,10 +54,7 @@ impl Scrubs {
     /// The last complete run, before this start or after it.
     pub fn last(&self) -> Option<wire::LastScrub> {
         let kept = self.kept();
-        Some(wire::LastScrub {
-            at: kept.since,
-            result: kept.found.clone()?,
-        })
+        Some(wire::LastScrub { at: kept.since, result: kept.found.clone()? })
     }
 
     /// Whether a run is active or due.
@@ -182,11 +179,7 @@ async fn go_on(node: &NodeState, rate: u64) -> Result<wire::Scrubbed, ApiError> 
         node.scrubs.save().await;
     }
     // All members share the external stores, so one scheduled pass is enough.
-    if node
-        .running
-        .as_ref()
-        .is_some_and(|running| running.write.is_leader())
-    {
+    if node.running.as_ref().is_some_and(|running| running.write.is_leader()) {
         let options = ScrubOptions {
             bytes_per_second: Some(rate),
             shutdown: Some(halt.0.shutdown_signal()),
@@ -215,10 +208,7 @@ pub(super) async fn run_manual(
         ..ScrubOptions::default()
     };
     let reading = node.read.store.scrub(options.clone(), move |at| {
-        progress(wire::Progress {
-            done: at.bytes,
-            total: at.total_bytes,
-        });
+        progress(wire::Progress { done: at.bytes, total: at.total_bytes });
     });
     let report = reading.await.map_err(ObjectError::from)?;
     found.complete = report.complete;
@@ -265,9 +255,7 @@ async fn rewrite_packs(node: &NodeState, found: &mut wire::Scrubbed, nothing_los
     let unnamed = found.damaged.iter().filter(|damage| damage.cid.is_none());
     let numbers: Vec<u32> = unnamed.map(|damage| damage.pack).collect();
     let rewritten = blocking(move || packs.rewrite_damaged_packs(&numbers, nothing_lost)).await;
-    found
-        .recovered_packs
-        .extend(rewritten.iter().map(|path| path.display().to_string()));
+    found.recovered_packs.extend(rewritten.iter().map(|path| path.display().to_string()));
     !rewritten.is_empty()
 }
 
@@ -289,10 +277,7 @@ fn add(node: &NodeState, found: &mut wire::Scrubbed, report: ScrubReport) {
                 block.pack = 0;
                 block.offset = 0;
             }
-            if damage
-                .cid
-                .is_some_and(|cid| matches!(node.read.store.is_damaged(&cid), Ok(false)))
-            {
+            if damage.cid.is_some_and(|cid| matches!(node.read.store.is_damaged(&cid), Ok(false))) {
                 block.why += "; rebuilt from the other disks";
             }
         }
@@ -318,10 +303,8 @@ async fn finish(node: &NodeState, mut found: wire::Scrubbed) -> Result<wire::Scr
             None => {}
         }
         let name = |path: &PathBuf| path.display().to_string();
-        let lost = healed.lost.iter().map(|(path, why)| wire::LostSegment {
-            file: name(path),
-            why: why.clone(),
-        });
+        let lost =
+            healed.lost.iter().map(|(path, why)| wire::LostSegment { file: name(path), why: why.clone() });
         found.segments = healed.segments;
         found.lost = lost.collect();
         found.restored = healed.restored.iter().map(name).collect();

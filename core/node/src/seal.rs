@@ -57,10 +57,7 @@ async fn seal(
         Ok((compressed, kept))
     })
     .await?;
-    let head = ChainHead {
-        seq: candidate.last,
-        cid: Some(candidate.head),
-    };
+    let head = ChainHead { seq: candidate.last, cid: Some(candidate.head) };
     let checkpoint = Checkpoint::sign(key, tenant, head, write.now()).ok_or("an empty segment")?;
     let event = LogSealed {
         cid: kept.root,
@@ -73,10 +70,7 @@ async fn seal(
         size: kept.size,
         tenant: tenant.clone(),
     };
-    let unsealed = Precondition::SegmentUnsealed {
-        tenant: tenant.clone(),
-        first: candidate.first,
-    };
+    let unsealed = Precondition::SegmentUnsealed { tenant: tenant.clone(), first: candidate.first };
     match append(write, Tenant::system(), vec![unsealed], event.into()).await {
         // Said before a crash already: only the file is still to be put in place.
         Ok(()) | Err(LogError::Rejected(_)) => {}
@@ -127,11 +121,7 @@ pub(super) fn keep(store: &BlockStore, path: &Path) -> Result<StoredFile, BoxErr
         pins.push(store.append_unsynced(&[(block.cid, block.bytes)])?);
         Ok(())
     })?;
-    Ok(StoredFile {
-        root,
-        size,
-        _pins: Box::new(pins),
-    })
+    Ok(StoredFile { root, size, _pins: Box::new(pins) })
 }
 
 /// Stores a file durably on the write quorum. Blocking.
@@ -143,9 +133,5 @@ pub(super) fn replicate(store: &BlockStore, path: &Path) -> Result<StoredFile, B
         writer.write_blocking(&block)?;
         Ok(tokio::runtime::Handle::current().block_on(writer.wait_for_replication())?)
     })?;
-    Ok(StoredFile {
-        root,
-        size,
-        _pins: Box::new(writer.finish_blocking()?),
-    })
+    Ok(StoredFile { root, size, _pins: Box::new(writer.finish_blocking()?) })
 }

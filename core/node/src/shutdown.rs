@@ -39,8 +39,7 @@ impl Guard {
 
     pub async fn stop(mut self) -> Result<(), Failure> {
         let Some(task) = self.begin() else { return Ok(()) };
-        task.await
-            .map_err(|error| Failure::new(codes::START, format!("the shutdown failed: {error}")))?
+        task.await.map_err(|error| Failure::new(codes::START, format!("the shutdown failed: {error}")))?
     }
 
     fn begin(&mut self) -> Option<JoinHandle<Result<(), Failure>>> {
@@ -65,10 +64,7 @@ impl Resources {
         tasks.drain(TaskKind::Listener, self.drain + CORE_DRAIN).await;
         let connections = tasks.drain(TaskKind::Connection, CORE_DRAIN).await;
         if connections > 0 {
-            tracing::warn!(
-                connections,
-                "the drain timed out; closing the remaining connections"
-            );
+            tracing::warn!(connections, "the drain timed out; closing the remaining connections");
         }
         if let Some(tenants) = self.registry.service::<crate::tenants::Tenants>() {
             tenants.stop_all().await;
@@ -99,11 +95,6 @@ impl Resources {
             return Err(quarantine::failure(self.directory.path(), reason));
         }
         stopped.map_err(|e| Failure::new(codes::START, format!("the node did not stop cleanly: {e}")))?;
-        closed.map_err(|e| {
-            Failure::new(
-                codes::START,
-                format!("the block store did not close cleanly: {e}"),
-            )
-        })
+        closed.map_err(|e| Failure::new(codes::START, format!("the block store did not close cleanly: {e}")))
     }
 }

@@ -84,12 +84,7 @@ async fn attempt(builder: Builder) -> Result<Option<Node>, Failure> {
     }
 
     match startup.start_services(raft, context, &mesh, socket).await {
-        Ok((core, state, root)) => Ok(Some(Node {
-            core,
-            state,
-            root,
-            guard,
-        })),
+        Ok((core, state, root)) => Ok(Some(Node { core, state, root, guard })),
         Err(failure) => {
             if let Err(error) = guard.stop().await {
                 tracing::warn!(%error, "cleanup after the failed start also failed");
@@ -114,9 +109,7 @@ impl Startup {
     async fn open(builder: Builder) -> Result<(Self, Binding), Failure> {
         let data = &builder.data;
         let registry = builder.registry()?;
-        let existing = directory::is_stead(data)?
-            .then(|| Directory::create_or_open(data))
-            .transpose()?;
+        let existing = directory::is_stead(data)?.then(|| Directory::create_or_open(data)).transpose()?;
         let live = Live::load(data, &registry, &builder.settings)?;
         live.register(&registry, builder.addresses.base);
         let modules = Supervisor::bind(&builder, &registry, live.clone()).await?;
@@ -154,21 +147,12 @@ impl Startup {
 
     /// Binds the control socket early, so that commands wait for the node instead of failing.
     async fn bind_socket(&self) -> Result<Option<Listener>, Failure> {
-        if !self
-            .registry
-            .manifests()
-            .iter()
-            .any(|module| module.control_socket)
-        {
+        if !self.registry.manifests().iter().any(|module| module.control_socket) {
             return Ok(None);
         }
         let path = directory::socket(self.data());
-        let failed = |error| {
-            Failure::new(
-                codes::SOCKET,
-                format!("cannot listen on {}: {error}", path.display()),
-            )
-        };
+        let failed =
+            |error| Failure::new(codes::SOCKET, format!("cannot listen on {}: {error}", path.display()));
         Listener::unix(&path).await.map(Some).map_err(failed)
     }
 
@@ -185,13 +169,7 @@ impl Startup {
             (_, None, None) => settings.listen,
         };
         let relay = self.builder.relay.clone().or_else(|| settings.relay.clone());
-        let mut mesh = Mesh {
-            listen,
-            relay,
-            membership,
-            endpoint: None,
-            hint: None,
-        };
+        let mut mesh = Mesh { listen, relay, membership, endpoint: None, hint: None };
         match (&mesh.membership, joining) {
             (None, Some(joining)) => {
                 let own = (listen, mesh.relay.clone(), &*self.name, &self.facts.get());
@@ -217,12 +195,8 @@ impl Startup {
         }
         // The other members and friends know the port that was picked before.
         if listen.port() == 0 {
-            let for_friends = || {
-                crate::state_file::read_text(&self.data().join(MESH_PORT_FILE))?
-                    .trim()
-                    .parse()
-                    .ok()
-            };
+            let for_friends =
+                || crate::state_file::read_text(&self.data().join(MESH_PORT_FILE))?.trim().parse().ok();
             let port = mesh.membership.as_ref().map(|membership| membership.port);
             mesh.listen.set_port(port.or_else(for_friends).unwrap_or(0));
         }
@@ -251,10 +225,7 @@ impl Startup {
         if ambient.disks.is_active() && settings.storage.capacity_gib == 0 {
             // In whole GiB, and never 0, which would mean that the node stores nothing.
             let capacity = (store.space().1 >> 30).max(1) << 30;
-            self.facts.set(Facts {
-                capacity,
-                ..self.facts.get()
-            });
+            self.facts.set(Facts { capacity, ..self.facts.get() });
         }
         let (engine, views, tail) =
             open_engine(data, settings, ambient, &node, store.clone(), &self.registry).await?;
@@ -269,10 +240,7 @@ impl Startup {
             label: self.name.clone(),
             facts: self.facts.clone(),
             repair: self.live.repair_options(),
-            policy: Some(Arc::new(replication_policy::BucketPolicy::new(
-                views.clone(),
-                store.clone(),
-            ))),
+            policy: Some(Arc::new(replication_policy::BucketPolicy::new(views.clone(), store.clone()))),
             endpoint: mesh.endpoint.take(),
             known: membership.map(|own| own.known.clone()).unwrap_or_default(),
             announce: settings.mesh.announce,
@@ -291,9 +259,7 @@ impl Startup {
             binding,
             directory: self.directory.clone(),
         });
-        let read = ambient
-            .context(node, store, views, tail, secrets, (&self.registry, data))
-            .await?;
+        let read = ambient.context(node, store, views, tail, secrets, (&self.registry, data)).await?;
         let buffers = settings.storage.buffer_mib.saturating_mul(1 << 20);
         read.set_transfers(Budget::new(buffers, data, read.space.clone(), &read.metrics));
         Ok((guard, raft.clone(), WriteContext::new(read, raft)))
@@ -366,14 +332,7 @@ impl Startup {
             host: stead_module::Host::new(CORE, core.clone(), None),
         };
         let read = context.read_only().clone();
-        let state = NodeState::new(
-            data,
-            ambient,
-            read,
-            live.clone(),
-            self.registry.clone(),
-            Some(running),
-        );
+        let state = NodeState::new(data, ambient, read, live.clone(), self.registry.clone(), Some(running));
         let state = Arc::new(state.with_root_key(&root.credential.access_key));
         let registry = self.registry.clone();
         registry.provide(CORE, state.clone());
@@ -412,11 +371,7 @@ impl Startup {
         if !context.store.properties().redundant {
             background::restriping(ambient, live, &context);
         }
-        background::places(
-            ambient,
-            (live.clone(), raft.clone()),
-            (self.name.clone(), self.facts.clone()),
-        );
+        background::places(ambient, (live.clone(), raft.clone()), (self.name.clone(), self.facts.clone()));
         let (endpoints, position) = (core.registry.endpoints(), context.views.position(&context.tenant));
         tracing::info!(data = %data.display(), ?endpoints, position, "ready");
         let stop_requested = core.stop_requested.clone();

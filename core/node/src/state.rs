@@ -71,10 +71,7 @@ impl NodeState {
     ) -> Self {
         let (began, started) = (read.clock.instant(), read.now());
         let scrubs = scrub::Scrubs::load(data, &ambient.mirror, started);
-        let found = wire::Upkeep {
-            scrub: scrubs.last(),
-            ..wire::Upkeep::default()
-        };
+        let found = wire::Upkeep { scrub: scrubs.last(), ..wire::Upkeep::default() };
         Self {
             data: data.to_owned(),
             findings: super::health::Findings::load(data, &ambient.mirror, running.is_some()),
@@ -111,11 +108,7 @@ impl NodeState {
     /// The endpoints as clients reach them.
     pub fn public_endpoints(&self) -> BTreeMap<String, String> {
         match self.running {
-            Some(_) => self
-                .live
-                .initial()
-                .proxy
-                .public_endpoints(&self.registry.reachable_endpoints()),
+            Some(_) => self.live.initial().proxy.public_endpoints(&self.registry.reachable_endpoints()),
             None => BTreeMap::new(),
         }
     }
@@ -129,10 +122,7 @@ impl NodeState {
     }
 
     pub(super) fn key(&self) -> Option<&SigningKey> {
-        self.running
-            .as_ref()
-            .map(|running| &running.key)
-            .or(self.held.as_ref().map(|(_, key)| key))
+        self.running.as_ref().map(|running| &running.key).or(self.held.as_ref().map(|(_, key)| key))
     }
 
     /// The error for an operation that needs a running node.

@@ -39,18 +39,12 @@ struct Inner {
 
 impl Tenants {
     pub fn start(main: &Arc<Core>, node: &Arc<NodeState>, modules: &[Arc<dyn Module>]) {
-        let modules = main
-            .registry
-            .manifests()
-            .iter()
-            .zip(modules)
-            .filter(|(manifest, _)| manifest.is_per_tenant());
+        let modules =
+            main.registry.manifests().iter().zip(modules).filter(|(manifest, _)| manifest.is_per_tenant());
         let this = Self(Arc::new(Inner {
             main: main.clone(),
             node: node.clone(),
-            modules: modules
-                .map(|(manifest, module)| (manifest.name, module.clone()))
-                .collect(),
+            modules: modules.map(|(manifest, module)| (manifest.name, module.clone())).collect(),
             running: RwLock::default(),
             changing: Mutex::default(),
             removing: Mutex::default(),
@@ -61,24 +55,12 @@ impl Tenants {
         host.provide(Arc::new(this.clone()));
         host.provide::<Box<dyn TenantCores>>(Arc::new(Box::new(this.clone())));
         let tenants = this.clone();
-        host.provide(Arc::new(CatchUp(Box::new(move || {
-            Box::pin(tenants.clone().catch_up())
-        }))));
+        host.provide(Arc::new(CatchUp(Box::new(move || Box::pin(tenants.clone().catch_up())))));
         host.health_check(move || {
             let warn = |problem: &String| {
-                health::warn(
-                    "tenants",
-                    problem,
-                    "see the checks of keys, members and disk space",
-                )
+                health::warn("tenants", problem, "see the checks of keys, members and disk space")
             };
-            checked
-                .0
-                .problems
-                .read()
-                .iter()
-                .map(|problem| (codes::MODULE_STATE, warn(problem)))
-                .collect()
+            checked.0.problems.read().iter().map(|problem| (codes::MODULE_STATE, warn(problem))).collect()
         });
         host.spawn("tenants", this.follow_log());
     }
@@ -88,9 +70,8 @@ impl Tenants {
         self.wait_until_ready().await?;
         let context = &self.0.main.context;
         context.caught_up().await?;
-        let rows = Directory::open(&context.views)
-            .and_then(|rows| rows.list::<TenantRow>(""))
-            .map_err(|error| {
+        let rows =
+            Directory::open(&context.views).and_then(|rows| rows.list::<TenantRow>("")).map_err(|error| {
                 Failure::new(codes::MODULE_STATE, format!("cannot list the tenants: {error}"))
             })?;
         let mut result = Ok(());
@@ -116,9 +97,7 @@ impl Tenants {
         let (context, system) = (&self.0.main.context, Tenant::system());
         let mut done = None;
         loop {
-            self.0
-                .leads
-                .send_if_modified(|known| std::mem::replace(known, context.is_leader()) != *known);
+            self.0.leads.send_if_modified(|known| std::mem::replace(known, context.is_leader()) != *known);
             let position = context.views.position(&system);
             if done != Some(position) {
                 done = self.reconcile().await.then_some(position);
@@ -140,16 +119,9 @@ impl Tenants {
         };
         let mut problems = Vec::new();
         for row in rows.into_iter().filter(|row| row.number > 0) {
-            let result = if row.deleted {
-                self.remove(&row.name).await
-            } else {
-                self.core(&row.name).await.map(drop)
-            };
-            problems.extend(
-                result
-                    .err()
-                    .map(|failure| format!("tenant {}: {}", row.name, failure.message)),
-            );
+            let result =
+                if row.deleted { self.remove(&row.name).await } else { self.core(&row.name).await.map(drop) };
+            problems.extend(result.err().map(|failure| format!("tenant {}: {}", row.name, failure.message)));
         }
         let is_done = problems.is_empty();
         *self.0.problems.write() = problems;
@@ -178,20 +150,11 @@ impl Tenants {
         }
         let is_closed = || context.views.of(tenant).names()?.is_closed();
         if !is_closed().map_err(ObjectError::from)? {
-            let closed = root::append(
-                context,
-                tenant.clone(),
-                Vec::new(),
-                stead_view::names::close_body(),
-            )
-            .await;
+            let closed =
+                root::append(context, tenant.clone(), Vec::new(), stead_view::names::close_body()).await;
             // Every member tries, and the first one succeeds.
             closed.or_else(|error| {
-                is_closed()
-                    .ok()
-                    .filter(|closed| *closed)
-                    .map(drop)
-                    .ok_or(ObjectError::from(error))
+                is_closed().ok().filter(|closed| *closed).map(drop).ok_or(ObjectError::from(error))
             })?;
         }
         Ok(())
@@ -213,9 +176,7 @@ impl Tenants {
             }
             Ok(())
         };
-        blocking(create)
-            .await
-            .map_err(|error| Failure::io(data.display(), &error))?;
+        blocking(create).await.map_err(|error| Failure::io(data.display(), &error))?;
         let core = Arc::new(Core {
             data,
             context: WriteContext::new(read.clone(), main.context.log().clone()),
@@ -246,10 +207,7 @@ impl Tenants {
             }
             hosts.push((module.clone(), host));
         }
-        self.0
-            .running
-            .write()
-            .insert(tenant.clone(), (core.clone(), hosts));
+        self.0.running.write().insert(tenant.clone(), (core.clone(), hosts));
         Ok(core)
     }
 

@@ -25,10 +25,7 @@ impl TestNode {
     pub async fn start(configure: impl FnOnce(Builder) -> Builder) -> Result<Self, Failure> {
         let directory = tempfile::tempdir()
             .map_err(|error| Failure::io("cannot create a temporary directory", &error))?;
-        let mut this = Self {
-            node: None,
-            directory,
-        };
+        let mut this = Self { node: None, directory };
         this.restart(configure).await?;
         Ok(this)
     }
@@ -70,20 +67,15 @@ impl TestNode {
     pub async fn call(&self, route: &str, body: Value) -> Result<Value, Failure> {
         let api = self.service::<Box<dyn InProcessApi>>();
         let api = api.ok_or_else(|| invalid("the node has no API module"))?;
-        let (method, path) = route
-            .split_once(' ')
-            .ok_or_else(|| invalid("a route is a method and a path"))?;
+        let (method, path) =
+            route.split_once(' ').ok_or_else(|| invalid("a route is a method and a path"))?;
         let body = match body {
             Value::Null => Body::empty(),
             body => Body::from(body.to_string()),
         };
-        let request = http::Request::builder()
-            .method(method)
-            .uri(format!("/api/v1/{path}"));
+        let request = http::Request::builder().method(method).uri(format!("/api/v1/{path}"));
         let request = request.body(body).map_err(invalid)?;
-        let response = api
-            .call(Identity::local("owner"), Peer { remote: None }, request)
-            .await;
+        let response = api.call(Identity::local("owner"), Peer { remote: None }, request).await;
         let status = response.status();
         let bytes = response.into_body().collect().await.map_err(invalid)?.to_bytes();
         if !status.is_success() {

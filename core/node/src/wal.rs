@@ -67,10 +67,7 @@ pub(super) fn check(node: &NodeState) -> Check {
     const NAME: &str = "wal";
     let Some(running) = &node.running else {
         return match ensure_replayable(&node.data) {
-            Ok(()) => ok(
-                NAME,
-                "no event in the log depends on a lost write-ahead log entry",
-            ),
+            Ok(()) => ok(NAME, "no event in the log depends on a lost write-ahead log entry"),
             Err(failure) => fail(NAME, failure.message, failure.next),
         };
     };

@@ -29,18 +29,11 @@ impl ReadContext {
         match self.attempt(access_key, via) {
             (attempt, _) if succeeded => self.throttle().succeeded(&attempt),
             (attempt, None) => {
-                self.throttle()
-                    .failed(&attempt, None, "unknown, expired or revoked access key")
+                self.throttle().failed(&attempt, None, "unknown, expired or revoked access key")
             }
             (attempt, Some(who)) => {
-                let user = who
-                    .tenant()
-                    .map(|tenant| (tenant.clone(), who.principal.0.clone()));
-                self.throttle().failed(
-                    &attempt,
-                    user,
-                    &format!("wrong secret for access key {access_key}"),
-                );
+                let user = who.tenant().map(|tenant| (tenant.clone(), who.principal.0.clone()));
+                self.throttle().failed(&attempt, user, &format!("wrong secret for access key {access_key}"));
             }
         }
     }
@@ -49,14 +42,7 @@ impl ReadContext {
     fn attempt<'a>(&self, access_key: &'a str, via: &'a Via) -> (Attempt<'a>, Option<Arc<Identity>>) {
         let known = self.credentials().find_in_any_tenant(access_key).ok();
         let subject = if known.is_some() { access_key } else { "" };
-        (
-            Attempt {
-                via,
-                subject,
-                is_password: false,
-            },
-            known,
-        )
+        (Attempt { via, subject, is_password: false }, known)
     }
 
     /// Authorizes a module's own action.

@@ -24,20 +24,13 @@ pub(crate) fn check_not_discarded(
         && let Some(before) = discarded_until(names, record.id, at)?
         && !is_snapshot(names, bucket, at)?
     {
-        return Err(ObjectError::HistoryExpired {
-            what: what.to_owned(),
-            at,
-            before,
-        });
+        return Err(ObjectError::HistoryExpired { what: what.to_owned(), at, before });
     }
     Ok(())
 }
 
 fn is_snapshot(names: &Names, bucket: &str, at: Position) -> Result<bool, ObjectError> {
-    Ok(names
-        .snapshots(bucket)?
-        .iter()
-        .any(|snapshot| snapshot.position == at))
+    Ok(names.snapshots(bucket)?.iter().any(|snapshot| snapshot.position == at))
 }
 
 /// Delays a write to a bucket with history limits while the node frees space, so that other buckets still have some.

@@ -134,9 +134,7 @@ impl ReadContext {
     /// Creates the node's first context.
     pub fn new(mut parts: Parts) -> Self {
         let keyring = Keyring::default();
-        parts.secrets = parts
-            .secrets
-            .with_rotation(parts.views.clone(), keyring.clone(), Tenant::main());
+        parts.secrets = parts.secrets.with_rotation(parts.views.clone(), keyring.clone(), Tenant::main());
         let credentials = Credentials::new(parts.views.clone(), parts.secrets.clone())
             .with_accounts(keyring.clone(), parts.clock.clone())
             .for_tenant(parts.tenant.clone());
@@ -151,10 +149,7 @@ impl ReadContext {
 
     /// A new context with another tenant's log, names, users and encryption keys, and without external stores or IPFS.
     pub fn for_tenant(&self, tenant: &Tenant) -> Result<Self, ObjectError> {
-        let row = self
-            .credentials()
-            .tenant(tenant)?
-            .filter(|row| !row.deleted && row.number > 0);
+        let row = self.credentials().tenant(tenant)?.filter(|row| !row.deleted && row.number > 0);
         let row = row.ok_or_else(|| ObjectError::Invalid(format!("tenant {tenant} does not exist")))?;
         let first = row.keys.first().and_then(|id| self.keyring().secrets(id));
         let first = first
@@ -174,11 +169,7 @@ impl ReadContext {
             limits: self.limits,
             mirror: self.mirror.clone(),
         };
-        Ok(Self::assemble(
-            parts,
-            self.credentials().limited_to(tenant.clone()),
-            self.0.shared.clone(),
-        ))
+        Ok(Self::assemble(parts, self.credentials().limited_to(tenant.clone()), self.0.shared.clone()))
     }
 
     /// Whether this is the context of the main tenant.
@@ -233,10 +224,7 @@ impl ReadContext {
 
     /// The buffer budget of uploads and downloads.
     pub fn transfers(&self) -> &Budget {
-        self.0
-            .shared
-            .transfers
-            .get_or_init(|| Budget::fallback(&self.metrics))
+        self.0.shared.transfers.get_or_init(|| Budget::fallback(&self.metrics))
     }
 
     /// Sets the buffer budget. Has no effect after the first transfer.

@@ -20,10 +20,7 @@ impl Fence {
     /// Parses `NAME=TOKEN`. The name may contain `=`.
     pub fn parse(text: &str) -> Result<Self, ObjectError> {
         let parsed = text.rsplit_once('=').and_then(|(name, token)| {
-            Some(Self {
-                name: name.trim().to_owned(),
-                token: token.trim().parse().ok()?,
-            })
+            Some(Self { name: name.trim().to_owned(), token: token.trim().parse().ok()? })
         });
         let fence = parsed.ok_or_else(|| {
             ObjectError::Invalid(format!("invalid fencing token {text:?}: expected NAME=TOKEN"))
@@ -34,10 +31,7 @@ impl Fence {
 
     /// The precondition that the fence adds to an append.
     pub(crate) fn precondition(&self) -> Precondition {
-        Precondition::LockHeld {
-            name: self.name.clone(),
-            token: self.token,
-        }
+        Precondition::LockHeld { name: self.name.clone(), token: self.token }
     }
 }
 

@@ -36,26 +36,14 @@ pub struct Guarded<B, F> {
 impl<B, F> Guarded<B, F> {
     /// Wraps `body`. An error from `check` becomes the body's error.
     pub fn new(context: &ReadContext, body: B, check: F) -> Self {
-        Self {
-            body: Some(body),
-            check,
-            context: context.clone(),
-            started: false,
-            checked: None,
-            timer: None,
-        }
+        Self { body: Some(body), check, context: context.clone(), started: false, checked: None, timer: None }
     }
 
     fn is_due(&mut self, cx: &mut Context<'_>) -> bool {
         let views = &self.context.views;
-        let positions = (
-            views.position(&self.context.tenant),
-            views.position(&Tenant::system()),
-        );
+        let positions = (views.position(&self.context.tenant), views.position(&Tenant::system()));
         let mut due = self.checked.replace(positions) != Some(positions);
-        let timer = self
-            .timer
-            .get_or_insert_with(|| Box::pin(tokio::time::sleep(INTERVAL)));
+        let timer = self.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(INTERVAL)));
         while timer.as_mut().poll(cx).is_ready() {
             timer.set(tokio::time::sleep(INTERVAL));
             due = true;
@@ -143,9 +131,8 @@ impl ReadContext {
                 Err(_) => continue,
                 Ok(()) => {}
             }
-            let left = who
-                .expires()
-                .map(|expires| expires.as_micros().saturating_sub(self.now().as_micros()));
+            let left =
+                who.expires().map(|expires| expires.as_micros().saturating_sub(self.now().as_micros()));
             let left = left.map_or(Duration::MAX, |left| {
                 Duration::from_micros(left.clamp(0, 60_000_000).unsigned_abs())
             });

@@ -95,10 +95,7 @@ impl ReadContext {
         let removed = record.superseded.map_or(record.seq, |(position, _)| position);
         if record.seq < shared_since {
             // A state also leaves a folder when its directory is renamed.
-            let states = self
-                .views
-                .names()?
-                .versions(request.bucket, request.key.unwrap_or_default())?;
+            let states = self.views.names()?.versions(request.bucket, request.key.unwrap_or_default())?;
             if !states.iter().any(|state| state.seq == record.seq)
                 || (!record.listed && removed < shared_since)
             {
@@ -122,10 +119,7 @@ impl ReadContext {
         if access.bucket(request.bucket)?.is_none() {
             return Ok(());
         }
-        let request = AccessRequest {
-            object: ObjectState::Present(record),
-            ..*request
-        };
+        let request = AccessRequest { object: ObjectState::Present(record), ..*request };
         access.check(&request)?;
         access.check_not_denied(&request.version(Some(record.version_id())))
     }
@@ -151,9 +145,7 @@ impl ReadContext {
         let key = self.views.keys()?.key(&who.access_key)?;
         let key = key.ok_or_else(|| ObjectError::NoSuchAccessKey(who.access_key.clone()))?;
         let (position, created) = key.created;
-        let lines = self
-            .tail
-            .read(&Tenant::system(), position.saturating_sub(1).max(1), 1);
+        let lines = self.tail.read(&Tenant::system(), position.saturating_sub(1).max(1), 1);
         let lines = lines.map_err(|error| ObjectError::State(error.to_string()))?;
         let previous = lines.first().map(|line| line.event()).transpose();
         let previous = previous.map_err(|error| ObjectError::State(error.to_string()))?;

@@ -161,12 +161,7 @@ fn can_reach(
     bucket: &str,
     key: &str,
 ) -> Result<bool, ObjectError> {
-    if ask
-        .who
-        .folders()
-        .iter()
-        .any(|folder| folder.contains(bucket, key))
-    {
+    if ask.who.folders().iter().any(|folder| folder.contains(bucket, key)) {
         return Ok(true);
     }
     let request = AccessRequest::object(ask.who, ask.action, bucket, key);
@@ -205,20 +200,13 @@ fn find_move(
             // Any earlier copy has other content.
             break;
         }
-        let suffix = put
-            .source
-            .as_deref()
-            .and_then(|name| name.strip_prefix(source.as_str()));
+        let suffix = put.source.as_deref().and_then(|name| name.strip_prefix(source.as_str()));
         let is_copy = suffix.is_some_and(|suffix| suffix.is_empty() || suffix.starts_with("?versionId="));
         if !is_copy || event.actor != last.actor {
             continue;
         }
         // The bucket may have been restored under another name since.
-        let bucket = if is_same_bucket {
-            bucket
-        } else {
-            put.bucket.as_str()
-        };
+        let bucket = if is_same_bucket { bucket } else { put.bucket.as_str() };
         return Ok(Some(Move {
             bucket: bucket.to_owned(),
             key: current_key(names, bucket, &put.key, event.seq)?,
@@ -244,10 +232,7 @@ fn read_events(context: &ReadContext, first: Position, last: Position) -> Result
             if line.seq > last {
                 break;
             }
-            events.push(
-                line.event()
-                    .map_err(|error| ObjectError::State(error.to_string()))?,
-            );
+            events.push(line.event().map_err(|error| ObjectError::State(error.to_string()))?);
         }
     }
     Ok(events)

@@ -35,10 +35,8 @@ impl ReadContext {
     pub fn ipns_key(&self, publication: &Publication) -> Result<SigningKey, ObjectError> {
         let unopened =
             || ObjectError::Internal("cannot decrypt an IPNS key with this node's secret.key".into());
-        let seed = self
-            .secrets
-            .unseal(&publication.ipns, &publication.sealed_seed)
-            .map_err(|_| unopened())?;
+        let seed =
+            self.secrets.unseal(&publication.ipns, &publication.sealed_seed).map_err(|_| unopened())?;
         let mut bytes = [0; 32];
         hex::decode_to_slice(&seed, &mut bytes).map_err(|_| unopened())?;
         Ok(SigningKey::from_bytes(&bytes))

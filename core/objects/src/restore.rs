@@ -17,11 +17,7 @@ pub fn missing_parents(context: &ReadContext, bucket: &str, key: &str) -> Result
     let path = key.strip_suffix('/').unwrap_or(key);
     let mut missing = Vec::new();
     for (slash, _) in path.rmatch_indices('/') {
-        let query = ListQuery {
-            prefix: path[..=slash].to_owned(),
-            max: 1,
-            ..ListQuery::default()
-        };
+        let query = ListQuery { prefix: path[..=slash].to_owned(), max: 1, ..ListQuery::default() };
         if !names.list(bucket, &query)?.objects.is_empty() {
             break;
         }

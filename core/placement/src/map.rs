@@ -219,9 +219,7 @@ impl ClusterMap {
                     return Err(MapError::TwoDisks(node.id.0.clone(), disk.id.clone()));
                 }
             }
-            let stated = DomainKind::STATED
-                .iter()
-                .filter_map(|kind| node.domains.get(*kind));
+            let stated = DomainKind::STATED.iter().filter_map(|kind| node.domains.get(*kind));
             let mut names = node.disks.iter().map(|disk| disk.id.as_str()).chain(stated);
             if node.id.0.trim().is_empty() || names.any(|name| name.trim().is_empty()) {
                 return Err(MapError::Empty(node.id.0.clone()));
@@ -237,17 +235,12 @@ mod tests {
 
     #[test]
     fn names_that_cannot_be_told_apart_are_refused() {
-        let map = |ids: &[&str]| ClusterMap {
-            nodes: ids.iter().map(|id| Node::new(*id, 1)).collect(),
-        };
+        let map = |ids: &[&str]| ClusterMap { nodes: ids.iter().map(|id| Node::new(*id, 1)).collect() };
         assert_eq!(map(&["a", "b"]).check(), Ok(()));
         assert_eq!(map(&["a", "a"]).check(), Err(MapError::TwoNodes("a".into())));
         assert_eq!(map(&["a", " "]).check(), Err(MapError::Empty(" ".into())));
         let mut disks = map(&["a"]);
-        let disk = Disk {
-            id: "d".into(),
-            weight: 1,
-        };
+        let disk = Disk { id: "d".into(), weight: 1 };
         disks.nodes[0].disks = vec![disk.clone(), disk];
         assert_eq!(disks.check(), Err(MapError::TwoDisks("a".into(), "d".into())));
     }

@@ -72,8 +72,7 @@ impl Policy {
             Redundancy::Replicas(count) => (1..=MAX_REPLICAS).contains(&count),
             Redundancy::Erasure { k, m } => k > 0 && m > 0 && k.saturating_add(m) <= MAX_PIECES,
         };
-        fits.then_some(policy)
-            .ok_or_else(|| PolicyError(policy.to_string()))
+        fits.then_some(policy).ok_or_else(|| PolicyError(policy.to_string()))
     }
 
     /// Replication or erasure coding.
@@ -163,10 +162,7 @@ impl FromStr for Policy {
         let number = |text: &str| text.trim().parse::<u8>().map_err(|_| wrong());
         let redundancy = match amount.split_once('+') {
             None => Redundancy::Replicas(number(amount)?),
-            Some((k, m)) => Redundancy::Erasure {
-                k: number(k)?,
-                m: number(m)?,
-            },
+            Some((k, m)) => Redundancy::Erasure { k: number(k)?, m: number(m)? },
         };
         Self::new(redundancy, writes).map_err(|_| wrong())
     }
@@ -209,9 +205,7 @@ mod tests {
                 "{text}"
             );
         }
-        for text in [
-            "", "0", "6", "0+1", "3+0", "30+3", "-1", "3 often", "2+1+1", "300+1",
-        ] {
+        for text in ["", "0", "6", "0+1", "3+0", "30+3", "-1", "3 often", "2+1+1", "300+1"] {
             assert!(text.parse::<Policy>().is_err(), "{text}");
         }
     }

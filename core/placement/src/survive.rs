@@ -92,9 +92,7 @@ impl ClusterState<'_> {
     fn votes(&self, among: &BTreeSet<NodeId>) -> (usize, usize) {
         let sets = self.voters.iter();
         let votes = sets.map(|voters| (among.intersection(voters).count(), quorum(voters.len())));
-        votes
-            .min_by_key(|(votes, needed)| votes.checked_sub(*needed))
-            .unwrap_or((0, 1))
+        votes.min_by_key(|(votes, needed)| votes.checked_sub(*needed)).unwrap_or((0, 1))
     }
 
     /// The nodes that remain after a failure.
@@ -124,27 +122,16 @@ impl ClusterState<'_> {
     pub fn losses(&self) -> Vec<Loss> {
         let nodes = self.map.nodes.iter().filter(|node| node.state != NodeState::Lost);
         let nodes: Vec<_> = nodes.collect();
-        let mut losses: Vec<Loss> = nodes
-            .iter()
-            .map(|node| self.loss(DomainKind::Node, &node.id.0, vec![node.id.clone()]))
-            .collect();
-        for kind in [
-            DomainKind::Switch,
-            DomainKind::Circuit,
-            DomainKind::Rack,
-            DomainKind::Site,
-        ] {
+        let mut losses: Vec<Loss> =
+            nodes.iter().map(|node| self.loss(DomainKind::Node, &node.id.0, vec![node.id.clone()])).collect();
+        for kind in [DomainKind::Switch, DomainKind::Circuit, DomainKind::Rack, DomainKind::Site] {
             let mut behind: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
             for node in &nodes {
                 if let Some(name) = node.domains.get(kind) {
                     behind.entry(name).or_default().push(node.id.clone());
                 }
             }
-            losses.extend(
-                behind
-                    .into_iter()
-                    .map(|(name, nodes)| self.loss(kind, name, nodes)),
-            );
+            losses.extend(behind.into_iter().map(|(name, nodes)| self.loss(kind, name, nodes)));
         }
         losses
     }
@@ -178,9 +165,7 @@ mod tests {
                 node
             };
             Self {
-                map: ClusterMap {
-                    nodes: nodes.iter().map(node).collect(),
-                },
+                map: ClusterMap { nodes: nodes.iter().map(node).collect() },
                 voters: vec![voters.iter().map(|name| NodeId::from(*name)).collect()],
                 copies,
             }
@@ -206,11 +191,7 @@ mod tests {
         fn kept(&self, away: &[&str]) -> (Vec<String>, Vec<String>) {
             let losses = self.ask(away, &[], |now| now.losses());
             let named = |keep: fn(&Loss) -> bool| {
-                losses
-                    .iter()
-                    .filter(|loss| keep(loss))
-                    .map(|loss| loss.name.clone())
-                    .collect()
+                losses.iter().filter(|loss| keep(loss)).map(|loss| loss.name.clone()).collect()
             };
             (named(|loss| loss.data_stays), named(|loss| loss.service_goes_on))
         }
@@ -265,9 +246,7 @@ mod tests {
     #[test]
     fn fewer_nodes_than_pieces_hold_several() {
         let names = ["a", "b", "c"];
-        let map = ClusterMap {
-            nodes: names.iter().map(|name| Node::new(*name, 100)).collect(),
-        };
+        let map = ClusterMap { nodes: names.iter().map(|name| Node::new(*name, 100)).collect() };
         let sets = CopySets::of(&map, &BTreeSet::from([Policy::erasure(4, 2).unwrap()]));
         let all: BTreeSet<NodeId> = names.iter().map(|name| NodeId::from(*name)).collect();
         let now = ClusterState {

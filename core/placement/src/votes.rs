@@ -17,11 +17,7 @@ pub const ELECTION_MS: (u64, u64) = (500, 900);
 /// The largest odd number of voters for this many members.
 pub fn odd(members: usize) -> usize {
     let most = members.min(MOST);
-    if most.is_multiple_of(2) {
-        most.saturating_sub(1)
-    } else {
-        most
-    }
+    if most.is_multiple_of(2) { most.saturating_sub(1) } else { most }
 }
 
 /// Voters that have to be together to decide anything.
@@ -63,10 +59,7 @@ pub fn rebalance<T: Copy + Ord>(
 pub fn without<T: Copy + Ord>(voters: &BTreeSet<T>, gone: T, leader: T, spare: &[T]) -> BTreeSet<T> {
     let mut left = voters.clone();
     left.remove(&gone);
-    let spare = spare
-        .iter()
-        .copied()
-        .filter(|other| *other != gone && !left.contains(other));
+    let spare = spare.iter().copied().filter(|other| *other != gone && !left.contains(other));
     let spare: Vec<T> = spare.collect();
     let wanted = odd(left.len() + spare.len());
     let own = left.take(&leader);

@@ -43,13 +43,7 @@ pub struct Launcher<R: Role> {
 impl<R: Role> Launcher<R> {
     /// A launcher that runs this executable while no release is installed.
     pub fn new(releases: Releases, role: R) -> io::Result<Self> {
-        Ok(Self {
-            role,
-            releases,
-            original: std::env::current_exe()?,
-            child: None,
-            trial: None,
-        })
+        Ok(Self { role, releases, original: std::env::current_exe()?, child: None, trial: None })
     }
 
     /// Runs releases until one exits and is not restarted. After a cancellation, stop the child.
@@ -84,11 +78,7 @@ impl<R: Role> Launcher<R> {
             let Some(current) = current.filter(|_| R::ROLLS_BACK_AFTER_TRIAL) else {
                 return result;
             };
-            crashes = if started.elapsed() < STABLE_AFTER {
-                crashes + 1
-            } else {
-                0
-            };
+            crashes = if started.elapsed() < STABLE_AFTER { crashes + 1 } else { 0 };
             if crashes == MAX_CRASHES {
                 crashes = 0;
                 state.installed.pop();
@@ -116,9 +106,7 @@ impl<R: Role> Launcher<R> {
     async fn run(&mut self, release: Option<&Upgrade>, trial: Option<&Candidate>) -> io::Result<ExitStatus> {
         let program = release.map_or(self.original.clone(), |release| self.releases.executable(release));
         let mut command = Command::new(&program);
-        let guard = self
-            .role
-            .configure(command.args(std::env::args_os().skip(1)), trial)?;
+        let guard = self.role.configure(command.args(std::env::args_os().skip(1)), trial)?;
         let child = command.spawn()?;
         self.trial = trial.map(|candidate| candidate.upgrade.clone());
         self.child.insert((child, guard)).0.wait().await
@@ -127,9 +115,7 @@ impl<R: Role> Launcher<R> {
     /// Whether the child is a candidate that has not passed its trial. It may be hanging.
     pub fn is_testing(&self) -> bool {
         let installed = self.releases.load().installed;
-        self.trial
-            .as_ref()
-            .is_some_and(|trial| !installed.contains(trial))
+        self.trial.as_ref().is_some_and(|trial| !installed.contains(trial))
     }
 
     /// Sends SIGTERM to the child, and waits for its exit without a timeout. Returns `None` if there is no

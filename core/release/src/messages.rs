@@ -27,19 +27,12 @@ impl Upgrade {
 
     /// A report that this upgrade has reached `state`.
     pub fn progress(&self, state: UpgradeState) -> UpgradeReport {
-        UpgradeReport {
-            rollout: self.rollout.clone(),
-            state,
-            error: None,
-        }
+        UpgradeReport { rollout: self.rollout.clone(), state, error: None }
     }
 
     /// A report that this upgrade has failed.
     pub fn failed(&self, error: String) -> UpgradeReport {
-        UpgradeReport {
-            error: Some(error),
-            ..self.progress(UpgradeState::Failed)
-        }
+        UpgradeReport { error: Some(error), ..self.progress(UpgradeState::Failed) }
     }
 }
 

@@ -47,10 +47,7 @@ pub struct Candidate {
 impl Candidate {
     /// Describes a verified release.
     pub fn new(upgrade: Upgrade, known_errors: usize) -> Self {
-        Self {
-            upgrade,
-            known_errors,
-        }
+        Self { upgrade, known_errors }
     }
 }
 
@@ -118,10 +115,7 @@ impl Releases {
 pub fn check_state(releases: &Releases) -> io::Result<()> {
     if read_state(releases)?.installed.is_empty() && releases.0.join(BUILD_FILE).exists() {
         let path = releases.0.join(STATE_FILE);
-        return Err(io::Error::other(format!(
-            "{} no longer lists the upgraded release",
-            path.display()
-        )));
+        return Err(io::Error::other(format!("{} no longer lists the upgraded release", path.display())));
     }
     Ok(())
 }

@@ -43,12 +43,7 @@ pub fn verify(keyring: &[u8], file: &Path, signature: &[u8], scratch: &Path) -> 
     fs::write(home.path().join("signature"), signature).map_err(Error::Io)?;
     let output = Command::new("gpgv")
         .env("LC_ALL", "C")
-        .args([
-            "--status-fd=1",
-            "--weak-digest=SHA1",
-            "--keyring=trustedkeys.gpg",
-            "--homedir",
-        ])
+        .args(["--status-fd=1", "--weak-digest=SHA1", "--keyring=trustedkeys.gpg", "--homedir"])
         .args([home.path(), &home.path().join("signature"), file])
         .output()
         .map_err(Error::Program)?;
@@ -84,14 +79,9 @@ pub fn keyring(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
     };
     let mut binary = Vec::new();
     for block in text.split("-----BEGIN PGP PUBLIC KEY BLOCK-----").skip(1) {
-        let lines = block
-            .lines()
-            .map(str::trim)
-            .take_while(|line| !line.starts_with(['=', '-']));
+        let lines = block.lines().map(str::trim).take_while(|line| !line.starts_with(['=', '-']));
         let encoded: String = lines.filter(|line| !line.contains(':')).collect();
-        BASE64_STANDARD
-            .decode_vec(encoded, &mut binary)
-            .map_err(|error| error.to_string())?;
+        BASE64_STANDARD.decode_vec(encoded, &mut binary).map_err(|error| error.to_string())?;
     }
     if binary.is_empty() {
         return Err("it contains no OpenPGP public key".into());

@@ -14,11 +14,7 @@ pub struct Backoff {
 impl Backoff {
     /// Doubles from `first` to `max`.
     pub const fn new(first: Duration, max: Duration) -> Self {
-        Self {
-            first,
-            max,
-            factor: 2,
-        }
+        Self { first, max, factor: 2 }
     }
 
     /// Grows by another factor.
@@ -29,9 +25,7 @@ impl Backoff {
 
     /// The longest delay after this many failures, counted from 1.
     pub fn limit(self, failures: u32) -> Duration {
-        self.first
-            .saturating_mul(self.factor.saturating_pow(failures.saturating_sub(1)))
-            .min(self.max)
+        self.first.saturating_mul(self.factor.saturating_pow(failures.saturating_sub(1))).min(self.max)
     }
 
     /// From 75 to 100% of the limit, so that nodes which failed together do not retry together.
@@ -47,10 +41,7 @@ mod tests {
 
     #[test]
     fn delays_double_up_to_the_limit_and_vary() {
-        let (backoff, rng) = (
-            Backoff::new(Duration::from_secs(1), Duration::from_secs(60)),
-            Rng::seeded(1),
-        );
+        let (backoff, rng) = (Backoff::new(Duration::from_secs(1), Duration::from_secs(60)), Rng::seeded(1));
         assert_eq!(
             [1, 2, 6, 7, u32::MAX].map(|failures| backoff.limit(failures).as_secs()),
             [1, 2, 32, 60, 60]

@@ -32,20 +32,14 @@ pub struct Buffer {
 impl Buffers {
     /// An empty pool that keeps up to `kept` idle buffers.
     pub fn new(kept: usize) -> Self {
-        Self(Arc::new(SharedPool {
-            pool: Mutex::default(),
-            kept,
-        }))
+        Self(Arc::new(SharedPool { pool: Mutex::default(), kept }))
     }
 
     /// An empty buffer, with the capacity from its previous use.
     pub fn take(&self) -> Buffer {
         let mut pool = self.0.pool.lock();
         pool.in_use += 1;
-        Buffer {
-            bytes: pool.idle.pop().unwrap_or_default(),
-            origin: self.0.clone(),
-        }
+        Buffer { bytes: pool.idle.pop().unwrap_or_default(), origin: self.0.clone() }
     }
 }
 

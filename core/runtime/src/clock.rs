@@ -46,10 +46,7 @@ impl TimeSource for SystemTimeSource {
     fn slept(&self) -> Duration {
         use rustix::time::{ClockId, clock_gettime};
         // In this order, a delay between the two calls can only make the result too small.
-        let (all, awake) = (
-            clock_gettime(ClockId::Boottime),
-            clock_gettime(ClockId::Monotonic),
-        );
+        let (all, awake) = (clock_gettime(ClockId::Boottime), clock_gettime(ClockId::Monotonic));
         // Less than nothing is that moment alone.
         Duration::try_from(all - awake).unwrap_or_default()
     }
@@ -70,23 +67,18 @@ pub struct ManualTime {
 impl ManualTime {
     /// Starts at `micros` since the Unix epoch.
     pub fn new(micros: i64) -> Arc<Self> {
-        Arc::new(Self {
-            now_micros: AtomicI64::new(micros),
-            slept_micros: AtomicU64::new(0),
-        })
+        Arc::new(Self { now_micros: AtomicI64::new(micros), slept_micros: AtomicU64::new(0) })
     }
 
     /// Moves time forward.
     pub fn advance(&self, by: Duration) {
-        self.now_micros
-            .fetch_add(by.as_micros().try_into().unwrap_or(i64::MAX), Ordering::SeqCst);
+        self.now_micros.fetch_add(by.as_micros().try_into().unwrap_or(i64::MAX), Ordering::SeqCst);
     }
 
     /// Advances time as if the machine had been suspended.
     pub fn sleep(&self, by: Duration) {
         self.advance(by);
-        self.slept_micros
-            .fetch_add(by.as_micros().try_into().unwrap_or(u64::MAX), Ordering::SeqCst);
+        self.slept_micros.fetch_add(by.as_micros().try_into().unwrap_or(u64::MAX), Ordering::SeqCst);
     }
 }
 

@@ -61,11 +61,7 @@ impl<'a> Mount<'a> {
 }
 
 fn unescape(field: &str) -> String {
-    field
-        .replace(r"\040", " ")
-        .replace(r"\011", "\t")
-        .replace(r"\012", "\n")
-        .replace(r"\134", r"\")
+    field.replace(r"\040", " ").replace(r"\011", "\t").replace(r"\012", "\n").replace(r"\134", r"\")
 }
 
 /// Follows a block device's sysfs directory through partitions, the device mapper and md.
@@ -110,10 +106,7 @@ fn entries(directory: &Path) -> Vec<PathBuf> {
 }
 
 fn name(path: &Path) -> String {
-    path.file_name()
-        .unwrap_or_default()
-        .to_string_lossy()
-        .into_owned()
+    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
 #[cfg(test)]

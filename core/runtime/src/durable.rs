@@ -58,11 +58,7 @@ pub fn replace_with(
     let temporary = path.with_added_extension("tmp");
     // A leftover could have another mode, or be a link.
     remove_if_present(mirror, &temporary)?;
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(&temporary)?;
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
     let result = write(&mut file).and_then(|()| rename(mirror, &file, &temporary, path));
     if result.is_err()
         && let Err(error) = remove_if_present(mirror, &temporary)

@@ -77,16 +77,8 @@ impl RateLimit {
     pub fn admit(&self, statement: &Metadata<'_>, now: Instant) -> bool {
         let mut suppressed = Some(0);
         if *statement.level() <= Level::INFO {
-            let empty = Bucket {
-                empty_at: now,
-                suppressed: 0,
-            };
-            suppressed = self
-                .0
-                .lock()
-                .entry(statement.callsite())
-                .or_insert(empty)
-                .admit(now);
+            let empty = Bucket { empty_at: now, suppressed: 0 };
+            suppressed = self.0.lock().entry(statement.callsite()).or_insert(empty).admit(now);
         }
         SUPPRESSED.set(suppressed.unwrap_or(0));
         suppressed.is_some()
@@ -100,10 +92,7 @@ mod tests {
     #[test]
     fn a_flood_is_limited_and_counted() {
         let start = crate::Clock::system().instant();
-        let mut bucket = Bucket {
-            empty_at: start,
-            suppressed: 0,
-        };
+        let mut bucket = Bucket { empty_at: start, suppressed: 0 };
         let mut flood = |now| Vec::from_iter((0..1000).filter_map(|_| bucket.admit(now)));
         assert_eq!(flood(start), [0; 100]);
         assert_eq!(flood(start + 2 * INTERVAL), [900, 0]);

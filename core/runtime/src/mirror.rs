@@ -46,10 +46,7 @@ impl Mirror {
 
     /// Covers the essential files whose paths begin with `source`. All writers of a directory must share one mirror.
     pub fn new(source: &Path) -> Self {
-        Self(Some(Arc::new(Copies {
-            source: source.to_owned(),
-            targets: RwLock::default(),
-        })))
+        Self(Some(Arc::new(Copies { source: source.to_owned(), targets: RwLock::default() })))
     }
 
     /// Fills the target's empty directory, and keeps it current until it is retired. Sealed log segments are linked
@@ -130,9 +127,7 @@ impl Mirror {
 
     /// Reports that a file was truncated. A copy that has not received that much yet stays as it is.
     pub fn truncated(&self, path: &Path, length: u64) {
-        self.with_targets(path, |targets, name| {
-            apply(targets, name, Change::Truncate(length), || ())
-        });
+        self.with_targets(path, |targets, name| apply(targets, name, Change::Truncate(length), || ()));
     }
 
     /// Reports the removal of a file or a directory tree.

@@ -63,19 +63,12 @@ impl Owner {
 
     /// Whether an operation has used half of its time.
     pub fn is_slow(&self) -> bool {
-        self.state()
-            .running
-            .first()
-            .is_some_and(|start| start.elapsed() >= self.0.limit / 2)
+        self.state().running.first().is_some_and(|start| start.elapsed() >= self.0.limit / 2)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         let mut state = self.0.state.lock();
-        if state
-            .running
-            .first()
-            .is_some_and(|start| start.elapsed() >= self.0.limit)
-        {
+        if state.running.first().is_some_and(|start| start.elapsed() >= self.0.limit) {
             state.stalled = true;
         }
         state
@@ -106,10 +99,7 @@ impl Owner {
         if all_busy && state.threads < MAX_THREADS {
             let shared = self.0.clone();
             // Not a listed task, because shutdown must not wait for a hung disk.
-            match std::thread::Builder::new()
-                .name("disk".into())
-                .spawn(move || shared.serve())
-            {
+            match std::thread::Builder::new().name("disk".into()).spawn(move || shared.serve()) {
                 Ok(_) => state.threads += 1,
                 Err(error) => tracing::warn!(%error, "cannot start a disk thread"),
             }
@@ -154,10 +144,7 @@ impl<T> Pending<T> {
                 Ok(result) => return Ok(result),
                 Err(RecvTimeoutError::Timeout) if !self.0.is_stalled() => {}
                 Err(_) => {
-                    return Err(io::Error::new(
-                        io::ErrorKind::TimedOut,
-                        "the disk does not respond",
-                    ));
+                    return Err(io::Error::new(io::ErrorKind::TimedOut, "the disk does not respond"));
                 }
             }
         }

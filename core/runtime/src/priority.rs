@@ -17,9 +17,7 @@ pub fn at_low_priority<T: Send>(work: impl Fn() -> T + Sync) -> T {
             work()
         });
         match started {
-            Ok(thread) => thread
-                .join()
-                .unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+            Ok(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
             Err(error) => {
                 tracing::debug!(%error, "cannot start a thread for bulk work");
                 work()

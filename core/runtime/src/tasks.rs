@@ -88,10 +88,7 @@ impl Default for Tasks {
 impl Tasks {
     /// An empty set of tasks.
     pub fn new() -> Self {
-        Self {
-            running: Arc::default(),
-            stop: Arc::new(watch::Sender::new(false)),
-        }
+        Self { running: Arc::default(), stop: Arc::new(watch::Sender::new(false)) }
     }
 
     /// A group that can be shut down by itself. The parent also lists, shuts down and drains the group's tasks.
@@ -99,9 +96,7 @@ impl Tasks {
     pub fn group(&self) -> Self {
         let group = Self::new();
         let mut running = self.running.lock();
-        running
-            .groups
-            .retain(|group| Arc::strong_count(&group.running) > 1);
+        running.groups.retain(|group| Arc::strong_count(&group.running) > 1);
         running.groups.push(group.clone());
         group.stop.send_replace(*self.stop.borrow());
         group
@@ -112,18 +107,8 @@ impl Tasks {
         let mut running = self.running.lock();
         running.next += 1;
         let id = running.next;
-        running.tasks.push((
-            id,
-            TaskInfo {
-                kind,
-                name: name.to_owned(),
-                since: Instant::now(),
-            },
-        ));
-        Entry {
-            id,
-            running: self.running.clone(),
-        }
+        running.tasks.push((id, TaskInfo { kind, name: name.to_owned(), since: Instant::now() }));
+        Entry { id, running: self.running.clone() }
     }
 
     /// Runs a future as a task. Must be called within a Tokio runtime.
@@ -266,10 +251,7 @@ mod tests {
         let mut stop = tasks.shutdown_signal();
         tasks.spawn(TaskKind::Connection, "one", async move { stop.wait().await });
         assert_eq!(tasks.list()[0].name, "one");
-        assert_eq!(
-            tasks.drain(TaskKind::Connection, Duration::from_millis(20)).await,
-            1
-        );
+        assert_eq!(tasks.drain(TaskKind::Connection, Duration::from_millis(20)).await, 1);
         tasks.shutdown();
         assert_eq!(tasks.drain(TaskKind::Connection, Duration::from_secs(5)).await, 0);
     }

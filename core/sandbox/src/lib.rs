@@ -17,24 +17,15 @@ use std::time::Duration;
 const POLL: Duration = Duration::from_millis(5);
 const NOBODY: u32 = 65534;
 const NICENESS: i32 = 5;
-const SYSTEM_PATHS: [&str; 7] = [
-    "/usr",
-    "/bin",
-    "/lib",
-    "/lib64",
-    "/nix/store",
-    "/etc/ld.so.cache",
-    "/dev/urandom",
-];
+const SYSTEM_PATHS: [&str; 7] =
+    ["/usr", "/bin", "/lib", "/lib64", "/nix/store", "/etc/ld.so.cache", "/dev/urandom"];
 
 /// Looks in `PATH`, and in the directories of administrators' programs.
 pub fn find(name: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let directories =
         std::env::split_paths(&path).chain(["/usr/sbin", "/sbin", "/usr/bin"].map(PathBuf::from));
-    directories
-        .map(|directory| directory.join(name))
-        .find(|file| file.is_absolute() && file.is_file())
+    directories.map(|directory| directory.join(name)).find(|file| file.is_absolute() && file.is_file())
 }
 
 /// A file that never reaches a disk. A child can open it as `/dev/stdin` or `/dev/stdout`, and seek in it.
@@ -121,10 +112,7 @@ impl Program<'_> {
         command.arg(format!("--cpu={}", self.limits.cpu_seconds));
         command.arg(format!("--data={}", self.limits.memory_bytes));
         command.arg(format!("--fsize={}", self.limits.file_bytes));
-        command
-            .args(["--core=0", "--"])
-            .arg(&self.path)
-            .args(&self.arguments);
+        command.args(["--core=0", "--"]).arg(&self.path).args(&self.arguments);
         command.env_clear().envs(self.environment.iter().copied());
         command.current_dir(self.scratch.unwrap_or(Path::new("/")));
         command.stdin(input).stdout(output).stderr(Stdio::null());
@@ -179,11 +167,7 @@ mod tests {
         let program = Program {
             path: "/bin/sh".into(),
             arguments: vec!["-c".to_owned(), script.to_owned()],
-            limits: Limits {
-                cpu_seconds: 20,
-                memory_bytes: 512 << 20,
-                file_bytes: 1 << 20,
-            },
+            limits: Limits { cpu_seconds: 20, memory_bytes: 512 << 20, file_bytes: 1 << 20 },
             ..Program::default()
         };
         let (status, output) = program.run(memory_file().unwrap(), &|| is_late).unwrap();
@@ -193,10 +177,7 @@ mod tests {
     #[test]
     fn a_program_has_limits_and_is_not_root() {
         let (_, output) = shell("ulimit -t; ulimit -d; /usr/bin/id -u", false);
-        assert!(
-            output.starts_with("20\n524288\n") && !output.ends_with("\n0\n"),
-            "{output}"
-        );
+        assert!(output.starts_with("20\n524288\n") && !output.ends_with("\n0\n"), "{output}");
     }
 
     #[test]

@@ -12,10 +12,7 @@ pub(crate) fn kernel() -> Option<Kernel> {
     // SAFETY: the closure exists only if the processor has the features.
     let hash = |messages: &[&[u8]]| unsafe { hash(messages) };
     let is_supported = is_x86_feature_detected!("avx512f") && is_x86_feature_detected!("avx512bw");
-    is_supported.then(|| Kernel {
-        lanes: 16,
-        hash: Box::new(hash),
-    })
+    is_supported.then(|| Kernel { lanes: 16, hash: Box::new(hash) })
 }
 
 #[target_feature(enable = "avx512f,avx512bw")]

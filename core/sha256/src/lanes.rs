@@ -54,11 +54,7 @@ impl<'a> Padded<'a> {
         bytes[..rest.len()].copy_from_slice(rest);
         bytes[rest.len()] = 0x80;
         bytes[tail_bytes - 8..tail_bytes].copy_from_slice(&(8 * message.len() as u64).to_be_bytes());
-        Self {
-            body,
-            tail,
-            blocks: body.len() + tail_bytes / BLOCK_BYTES,
-        }
+        Self { body, tail, blocks: body.len() + tail_bytes / BLOCK_BYTES }
     }
 
     /// Beyond the message's end, the result is an arbitrary block.
@@ -82,12 +78,7 @@ pub(crate) fn hash<V: Vector, const N: usize>(zero: V, messages: &[&[u8]]) -> Ve
         *vector = zero.splat(word);
     }
     let mut done = 0;
-    while let Some(end) = padded
-        .iter()
-        .map(|own| own.blocks)
-        .filter(|end| *end > done)
-        .min()
-    {
+    while let Some(end) = padded.iter().map(|own| own.blocks).filter(|end| *end > done).min() {
         for index in done..end {
             compress(&mut state, load(zero, &padded, index));
         }

@@ -80,11 +80,7 @@ fn kernels() -> Vec<Kernel> {
     #[cfg(target_arch = "x86_64")]
     {
         kernels.extend(Level::new().as_sse4_2().map(portable::<_, u32x4<_>, 4>));
-        kernels.extend(
-            Level::new()
-                .as_avx2()
-                .map(portable::<_, fearless_simd::u32x8<_>, 8>),
-        );
+        kernels.extend(Level::new().as_avx2().map(portable::<_, fearless_simd::u32x8<_>, 8>));
         kernels.extend(avx512::kernel());
     }
     kernels
@@ -97,10 +93,7 @@ fn portable<S: Simd, V: vector::Vector + SimdFrom<u32, S> + 'static, const N: us
             || lanes::hash::<V, N>(V::simd_from(simd, 0), messages),
         )
     };
-    Kernel {
-        lanes: N,
-        hash: Box::new(hash),
-    }
+    Kernel { lanes: N, hash: Box::new(hash) }
 }
 
 #[cfg(test)]
@@ -111,19 +104,12 @@ mod tests {
     /// Every length around the padding's limits, and some large ones.
     fn messages() -> Vec<Vec<u8>> {
         let lengths = (0..200).chain([4095, 4096, 70_000, 70_001, 70_064, 69_999, 1 << 20]);
-        let bytes = |length: usize| {
-            (0..length)
-                .map(|at| (at * 31 + (at >> 8) + length) as u8)
-                .collect()
-        };
+        let bytes = |length: usize| (0..length).map(|at| (at * 31 + (at >> 8) + length) as u8).collect();
         lengths.map(bytes).collect()
     }
 
     fn expected(messages: &[&[u8]]) -> Vec<Digest> {
-        messages
-            .iter()
-            .map(|message| Sha256::digest(message).into())
-            .collect()
+        messages.iter().map(|message| Sha256::digest(message).into()).collect()
     }
 
     #[test]
@@ -147,10 +133,7 @@ mod tests {
         let shuffled = Vec::from_iter(shuffled);
         for kernel in kernels().iter().map(Some).chain([None]) {
             for count in [0, 1, 2, 9, shuffled.len()] {
-                assert_eq!(
-                    digests_with(kernel, &shuffled[..count]),
-                    expected(&shuffled[..count])
-                );
+                assert_eq!(digests_with(kernel, &shuffled[..count]), expected(&shuffled[..count]));
             }
         }
     }

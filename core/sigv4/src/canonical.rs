@@ -47,10 +47,7 @@ fn encoded(text: &str) -> String {
 
 /// The pairs of a query, percent-decoded.
 pub(super) fn pairs(query: &str) -> impl Iterator<Item = (&str, &str)> {
-    query
-        .split('&')
-        .filter(|pair| !pair.is_empty())
-        .map(|pair| pair.split_once('=').unwrap_or((pair, "")))
+    query.split('&').filter(|pair| !pair.is_empty()).map(|pair| pair.split_once('=').unwrap_or((pair, "")))
 }
 
 fn sorted_query(out: &mut String, query: &str) {

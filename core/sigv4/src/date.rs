@@ -24,17 +24,8 @@ mod tests {
 
     #[test]
     fn only_the_exact_form_is_accepted() {
-        assert_eq!(
-            parse_date("19941106T084937Z").map(Timestamp::as_secs),
-            Some(784_111_777)
-        );
-        for text in [
-            "",
-            "19941106T08493Z",
-            "19941106T084960Z",
-            "19941106T084937",
-            "19940231T084937Z",
-        ] {
+        assert_eq!(parse_date("19941106T084937Z").map(Timestamp::as_secs), Some(784_111_777));
+        for text in ["", "19941106T08493Z", "19941106T084960Z", "19941106T084937", "19940231T084937Z"] {
             assert_eq!(parse_date(text), None, "{text}");
         }
     }

@@ -14,9 +14,7 @@ const MAX_EXPIRES: u64 = 7 * 24 * 3600;
 pub fn parse(request: &Signable<'_>) -> Result<Claim, AuthError> {
     let claim = match request.headers.get(http::header::AUTHORIZATION) {
         Some(value) => {
-            let text = value
-                .to_str()
-                .map_err(|_| AuthError::Malformed("the header is not text"))?;
+            let text = value.to_str().map_err(|_| AuthError::Malformed("the header is not text"))?;
             from_header(request, text)?
         }
         None if pairs(request.query).any(|(name, _)| name == "X-Amz-Signature") => from_query(request)?,
@@ -71,28 +69,16 @@ fn from_query(request: &Signable<'_>) -> Result<Claim, AuthError> {
         .parse()
         .map_err(|_| AuthError::Malformed("X-Amz-Expires is not a number of seconds"))?;
     if !(1..=MAX_EXPIRES).contains(&expires) {
-        return Err(AuthError::Malformed(
-            "X-Amz-Expires is not between a second and seven days",
-        ));
+        return Err(AuthError::Malformed("X-Amz-Expires is not between a second and seven days"));
     }
-    let payload = request
-        .headers
-        .get("x-amz-content-sha256")
-        .and_then(|value| value.to_str().ok());
+    let payload = request.headers.get("x-amz-content-sha256").and_then(|value| value.to_str().ok());
     let payload = payload
         .map(Cow::Borrowed)
         .or_else(|| field("X-Amz-Content-Sha256"))
         .unwrap_or(Cow::Borrowed(UNSIGNED_PAYLOAD));
     let (headers, signature) = (field("X-Amz-SignedHeaders"), field("X-Amz-Signature"));
     let (headers, signature) = (headers.as_deref(), signature.as_deref());
-    claim(
-        &needed("X-Amz-Credential")?,
-        headers,
-        signature,
-        at,
-        Some(expires),
-        payload.into_owned(),
-    )
+    claim(&needed("X-Amz-Credential")?, headers, signature, at, Some(expires), payload.into_owned())
 }
 
 fn claim(
@@ -105,21 +91,13 @@ fn claim(
 ) -> Result<Claim, AuthError> {
     // Split from the right, because an imported access key may contain slashes.
     let mut parts = credential.rsplitn(5, '/');
-    let mut part = || {
-        parts
-            .next()
-            .ok_or(AuthError::Malformed("the credential must have five parts"))
-    };
+    let mut part = || parts.next().ok_or(AuthError::Malformed("the credential must have five parts"));
     let (end, service, region, date, access_key) = (part()?, part()?, part()?, part()?, part()?);
     if end != "aws4_request" {
-        return Err(AuthError::Malformed(
-            "the credential does not end in aws4_request",
-        ));
+        return Err(AuthError::Malformed("the credential does not end in aws4_request"));
     }
     if !format_date(at).starts_with(date) || date.len() != 8 {
-        return Err(AuthError::Malformed(
-            "the credential date does not match the request date",
-        ));
+        return Err(AuthError::Malformed("the credential date does not match the request date"));
     }
     let headers = headers.ok_or(AuthError::Malformed("the signed headers are missing"))?;
     let signature_text = signature.ok_or(AuthError::Malformed("the signature is missing"))?;
@@ -145,18 +123,12 @@ fn check_headers(request: &Signable<'_>, claim: &Claim) -> Result<(), AuthError>
     if !signed("host") {
         return Err(AuthError::Malformed("the host header is not signed"));
     }
-    if request
-        .headers
-        .keys()
-        .any(|name| name.as_str().starts_with("x-amz-") && !signed(name.as_str()))
-    {
+    if request.headers.keys().any(|name| name.as_str().starts_with("x-amz-") && !signed(name.as_str())) {
         return Err(AuthError::Malformed("an x-amz- header is not signed"));
     }
     Ok(())
 }
 
 fn amz_date(text: &str) -> Result<Timestamp, AuthError> {
-    parse_date(text).ok_or(AuthError::Malformed(
-        "the date must have the form 20130524T000000Z",
-    ))
+    parse_date(text).ok_or(AuthError::Malformed("the date must have the form 20130524T000000Z"))
 }

@@ -94,12 +94,7 @@ mod tests {
 
     #[test]
     fn signed_and_malformed_chunks_pass_through() {
-        for body in [
-            "2;chunk-signature=00\r\nab\r\n",
-            "+2\r\nab\r\n",
-            "2\nab\r\n",
-            "\r\n",
-        ] {
+        for body in ["2;chunk-signature=00\r\nab\r\n", "+2\r\nab\r\n", "2\nab\r\n", "\r\n"] {
             assert_eq!(convert(body, 1), body);
         }
     }

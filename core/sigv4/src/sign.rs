@@ -9,13 +9,7 @@ use http::{HeaderMap, Method};
 use stead_event::Timestamp;
 
 /// Headers that a proxy or the HTTP library may change, and that are therefore not signed.
-const UNSIGNED: &[&str] = &[
-    "authorization",
-    "connection",
-    "content-length",
-    "expect",
-    "user-agent",
-];
+const UNSIGNED: &[&str] = &["authorization", "connection", "content-length", "expect", "user-agent"];
 
 /// Signs requests with one access key. `Debug` omits the secret.
 pub struct Signer {
@@ -28,9 +22,7 @@ pub struct Signer {
 
 impl std::fmt::Debug for Signer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Signer")
-            .field("access_key", &self.access_key)
-            .finish_non_exhaustive()
+        f.debug_struct("Signer").field("access_key", &self.access_key).finish_non_exhaustive()
     }
 }
 
@@ -48,10 +40,7 @@ impl Signer {
 
     /// Changes the service in the scope of its signatures.
     pub fn for_service(self, service: &str) -> Self {
-        Self {
-            service: service.to_owned(),
-            ..self
-        }
+        Self { service: service.to_owned(), ..self }
     }
 
     fn claim(&self, signed_headers: Vec<String>, payload: &str, at: Timestamp) -> Claim {
@@ -86,27 +75,13 @@ impl Signer {
         payload: &str,
         now: Timestamp,
     ) -> Result<(), InvalidHeaderValue> {
-        headers.insert(
-            HeaderName::from_static("x-amz-date"),
-            HeaderValue::from_str(&format_date(now))?,
-        );
-        headers.insert(
-            HeaderName::from_static("x-amz-content-sha256"),
-            HeaderValue::from_str(payload)?,
-        );
+        headers.insert(HeaderName::from_static("x-amz-date"), HeaderValue::from_str(&format_date(now))?);
+        headers.insert(HeaderName::from_static("x-amz-content-sha256"), HeaderValue::from_str(payload)?);
         let mut names: Vec<String> = headers.keys().map(|name| name.as_str().to_owned()).collect();
         names.retain(|name| !UNSIGNED.contains(&name.as_str()));
         names.sort_unstable();
         let claim = self.claim(names, payload, now);
-        let signature = self.signature(
-            &Signable {
-                method,
-                path,
-                query,
-                headers,
-            },
-            &claim,
-        );
+        let signature = self.signature(&Signable { method, path, query, headers }, &claim);
         let (access_key, scope, signed) = (&self.access_key, scope(&claim), claim.signed_headers.join(";"));
         let value = format!(
             "{ALGORITHM} Credential={access_key}/{scope}, SignedHeaders={signed}, Signature={signature}"
@@ -139,12 +114,7 @@ impl Signer {
         if let Ok(host) = HeaderValue::from_str(host) {
             headers.insert(http::header::HOST, host);
         }
-        let request = Signable {
-            method,
-            path,
-            query: &query,
-            headers: &headers,
-        };
+        let request = Signable { method, path, query: &query, headers: &headers };
         let signature = self.signature(&request, &claim);
         format!("{query}&X-Amz-Signature={signature}")
     }

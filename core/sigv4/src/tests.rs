@@ -9,10 +9,7 @@ const EMPTY: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b785
 const HOST: &str = "examplebucket.s3.amazonaws.com";
 
 fn headers(pairs: &[(&str, &str)]) -> HeaderMap {
-    pairs
-        .iter()
-        .map(|(name, value)| (name.parse::<HeaderName>().unwrap(), value.parse().unwrap()))
-        .collect()
+    pairs.iter().map(|(name, value)| (name.parse::<HeaderName>().unwrap(), value.parse().unwrap())).collect()
 }
 
 fn then() -> Timestamp {
@@ -29,26 +26,13 @@ fn check(request: &Signable<'_>, secret: &str, now: Timestamp) -> Result<(), Aut
 fn example(method: Method, path: &str, query: &str, pairs: &[(&str, &str)], payload: &str, signature: &str) {
     let mut headers = headers(pairs);
     let signer = Signer::new(ACCESS, SECRET, "us-east-1");
-    signer
-        .sign(&method, path, query, &mut headers, payload, then())
-        .unwrap();
+    signer.sign(&method, path, query, &mut headers, payload, then()).unwrap();
     let authorization = headers[http::header::AUTHORIZATION].to_str().unwrap().to_owned();
-    assert!(
-        authorization.ends_with(&format!("Signature={signature}")),
-        "{authorization}"
-    );
-    let request = Signable {
-        method: &method,
-        path,
-        query,
-        headers: &headers,
-    };
+    assert!(authorization.ends_with(&format!("Signature={signature}")), "{authorization}");
+    let request = Signable { method: &method, path, query, headers: &headers };
     assert_eq!(check(&request, SECRET, then()), Ok(()));
     assert_eq!(check(&request, "another", then()), Err(AuthError::Mismatch));
-    let other = Signable {
-        query: "x=1",
-        ..request
-    };
+    let other = Signable { query: "x=1", ..request };
     assert_eq!(check(&other, SECRET, then()), Err(AuthError::Mismatch));
 }
 
@@ -105,52 +89,28 @@ fn presigned_url() {
     let signer = Signer::new(ACCESS, SECRET, "us-east-1");
     let query = signer.presign(&Method::GET, "/test.txt", "", HOST, 86_400, then());
     let signature = "aeeed9bbccd4d02ee5c0109b86d86835f995330da4c265957d157751f604d404";
-    assert!(
-        query.ends_with(&format!("X-Amz-Signature={signature}")),
-        "{query}"
-    );
+    assert!(query.ends_with(&format!("X-Amz-Signature={signature}")), "{query}");
     let headers = headers(&[("host", HOST)]);
-    let request = Signable {
-        method: &Method::GET,
-        path: "/test.txt",
-        query: &query,
-        headers: &headers,
-    };
+    let request = Signable { method: &Method::GET, path: "/test.txt", query: &query, headers: &headers };
     assert_eq!(check(&request, SECRET, then()), Ok(()));
     assert_eq!(check(&request, SECRET, then().plus_secs(86_400)), Ok(()));
     let late = check(&request, SECRET, then().plus_secs(86_401));
     assert!(matches!(late, Err(AuthError::Expired(_))));
     let early = check(&request, SECRET, then().plus_secs(-1000));
     assert!(matches!(early, Err(AuthError::Skewed { .. })));
-    let other = Signable {
-        path: "/other.txt",
-        ..request
-    };
+    let other = Signable { path: "/other.txt", ..request };
     assert_eq!(check(&other, SECRET, then()), Err(AuthError::Mismatch));
     let longer = query.replace("86400", "604801");
-    let longer = Signable {
-        query: &longer,
-        ..request
-    };
-    assert!(matches!(
-        check(&longer, SECRET, then()),
-        Err(AuthError::Malformed(_))
-    ));
+    let longer = Signable { query: &longer, ..request };
+    assert!(matches!(check(&longer, SECRET, then()), Err(AuthError::Malformed(_))));
 }
 
 #[test]
 fn skewed_clocks_unsigned_headers_and_nonsense_are_refused() {
     let signer = Signer::new(ACCESS, SECRET, "us-east-1");
     let mut signed = headers(&[("host", HOST)]);
-    signer
-        .sign(&Method::GET, "/a", "", &mut signed, EMPTY, then())
-        .unwrap();
-    let request = Signable {
-        method: &Method::GET,
-        path: "/a",
-        query: "",
-        headers: &signed,
-    };
+    signer.sign(&Method::GET, "/a", "", &mut signed, EMPTY, then()).unwrap();
+    let request = Signable { method: &Method::GET, path: "/a", query: "", headers: &signed };
     for secs in [899, -899] {
         assert_eq!(check(&request, SECRET, then().plus_secs(secs)), Ok(()));
     }
@@ -160,33 +120,15 @@ fn skewed_clocks_unsigned_headers_and_nonsense_are_refused() {
     }
     let mut added = signed.clone();
     added.insert("x-amz-acl", "public-read".parse().unwrap());
-    let added = Signable {
-        headers: &added,
-        ..request
-    };
-    assert!(matches!(
-        check(&added, SECRET, then()),
-        Err(AuthError::Malformed(_))
-    ));
+    let added = Signable { headers: &added, ..request };
+    assert!(matches!(check(&added, SECRET, then()), Err(AuthError::Malformed(_))));
     let unsigned = headers(&[("host", HOST)]);
-    assert_eq!(
-        parse(&Signable {
-            headers: &unsigned,
-            ..request
-        }),
-        Err(AuthError::Missing)
-    );
-    for text in [
-        "AWS AKID:sig",
-        "AWS4-HMAC-SHA256 x",
-        "AWS4-HMAC-SHA256 Credential=a/b, SignedHeaders=host",
-    ] {
+    assert_eq!(parse(&Signable { headers: &unsigned, ..request }), Err(AuthError::Missing));
+    for text in ["AWS AKID:sig", "AWS4-HMAC-SHA256 x", "AWS4-HMAC-SHA256 Credential=a/b, SignedHeaders=host"]
+    {
         let mut nonsense = signed.clone();
         nonsense.insert("authorization", text.parse().unwrap());
-        let parsed = parse(&Signable {
-            headers: &nonsense,
-            ..request
-        });
+        let parsed = parse(&Signable { headers: &nonsense, ..request });
         assert!(matches!(parsed, Err(AuthError::Malformed(_))), "{text}");
     }
 }
@@ -195,21 +137,8 @@ fn skewed_clocks_unsigned_headers_and_nonsense_are_refused() {
 fn paths_and_queries_are_canonical_however_they_are_escaped() {
     let signer = Signer::new(ACCESS, SECRET, "us-east-1");
     let mut signed = headers(&[("host", HOST), ("x-amz-meta-a", "b  c ")]);
-    signer
-        .sign(
-            &Method::GET,
-            "/a b/ü%2F",
-            "b=%20&a=%C3%BC&a",
-            &mut signed,
-            EMPTY,
-            then(),
-        )
-        .unwrap();
-    let request = Signable {
-        method: &Method::GET,
-        path: "/a%20b/%c3%bc/",
-        query: "a&a=ü&b=+",
-        headers: &signed,
-    };
+    signer.sign(&Method::GET, "/a b/ü%2F", "b=%20&a=%C3%BC&a", &mut signed, EMPTY, then()).unwrap();
+    let request =
+        Signable { method: &Method::GET, path: "/a%20b/%c3%bc/", query: "a&a=ü&b=+", headers: &signed };
     assert_eq!(check(&request, SECRET, then()), Ok(()));
 }

@@ -17,22 +17,14 @@ pub fn verify(
     check_time(claim, now)?;
     let hash = request_hash(request, &claim.signed_headers, &claim.payload);
     let expected = hmac(&keys.get(secret, claim), string_to_sign(claim, &hash).as_bytes());
-    if bool::from(expected.ct_eq(&claim.signature)) {
-        Ok(())
-    } else {
-        Err(AuthError::Mismatch)
-    }
+    if bool::from(expected.ct_eq(&claim.signature)) { Ok(()) } else { Err(AuthError::Mismatch) }
 }
 
 /// Verifies the signature of a POST policy under the claim's scope. The caller must check the policy's expiry. Fails
 /// with [`AuthError::Mismatch`].
 pub fn verify_text(claim: &Claim, text: &str, secret: &str, keys: &SigningKeys) -> Result<(), AuthError> {
     let expected = hmac(&keys.get(secret, claim), text.as_bytes());
-    if bool::from(expected.ct_eq(&claim.signature)) {
-        Ok(())
-    } else {
-        Err(AuthError::Mismatch)
-    }
+    if bool::from(expected.ct_eq(&claim.signature)) { Ok(()) } else { Err(AuthError::Mismatch) }
 }
 
 fn check_time(claim: &Claim, now: Timestamp) -> Result<(), AuthError> {
@@ -45,11 +37,7 @@ fn check_time(claim: &Claim, now: Timestamp) -> Result<(), AuthError> {
         None => Ok(()),
         Some(expires) => {
             let until = claim.at.plus_secs(expires as i64);
-            if now > until {
-                Err(AuthError::Expired(until))
-            } else {
-                Ok(())
-            }
+            if now > until { Err(AuthError::Expired(until)) } else { Ok(()) }
         }
     }
 }

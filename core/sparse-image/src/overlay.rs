@@ -23,11 +23,7 @@ pub struct Extent {
 impl Extent {
     /// An extent that no journal record has yet.
     pub fn new(range: Range<u64>, data: Option<Bytes>) -> Self {
-        Self {
-            range,
-            data,
-            sequence: 0,
-        }
+        Self { range, data, sequence: 0 }
     }
 
     /// The bytes that precede the data in a journal record.
@@ -50,21 +46,14 @@ impl Extent {
             ZERO if rest.is_empty() => None,
             _ => return None,
         };
-        Some(Self {
-            range,
-            data,
-            sequence,
-        })
+        Some(Self { range, data, sequence })
     }
 
     /// The part within `bounds`, which must overlap it.
     pub fn clip(&self, bounds: &Range<u64>) -> Self {
         let range = intersect(&self.range, bounds);
         Self {
-            data: self
-                .data
-                .as_ref()
-                .map(|data| data.slice(relative(&range, self.range.start))),
+            data: self.data.as_ref().map(|data| data.slice(relative(&range, self.range.start))),
             range,
             sequence: self.sequence,
         }
@@ -95,8 +84,7 @@ impl Overlay {
             let remains =
                 [at..start, end..old.range.end].map(|part| (!part.is_empty()).then(|| old.clip(&part)));
             self.0.remove(&at);
-            self.0
-                .extend(remains.into_iter().flatten().map(|part| (part.range.start, part)));
+            self.0.extend(remains.into_iter().flatten().map(|part| (part.range.start, part)));
         }
         self.0.insert(start, extent);
     }
@@ -118,10 +106,7 @@ impl Overlay {
 /// Panics unless an accepted journal record encodes to the same bytes.
 pub fn fuzz_record(record: &[u8]) {
     if let Some(extent) = Extent::decode(0, &Bytes::copy_from_slice(record)) {
-        assert_eq!(
-            [&extent.header()[..], &extent.data.clone().unwrap_or_default()].concat(),
-            record
-        );
+        assert_eq!([&extent.header()[..], &extent.data.clone().unwrap_or_default()].concat(), record);
         Overlay::default().insert(extent);
     }
 }
@@ -134,10 +119,7 @@ mod tests {
     fn records_have_a_stable_format_and_mutations_never_panic() {
         let record = hex::decode("0105000000000000000700000000000000aabb").unwrap();
         let extent = Extent::decode(0, &record.clone().into()).unwrap();
-        assert_eq!(
-            (extent.range, extent.data.unwrap().to_vec()),
-            (5..7, vec![0xaa, 0xbb])
-        );
+        assert_eq!((extent.range, extent.data.unwrap().to_vec()), (5..7, vec![0xaa, 0xbb]));
         let rng = stead_runtime::Rng::seeded(1);
         for _ in 0..10_000 {
             let mut mutated = record[..record.len() - rng.below(4) as usize].to_vec();

@@ -37,10 +37,7 @@ const MAX_SECONDS: u64 = 3650 * 86_400;
 
 /// Units are case-sensitive, because `Gb` and `GB` differ.
 fn factor(units: &Units, unit: &str) -> Option<u64> {
-    units
-        .iter()
-        .find(|(name, _)| *name == unit)
-        .map(|(_, factor)| *factor)
+    units.iter().find(|(name, _)| *name == unit).map(|(_, factor)| *factor)
 }
 
 fn parse(text: &str, factor: fn(&str) -> Option<u64>) -> Option<u64> {
@@ -51,9 +48,7 @@ fn parse(text: &str, factor: fn(&str) -> Option<u64>) -> Option<u64> {
 
 /// The value in the largest unit that divides it.
 fn exact(value: u64, units: &Units) -> Option<(u64, &'static str)> {
-    let (name, factor) = units
-        .iter()
-        .find(|(_, factor)| value.max(1).is_multiple_of(*factor))?;
+    let (name, factor) = units.iter().find(|(_, factor)| value.max(1).is_multiple_of(*factor))?;
     Some((value / factor, name))
 }
 
@@ -65,10 +60,7 @@ pub struct Size(pub u64);
 impl Size {
     /// The size in decimal units, as disks are sold: `1.92 TB`.
     pub fn rounded(self) -> String {
-        match BYTES
-            .iter()
-            .find(|(_, factor)| factor.is_multiple_of(1000) && self.0 >= *factor)
-        {
+        match BYTES.iter().find(|(_, factor)| factor.is_multiple_of(1000) && self.0 >= *factor) {
             Some((unit, factor)) => format!("{:.2} {unit}", self.0 as f64 / *factor as f64),
             None => format!("{} B", self.0),
         }
@@ -79,13 +71,9 @@ impl FromStr for Size {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        parse(text, |unit| factor(BYTES, unit).or(text::binary_factor(unit)))
-            .map(Self)
-            .ok_or_else(|| {
-                format!(
-                    "invalid size {text:?}; expected a value such as \"2 TB\" or \"500 GiB\", up to 4 PiB"
-                )
-            })
+        parse(text, |unit| factor(BYTES, unit).or(text::binary_factor(unit))).map(Self).ok_or_else(|| {
+            format!("invalid size {text:?}; expected a value such as \"2 TB\" or \"500 GiB\", up to 4 PiB")
+        })
     }
 }
 
@@ -105,18 +93,15 @@ impl FromStr for Rate {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let rate = text
-            .replace("bps", "bit/s")
-            .split_once('/')
-            .and_then(|(amount, per)| {
-                let seconds = match per.trim() {
-                    "s" => 1,
-                    "day" => 86_400,
-                    "month" => 30 * 86_400,
-                    _ => return None,
-                };
-                Some(parse(amount, |unit| factor(BYTES, unit).or(factor(BITS, unit)))? / seconds)
-            });
+        let rate = text.replace("bps", "bit/s").split_once('/').and_then(|(amount, per)| {
+            let seconds = match per.trim() {
+                "s" => 1,
+                "day" => 86_400,
+                "month" => 30 * 86_400,
+                _ => return None,
+            };
+            Some(parse(amount, |unit| factor(BYTES, unit).or(factor(BITS, unit)))? / seconds)
+        });
         rate.filter(|rate| *rate > 0).map(Self).ok_or_else(|| {
             format!("invalid rate {text:?}; expected a value such as \"1 Gbit/s\", \"25 MiB/s\" or \"50 TB/month\"")
         })
@@ -195,13 +180,9 @@ impl FromStr for Schedule {
             "manual" => Ok(Self::Manual),
             "hourly" => Ok(Self::Every(Period(3600))),
             "daily" => Ok(Self::Every(Period(86_400))),
-            _ => text
-                .trim_start_matches("every ")
-                .parse()
-                .map(Self::Every)
-                .map_err(|_| {
-                    format!("invalid schedule {text:?}; expected an interval such as \"4h\", or \"manual\"")
-                }),
+            _ => text.trim_start_matches("every ").parse().map(Self::Every).map_err(|_| {
+                format!("invalid schedule {text:?}; expected an interval such as \"4h\", or \"manual\"")
+            }),
         }
     }
 }

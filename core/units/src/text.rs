@@ -16,18 +16,14 @@ const SECONDS: [(&str, f64); 8] = [
 /// A decimal number, and the text after it.
 pub(crate) fn split(text: &str) -> Option<(f64, &str)> {
     let text = text.trim();
-    let (number, rest) = text.split_at(
-        text.find(|c: char| !c.is_ascii_digit() && c != '.')
-            .unwrap_or(text.len()),
-    );
+    let (number, rest) =
+        text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len()));
     Some((number.parse().ok()?, rest.trim_start()))
 }
 
 /// The factor of a single letter, such as `G`. It is binary, as in `qemu-img` and LVM.
 pub(crate) fn binary_factor(letter: &str) -> Option<u64> {
-    let power = ["k", "m", "g", "t", "p"]
-        .iter()
-        .position(|known| known.eq_ignore_ascii_case(letter))?;
+    let power = ["k", "m", "g", "t", "p"].iter().position(|known| known.eq_ignore_ascii_case(letter))?;
     Some(1024 << (10 * power))
 }
 
@@ -35,11 +31,7 @@ pub(crate) fn binary_factor(letter: &str) -> Option<u64> {
 pub fn parse_docker_size(text: &str) -> Option<u64> {
     let (number, unit) = split(text).filter(|(number, _)| *number < 1e15)?;
     let unit = unit.to_ascii_lowercase();
-    let factor = match unit
-        .strip_suffix("ib")
-        .or(unit.strip_suffix('b'))
-        .unwrap_or(&unit)
-    {
+    let factor = match unit.strip_suffix("ib").or(unit.strip_suffix('b')).unwrap_or(&unit) {
         "" => 1,
         letter => binary_factor(letter)?,
     };
@@ -51,9 +43,8 @@ fn sum(mut rest: &str) -> Option<Duration> {
     let mut seconds = 0.0;
     while rest != "0" {
         let (number, tail) = split(rest)?;
-        let (tail, factor) = SECONDS
-            .into_iter()
-            .find_map(|(unit, factor)| Some((tail.strip_prefix(unit)?, factor)))?;
+        let (tail, factor) =
+            SECONDS.into_iter().find_map(|(unit, factor)| Some((tail.strip_prefix(unit)?, factor)))?;
         (rest, seconds) = (tail, seconds + number * factor);
         if rest.is_empty() {
             break;
@@ -77,10 +68,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
 /// Like [`parse_duration`], for the options in which `M` means months.
 pub fn parse_duration_with_months(text: &str) -> Result<Duration, String> {
     let trimmed = text.trim().trim_start_matches('+');
-    humantime::parse_duration(trimmed)
-        .ok()
-        .or_else(|| sum(trimmed))
-        .ok_or_else(|| invalid(text))
+    humantime::parse_duration(trimmed).ok().or_else(|| sum(trimmed)).ok_or_else(|| invalid(text))
 }
 
 /// Parses a duration in whole seconds, for the options that also take a bare number.
@@ -128,18 +116,9 @@ mod tests {
         assert_eq!(parse_duration_with_months("1M").unwrap().as_secs(), 2_630_016);
         assert_eq!(
             ["2g", "2 GiB", "2GB", "2Gb", "2"].map(|text| text.parse().ok()),
-            [
-                Some(Size(2 << 30)),
-                Some(Size(2 << 30)),
-                Some(Size(2_000_000_000)),
-                None,
-                None
-            ]
+            [Some(Size(2 << 30)), Some(Size(2 << 30)), Some(Size(2_000_000_000)), None, None]
         );
-        assert_eq!(
-            ["2GB", "2gb", "2"].map(parse_docker_size),
-            [2 << 30, 2 << 30, 2].map(Some)
-        );
+        assert_eq!(["2GB", "2gb", "2"].map(parse_docker_size), [2 << 30, 2 << 30, 2].map(Some));
     }
 
     proptest! {

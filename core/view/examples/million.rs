@@ -36,11 +36,7 @@ fn open(data: &Path) -> Result<Node, Box<dyn Error>> {
     let begin = clock.instant();
     let space = Space::new(data, 0);
     let tasks = Tasks::new();
-    let local = LocalOptions {
-        clock: clock.clone(),
-        tasks: tasks.clone(),
-        ..LocalOptions::default()
-    };
+    let local = LocalOptions { clock: clock.clone(), tasks: tasks.clone(), ..LocalOptions::default() };
     let store = BlockStore::open(&data.join("blocks"), &data.join("state"), local, space.clone())?;
     let blocks = begin.elapsed();
     let options = EngineOptions {
@@ -54,31 +50,15 @@ fn open(data: &Path) -> Result<Node, Box<dyn Error>> {
     };
     let begin = clock.instant();
     let (engine, views, _) = Engine::open(options, store, Default::default())?;
-    println!(
-        "open: engine {:?}, block store {blocks:?}, {}",
-        begin.elapsed(),
-        memory()
-    );
-    Ok(Node {
-        engine,
-        views,
-        clock,
-        rng: Rng::system(),
-    })
+    println!("open: engine {:?}, block store {blocks:?}, {}", begin.elapsed(), memory());
+    Ok(Node { engine, views, clock, rng: Rng::system() })
 }
 
 fn memory() -> String {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let field = |name: &str| {
-        let line = status
-            .lines()
-            .find(|line| line.starts_with(name))
-            .unwrap_or_default();
-        line.split_whitespace()
-            .nth(1)
-            .and_then(|kib| kib.parse::<u64>().ok())
-            .unwrap_or(0)
-            / 1024
+        let line = status.lines().find(|line| line.starts_with(name)).unwrap_or_default();
+        line.split_whitespace().nth(1).and_then(|kib| kib.parse::<u64>().ok()).unwrap_or(0) / 1024
     };
     format!(
         "{} MiB anonymous, {} MiB resident, {} MiB at most",
@@ -90,11 +70,7 @@ fn memory() -> String {
 
 fn key(number: u64) -> String {
     // Scattered, as keys of many clients are: consecutive numbers land far apart.
-    format!(
-        "photos/{:02x}/{:08}.jpg",
-        number.wrapping_mul(0x9e37_79b9) >> 8 & 0xff,
-        number
-    )
+    format!("photos/{:02x}/{:08}.jpg", number.wrapping_mul(0x9e37_79b9) >> 8 & 0xff, number)
 }
 
 impl Node {
@@ -121,11 +97,7 @@ impl Node {
     fn put(&self, number: u64, inline: usize) -> Append {
         let mut bytes = vec![0; inline];
         self.rng.fill(&mut bytes[..inline.min(16)]);
-        let cid = if inline == 0 {
-            cids::raw(&number.to_be_bytes())
-        } else {
-            cids::raw(&bytes)
-        };
+        let cid = if inline == 0 { cids::raw(&number.to_be_bytes()) } else { cids::raw(&bytes) };
         let put = ObjectPut {
             stripes: None,
             encryption: None,
@@ -147,52 +119,26 @@ impl Node {
             upload: None,
             via: Self::via(),
         };
-        let blocks = if inline == 0 {
-            Vec::new()
-        } else {
-            vec![(cid, Bytes::from(bytes))]
-        };
+        let blocks = if inline == 0 { Vec::new() } else { vec![(cid, Bytes::from(bytes))] };
         let require = vec![Precondition::BucketExists(BUCKET.into())];
-        Append {
-            node: None,
-            tenant: Tenant::main(),
-            require,
-            events: vec![self.draft(put)],
-            blocks,
-        }
+        Append { node: None, tenant: Tenant::main(), require, events: vec![self.draft(put)], blocks }
     }
 
     /// Applies one entry; answers how long that took.
     fn apply(&mut self, index: u64, appends: Vec<Append>) -> Result<Duration, Box<dyn Error>> {
-        let marker = Marker {
-            index,
-            driver: Bytes::from_static(b"million"),
-        };
+        let marker = Marker { index, driver: Bytes::from_static(b"million") };
         let begin = self.clock.instant();
-        let outcomes = self.engine.apply(vec![Committed {
-            marker,
-            term: 0,
-            appends,
-        }])?;
+        let outcomes = self.engine.apply(vec![Committed { marker, term: 0, appends }])?;
         let took = begin.elapsed();
         assert!(outcomes[0].iter().all(Result::is_ok));
         Ok(took)
     }
 
     fn load(&mut self, objects: u64) -> Outcome {
-        let created = BucketCreated {
-            owner: None,
-            bucket: BUCKET.into(),
-            via: Self::via(),
-        };
+        let created = BucketCreated { owner: None, bucket: BUCKET.into(), via: Self::via() };
         let events = vec![self.draft(created)];
-        let create = Append {
-            node: None,
-            tenant: Tenant::main(),
-            require: Vec::new(),
-            events,
-            blocks: Vec::new(),
-        };
+        let create =
+            Append { node: None, tenant: Tenant::main(), require: Vec::new(), events, blocks: Vec::new() };
         self.apply(1, vec![create])?;
         let begin = self.clock.instant();
         let (mut batches, mut checkpoints) = (Vec::new(), Vec::new());
@@ -212,9 +158,7 @@ impl Node {
         println!("checkpoint: {}", spread(checkpoints));
         let mut inline = Vec::new();
         for batch in 0..200 {
-            let appends = (0..BATCH)
-                .map(|n| self.put(objects + batch * BATCH + n, 4096))
-                .collect();
+            let appends = (0..BATCH).map(|n| self.put(objects + batch * BATCH + n, 4096)).collect();
             inline.push(self.apply(objects + 10 + batch, appends)?);
         }
         println!("apply of {BATCH} puts with 4 KiB each inline: {}", spread(inline));
@@ -222,10 +166,7 @@ impl Node {
             let append = self.put(objects + 10_000 + n, 4096);
             self.apply(objects + 1_000 + n, vec![append])
         });
-        println!(
-            "apply of one such put: {}",
-            spread(single.collect::<Result<_, _>>()?)
-        );
+        println!("apply of one such put: {}", spread(single.collect::<Result<_, _>>()?));
         Ok(())
     }
 
@@ -242,34 +183,19 @@ impl Node {
     fn read(&self, objects: u64) -> Outcome {
         let picks: Vec<String> = (0..20_000).map(|_| key(self.rng.below(objects))).collect();
         let look = |round: u64| {
-            let found = self
-                .views
-                .names()
-                .and_then(|names| names.object(BUCKET, &picks[round as usize]));
+            let found = self.views.names().and_then(|names| names.object(BUCKET, &picks[round as usize]));
             assert!(found.is_ok_and(|found| found.is_some()));
         };
-        println!(
-            "object(), a transaction each, anywhere: {}",
-            spread(self.time(20_000, look))
-        );
+        println!("object(), a transaction each, anywhere: {}", spread(self.time(20_000, look)));
         let near = |round: u64| {
-            let found = self
-                .views
-                .names()
-                .and_then(|names| names.object(BUCKET, &picks[round as usize % 1000]));
+            let found =
+                self.views.names().and_then(|names| names.object(BUCKET, &picks[round as usize % 1000]));
             assert!(found.is_ok_and(|found| found.is_some()));
         };
-        println!(
-            "object(), a transaction each, in the cache: {}",
-            spread(self.time(20_000, near))
-        );
+        println!("object(), a transaction each, in the cache: {}", spread(self.time(20_000, near)));
         let mut after = None;
         let list = |_| {
-            let query = ListQuery {
-                after: after.take(),
-                max: 1000,
-                ..ListQuery::default()
-            };
+            let query = ListQuery { after: after.take(), max: 1000, ..ListQuery::default() };
             let page = self.views.names().and_then(|names| names.list(BUCKET, &query));
             after = page.ok().and_then(|page| page.next);
         };
@@ -293,12 +219,7 @@ impl Node {
 fn spread(mut taken: Vec<Duration>) -> String {
     taken.sort();
     let at = |share: usize| taken.get(taken.len() * share / 100).copied().unwrap_or_default();
-    format!(
-        "p50 {:?}, p99 {:?}, most {:?}",
-        at(50),
-        at(99),
-        taken.last().copied().unwrap_or_default()
-    )
+    format!("p50 {:?}, p99 {:?}, most {:?}", at(50), at(99), taken.last().copied().unwrap_or_default())
 }
 
 fn stage(name: &str, objects: u64, data: &Path) -> Outcome {
@@ -306,11 +227,7 @@ fn stage(name: &str, objects: u64, data: &Path) -> Outcome {
     let status = Command::new(std::env::current_exe()?)
         .args([objects.to_string().as_ref(), data.as_os_str(), name.as_ref()])
         .status()?;
-    if status.success() {
-        Ok(())
-    } else {
-        Err(format!("stage {name} failed").into())
-    }
+    if status.success() { Ok(()) } else { Err(format!("stage {name} failed").into()) }
 }
 
 fn main() -> Outcome {

@@ -47,10 +47,7 @@ fn decode(bytes: &[u8]) -> Option<Progress> {
     }
     let stored: Stored = serde_ipld_dagcbor::from_slice(rest).ok()?;
     Some(Progress {
-        marker: Marker {
-            index: stored.index,
-            driver: stored.driver,
-        },
+        marker: Marker { index: stored.index, driver: stored.driver },
         points: stored.points,
         purged: stored.purged,
     })
@@ -82,24 +79,10 @@ mod tests {
 
     #[test]
     fn it_reads_back_and_any_flipped_bit_is_found() {
-        let head = ChainHead {
-            seq: 7,
-            cid: Some(cids::dag_json(b"{}")),
-        };
+        let head = ChainHead { seq: 7, cid: Some(cids::dag_json(b"{}")) };
         let progress = Progress {
-            marker: Marker {
-                index: 9,
-                driver: Bytes::from_static(b"raft"),
-            },
-            points: [(
-                Tenant::main(),
-                LogPoint {
-                    head,
-                    segment: 1,
-                    offset: 700,
-                },
-            )]
-            .into(),
+            marker: Marker { index: 9, driver: Bytes::from_static(b"raft") },
+            points: [(Tenant::main(), LogPoint { head, segment: 1, offset: 700 })].into(),
             purged: [("acme".parse().unwrap(), 3)].into(),
         };
         let directory = tempfile::tempdir().unwrap();

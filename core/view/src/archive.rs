@@ -127,10 +127,7 @@ pub struct LogParts {
 impl LogParts {
     /// The space that the segments take on each node. A sealed segment is stored twice: as a file, and as blocks.
     pub fn local_bytes(&self) -> u64 {
-        let local = self
-            .sealed
-            .iter()
-            .filter(|(_, destination)| destination.is_none());
+        let local = self.sealed.iter().filter(|(_, destination)| destination.is_none());
         self.end.offset + local.map(|(segment, _)| 2 * segment.size).sum::<u64>()
     }
 
@@ -149,9 +146,7 @@ impl LogParts {
 
 /// Lists the segments of a log.
 pub fn log_parts(views: &Views, tenant: &Tenant) -> Result<LogParts, ViewError> {
-    let segments = Segments {
-        snapshot: Snapshot::latest(&views.shared, None)?,
-    };
+    let segments = Segments { snapshot: Snapshot::latest(&views.shared, None)? };
     let snapshot = &segments.snapshot;
     let mut sealed = Vec::new();
     for segment in segments.sealed(tenant)? {
@@ -169,11 +164,7 @@ pub fn log_parts(views: &Views, tenant: &Tenant) -> Result<LogParts, ViewError> 
 
 /// The space that a tenant's log takes on each node, including the lines that stand in for its archived segments.
 pub fn log_bytes(views: &Views, tenant: &Tenant) -> Result<u64, ViewError> {
-    let kept = views
-        .shared
-        .tail
-        .checkpoint()
-        .map_or(0, |file| file.kept_bytes(tenant));
+    let kept = views.shared.tail.checkpoint().map_or(0, |file| file.kept_bytes(tenant));
     Ok(log_parts(views, tenant)?.local_bytes() + 2 * kept)
 }
 
@@ -185,9 +176,7 @@ pub fn segment_number(root: &Cid) -> Position {
 
 /// The number by which an external store knows the data of a reference, if that can be in one.
 pub fn number_in_store(reference: &Reference) -> Option<Position> {
-    reference
-        .position
-        .or(reference.is_in_store.then(|| segment_number(&reference.root)))
+    reference.position.or(reference.is_in_store.then(|| segment_number(&reference.root)))
 }
 
 /// The label and root of each segment that only a backup target holds. The list of references omits these.
@@ -196,10 +185,7 @@ pub fn segments_in_backups(views: &Views) -> Result<Vec<(String, Cid)>, ViewErro
     for tenant in views.tenants() {
         for (segment, destination) in log_parts(views, &tenant)?.sealed {
             if let Some(Destination::Backup(_)) = destination {
-                roots.push((
-                    format!("/{tenant}/{}-{} (segment)", segment.first, segment.last),
-                    segment.cid,
-                ));
+                roots.push((format!("/{tenant}/{}-{} (segment)", segment.first, segment.last), segment.cid));
             }
         }
     }

@@ -59,9 +59,8 @@ fn key(revision: u64) -> [u8; 8] {
 }
 
 fn revision(key: &[u8]) -> Result<u64, ViewError> {
-    let key: [u8; 8] = key
-        .try_into()
-        .map_err(|_| ViewError::Damaged("invalid settings revision number".into()))?;
+    let key: [u8; 8] =
+        key.try_into().map_err(|_| ViewError::Damaged("invalid settings revision number".into()))?;
     Ok(u64::MAX - u64::from_be_bytes(key))
 }
 
@@ -80,12 +79,7 @@ impl Projection for ConfigFold {
         if *tenant != Tenant::system() {
             return Ok(());
         }
-        let ConfigSet {
-            document,
-            message,
-            revision,
-            via: _,
-        } = set.clone();
+        let ConfigSet { document, message, revision, via: _ } = set.clone();
         let stored = StoredConfig {
             document,
             message,
@@ -121,9 +115,7 @@ impl Config {
 
     /// One document.
     pub fn at(&self, revision: u64) -> Result<Option<ConfigRecord>, ViewError> {
-        let stored = self
-            .snapshot
-            .value::<StoredConfig>(TableId::ConfigRevisions, &key(revision))?;
+        let stored = self.snapshot.value::<StoredConfig>(TableId::ConfigRevisions, &key(revision))?;
         Ok(stored.map(|stored| stored.record(revision)))
     }
 

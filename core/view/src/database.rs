@@ -49,9 +49,7 @@ pub(crate) fn open_file(path: &Path, cache_bytes: usize) -> Result<Database, Vie
 
 /// Opens a database on any storage.
 pub(crate) fn open_on(backend: impl StorageBackend, cache_bytes: usize) -> Result<Database, ViewError> {
-    Ok(Database::builder()
-        .set_cache_size(cache_bytes)
-        .create_with_backend(backend)?)
+    Ok(Database::builder().set_cache_size(cache_bytes).create_with_backend(backend)?)
 }
 
 /// Durably creates all tables in an empty database.
@@ -76,24 +74,14 @@ pub(crate) fn progress(database: Arc<Database>) -> Result<Option<Progress>, View
     if format != Some(true) {
         return Ok(None);
     }
-    let marker = snapshot
-        .get(TableId::Meta, MARKER_KEY, decode_marker)?
-        .unwrap_or_default();
-    Ok(Some(Progress {
-        marker,
-        points: points(&snapshot)?,
-        purged: purge::list(&snapshot)?,
-    }))
+    let marker = snapshot.get(TableId::Meta, MARKER_KEY, decode_marker)?.unwrap_or_default();
+    Ok(Some(Progress { marker, points: points(&snapshot)?, purged: purge::list(&snapshot)? }))
 }
 
 fn decode_marker(bytes: &[u8]) -> Result<Marker, ViewError> {
-    let (index, driver) = bytes
-        .split_first_chunk::<8>()
-        .ok_or_else(|| ViewError::Damaged("the marker is too short".into()))?;
-    Ok(Marker {
-        index: u64::from_be_bytes(*index),
-        driver: Bytes::copy_from_slice(driver),
-    })
+    let (index, driver) =
+        bytes.split_first_chunk::<8>().ok_or_else(|| ViewError::Damaged("the marker is too short".into()))?;
+    Ok(Marker { index: u64::from_be_bytes(*index), driver: Bytes::copy_from_slice(driver) })
 }
 
 pub(crate) fn points(read: &impl Read) -> Result<Points, ViewError> {
@@ -101,9 +89,7 @@ pub(crate) fn points(read: &impl Read) -> Result<Points, ViewError> {
     let mut points = Points::new();
     for row in read.rows(TableId::Points, &[], None)? {
         let row = row?;
-        let tenant = String::from_utf8_lossy(row.key())
-            .parse()
-            .map_err(|e| damaged(format!("{e}")))?;
+        let tenant = String::from_utf8_lossy(row.key()).parse().map_err(|e| damaged(format!("{e}")))?;
         let point = serde_ipld_dagcbor::from_slice(row.bytes()).map_err(|e| damaged(e.to_string()))?;
         points.insert(tenant, point);
     }
@@ -202,11 +188,7 @@ pub(crate) fn fold_log(
         }
         folded(batch.len() as u64);
         batch.clear();
-        if reached.is_some() {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        }
+        if reached.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })
     .map_err(ViewError::log(tenant))?;
     if let Some(error) = failed {

@@ -52,27 +52,18 @@ impl ViewError {
 
     pub(crate) fn log(tenant: &Tenant) -> impl FnOnce(stead_log::SegmentError) -> Self {
         let tenant = tenant.clone();
-        move |source| Self::Log {
-            tenant,
-            source: Box::new(source),
-        }
+        move |source| Self::Log { tenant, source: Box::new(source) }
     }
 
     /// Whether it is an error of the view database, which a rebuild repairs.
     pub(crate) fn is_of_database(&self) -> bool {
-        matches!(
-            self,
-            Self::Rebuilding | Self::Damaged(_) | Self::Database(_) | Self::Stored(_)
-        )
+        matches!(self, Self::Rebuilding | Self::Damaged(_) | Self::Database(_) | Self::Stored(_))
     }
 
     /// Whether the disk is full.
     pub fn is_full(&self) -> bool {
         let full = |error: &io::Error| {
-            matches!(
-                error.kind(),
-                io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-            )
+            matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
         };
         match self {
             Self::Io { source, .. } => full(source),

@@ -143,11 +143,7 @@ impl Keys {
         let mut keys = Vec::new();
         for row in self.snapshot.rows(TableId::Keys, &[], None)? {
             let row = row?;
-            let access_key = row
-                .key()
-                .get(1..)
-                .map(String::from_utf8_lossy)
-                .unwrap_or_default();
+            let access_key = row.key().get(1..).map(String::from_utf8_lossy).unwrap_or_default();
             keys.push(row.value::<StoredKey>()?.record(&access_key));
         }
         keys.sort_by(|a, b| a.access_key.cmp(&b.access_key));

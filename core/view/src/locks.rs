@@ -86,9 +86,7 @@ struct TokenOffset(u64);
 first_version!(TokenOffset, "token offset");
 
 fn token_offset(read: &impl Read) -> Result<u64, ViewError> {
-    Ok(read
-        .value(TableId::Locks, OFFSET_KEY)?
-        .map_or(0, |TokenOffset(offset)| offset))
+    Ok(read.value(TableId::Locks, OFFSET_KEY)?.map_or(0, |TokenOffset(offset)| offset))
 }
 
 /// The log grows by less than one event per microsecond, so the time exceeds every token that lost events had.
@@ -96,11 +94,7 @@ fn token_offset(read: &impl Read) -> Result<u64, ViewError> {
 fn raise_tokens(tables: &mut Tables<'_>, event: &Event) -> Result<(), ViewError> {
     const STEP: u64 = 1 << 40;
     let (offset, now) = (token_offset(tables)?, event.at.as_micros().max(0) as u64);
-    let raised = if now > offset.max(STEP) {
-        now
-    } else {
-        offset + STEP
-    };
+    let raised = if now > offset.max(STEP) { now } else { offset + STEP };
     tables.set(TableId::Locks, OFFSET_KEY, &TokenOffset(raised))
 }
 
@@ -184,10 +178,6 @@ impl Locks {
 
     /// How many locks are held, counted up to `most`.
     pub fn count(&self, most: usize) -> Result<usize, ViewError> {
-        Ok(self
-            .snapshot
-            .rows(TableId::Locks, &[], Some(OFFSET_KEY))?
-            .take(most)
-            .count())
+        Ok(self.snapshot.rows(TableId::Locks, &[], Some(OFFSET_KEY))?.take(most).count())
     }
 }

@@ -77,15 +77,11 @@ impl Projections {
         event: &Event,
     ) -> Result<(), ViewError> {
         self.select(tables, tenant)?;
-        self.0
-            .iter_mut()
-            .try_for_each(|projection| projection.apply(tables, tenant, event))
+        self.0.iter_mut().try_for_each(|projection| projection.apply(tables, tenant, event))
     }
 
     pub(crate) fn finish(&mut self, tables: &mut Tables<'_>) -> Result<(), ViewError> {
-        self.0
-            .iter_mut()
-            .try_for_each(|projection| projection.flush(tables))
+        self.0.iter_mut().try_for_each(|projection| projection.flush(tables))
     }
 }
 
@@ -106,20 +102,12 @@ mod tests {
             (published::PublishedFold::NAME, published::PublishedFold::TABLES),
         ] {
             for table in tables {
-                assert!(
-                    table.name().starts_with(&format!("{name}.")),
-                    "{} is not of {name}",
-                    table.name()
-                );
+                assert!(table.name().starts_with(&format!("{name}.")), "{} is not of {name}", table.name());
                 owned.push(*table);
             }
         }
         owned.sort();
-        let projected: Vec<TableId> = TableId::ALL
-            .iter()
-            .copied()
-            .filter(|t| t.is_projected())
-            .collect();
+        let projected: Vec<TableId> = TableId::ALL.iter().copied().filter(|t| t.is_projected()).collect();
         assert_eq!(owned, projected);
     }
 }

@@ -49,9 +49,7 @@ impl Projection for SegmentsFold {
 
 /// Whether a tenant's segment is sealed.
 pub(crate) fn is_sealed(read: &impl Read, tenant: &Tenant, first: Position) -> Result<bool, ViewError> {
-    Ok(read
-        .get(TableId::Sealed, &row_key(tenant, first), |_| Ok(()))?
-        .is_some())
+    Ok(read.get(TableId::Sealed, &row_key(tenant, first), |_| Ok(()))?.is_some())
 }
 
 /// The sealed segments at one moment.

@@ -31,10 +31,7 @@ struct Live {
 
 impl Live {
     fn new(database: Database) -> Self {
-        Self {
-            latest: None,
-            database: Arc::new(database),
-        }
+        Self { latest: None, database: Arc::new(database) }
     }
 }
 
@@ -116,10 +113,7 @@ impl Shared {
 
     /// Puts the database that [`Self::close`] took back in service.
     pub(crate) fn resume(&self, database: Arc<Database>) {
-        *self.live.write() = Some(Live {
-            latest: None,
-            database,
-        });
+        *self.live.write() = Some(Live { latest: None, database });
     }
 
     /// Puts a good database in place.

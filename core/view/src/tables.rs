@@ -84,10 +84,7 @@ impl From<TableId> for AnyTable {
 
 impl AnyTable {
     pub(crate) fn all() -> impl Iterator<Item = Self> {
-        TableId::ALL
-            .iter()
-            .map(|id| Self::from(*id))
-            .chain([Self::Modules, Self::Tenants])
+        TableId::ALL.iter().map(|id| Self::from(*id)).chain([Self::Modules, Self::Tenants])
     }
 
     pub(crate) fn name(self) -> &'static str {
@@ -185,11 +182,7 @@ impl<'a> Iterator for Rows<'a> {
 
     fn next(&mut self) -> Option<Self::Item> {
         Some(match self.range.as_mut()?.next()? {
-            Ok((key, value)) => Ok(Row {
-                key,
-                value,
-                skip: self.skip,
-            }),
+            Ok((key, value)) => Ok(Row { key, value, skip: self.skip }),
             Err(error) => Err(note(self.shared.as_ref(), error)),
         })
     }

@@ -34,25 +34,17 @@ impl Projection for TimesFold {
         if event.seq % STEP != 1 {
             return Ok(());
         }
-        tables.put(
-            TableId::Times,
-            &row_key(tenant, event.seq),
-            &event.at.as_micros().to_be_bytes(),
-        )
+        tables.put(TableId::Times, &row_key(tenant, event.seq), &event.at.as_micros().to_be_bytes())
     }
 }
 
 fn row_time(read: &impl Read, tenant: &Tenant, row: u64) -> Result<Timestamp, ViewError> {
     let key = row_key(tenant, row * STEP + 1);
     let micros = read.get(TableId::Times, &key, |bytes| {
-        let bytes = bytes
-            .try_into()
-            .map_err(|_| ViewError::Damaged("a row of times.sparse".into()))?;
+        let bytes = bytes.try_into().map_err(|_| ViewError::Damaged("a row of times.sparse".into()))?;
         Ok(i64::from_be_bytes(bytes))
     })?;
-    micros
-        .map(Timestamp::from_micros)
-        .ok_or_else(|| ViewError::Damaged("times.sparse has a gap".into()))
+    micros.map(Timestamp::from_micros).ok_or_else(|| ViewError::Damaged("times.sparse has a gap".into()))
 }
 
 /// Reads the lines at `first..=last` that this node has.
@@ -63,9 +55,7 @@ fn lines(tail: &Tail, tenant: &Tenant, first: Position, last: Position) -> Resul
         let page = archive::read_kept(tail, tenant, next, (last - next + 1) as usize)
             .map_err(ViewError::log(tenant))?;
         let Some(end) = page.last() else {
-            return Err(ViewError::Diverged(format!(
-                "the log of {tenant} has no position {next}"
-            )));
+            return Err(ViewError::Diverged(format!("the log of {tenant} has no position {next}")));
         };
         next = end.seq + 1;
         lines.extend(page.into_iter().filter(|line| line.seq <= last));

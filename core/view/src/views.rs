@@ -44,20 +44,13 @@ pub struct Views {
 
 impl Views {
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        Self {
-            shared,
-            remembered: Arc::default(),
-            tenant: None,
-        }
+        Self { shared, remembered: Arc::default(), tenant: None }
     }
 
     /// The same views, with the buckets of another tenant.
     #[must_use]
     pub fn of(&self, tenant: &Tenant) -> Self {
-        Self {
-            tenant: crate::tables::scope(tenant).cloned(),
-            ..self.clone()
-        }
+        Self { tenant: crate::tables::scope(tenant).cloned(), ..self.clone() }
     }
 
     /// Opens the views of a stopped node's directory without changing it. Events that they lack, and the state of
@@ -78,9 +71,7 @@ impl Views {
                 }
                 let database = Arc::new(database);
                 let current = matches!(modules.need_rebuild(database.clone()), Ok(false));
-                Arc::into_inner(database)
-                    .filter(|_| current)
-                    .zip(Some(folded.points))
+                Arc::into_inner(database).filter(|_| current).zip(Some(folded.points))
             }
             other => {
                 if let Err(error) = other {
@@ -97,10 +88,7 @@ impl Views {
             .tenants()
             .into_iter()
             .map(|tenant| {
-                let point = LogPoint {
-                    head: tail.head(&tenant),
-                    ..LogPoint::default()
-                };
+                let point = LogPoint { head: tail.head(&tenant), ..LogPoint::default() };
                 (tenant, point)
             })
             .collect();
@@ -179,11 +167,7 @@ impl Views {
 
     /// A consistent snapshot of buckets and objects.
     pub fn names(&self) -> Result<Names, ViewError> {
-        Ok(Names::new(
-            self.snapshot()?,
-            self.shared.tail.clone(),
-            self.shared.modules.clone(),
-        ))
+        Ok(Names::new(self.snapshot()?, self.shared.tail.clone(), self.shared.modules.clone()))
     }
 
     /// A snapshot of one tenant's tables of a module. Fails unless this node has folded all their events.
@@ -203,30 +187,22 @@ impl Views {
 
     /// A snapshot of the access keys.
     pub fn keys(&self) -> Result<Keys, ViewError> {
-        Ok(Keys {
-            snapshot: self.snapshot()?,
-        })
+        Ok(Keys { snapshot: self.snapshot()? })
     }
 
     /// A snapshot of the shared settings.
     pub fn config(&self) -> Result<Config, ViewError> {
-        Ok(Config {
-            snapshot: self.snapshot()?,
-        })
+        Ok(Config { snapshot: self.snapshot()? })
     }
 
     /// A snapshot of the locks.
     pub fn locks(&self) -> Result<Locks, ViewError> {
-        Ok(Locks {
-            snapshot: self.snapshot()?,
-        })
+        Ok(Locks { snapshot: self.snapshot()? })
     }
 
     /// A snapshot of the IPFS publications.
     pub fn published(&self) -> Result<Published, ViewError> {
-        Ok(Published {
-            snapshot: self.snapshot()?,
-        })
+        Ok(Published { snapshot: self.snapshot()? })
     }
 
     /// Whether a tenant's log was removed.
@@ -241,9 +217,7 @@ impl Views {
 
     /// A snapshot of the sealed segments.
     pub fn segments(&self) -> Result<Segments, ViewError> {
-        Ok(Segments {
-            snapshot: self.snapshot()?,
-        })
+        Ok(Segments { snapshot: self.snapshot()? })
     }
 
     /// The hexadecimal SHA-256 of each table. Nodes with the same log have the same hashes.
@@ -301,19 +275,14 @@ pub fn rebuild_offline(
 ) -> Result<RebuildReport, ViewError> {
     let paths = Paths::of(data);
     let missing = || {
-        let what = format!(
-            "{}: there are no views and no record of a checkpoint",
-            data.display()
-        );
+        let what = format!("{}: there are no views and no record of a checkpoint", data.display());
         ViewError::Diverged(what)
     };
     let old = match paths.database.exists() {
-        true => database::open_file(&paths.database, OFFLINE_CACHE)
-            .map(Arc::new)
-            .and_then(|database| {
-                let progress = database::progress(database.clone())?;
-                Ok(progress.map(|progress| (database, progress)))
-            }),
+        true => database::open_file(&paths.database, OFFLINE_CACHE).map(Arc::new).and_then(|database| {
+            let progress = database::progress(database.clone())?;
+            Ok(progress.map(|progress| (database, progress)))
+        }),
         false => Ok(None),
     };
     let old = match old {

@@ -88,8 +88,7 @@ pub fn routes() -> Vec<Endpoint> {
 
 pub fn time(text: Option<&str>) -> Result<Option<Timestamp>, Error> {
     let invalid = |text| Error::invalid(format!("{text:?} is not a time such as 2026-11-20T09:00:00Z"));
-    text.map(|text| text.parse().map_err(|_| invalid(text)))
-        .transpose()
+    text.map(|text| text.parse().map_err(|_| invalid(text))).transpose()
 }
 
 pub async fn connect(
@@ -135,9 +134,7 @@ async fn configure(
     if request.history_secs.or(request.history_max_bytes).is_none() {
         return Err(Error::invalid("give `history_secs` or `history_max_bytes`"));
     }
-    databases
-        .limit_history(&caller, &name, request.history_secs, request.history_max_bytes)
-        .await?;
+    databases.limit_history(&caller, &name, request.history_secs, request.history_max_bytes).await?;
     databases.show(&caller, &name).await.map(Json)
 }
 
@@ -150,10 +147,7 @@ async fn recover(
     if let Some(tenant) = &request.tenant
         && caller.identity.tenant().is_none_or(|own| own.as_str() != tenant)
     {
-        return databases
-            .recover_for_tenant(&caller, tenant, &name, request.force)
-            .await
-            .map(Json);
+        return databases.recover_for_tenant(&caller, tenant, &name, request.force).await.map(Json);
     }
     databases.recover_journal(&caller, &name, request.force).await?;
     databases.show(&caller, &name).await.map(Json)
@@ -165,10 +159,8 @@ async fn rewind(
     Path(name): Name,
     JsonBody(request): JsonBody<RewindDatabase>,
 ) -> Result<Json<DatabaseRewound>, Error> {
-    let undo_at = databases
-        .rewind(&caller, &name, time(Some(&request.at))?.unwrap_or_default())
-        .await?
-        .to_string();
+    let undo_at =
+        databases.rewind(&caller, &name, time(Some(&request.at))?.unwrap_or_default()).await?.to_string();
     Ok(Json(DatabaseRewound { undo_at }))
 }
 
@@ -177,8 +169,5 @@ async fn remove(
     caller: Caller,
     Path(name): Name,
 ) -> Result<StatusCode, Error> {
-    databases
-        .delete(&caller, &name)
-        .await
-        .map(|()| StatusCode::NO_CONTENT)
+    databases.delete(&caller, &name).await.map(|()| StatusCode::NO_CONTENT)
 }

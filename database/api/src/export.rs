@@ -33,13 +33,9 @@ pub async fn file(
     Path(name): Name,
     Query(query): Query<FileQuery>,
 ) -> Result<Response, Error> {
-    let (size, content) = databases
-        .export(&caller, &name, time(query.at.as_deref())?)
-        .await?;
-    let headers = [
-        ("content-type", "application/vnd.sqlite3".to_owned()),
-        ("content-length", size.to_string()),
-    ];
+    let (size, content) = databases.export(&caller, &name, time(query.at.as_deref())?).await?;
+    let headers =
+        [("content-type", "application/vnd.sqlite3".to_owned()), ("content-length", size.to_string())];
     Ok((headers, Body::from_stream(content)).into_response())
 }
 
@@ -87,18 +83,10 @@ pub async fn rows(
 ) -> Result<Response, Error> {
     let mut session = connect(&databases, caller, &name, query.at.as_deref()).await?;
     session.set_timeout(Duration::MAX);
-    let (chunk, mut header) = (
-        session
-            .execute(&format!("SELECT * FROM {}", quote(&table)), Vec::new())
-            .await?,
-        String::new(),
-    );
+    let (chunk, mut header) =
+        (session.execute(&format!("SELECT * FROM {}", quote(&table)), Vec::new()).await?, String::new());
     if query.format == Format::Csv {
-        let names: Vec<_> = chunk
-            .columns
-            .iter()
-            .map(|column| Value::Text(column.name.clone()))
-            .collect();
+        let names: Vec<_> = chunk.columns.iter().map(|column| Value::Text(column.name.clone())).collect();
         csv_line(&mut header, &names, query.raw);
     }
     let content = stream::try_unfold(
@@ -109,15 +97,8 @@ pub async fn rows(
                 None if chunk.more => session.fetch(&mut chunk).await?,
                 None => return Ok::<_, Error>(None),
             }
-            Ok(Some((
-                render(&chunk, &query, header.unwrap_or_default()),
-                (session, chunk, query, None),
-            )))
+            Ok(Some((render(&chunk, &query, header.unwrap_or_default()), (session, chunk, query, None))))
         },
     );
-    Ok((
-        [("content-type", "application/octet-stream")],
-        Body::from_stream(content),
-    )
-        .into_response())
+    Ok(([("content-type", "application/octet-stream")], Body::from_stream(content)).into_response())
 }

@@ -56,10 +56,7 @@ async fn receive<T>(
     let mut content = Box::pin(body::stream(content).fuse());
     let receive = async {
         let (allowed, signed) = (allowed?, body::signed_hash(headers).map_err(Failure::from)?);
-        let (mut file, mut hash) = (
-            tokio::fs::File::from_std(databases.temporary_file()?),
-            Sha256::new(),
-        );
+        let (mut file, mut hash) = (tokio::fs::File::from_std(databases.temporary_file()?), Sha256::new());
         while let Some(chunk) = content.next().await {
             let chunk = chunk.map_err(|error| Error::invalid(error.to_string()))?;
             databases.require_space(chunk.len())?;
@@ -84,13 +81,8 @@ pub async fn file(
     headers: HeaderMap,
     content: Body,
 ) -> Result<Json<Info>, Error> {
-    let ((), file) = receive(
-        &databases,
-        databases.check_new(&caller, &name).await,
-        &headers,
-        content,
-    )
-    .await?;
+    let ((), file) =
+        receive(&databases, databases.check_new(&caller, &name).await, &headers, content).await?;
     databases.import(&caller, &name, file).await?;
     databases.show(&caller, &name).await.map(Json)
 }
@@ -101,18 +93,16 @@ const TARGETS: &str = "SELECT name, type, [notnull], pk > 0, hidden > 1 FROM pra
 /// Finds a column in the rows of [`TARGETS`].
 fn target(rows: &[Vec<Value>], table: &str, name: &str) -> Result<Target, Error> {
     let found = rows.iter().find_map(|row| match &row[..] {
-        [
-            Value::Text(known),
-            Value::Text(declared),
-            not_null,
-            is_key,
-            generated,
-        ] if known.eq_ignore_ascii_case(name) => Some(Target {
-            declared: Declared::of_column(declared),
-            not_null: *not_null != Value::Integer(0),
-            is_key: *is_key != Value::Integer(0),
-            generated: *generated != Value::Integer(0),
-        }),
+        [Value::Text(known), Value::Text(declared), not_null, is_key, generated]
+            if known.eq_ignore_ascii_case(name) =>
+        {
+            Some(Target {
+                declared: Declared::of_column(declared),
+                not_null: *not_null != Value::Integer(0),
+                is_key: *is_key != Value::Integer(0),
+                generated: *generated != Value::Integer(0),
+            })
+        }
         _ => None,
     });
     found.ok_or_else(|| Error::new("42703", format!("table {table} has no column {name:?}")))
@@ -144,24 +134,15 @@ impl Procedure for Insert {
 
     fn run(&self, db: &Context<'_>) -> Result<(), Error> {
         let columns = db.query(TARGETS, &[Value::Text(self.table.clone())])?.rows;
-        let targets = self
-            .columns
-            .iter()
-            .map(|name| target(&columns, &self.table, name));
+        let targets = self.columns.iter().map(|name| target(&columns, &self.table, name));
         let targets = targets.collect::<Result<Vec<_>, _>>()?;
         let is_stored = |(column, _): &&(usize, Value)| !targets[*column].generated;
         // Consecutive rows with the same columns share a statement.
         for rows in self.rows.chunk_by(|(_, a), (_, b)| {
-            a.iter()
-                .map(|(column, _)| column)
-                .eq(b.iter().map(|(column, _)| column))
+            a.iter().map(|(column, _)| column).eq(b.iter().map(|(column, _)| column))
         }) {
-            let names: Vec<_> = rows[0]
-                .1
-                .iter()
-                .filter(is_stored)
-                .map(|(column, _)| quote(&self.columns[*column]))
-                .collect();
+            let names: Vec<_> =
+                rows[0].1.iter().filter(is_stored).map(|(column, _)| quote(&self.columns[*column])).collect();
             let values = match names.len() {
                 0 => "DEFAULT VALUES".to_owned(),
                 count => format!("({}) VALUES ({})", names.join(","), vec!["?"; count].join(",")),
@@ -172,17 +153,11 @@ impl Procedure for Insert {
                     let stored = targets[*column].store(value, self.format);
                     stored.map_err(|cause| in_column(*line, &self.columns[*column], cause))
                 };
-                let values: Vec<_> = values
-                    .iter()
-                    .filter(is_stored)
-                    .map(convert)
-                    .collect::<Result<_, _>>()?;
+                let values: Vec<_> =
+                    values.iter().filter(is_stored).map(convert).collect::<Result<_, _>>()?;
                 let error = insert.execute(params_from_iter(values)).err().map(Error::from);
                 if let Some(error) = error {
-                    return Err(Error {
-                        message: at_line(*line, &error.message).message,
-                        ..error
-                    });
+                    return Err(Error { message: at_line(*line, &error.message).message, ..error });
                 }
             }
         }
@@ -213,10 +188,7 @@ async fn prepare(
     survey: &Survey,
     format: Format,
 ) -> Result<(Vec<Rule>, ImportedRows), Error> {
-    let existing = session
-        .execute(TARGETS, vec![Value::Text(table.to_owned())])
-        .await?
-        .rows;
+    let existing = session.execute(TARGETS, vec![Value::Text(table.to_owned())]).await?.rows;
     let (mut rules, mut notes, created) = (Vec::new(), Vec::new(), existing.is_empty());
     for (column, name) in survey.columns.iter().enumerate() {
         let renamed = survey.renamed.get(&column);
@@ -227,12 +199,7 @@ async fn prepare(
         })?;
         let (rule, remarks) = Rule::choose(survey, column, target.as_ref(), format);
         rules.push(rule);
-        notes.extend(
-            renamed
-                .into_iter()
-                .chain(&remarks)
-                .map(|remark| format!("column {name:?}: {remark}")),
-        );
+        notes.extend(renamed.into_iter().chain(&remarks).map(|remark| format!("column {name:?}: {remark}")));
     }
     if created {
         if rules.is_empty() {
@@ -243,14 +210,7 @@ async fn prepare(
         let create = format!("CREATE TABLE {} ({})", quote(table), definitions.join(", "));
         session.execute(&create, Vec::new()).await?;
     }
-    Ok((
-        rules,
-        ImportedRows {
-            rows: 0,
-            created,
-            notes,
-        },
-    ))
+    Ok((rules, ImportedRows { rows: 0, created, notes }))
 }
 
 async fn load(
@@ -292,10 +252,8 @@ pub async fn rows(
     headers: HeaderMap,
     content: Body,
 ) -> Result<Json<ImportedRows>, Error> {
-    let session = databases
-        .connect(caller, &name)
-        .await
-        .and_then(|session| session.authorize(true).map(|()| session));
+    let session =
+        databases.connect(caller, &name).await.and_then(|session| session.authorize(true).map(|()| session));
     let (session, upload) = receive(&databases, session, &headers, content).await?;
     load(session, table, upload, query).await.map(Json)
 }

@@ -27,10 +27,7 @@ impl Module for DatabasesModule {
                 "db recover --force",
                 "This discards the transactions of {name} whose journal is lost.",
             ))
-            .declare(stead_module::accounts::PolicyActions(&[
-                "databases:Read",
-                "databases:Write",
-            ]))
+            .declare(stead_module::accounts::PolicyActions(&["databases:Read", "databases:Write"]))
             .declare(procedure::<import::Insert>())
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))
             .declare(ConsolePage {

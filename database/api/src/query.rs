@@ -76,18 +76,13 @@ pub struct Transactions {
 
 impl Transactions {
     pub fn new(host: &Host) -> Self {
-        Self {
-            open: Mutex::default(),
-            rng: host.context().rng.clone(),
-        }
+        Self { open: Mutex::default(), rng: host.context().rng.clone() }
     }
 
     fn keep(&self, key: [String; 3], session: Session) {
         let mut open = self.open.lock();
         let newest = open.values().map(|(rank, _)| *rank).max();
-        let oldest = open
-            .values()
-            .min_by_key(|(rank, session)| (session.status() != Status::Idle, *rank));
+        let oldest = open.values().min_by_key(|(rank, session)| (session.status() != Status::Idle, *rank));
         let oldest = oldest.map(|(rank, _)| *rank);
         if open.len() >= MAX_TRANSACTIONS {
             open.retain(|_, (rank, _)| Some(*rank) != oldest);
@@ -104,27 +99,13 @@ async fn execute(
 ) -> Result<SqlResult, Error> {
     let mut chunk = session.execute(sql, parameters).await?;
     let columns = chunk.columns.iter().map(|column| column.name.clone()).collect();
-    let mut result = SqlResult {
-        columns,
-        rows: Vec::new(),
-        changes: chunk.changes,
-    };
+    let mut result = SqlResult { columns, rows: Vec::new(), changes: chunk.changes };
     loop {
-        let too_large = || {
-            Error::new(
-                "54000",
-                "the results exceed 16 MiB; add a LIMIT, or use `stead db export`",
-            )
-        };
-        *budget = budget
-            .checked_sub(chunk.rows.iter().flatten().map(Value::size).sum())
-            .ok_or_else(too_large)?;
-        result.rows.extend(
-            chunk
-                .rows
-                .iter()
-                .map(|row| row.iter().map(Value::to_json).collect()),
-        );
+        let too_large =
+            || Error::new("54000", "the results exceed 16 MiB; add a LIMIT, or use `stead db export`");
+        *budget =
+            budget.checked_sub(chunk.rows.iter().flatten().map(Value::size).sum()).ok_or_else(too_large)?;
+        result.rows.extend(chunk.rows.iter().map(|row| row.iter().map(Value::to_json).collect()));
         if !chunk.more {
             return Ok(result);
         }
@@ -143,17 +124,12 @@ async fn execute_script(
     }
     let keywords: Vec<_> = statements.iter().map(|sql| keyword(sql)).collect();
     let has = |wanted: &[&str]| keywords.iter().any(|keyword| wanted.contains(&keyword.as_str()));
-    let reads = keywords
-        .iter()
-        .all(|keyword| ["SELECT", "VALUES", "EXPLAIN", "PRAGMA"].contains(&keyword.as_str()));
+    let reads =
+        keywords.iter().all(|keyword| ["SELECT", "VALUES", "EXPLAIN", "PRAGMA"].contains(&keyword.as_str()));
     let wrap = !(request.interactive || has(&["BEGIN", "VACUUM"]) || reads && statements.len() < 2);
     if wrap {
         let immediate = !reads && keywords != ["WITH"] && session.authorize(true).is_ok();
-        let begin = if immediate {
-            "BEGIN IMMEDIATE"
-        } else {
-            "BEGIN DEFERRED"
-        };
+        let begin = if immediate { "BEGIN IMMEDIATE" } else { "BEGIN DEFERRED" };
         session.execute(begin, Vec::new()).await?;
     }
     for (sql, number) in statements.iter().zip(1..) {
@@ -165,18 +141,14 @@ async fn execute_script(
         };
         results.push(result.map_err(|error| match statements.len() {
             1 => error,
-            _ => Error {
-                message: format!("statement {number}: {}", error.message),
-                ..error
-            },
+            _ => Error { message: format!("statement {number}: {}", error.message), ..error },
         })?);
     }
     match session.status() {
         Status::Open if wrap => session.execute("COMMIT", Vec::new()).await.map(drop),
-        Status::Open if !request.interactive => Err(Error::new(
-            "25001",
-            "the script has no COMMIT, so its transaction was rolled back",
-        )),
+        Status::Open if !request.interactive => {
+            Err(Error::new("25001", "the script has no COMMIT, so its transaction was rolled back"))
+        }
         _ => Ok(()),
     }
 }
@@ -188,10 +160,7 @@ pub async fn run(
     Path(name): Name,
     JsonBody(request): JsonBody<SqlRequest>,
 ) -> Result<Json<SqlResponse>, Error> {
-    let id = request
-        .transaction
-        .clone()
-        .unwrap_or_else(|| hex::encode(transactions.rng.bytes::<16>()));
+    let id = request.transaction.clone().unwrap_or_else(|| hex::encode(transactions.rng.bytes::<16>()));
     let key = [id.clone(), caller.identity.access_key.clone(), name.clone()];
     let mut session = match request.transaction {
         None => connect(&databases, caller, &name, request.at.as_deref()).await?,
@@ -212,13 +181,8 @@ pub async fn run(
     if let Some(seconds) = request.timeout_secs {
         session.set_timeout(Duration::from_secs(seconds));
     }
-    let mut response = SqlResponse {
-        results: Vec::new(),
-        transaction: None,
-        session: None,
-        error: None,
-        sqlstate: None,
-    };
+    let mut response =
+        SqlResponse { results: Vec::new(), transaction: None, session: None, error: None, sqlstate: None };
     let result = execute_script(&mut session, &request, &mut response.results).await;
     if !request.interactive {
         return result.map(|()| Json(response));

@@ -82,8 +82,7 @@ pub struct TableFile {
 /// Whether a spreadsheet would run the text as a formula, after dropping its leading apostrophes. An export adds one
 /// apostrophe to such text, and an import removes one.
 pub fn is_formula(text: &str) -> bool {
-    text.trim_start_matches('\'')
-        .starts_with(['=', '+', '-', '@', '\t', '\r'])
+    text.trim_start_matches('\'').starts_with(['=', '+', '-', '@', '\t', '\r'])
 }
 
 /// The members of a JSON object, in order.
@@ -133,11 +132,8 @@ pub fn at_line(line: u64, message: impl std::fmt::Display) -> Error {
 /// A CSV file may be in UTF-8, in UTF-16 with a byte order mark, or in Windows-1252.
 fn decode(mut file: File, format: Format) -> std::io::Result<Box<dyn Read + Send>> {
     file.rewind()?;
-    let (mut buffer, mut valid, mut decoder) = (
-        vec![0; SAMPLE_BYTES],
-        format == Format::Jsonl,
-        encoding_rs::UTF_8.new_decoder(),
-    );
+    let (mut buffer, mut valid, mut decoder) =
+        (vec![0; SAMPLE_BYTES], format == Format::Jsonl, encoding_rs::UTF_8.new_decoder());
     let mut text = vec![0; 4 * SAMPLE_BYTES];
     while !valid {
         let length = file.read(&mut buffer)?;
@@ -152,12 +148,7 @@ fn decode(mut file: File, format: Format) -> std::io::Result<Box<dyn Read + Send
     let encoding = Some(encoding_rs::WINDOWS_1252).filter(|_| !valid);
     let mut builder = encoding_rs_io::DecodeReaderBytesBuilder::new();
     Ok(Box::new(
-        builder
-            .encoding(encoding)
-            .bom_override(true)
-            .utf8_passthru(true)
-            .strip_bom(true)
-            .build(file),
+        builder.encoding(encoding).bom_override(true).utf8_passthru(true).strip_bom(true).build(file),
     ))
 }
 
@@ -173,23 +164,13 @@ fn separator(sample: &[u8]) -> u8 {
             None => {}
         }
     }
-    counts
-        .into_iter()
-        .max_by_key(|(count, _)| *count)
-        .map_or(b',', |(_, separator)| separator)
+    counts.into_iter().max_by_key(|(count, _)| *count).map_or(b',', |(_, separator)| separator)
 }
 
 /// Whether a space follows each separator of the first line, as in `item, amount`.
 fn has_padded_header(sample: &[u8], delimiter: u8) -> bool {
-    let header = sample
-        .trim_ascii_start()
-        .split(|byte| b"\r\n".contains(byte))
-        .next();
-    let mut names = header
-        .unwrap_or_default()
-        .split(|byte| *byte == delimiter)
-        .skip(1)
-        .peekable();
+    let header = sample.trim_ascii_start().split(|byte| b"\r\n".contains(byte)).next();
+    let mut names = header.unwrap_or_default().split(|byte| *byte == delimiter).skip(1).peekable();
     names.peek().is_some() && names.all(|name| name.starts_with(b" "))
 }
 
@@ -206,14 +187,10 @@ impl TableFile {
             (Arc::<AtomicUsize>::default(), decode(file, format)?, Vec::new());
         text.by_ref().take(SAMPLE_BYTES as u64).read_to_end(&mut sample)?;
         if sample.contains(&0) {
-            return Err(Error::invalid(
-                "the file is not text; save it as CSV or JSON Lines in UTF-8",
-            ));
+            return Err(Error::invalid("the file is not text; save it as CSV or JSON Lines in UTF-8"));
         }
         if format == Format::Csv && sample.starts_with(b"{\"") {
-            return Err(Error::invalid(
-                "the file looks like JSON Lines, not CSV; use the format jsonl",
-            ));
+            return Err(Error::invalid("the file looks like JSON Lines, not CSV; use the format jsonl"));
         }
         let (delimiter, skipped) = match sample[..] {
             _ if format == Format::Jsonl => (b',', 0),
@@ -257,9 +234,7 @@ impl TableFile {
     }
 
     fn read_header(&mut self) -> Result<(), Error> {
-        let (line, header) = self
-            .next_record()?
-            .ok_or_else(|| Error::invalid("the file is empty"))?;
+        let (line, header) = self.next_record()?.ok_or_else(|| Error::invalid("the file is empty"))?;
         self.named_fields = used_fields(&header);
         // One name followed by several empty fields is a title, so rows must not add columns to it.
         let is_title = self.named_fields <= 1 && header.len() > 2;
@@ -280,16 +255,8 @@ impl TableFile {
         }
         let position = index + 1;
         let (stem, mut number, reason) = match name {
-            "" => (
-                "column",
-                position,
-                format!("field {position} of the header has no name"),
-            ),
-            _ => (
-                name,
-                2,
-                format!("two columns are named {name:?}, and this is field {position}"),
-            ),
+            "" => ("column", position, format!("field {position} of the header has no name")),
+            _ => (name, 2, format!("two columns are named {name:?}, and this is field {position}")),
         };
         while !self.taken.insert(format!("{stem}_{number}").to_ascii_lowercase()) {
             number += 1;
@@ -300,11 +267,7 @@ impl TableFile {
     }
 
     fn column(&mut self, line: u64, name: &str) -> Result<usize, Error> {
-        match self
-            .columns
-            .iter()
-            .position(|known| known.eq_ignore_ascii_case(name))
-        {
+        match self.columns.iter().position(|known| known.eq_ignore_ascii_case(name)) {
             Some(index) => Ok(index),
             None if name.is_empty() => Err(at_line(line, "a column has no name")),
             None if self.columns.len() == MAX_COLUMNS => {
@@ -325,9 +288,7 @@ impl TableFile {
         loop {
             self.row_bytes.store(0, Ordering::Relaxed);
             let after = reader.position().line();
-            let found = reader
-                .read_record(&mut record)
-                .map_err(|error| csv_error(after, &error))?;
+            let found = reader.read_record(&mut record).map_err(|error| csv_error(after, &error))?;
             // The reader stops after the LF that ends a record, but before the LF of a CRLF.
             let newlines = record.as_slice().matches('\n').count() as u64 + u64::from(!self.crlf);
             let line = reader.position().line().saturating_sub(newlines).max(after);
@@ -354,10 +315,7 @@ impl TableFile {
             }
             let wanted = self.columns.len();
             if fields.len() < self.named_fields || used > wanted {
-                return Err(at_line(
-                    line,
-                    format_args!("expected {wanted} fields, found {}", fields.len()),
-                ));
+                return Err(at_line(line, format_args!("expected {wanted} fields, found {}", fields.len())));
             }
             fields.truncate(wanted);
             let value = |field: String| match field.strip_prefix('\'') {
@@ -372,11 +330,7 @@ impl TableFile {
             self.row_bytes.store(0, Ordering::Relaxed);
             self.line += 1;
             text.clear();
-            if reader
-                .read_line(&mut text)
-                .map_err(|error| at_line(self.line, error))?
-                == 0
-            {
+            if reader.read_line(&mut text).map_err(|error| at_line(self.line, error))? == 0 {
                 return Ok(None);
             }
         }
@@ -392,9 +346,8 @@ impl TableFile {
             )
         };
         let mut parser = serde_json::Deserializer::from_str(&text);
-        let members = parser
-            .deserialize_map(Members(Vec::new()))
-            .and_then(|members| parser.end().map(|()| members));
+        let members =
+            parser.deserialize_map(Members(Vec::new())).and_then(|members| parser.end().map(|()| members));
         let mut values = Vec::new();
         for (name, json) in members.map_err(invalid)?.0 {
             let column = self.column(line, &name)?;

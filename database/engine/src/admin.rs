@@ -50,8 +50,7 @@ pub struct Info {
 impl Databases {
     /// See [`Info::size_bytes`].
     pub(crate) fn size_bytes(&self, database: &Database) -> u64 {
-        self.primary(database.id)
-            .map_or(database.image.size, |primary| primary.head().snapshot.size)
+        self.primary(database.id).map_or(database.image.size, |primary| primary.head().snapshot.size)
     }
 
     fn info(&self, name: &str, database: &Database) -> Result<Info, Error> {
@@ -65,15 +64,9 @@ impl Databases {
             created: database.created,
             size_bytes: self.size_bytes(database),
             history_secs: database.history_secs,
-            oldest: checkpoints
-                .first()
-                .map_or(database.created, |checkpoint| checkpoint.time),
+            oldest: checkpoints.first().map_or(database.created, |checkpoint| checkpoint.time),
             node: journal.map(|journal| label(&journal.writer)),
-            journal_replicas: journal
-                .iter()
-                .flat_map(|journal| &journal.replicas)
-                .map(label)
-                .collect(),
+            journal_replicas: journal.iter().flat_map(|journal| &journal.replicas).map(label).collect(),
             history_bytes: retention::used_bytes(&checkpoints),
             history_max_bytes: retention::budget(database, &checkpoints),
         })
@@ -97,9 +90,7 @@ impl Databases {
     /// Describes the databases that the caller may read, without `system`.
     pub async fn list(&self, caller: &Caller) -> Result<Vec<Info>, Error> {
         let all = self.readable(caller).await?;
-        all.iter()
-            .map(|(name, database)| self.info(name, database))
-            .collect()
+        all.iter().map(|(name, database)| self.info(name, database)).collect()
     }
 
     /// Describes one database.
@@ -123,10 +114,7 @@ impl Databases {
         self.authorize(caller, name, true)?;
         match caller.identity.may_administer() {
             true => Ok(()),
-            false => Err(Error::new(
-                "42501",
-                "a scoped key cannot create, configure or delete databases",
-            )),
+            false => Err(Error::new("42501", "a scoped key cannot create, configure or delete databases")),
         }
     }
 
@@ -146,29 +134,17 @@ impl Databases {
         let is_default =
             name == METRICS || name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '-') == "redis";
         if is_default && !Permission::CreateForTenant.allows(&caller.identity) {
-            return Err(Error::new(
-                "42501",
-                format!("only the administrator may create database {name}"),
-            ));
+            return Err(Error::new("42501", format!("only the administrator may create database {name}")));
         }
         if name == SYSTEM
             || self.is_managed(name).await?
-            || self
-                .host
-                .state()
-                .read(&self.system)
-                .await?
-                .get(&DATABASES, name)?
-                .is_some()
+            || self.host.state().read(&self.system).await?.get(&DATABASES, name)?.is_some()
         {
             return Err(Error::new("42P04", format!("database {name} already exists")));
         }
         match self.all()?.len() < MAX_DATABASES {
             true => Ok(()),
-            false => Err(Error::new(
-                "54000",
-                format!("the limit of {MAX_DATABASES} databases is reached"),
-            )),
+            false => Err(Error::new("54000", format!("the limit of {MAX_DATABASES} databases is reached"))),
         }
     }
 
@@ -184,33 +160,16 @@ impl Databases {
         self.check_quota(image.size)?;
         transaction.expect(name, 0);
         let who = &caller.identity;
-        let owner = if Permission::CreateForTenant.allows(who) {
-            String::new()
-        } else {
-            who.canonical_id.clone()
-        };
-        transaction.append(
-            name,
-            &Created {
-                owner,
-                history_secs: DEFAULT_HISTORY_SECS,
-                image,
-            },
-        )?;
+        let owner =
+            if Permission::CreateForTenant.allows(who) { String::new() } else { who.canonical_id.clone() };
+        transaction.append(name, &Created { owner, history_secs: DEFAULT_HISTORY_SECS, image })?;
         committed(transaction).await
     }
 
     /// Creates an empty database.
     pub async fn create(&self, caller: &Caller, name: &str) -> Result<(), Error> {
-        while !self
-            .commit_new(
-                caller,
-                name,
-                Image::default(),
-                self.host.state().transaction(caller),
-            )
-            .await?
-        {}
+        while !self.commit_new(caller, name, Image::default(), self.host.state().transaction(caller)).await? {
+        }
         Ok(())
     }
 
@@ -226,27 +185,12 @@ impl Databases {
         loop {
             let (snapshot, Current { revision, .. }) =
                 self.snapshot(self.open(caller, source).await?, at).await?;
-            let (root, pins) = self
-                .storage
-                .tree
-                .clone()
-                .store(snapshot.base.root, snapshot.overlay())
-                .await?;
+            let (root, pins) =
+                self.storage.tree.clone().store(snapshot.base.root, snapshot.overlay()).await?;
             let mut transaction = self.host.state().transaction(caller);
             transaction.keep_pinned(&Arc::new(pins));
             transaction.reuse(source, revision, root.map(|root| root.cid));
-            if self
-                .commit_new(
-                    caller,
-                    name,
-                    Image {
-                        size: snapshot.size,
-                        root,
-                    },
-                    transaction,
-                )
-                .await?
-            {
+            if self.commit_new(caller, name, Image { size: snapshot.size, root }, transaction).await? {
                 return Ok(());
             }
         }
@@ -254,10 +198,8 @@ impl Databases {
 
     pub(crate) async fn manage(&self, caller: &Caller, name: &str) -> Result<(Current, Transaction), Error> {
         self.require_unrestricted(caller, name)?;
-        let (current, mut transaction) = (
-            self.open(caller, name).await?,
-            self.host.state().transaction(caller),
-        );
+        let (current, mut transaction) =
+            (self.open(caller, name).await?, self.host.state().transaction(caller));
         transaction.expect(name, current.revision);
         Ok((current, transaction))
     }
@@ -300,10 +242,7 @@ impl Databases {
         self.primary(database.id).inspect(|primary| drop(primary.stop()));
         // No session may go on to use the deleted database.
         if let Some(journal) = database.attachment.map(|attachment| attachment.journal) {
-            let takeover = Takeover {
-                writer_stopped: true,
-                ..Takeover::default()
-            };
+            let takeover = Takeover { writer_stopped: true, ..Takeover::default() };
             if matches!(
                 self.journals.seal(&journal, takeover).await,
                 Ok(_) | Err(JournalError::Unavailable(_))
@@ -325,14 +264,9 @@ impl Databases {
         force: bool,
     ) -> Result<Info, Error> {
         if !Permission::ManageOtherTenants.allows(&caller.identity) {
-            return Err(Error::new(
-                "42501",
-                "only the cluster's administrator can name a tenant",
-            ));
+            return Err(Error::new("42501", "only the cluster's administrator can name a tenant"));
         }
-        let tenant = tenant
-            .parse()
-            .map_err(|_| Error::invalid(format!("invalid tenant {tenant:?}")))?;
+        let tenant = tenant.parse().map_err(|_| Error::invalid(format!("invalid tenant {tenant:?}")))?;
         let databases = self.host.for_tenant(&tenant).await?.require::<Self>()?;
         databases.recover_journal(&databases.system, name, force).await?;
         databases.show(&databases.system, name).await

@@ -122,18 +122,11 @@ impl Backend {
         system: Option<Caller>,
         remote: bool,
     ) -> Arc<Self> {
-        let (view, control) = (
-            View::new(databases.storage.clone(), primary.clone(), head),
-            Arc::<Control>::default(),
-        );
+        let (view, control) =
+            (View::new(databases.storage.clone(), primary.clone(), head), Arc::<Control>::default());
         Arc::new(Self {
             primary,
-            engine: Arc::new(Mutex::new(Engine::new(
-                databases.clone(),
-                view,
-                control.clone(),
-                system,
-            ))),
+            engine: Arc::new(Mutex::new(Engine::new(databases.clone(), view, control.clone(), system))),
             control,
             reads: databases.reads.clone(),
             read_log: Arc::default(),
@@ -186,10 +179,9 @@ impl Backend {
         activity.number = options.number;
         if options.in_transaction != activity.in_transaction {
             return Err(match std::mem::take(&mut activity.expired) {
-                true => Error::new(
-                    "25P03",
-                    "the transaction was rolled back because it was idle for too long",
-                ),
+                true => {
+                    Error::new("25P03", "the transaction was rolled back because it was idle for too long")
+                }
                 false => Error::new(
                     "40001",
                     "the transaction was rolled back because the database's primary has changed",
@@ -264,10 +256,7 @@ impl Backend {
             let has_lock = match self.begin(options) {
                 Ok(has_lock) => has_lock,
                 Err(error) => {
-                    return Reply {
-                        in_transaction: false,
-                        ..Reply::refused(error, options)
-                    };
+                    return Reply { in_transaction: false, ..Reply::refused(error, options) };
                 }
             };
             let _running = Running(self);
@@ -278,29 +267,18 @@ impl Backend {
             }
             if let Some((version, end)) = self.run_inline(options, sql, &mut *work) {
                 tokio::task::consume_budget().await;
-                let reply = Reply {
-                    result: Ok(Some(())),
-                    in_transaction: false,
-                    version,
-                    moved: false,
-                };
+                let reply = Reply { result: Ok(Some(())), in_transaction: false, version, moved: false };
                 return self.confirm(reply, end, false).await;
             }
             let cancelled = self.control.start(options.timeout);
             if let Err(error) = self.reserve(options, sql, &cancelled).await {
                 return Reply::refused(error, options);
             }
-            let locking = self
-                .primary
-                .as_ref()
-                .filter(|_| options.lock && options.may_write && !has_lock);
+            let locking = self.primary.as_ref().filter(|_| options.lock && options.may_write && !has_lock);
             // Until the outcome is known, so that an abandoned request expires like an idle transaction.
             self.set_transaction(true, has_lock || locking.is_some());
             let (engine, (sender, mut receiver)) = (self.engine.clone(), oneshot::channel());
-            let (read_log, reserved) = (
-                self.read_log.clone(),
-                locking.and_then(|_| self.reservation.take()),
-            );
+            let (read_log, reserved) = (self.read_log.clone(), locking.and_then(|_| self.reservation.take()));
             let was_reserved = reserved.is_some();
             let job: Job = Box::new(move |lock| {
                 let mut engine = engine.lock();

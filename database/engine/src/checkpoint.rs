@@ -59,34 +59,12 @@ impl Databases {
             if !self.host.context().space.admits_checkpoint(bytes as u64) {
                 self.host.context().make_space(bytes as u64).await;
             }
-            let (root, written) = self
-                .storage
-                .checkpoint(snapshot.base.root, snapshot.overlay())
-                .await?;
-            (to, pins) = (
-                Some((
-                    Image {
-                        size: snapshot.size,
-                        root,
-                    },
-                    Record::time(last)?,
-                )),
-                Some(Arc::new(written)),
-            );
+            let (root, written) = self.storage.checkpoint(snapshot.base.root, snapshot.overlay()).await?;
+            (to, pins) =
+                (Some((Image { size: snapshot.size, root }, Record::time(last)?)), Some(Arc::new(written)));
         }
         let from = (snapshot.base, journal, snapshot.end - records.len() as u64);
-        let committed = self
-            .commit(
-                name,
-                Change {
-                    from,
-                    to,
-                    pins: pins.as_slice(),
-                    records,
-                    then,
-                },
-            )
-            .await?;
+        let committed = self.commit(name, Change { from, to, pins: pins.as_slice(), records, then }).await?;
         Ok(committed.then(|| to.map_or(snapshot.base, |(image, _)| image)))
     }
 
@@ -101,13 +79,9 @@ impl Databases {
                     Err(error) if error.is("3D000") => return Ok(false),
                     current => current?,
                 };
-                let Database {
-                    image, attachment, ..
-                } = &current.database;
+                let Database { image, attachment, .. } = &current.database;
                 if *image != base
-                    || !attachment
-                        .as_ref()
-                        .is_some_and(|at| at.journal == *journal && at.sequence == start)
+                    || !attachment.as_ref().is_some_and(|at| at.journal == *journal && at.sequence == start)
                 {
                     return Ok(false);
                 }
@@ -144,13 +118,9 @@ impl Databases {
                 }
                 match &change.then {
                     Then::Continue => {}
-                    Then::Switch(journal) => transaction.append(
-                        name,
-                        &Attached {
-                            journal: journal.clone(),
-                            sequence,
-                        },
-                    )?,
+                    Then::Switch(journal) => {
+                        transaction.append(name, &Attached { journal: journal.clone(), sequence })?
+                    }
                     Then::Detach => transaction.append(name, &Detached {})?,
                 }
                 drop(current);
@@ -177,17 +147,11 @@ impl Primary {
                 return Ok(());
             }
             let journal = self.journal.descriptor();
-            let image = self
-                .databases
-                .checkpoint(&self.name, &journal, &snapshot, &records, then)
-                .await?;
+            let image = self.databases.checkpoint(&self.name, &journal, &snapshot, &records, then).await?;
             // Another node has taken over, or an attempt that timed out has committed. Recovery handles both.
             let image = image.ok_or_else(|| self.stop())?;
             let mut state = self.state.lock();
-            state
-                .head
-                .snapshot
-                .rebase(&self.databases.storage.tree, image, snapshot.end);
+            state.head.snapshot.rebase(&self.databases.storage.tree, image, snapshot.end);
             state.records.drain(..records.len());
             self.hold_space(&mut state);
             self.journal.truncate(snapshot.end);
@@ -232,10 +196,7 @@ impl Primary {
                 () = shutdown.wait() => {}
             }
             self.stop();
-            self.backends
-                .lock()
-                .drain()
-                .for_each(|(_, backend)| backend.cancel());
+            self.backends.lock().drain().for_each(|(_, backend)| backend.cancel());
         };
         tokio::join!(supervise, self.write_checkpoints(), self.review_journal());
         match self.checkpoint_and(Then::Detach).await {
@@ -261,9 +222,7 @@ impl Primary {
             if backlog > 0 && self.databases.storage.require_space(backlog).is_err() {
                 self.wake.notify_one();
             }
-            let is_ours = self
-                .databases
-                .is_writer(&self.name, self.id, &host.context().node);
+            let is_ours = self.databases.is_writer(&self.name, self.id, &host.context().node);
             let mut backends = self.backends.lock();
             backends.retain(|_, backend| backend.expire(Arc::strong_count(&self.waiters) > 1));
             if !backends.is_empty() || used.0 != *self.versions.borrow() {
@@ -297,10 +256,7 @@ impl Primary {
             false => CHECKPOINT_INTERVAL,
         };
         let mut interval = usual;
-        while self
-            .pause(tokio::time::timeout(interval, self.wake.notified()))
-            .await
-        {
+        while self.pause(tokio::time::timeout(interval, self.wake.notified())).await {
             let failed = self.report("checkpoint", self.checkpoint().await);
             interval = if failed { REVIEW_INTERVAL } else { usual };
             // Transactions during the checkpoint have asked for it again.
@@ -340,17 +296,11 @@ impl Primary {
         let journals = &self.databases.journals;
         // This first attempt may fail harmlessly, and leaves little for the one that holds writers back.
         let lock = async { self.checkpoint().await.and(self.lock().await) };
-        let lock = self
-            .stopped
-            .run_until_cancelled(lock)
-            .await
-            .unwrap_or_else(|| Err(self.moved()));
+        let lock = self.stopped.run_until_cancelled(lock).await.unwrap_or_else(|| Err(self.moved()));
         let _lock = lock.inspect_err(|_| journals.remove(new.clone()))?;
         let old = self.journal.descriptor();
         // After a failed commit, either journal may become current.
-        self.checkpoint_and(Then::Switch(new.clone()))
-            .await
-            .inspect_err(|_| drop(self.stop()))?;
+        self.checkpoint_and(Then::Switch(new.clone())).await.inspect_err(|_| drop(self.stop()))?;
         tracing::info!(database = self.name, "replaced a database's journal");
         self.journal.switch(new);
         journals.remove(old);

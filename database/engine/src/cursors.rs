@@ -41,12 +41,7 @@ impl Unfetched {
 
     /// Reads the next chunk of a result. It blocks.
     pub fn fetch(&mut self, id: u64) -> Result<Chunk, Error> {
-        let gone = || {
-            Error::new(
-                "34000",
-                "the rest of the result is no longer available; repeat the query",
-            )
-        };
+        let gone = || Error::new("34000", "the rest of the result is no longer available; repeat the query");
         let index = self.0.iter().position(|cursor| cursor.id == id);
         let mut cursor = index.and_then(|index| self.0.remove(index)).ok_or_else(gone)?;
         let (offset, length) = cursor.chunks.pop_front().ok_or_else(gone)?;
@@ -70,11 +65,7 @@ pub struct Cursors {
 impl Cursors {
     /// `first` must be random, so that the cursor of a lost connection does not match one of the next.
     pub fn new(storage: Arc<Storage>, first: u64) -> Self {
-        Self {
-            storage,
-            unfetched: Unfetched::default(),
-            last_id: first >> 1,
-        }
+        Self { storage, unfetched: Unfetched::default(), last_id: first >> 1 }
     }
 
     /// Returns the id of the new cursor.

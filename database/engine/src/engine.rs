@@ -48,10 +48,7 @@ impl Control {
     }
 
     pub fn cancel(&self) {
-        self.limits
-            .lock()
-            .iter()
-            .for_each(|(cancelled, ..)| cancelled.cancel());
+        self.limits.lock().iter().for_each(|(cancelled, ..)| cancelled.cancel());
     }
 
     pub fn check(&self) -> Result<(), Error> {
@@ -80,10 +77,9 @@ impl Control {
             Some((cancelled, ..)) if cancelled.is_cancelled() => {
                 Err(Error::new("57014", "the statement was cancelled"))
             }
-            Some((_, deadline, timeout)) if Instant::now() >= *deadline => Err(Error::new(
-                "57014",
-                format!("the statement exceeded its timeout of {timeout:?}"),
-            )),
+            Some((_, deadline, timeout)) if Instant::now() >= *deadline => {
+                Err(Error::new("57014", format!("the statement exceeded its timeout of {timeout:?}")))
+            }
             _ => Ok(()),
         }
     }
@@ -126,10 +122,7 @@ fn state(connection: &Connection) -> rusqlite::Result<TransactionState> {
 /// The connections to a primary share what they learn about its columns.
 fn spellings(databases: &Databases, primary: &Arc<Primary>) -> Arc<Spellings> {
     let mut all = databases.spellings.lock();
-    if let Some((_, known)) = all
-        .iter()
-        .find(|(owner, _)| owner.as_ptr() == Arc::as_ptr(primary))
-    {
+    if let Some((_, known)) = all.iter().find(|(owner, _)| owner.as_ptr() == Arc::as_ptr(primary)) {
         return known.clone();
     }
     all.retain(|(owner, _)| owner.strong_count() > 0);
@@ -140,14 +133,9 @@ fn spellings(databases: &Databases, primary: &Arc<Primary>) -> Arc<Spellings> {
 
 impl Engine {
     pub fn new(databases: Arc<Databases>, view: View, control: Arc<Control>, system: Option<Caller>) -> Self {
-        let cursors = Cursors::new(
-            databases.storage.clone(),
-            u64::from_le_bytes(databases.host.context().rng.bytes()),
-        );
-        let spellings = view
-            .primary
-            .as_ref()
-            .map(|primary| spellings(&databases, primary));
+        let cursors =
+            Cursors::new(databases.storage.clone(), u64::from_le_bytes(databases.host.context().rng.bytes()));
+        let spellings = view.primary.as_ref().map(|primary| spellings(&databases, primary));
         Self {
             translator: Translator::new(spellings.unwrap_or_default()).into(),
             databases,
@@ -162,9 +150,7 @@ impl Engine {
     }
 
     pub fn in_transaction(&self) -> bool {
-        self.connection
-            .as_ref()
-            .is_some_and(|connection| !connection.is_autocommit())
+        self.connection.as_ref().is_some_and(|connection| !connection.is_autocommit())
     }
 
     pub fn take_unfetched(&mut self) -> Unfetched {
@@ -187,15 +173,10 @@ impl Engine {
             | OpenFlags::SQLITE_OPEN_CREATE
             | OpenFlags::SQLITE_OPEN_NO_MUTEX;
         let path = if self.system.is_some() { ":memory:" } else { "main" };
-        let (mut connection, host) = (
-            Connection::open_with_flags_and_vfs(path, flags, file_system)?,
-            &self.databases.host,
-        );
+        let (mut connection, host) =
+            (Connection::open_with_flags_and_vfs(path, flags, file_system)?, &self.databases.host);
         sandbox::configure(&connection)?;
-        let observe = self
-            .translator
-            .borrow()
-            .attach(&connection, host.context().rng.clone())?;
+        let observe = self.translator.borrow().attach(&connection, host.context().rng.clone())?;
         for (_, Extension(install)) in host.registry().declared() {
             install(&connection)?;
         }
@@ -204,12 +185,7 @@ impl Engine {
         if let Some(caller) = &self.system {
             for (_, SystemTables(install)) in host.registry().declared() {
                 let control = self.control.clone();
-                install(
-                    &connection,
-                    host,
-                    caller,
-                    Box::new(move || control.check().is_err()),
-                )?;
+                install(&connection, host, caller, Box::new(move || control.check().is_err()))?;
             }
             connection.execute_batch("PRAGMA query_only = 1")?;
         }
@@ -251,25 +227,16 @@ impl Engine {
         if !self.in_transaction() {
             view.release();
         }
-        Outcome {
-            result,
-            committed,
-            seen,
-        }
+        Outcome { result, committed, seen }
     }
 
     /// Runs a query outside a transaction without blocking, if it [qualifies](inline). Returns the version and the
     /// journal position that it saw. After `None`, nothing has changed and the request must be [run](Self::run).
     pub fn run_inline(&mut self, sql: &str, work: &mut Work) -> Option<(u64, u64)> {
-        let connection = self
-            .connection
-            .as_ref()
-            .filter(|connection| connection.is_autocommit())?;
+        let connection = self.connection.as_ref().filter(|connection| connection.is_autocommit())?;
         let translation = self.translator.get_mut().cached(sql);
         let translation = translation.filter(|translation| translation.inline.is_qualified())?;
-        let limit = connection
-            .set_limit(Limit::SQLITE_LIMIT_LENGTH, inline::MAX_VALUE_BYTES)
-            .ok()?;
+        let limit = connection.set_limit(Limit::SQLITE_LIMIT_LENGTH, inline::MAX_VALUE_BYTES).ok()?;
         let (mut view, mut cookie) = (self.view.lock(), [0; 4]);
         view.refresh();
         view.read_budget = Some(inline::MAX_READS);
@@ -337,10 +304,7 @@ impl Engine {
         if std::mem::replace(&mut self.schema_cookie, cookie) != cookie {
             self.translator.get_mut().schema_changed(cookie);
         }
-        let (connection, now) = (
-            &*self.connection.insert(connection),
-            self.databases.host.context().now(),
-        );
+        let (connection, now) = (&*self.connection.insert(connection), self.databases.host.context().now());
         if !options.in_transaction {
             self.translator.get_mut().start_transaction(now);
         }
@@ -366,11 +330,7 @@ impl Engine {
             result = execute(connection, "RELEASE stead").map_err(Error::from);
         }
         if atomic && (result.is_err() || wants_write) && !connection.is_autocommit() {
-            connection.execute_batch(if nested {
-                "ROLLBACK TO stead; RELEASE stead"
-            } else {
-                "ROLLBACK"
-            })?;
+            connection.execute_batch(if nested { "ROLLBACK TO stead; RELEASE stead" } else { "ROLLBACK" })?;
         }
         let result = match wants_write {
             false => result.map(|()| true),

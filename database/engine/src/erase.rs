@@ -28,9 +28,7 @@ impl Databases {
         if unused.is_empty() {
             return Ok(None);
         }
-        unused
-            .into_iter()
-            .for_each(|range| overlay.insert(Extent::new(range, None)));
+        unused.into_iter().for_each(|range| overlay.insert(Extent::new(range, None)));
         let (root, pins) = self.storage.tree.clone().store(base.root, overlay).await?;
         Ok((root != base.root).then_some((Image { root, ..base }, pins)))
     }
@@ -39,22 +37,18 @@ impl Databases {
     pub(crate) async fn erase(self: &Arc<Self>, name: &str, database: &Database) -> Result<(), Error> {
         self.storage.require_space(0)?;
         if database.attachment.is_none()
-            && self
-                .without_free_pages(self.storage.snapshot(database.image, 0))
-                .await?
-                .is_none()
+            && self.without_free_pages(self.storage.snapshot(database.image, 0)).await?.is_none()
         {
             return Ok(());
         }
         match self.route(name, database.id, None).await? {
             Route::Local(primary) => primary.erase().await,
-            Route::Remote(node) => match self
-                .request(&node, &Request::Erase(database.id), SYNC_TIMEOUT)
-                .await?
-            {
-                Response::Synced(result) => result,
-                _ => Err(Error::unavailable("the primary has changed")),
-            },
+            Route::Remote(node) => {
+                match self.request(&node, &Request::Erase(database.id), SYNC_TIMEOUT).await? {
+                    Response::Synced(result) => result,
+                    _ => Err(Error::unavailable("the primary has changed")),
+                }
+            }
         }
     }
 }
@@ -63,24 +57,16 @@ impl Primary {
     /// Runs as a task of its own, because a cancelled commit would leave the primary behind its checkpoint.
     pub async fn erase(self: Arc<Self>) -> Result<(), Error> {
         let tasks = self.databases.host.tasks().clone();
-        let task = tasks.spawn(
-            stead_runtime::TaskKind::Background,
-            "database-erase",
-            async move {
-                let lock = self.lock().await?;
-                self.checkpoint().await?;
-                if let Some((image, pins)) = self.databases.without_free_pages(self.head().snapshot).await? {
-                    self.commit_image(image, &[Arc::new(pins)]).await?;
-                }
-                drop(lock);
-                let journal = self
-                    .databases
-                    .journals
-                    .create(&self.databases.host, &self.name, None)
-                    .await?;
-                self.switch_journal(journal).await
-            },
-        );
+        let task = tasks.spawn(stead_runtime::TaskKind::Background, "database-erase", async move {
+            let lock = self.lock().await?;
+            self.checkpoint().await?;
+            if let Some((image, pins)) = self.databases.without_free_pages(self.head().snapshot).await? {
+                self.commit_image(image, &[Arc::new(pins)]).await?;
+            }
+            drop(lock);
+            let journal = self.databases.journals.create(&self.databases.host, &self.name, None).await?;
+            self.switch_journal(journal).await
+        });
         tokio::time::timeout(ERASE_TIMEOUT, task)
             .await
             .map_err(Error::unavailable)?

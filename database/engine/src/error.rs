@@ -59,10 +59,7 @@ pub struct Error {
 impl Error {
     /// An error with any SQLSTATE.
     pub fn new(sqlstate: &str, message: impl Into<String>) -> Self {
-        Self {
-            sqlstate: sqlstate.to_owned(),
-            message: message.into(),
-        }
+        Self { sqlstate: sqlstate.to_owned(), message: message.into() }
     }
 
     /// An invalid parameter.
@@ -83,10 +80,7 @@ impl Error {
     }
 
     pub(crate) fn unknown_outcome(cause: impl std::fmt::Display) -> Self {
-        Self::new(
-            "08007",
-            format!("the transaction may or may not have committed: {cause}"),
-        )
+        Self::new("08007", format!("the transaction may or may not have committed: {cause}"))
     }
 
     /// Whether it has this SQLSTATE.
@@ -224,10 +218,9 @@ fn sqlstate(error: ffi::Error, message: &str) -> &'static str {
             "0A000"
         }
         (ErrorCode::AuthorizationForStatementDenied, _) => "42501",
-        _ => MESSAGES
-            .iter()
-            .find(|(text, _)| message.contains(text))
-            .map_or("42000", |(_, sqlstate)| sqlstate),
+        _ => {
+            MESSAGES.iter().find(|(text, _)| message.contains(text)).map_or("42000", |(_, sqlstate)| sqlstate)
+        }
     }
 }
 
@@ -245,10 +238,9 @@ impl From<rusqlite::Error> for Error {
         }
         let sqlstate = sqlstate(error, &message);
         match sqlstate {
-            "0A000" => Self::new(
-                sqlstate,
-                "ATTACH, VACUUM INTO and pragmas that change storage are not allowed",
-            ),
+            "0A000" => {
+                Self::new(sqlstate, "ATTACH, VACUUM INTO and pragmas that change storage are not allowed")
+            }
             "54000" => Self::new(sqlstate, format!("{message}: the limit is 16 MiB")),
             _ if message == "Recursion limit" => Self::new("54001", "the statement is nested too deeply"),
             _ => Self::new(sqlstate, message),
@@ -265,10 +257,7 @@ impl From<Failure> for Error {
             (codes::INTERNAL, "XX000"),
         ];
         let sqlstate = known.into_iter().find(|(code, _)| failure.is(*code));
-        Self::new(
-            sqlstate.map_or("57P03", |(_, sqlstate)| sqlstate),
-            failure.message,
-        )
+        Self::new(sqlstate.map_or("57P03", |(_, sqlstate)| sqlstate), failure.message)
     }
 }
 
@@ -318,10 +307,6 @@ impl From<Error> for ApiError {
 
 impl IntoResponse for Error {
     fn into_response(self) -> Response {
-        (
-            [("x-stead-sqlstate", self.sqlstate.clone())],
-            ApiError::from(self),
-        )
-            .into_response()
+        ([("x-stead-sqlstate", self.sqlstate.clone())], ApiError::from(self)).into_response()
     }
 }

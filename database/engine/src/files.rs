@@ -47,12 +47,7 @@ impl Storage {
 
     /// Fails if the bytes would use the disk's reserve.
     pub fn require_space(&self, bytes: usize) -> Result<(), Error> {
-        self.host
-            .context()
-            .store
-            .has_space_for(bytes as u64)
-            .then_some(())
-            .ok_or_else(Error::disk_full)
+        self.host.context().store.has_space_for(bytes as u64).then_some(()).ok_or_else(Error::disk_full)
     }
 
     /// Like [`Self::require_space`], but lets the node free space first. Blocking.
@@ -70,11 +65,8 @@ impl Storage {
         if fits() {
             return Ok(());
         }
-        self.make_space(bytes).or_else(|error| {
-            fits()
-                .then_some(())
-                .ok_or_else(|| advise(error, "delete fewer rows at a time"))
-        })
+        self.make_space(bytes)
+            .or_else(|error| fits().then_some(()).ok_or_else(|| advise(error, "delete fewer rows at a time")))
     }
 
     /// Stores changes, in the reserve if necessary. GC also uses the reserve, so a refusal is retried after its run.
@@ -210,11 +202,8 @@ impl File for Spool {
             Content::File(file) => file.read_exact_at(buffer, offset)?,
             Content::Memory(bytes) => {
                 let range = offset as usize..offset as usize + buffer.len();
-                buffer.copy_from_slice(
-                    bytes
-                        .get(range)
-                        .ok_or(std::io::Error::from(ErrorKind::UnexpectedEof))?,
-                );
+                buffer
+                    .copy_from_slice(bytes.get(range).ok_or(std::io::Error::from(ErrorKind::UnexpectedEof))?);
             }
         }
         Ok(())

@@ -38,19 +38,14 @@ pub fn unused(read: Read<'_>, end: u64, header: &Header) -> Result<Vec<Range<u64
     let size = page_size(header).max(1);
     let damaged = || Error::new("XX001", "the database's list of free pages is damaged");
     let range = |page: u64| {
-        (page > 1 && page * size <= end)
-            .then(|| (page - 1) * size..page * size)
-            .ok_or_else(damaged)
+        (page > 1 && page * size <= end).then(|| (page - 1) * size..page * size).ok_or_else(damaged)
     };
     let (mut trunk, mut leaves) = (number(read, FIRST_TRUNK)?, Vec::new());
     let mut remaining = free_bytes(header).min(end) / size;
     while trunk != 0 {
         let start = range(trunk)?.start;
         let count = number(read, start + 4)?;
-        remaining = remaining
-            .checked_sub(count + 1)
-            .filter(|_| 8 + 4 * count <= size)
-            .ok_or_else(damaged)?;
+        remaining = remaining.checked_sub(count + 1).filter(|_| 8 + 4 * count <= size).ok_or_else(damaged)?;
         leaves.push(start + 8 + 4 * count..start + size);
         for index in 0..count {
             leaves.push(range(number(read, start + 8 + 4 * index)?)?);
@@ -59,10 +54,7 @@ pub fn unused(read: Read<'_>, end: u64, header: &Header) -> Result<Vec<Range<u64
     }
     leaves.sort_unstable_by_key(|leaf| leaf.start);
     let runs = leaves.chunk_by(|leaf, next| leaf.end == next.start);
-    Ok(runs
-        .map(|run| run[0].start..run[run.len() - 1].end)
-        .filter(|range| !range.is_empty())
-        .collect())
+    Ok(runs.map(|run| run[0].start..run[run.len() - 1].end).filter(|range| !range.is_empty()).collect())
 }
 
 /// The whole image pages within a range. Dropping them writes no data.

@@ -44,11 +44,7 @@ impl Databases {
 
     /// Whether a recovery has failed for lack of space, and the disk is still full.
     pub(crate) fn is_waiting_for_space(&self, name: &str, id: Position) -> bool {
-        let attachment = self
-            .replayed
-            .lock()
-            .get(&id)
-            .map(|journal| journal.attachment.clone());
+        let attachment = self.replayed.lock().get(&id).map(|journal| journal.attachment.clone());
         let Some(attachment) = attachment else {
             return false;
         };

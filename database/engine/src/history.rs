@@ -87,15 +87,10 @@ impl Databases {
                 Some(last @ 1..) => (&all[last - 1], &all[last]),
                 _ => {
                     let oldest = all.first().map(|first| first.time).unwrap_or_default();
-                    return Err(Error::invalid(format!(
-                        "the history of database {name} starts at {oldest}"
-                    )));
+                    return Err(Error::invalid(format!("the history of database {name} starts at {oldest}")));
                 }
             };
-            let roots = [
-                previous.image.root.map(|root| root.cid),
-                checkpoint.records.map(|blob| blob.cid),
-            ];
+            let roots = [previous.image.root.map(|root| root.cid), checkpoint.records.map(|blob| blob.cid)];
             let _guard = self.host.context().store.guard(roots.into_iter().flatten());
             let mut records = Vec::new();
             if let Some(blob) = checkpoint.records {
@@ -104,12 +99,8 @@ impl Databases {
                     records.push(content.split_to(content.len().min(length as usize)));
                 }
             }
-            records.truncate(
-                times(&records)?
-                    .iter()
-                    .rposition(|time| *time <= at)
-                    .map_or(0, |last| last + 1),
-            );
+            records
+                .truncate(times(&records)?.iter().rposition(|time| *time <= at).map_or(0, |last| last + 1));
             Ok((self.replay((previous.image, 0), records).await?, current))
         })
     }

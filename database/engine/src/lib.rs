@@ -83,11 +83,7 @@ stead_module::settings! {
 pub fn declare(manifest: Manifest) -> Manifest {
     let manifest = resource::declare(manifest)
         .state(state::schema())
-        .declare(stead_module::log_archive::RoutineKinds(&[
-            "attached",
-            "checkpointed",
-            "detached",
-        ]))
+        .declare(stead_module::log_archive::RoutineKinds(&["attached", "checkpointed", "detached"]))
         .declare(state::journal_owner())
         .settings::<Settings>()
         .declare(procedure::<statement::Execute>())

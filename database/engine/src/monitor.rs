@@ -48,21 +48,13 @@ impl Monitor {
         let monitor = Self::default();
         host.context().metrics.register(host.name(), |registry| {
             for (name, help, counter) in [
-                (
-                    "requests",
-                    "Requests that this node ran as a primary",
-                    &monitor.requests,
-                ),
+                ("requests", "Requests that this node ran as a primary", &monitor.requests),
                 (
                     "inline_requests",
                     "Queries that were short enough to run without a switch to another thread",
                     &monitor.inline_requests,
                 ),
-                (
-                    "commits",
-                    "Transactions that changed a database",
-                    &monitor.commits,
-                ),
+                ("commits", "Transactions that changed a database", &monitor.commits),
                 ("checkpoints", "Checkpoints of databases", &monitor.checkpoints),
                 (
                     "memtable_writes",
@@ -77,11 +69,7 @@ impl Monitor {
             ] {
                 registry.register(name, help, counter.clone());
             }
-            registry.register(
-                "primaries",
-                "Databases whose primary is this node",
-                monitor.primaries.clone(),
-            );
+            registry.register("primaries", "Databases whose primary is this node", monitor.primaries.clone());
             registry.register("sessions", "Open sessions on this node", monitor.sessions.clone());
         });
         monitor
@@ -93,9 +81,7 @@ impl Databases {
     pub(crate) fn checks(&self, max_sessions: usize) -> Vec<(Code, Check)> {
         let primaries: Vec<_> = self.claims.lock().values().flatten().cloned().collect();
         self.monitor.primaries.set(primaries.len() as i64);
-        self.monitor
-            .sessions
-            .set((max_sessions - self.sessions.available_permits()) as i64);
+        self.monitor.sessions.set((max_sessions - self.sessions.available_permits()) as i64);
         let mut problems = self.monitor.problems.lock().clone();
         for primary in &primaries {
             let failing = primary.problems.lock();
@@ -106,28 +92,19 @@ impl Databases {
             );
         }
         let next = "bring offline nodes back, and free disk space; see docs/reference/database.md";
-        let mut checks: Vec<_> = problems
-            .into_iter()
-            .map(|problem| health::warn("databases", problem, next))
-            .collect();
+        let mut checks: Vec<_> =
+            problems.into_iter().map(|problem| health::warn("databases", problem, next)).collect();
         let mut shortened = self.monitor.shortened.lock();
         shortened.retain(|_, at| at.elapsed() < SHORTENED_WARNING);
         checks.extend(shortened.keys().map(|name| {
             let message =
                 format!("the history of database {name} was shortened, because the disk was nearly full");
-            health::warn(
-                "databases",
-                message,
-                "free or add disk space; this warning ends an hour later",
-            )
+            health::warn("databases", message, "free or add disk space; this warning ends an hour later")
         }));
         if checks.is_empty() && !primaries.is_empty() {
             checks.push(health::ok(
                 "databases",
-                format!(
-                    "primary of {}",
-                    stead_module::text::count(primaries.len() as u64, "database")
-                ),
+                format!("primary of {}", stead_module::text::count(primaries.len() as u64, "database")),
             ));
         }
         checks.into_iter().map(|check| (DEGRADED, check)).collect()

@@ -20,14 +20,10 @@ pub struct Pragmas(BTreeMap<&'static str, String>);
 /// The connection setting that a statement changes.
 pub fn setting(sql: &str) -> Option<&'static str> {
     let mut words = tokens(sql).map(|token| &sql[token]);
-    let mut name = words
-        .next()
-        .filter(|first| first.eq_ignore_ascii_case("PRAGMA"))?;
+    let mut name = words.next().filter(|first| first.eq_ignore_ascii_case("PRAGMA"))?;
     for token in words {
         if matches!(token, "=" | "(") {
-            return SETTINGS
-                .into_iter()
-                .find(|setting| setting.eq_ignore_ascii_case(name));
+            return SETTINGS.into_iter().find(|setting| setting.eq_ignore_ascii_case(name));
         }
         name = token.trim_matches(['"', '\'', '`', '[', ']']);
     }
@@ -55,17 +51,10 @@ mod tests {
 
     #[test]
     fn settings_are_found_however_they_are_written() {
-        for sql in [
-            "PRAGMA foreign_keys=OFF",
-            "-- step (1)\r\npragma main.\"Foreign_Keys\"\r\n(0);",
-        ] {
+        for sql in ["PRAGMA foreign_keys=OFF", "-- step (1)\r\npragma main.\"Foreign_Keys\"\r\n(0);"] {
             assert_eq!(setting(sql), Some("foreign_keys"), "{sql}");
         }
-        for sql in [
-            "PRAGMA foreign_keys",
-            "PRAGMA user_version = 2",
-            "UPDATE t SET foreign_keys = 1",
-        ] {
+        for sql in ["PRAGMA foreign_keys", "PRAGMA user_version = 2", "UPDATE t SET foreign_keys = 1"] {
             assert_eq!(setting(sql), None, "{sql}");
         }
     }

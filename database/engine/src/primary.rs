@@ -56,11 +56,7 @@ pub struct Head {
 
 impl Head {
     pub fn new(snapshot: Snapshot, version: u64) -> Self {
-        Self {
-            snapshot,
-            version,
-            memtable: Memtable::default(),
-        }
+        Self { snapshot, version, memtable: Memtable::default() }
     }
 
     /// The pages that a checkpoint would store. A key in the memtable counts as one, unless the file has fewer.
@@ -72,10 +68,7 @@ impl Head {
 
     /// Includes the memtable.
     pub fn latest(&self) -> Stamp {
-        Stamp::new(
-            self.version + self.memtable.records,
-            self.snapshot.end.max(self.memtable.end),
-        )
+        Stamp::new(self.version + self.memtable.records, self.snapshot.end.max(self.memtable.end))
     }
 }
 
@@ -177,10 +170,7 @@ impl Primary {
     }
 
     pub fn moved(&self) -> Error {
-        Error::new(
-            "40001",
-            format!("the primary of database {} has changed", self.name),
-        )
+        Error::new("40001", format!("the primary of database {} has changed", self.name))
     }
 
     /// Whether the changes since the last checkpoint exceed `factor` times the size at which the next one starts.
@@ -275,9 +265,7 @@ impl Primary {
 
     /// The records before this one may be read without waiting. `None` if no read may be served now.
     pub fn readable_end(&self) -> Option<u64> {
-        self.journal
-            .readable_end()
-            .filter(|_| !self.stopped.is_cancelled())
+        self.journal.readable_end().filter(|_| !self.stopped.is_cancelled())
     }
 
     /// Waits until the records before `end` are durable. A request that has not `written` must also be sure that no
@@ -292,18 +280,12 @@ impl Primary {
         let confirm = async {
             self.journal.flush(end).await?;
             if !written {
-                self.stopped
-                    .run_until_cancelled(self.journal.lease())
-                    .await
-                    .transpose()?;
+                self.stopped.run_until_cancelled(self.journal.lease()).await.transpose()?;
             }
             Ok(())
         };
         let timed_out = |_| Err(JournalError::Unavailable("the journal has no quorum".to_owned()));
-        match tokio::time::timeout(STALL_TIMEOUT, confirm)
-            .await
-            .unwrap_or_else(timed_out)
-        {
+        match tokio::time::timeout(STALL_TIMEOUT, confirm).await.unwrap_or_else(timed_out) {
             Ok(()) if written || !self.stopped.is_cancelled() => Ok(()),
             Err(error) if written => {
                 self.stop();

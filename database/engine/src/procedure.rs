@@ -62,9 +62,7 @@ pub fn procedure<P: Procedure>() -> Registered {
         async move {
             match rpc::decode::<P>(&input) {
                 Ok(procedure) => {
-                    backend
-                        .call(Arc::new(procedure), options, |output| rpc::encode(&output))
-                        .await
+                    backend.call(Arc::new(procedure), options, |output| rpc::encode(&output)).await
                 }
                 Err(error) => Reply::refused(error, options),
             }
@@ -151,9 +149,7 @@ impl Context<'_> {
     /// Prepares a statement on a user's tables, so that it computes and converts by their declared types.
     pub fn prepare_typed(&self, sql: &str) -> Result<CachedStatement<'_>, Error> {
         let translation = self.translator.borrow_mut().translate(self, sql, sql)?;
-        Ok(self
-            .connection
-            .prepare_cached(translation.sql.as_deref().unwrap_or(sql))?)
+        Ok(self.connection.prepare_cached(translation.sql.as_deref().unwrap_or(sql))?)
     }
 
     /// Prepares a generated statement that does its own typed comparisons. Only the values that it stores and
@@ -165,9 +161,7 @@ impl Context<'_> {
             "SELECT" => self.translator.borrow_mut().with_views(self, sql)?,
             _ => None,
         };
-        Ok(self
-            .connection
-            .prepare_cached(translated.as_deref().unwrap_or(sql))?)
+        Ok(self.connection.prepare_cached(translated.as_deref().unwrap_or(sql))?)
     }
 
     /// Runs one statement of a user, and returns up to 16 MiB of rows. It cannot end the transaction.
@@ -191,8 +185,7 @@ impl Context<'_> {
     /// [`Session::set_reads_memtable`](crate::Session::set_reads_memtable).
     pub fn memtable_entry(&self, key: &[u8]) -> Option<Entry> {
         let view = self.view.lock();
-        view.reads_memtable
-            .then(|| view.head.memtable.get(key).cloned())?
+        view.reads_memtable.then(|| view.head.memtable.get(key).cloned())?
     }
 
     /// The type of each result column of a query, which does not run.
@@ -205,10 +198,7 @@ impl Context<'_> {
     /// Like [`Self::prepare_typed`], but later sessions reuse the translation. The session must see the
     /// committed schema of that version, and have no temporary tables.
     pub fn prepare_shared(&self, schema_version: i64, sql: &str) -> Result<CachedStatement<'_>, Error> {
-        let translation = self
-            .translator
-            .borrow_mut()
-            .translate_shared(self, schema_version, sql)?;
+        let translation = self.translator.borrow_mut().translate_shared(self, schema_version, sql)?;
         Ok(self.prepare_cached(translation.sql.as_deref().unwrap_or(sql))?)
     }
 }

@@ -106,11 +106,7 @@ impl Ticket<'_> {
     pub async fn run_writes(&self, primary: &Arc<Primary>) -> Error {
         loop {
             // No response can be sent before the running sync ends, so the next group forms meanwhile.
-            let _ = timeout(
-                MAX_GROUP_WAIT,
-                primary.journal.flush(primary.journal.pending().end),
-            )
-            .await;
+            let _ = timeout(MAX_GROUP_WAIT, primary.journal.flush(primary.journal.pending().end)).await;
             let (lock, queue, primary) = match primary.lock().await {
                 Ok(lock) => (lock, self.0.clone(), primary.clone()),
                 Err(error) => return error,

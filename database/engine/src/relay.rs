@@ -46,17 +46,11 @@ impl Databases {
         request: &Request,
         timeout: Duration,
     ) -> Result<Response, Error> {
-        let envelope = Request::Relay {
-            to: node.clone(),
-            request: Box::new(request.clone()),
-            timeout,
-        };
+        let envelope = Request::Relay { to: node.clone(), request: Box::new(request.clone()), timeout };
         match self.request_directly(relay, &envelope, timeout).await? {
             Response::Relayed(response) => *response,
             // Only the primary's own refusal proves that the request did not run.
-            _ => Err(Error::unavailable(
-                "a member failed to relay the request to the primary",
-            )),
+            _ => Err(Error::unavailable("a member failed to relay the request to the primary")),
         }
     }
 

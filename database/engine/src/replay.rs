@@ -128,10 +128,7 @@ impl ReadLog {
                     engine.lock = lock;
                     engine.run(options, atomic, work)
                 }
-                Err(error) => Outcome {
-                    result: Err(error),
-                    ..roll_back(engine, options)
-                },
+                Err(error) => Outcome { result: Err(error), ..roll_back(engine, options) },
             };
         }
         match engine.in_transaction() && engine.lock.is_none() {
@@ -145,10 +142,7 @@ impl ReadLog {
         let mut state = self.0.lock();
         let entry = state.pending.take();
         // These requests changed nothing, and showed no data to the client.
-        if result
-            .as_ref()
-            .map_or_else(|error| error.is("57014") || error.is("25006"), |done| !done)
-        {
+        if result.as_ref().map_or_else(|error| error.is("57014") || error.is("25006"), |done| !done) {
             return;
         }
         let fits = |entry: &Entry| {

@@ -49,16 +49,8 @@ struct Definition {
 
 impl Definition {
     fn new(owner: Option<String>, history_secs: u64, max_bytes: Option<u64>) -> Self {
-        let history = if history_secs == 0 {
-            "0s".to_owned()
-        } else {
-            Period(history_secs).to_string()
-        };
-        Self {
-            owner,
-            history: Some(history),
-            history_size: max_bytes.filter(|bytes| *bytes > 0).map(Size),
-        }
+        let history = if history_secs == 0 { "0s".to_owned() } else { Period(history_secs).to_string() };
+        Self { owner, history: Some(history), history_size: max_bytes.filter(|bytes| *bytes > 0).map(Size) }
     }
 
     /// The seconds and bytes. Zero bytes selects the default.
@@ -84,11 +76,7 @@ fn assess<'a>(host: &'a Host, proposal: &'a Proposal) -> Losses<'a> {
             Proposal::Define { kind, name, values } if kind == "db" => {
                 lowered_limits(host, name, values).await
             }
-            Proposal::Collect {
-                free_now: true,
-                bucket: None,
-                ..
-            } => discarded_histories(host),
+            Proposal::Collect { free_now: true, bucket: None, .. } => discarded_histories(host),
             _ => Ok(Vec::new()),
         }
     })
@@ -151,23 +139,10 @@ fn create(
 ) -> Result<Transaction> {
     let mut transaction = scope.transaction();
     transaction.reuse(name, 0, image.root.map(|root| root.cid));
-    transaction.append(
-        name,
-        &Created {
-            owner,
-            history_secs,
-            image,
-        },
-    )?;
+    transaction.append(name, &Created { owner, history_secs, image })?;
     if max_bytes > 0 {
-        transaction.append(
-            name,
-            &Configured {
-                history_secs,
-                history_max_bytes: Some(max_bytes),
-                keep_from: 0,
-            },
-        )?;
+        transaction
+            .append(name, &Configured { history_secs, history_max_bytes: Some(max_bytes), keep_from: 0 })?;
     }
     Ok(transaction)
 }
@@ -213,10 +188,7 @@ impl Resource for DatabaseKind {
 
     async fn check(&self, scope: &Scope, change: &Change, plan: &Plan) -> Result {
         if change.is_new() {
-            change.wanted["owner"]
-                .as_str()
-                .map(|owner| plan.require("user", owner))
-                .transpose()?;
+            change.wanted["owner"].as_str().map(|owner| plan.require("user", owner)).transpose()?;
             service(scope)?.check_new(&scope.caller, &change.name).await?;
         }
         change.require_unchanged(&["owner"])
@@ -226,25 +198,14 @@ impl Resource for DatabaseKind {
         let (wanted, name, databases) = (change.wanted::<Definition>()?, &change.name, service(scope)?);
         let (secs, bytes) = wanted.limits()?;
         if !change.is_new() {
-            return Ok(databases
-                .limit_history(&scope.caller, name, Some(secs), Some(bytes))
-                .await?);
+            return Ok(databases.limit_history(&scope.caller, name, Some(secs), Some(bytes)).await?);
         }
         databases.check_new(&scope.caller, name).await?;
-        let owner = wanted
-            .owner
-            .map(|owner| scope.view().user_id(&owner))
-            .transpose()?;
-        Ok(create(
-            scope,
-            name,
-            owner.unwrap_or_default(),
-            Image::default(),
-            (secs, bytes),
-        )?
-        .commit()
-        .await
-        .map(drop)?)
+        let owner = wanted.owner.map(|owner| scope.view().user_id(&owner)).transpose()?;
+        Ok(create(scope, name, owner.unwrap_or_default(), Image::default(), (secs, bytes))?
+            .commit()
+            .await
+            .map(drop)?)
     }
 
     async fn delete(&self, scope: &Scope, name: &str) -> Result {
@@ -266,9 +227,7 @@ impl Resource for DatabaseKind {
         let (databases, old) = (service(scope)?, backup.view(scope).row(&DATABASES, &item.name)?);
         databases.check_new(&scope.caller, name).await?;
         databases.check_quota(old.image.size)?;
-        backup
-            .copy(scope, Vec::from_iter(old.image.root.map(|root| root.cid)))
-            .await?;
+        backup.copy(scope, Vec::from_iter(old.image.root.map(|root| root.cid))).await?;
         let owner = backup
             .changed_ids(scope)?
             .into_iter()

@@ -18,23 +18,14 @@ const DAY_SECS: u64 = 86_400;
 
 /// The default allows undoing a statement that rewrote or removed everything.
 pub fn budget(database: &Database, all: &[Checkpoint]) -> u64 {
-    let size = all
-        .iter()
-        .map(|checkpoint| checkpoint.image.size)
-        .max()
-        .unwrap_or(0);
+    let size = all.iter().map(|checkpoint| checkpoint.image.size).max().unwrap_or(0);
     let days = database.history_secs.div_ceil(DAY_SECS).max(1);
-    database
-        .history_max_bytes
-        .unwrap_or((size + DAILY_BYTES).saturating_mul(days))
+    database.history_max_bytes.unwrap_or((size + DAILY_BYTES).saturating_mul(days))
 }
 
 /// The space that dropping all but the last checkpoint would free.
 pub fn used_bytes(all: &[Checkpoint]) -> u64 {
-    all.iter()
-        .skip(1)
-        .map(|checkpoint| checkpoint.history_bytes)
-        .sum()
+    all.iter().skip(1).map(|checkpoint| checkpoint.history_bytes).sum()
 }
 
 /// The index of the oldest checkpoint that fits. The last one always does.
@@ -51,9 +42,7 @@ impl Databases {
     /// The longest history period that is in force for any database.
     pub fn longest_history_secs(&self) -> Result<u64, Error> {
         let all = self.all()?;
-        let periods = all
-            .iter()
-            .map(|(_, database)| self.history_secs_in_force(database));
+        let periods = all.iter().map(|(_, database)| self.history_secs_in_force(database));
         Ok(periods.max().unwrap_or(0))
     }
 
@@ -71,10 +60,8 @@ impl Databases {
         };
         let cutoff = context.retention_now().plus_secs(-(database.history_secs as i64));
         let all = checkpoints(&current.tables, &current.name, usize::MAX)?;
-        let expired = all
-            .iter()
-            .take_while(|checkpoint| context.corrected(checkpoint.time) <= cutoff)
-            .count();
+        let expired =
+            all.iter().take_while(|checkpoint| context.corrected(checkpoint.time) <= cutoff).count();
         let first = expired
             .saturating_sub(1)
             .max(all.len().saturating_sub(MAX_CHECKPOINTS - 1))
@@ -93,11 +80,7 @@ impl Databases {
             if all.len() < 2 {
                 return Ok(false);
             }
-            let first = &all[if reason == Discard::LowSpace {
-                all.len() / 2
-            } else {
-                all.len() - 1
-            }];
+            let first = &all[if reason == Discard::LowSpace { all.len() / 2 } else { all.len() - 1 }];
             let event = Configured {
                 history_secs: current.database.history_secs,
                 history_max_bytes: None,
@@ -146,10 +129,7 @@ impl Databases {
                     database = name,
                     "the disk is nearly full; dropped the older half of the history"
                 );
-                self.monitor
-                    .shortened
-                    .lock()
-                    .insert(name, tokio::time::Instant::now());
+                self.monitor.shortened.lock().insert(name, tokio::time::Instant::now());
             }
         }
         Ok(dropped)
@@ -159,15 +139,11 @@ impl Databases {
 #[stead_module::async_trait]
 impl Discardable for Databases {
     fn discardable_bytes(&self) -> Result<u64, Failure> {
-        let sizes = self
-            .history_sizes()
-            .map_err(|error| Failure::new(codes::UNAVAILABLE, error.message))?;
+        let sizes = self.history_sizes().map_err(|error| Failure::new(codes::UNAVAILABLE, error.message))?;
         Ok(sizes.iter().map(|(bytes, _)| bytes).sum())
     }
 
     async fn discard(&self, reason: Discard) -> Result<bool, Failure> {
-        self.discard_history(reason)
-            .await
-            .map_err(|error| Failure::new(codes::UNAVAILABLE, error.message))
+        self.discard_history(reason).await.map_err(|error| Failure::new(codes::UNAVAILABLE, error.message))
     }
 }

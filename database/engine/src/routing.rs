@@ -49,12 +49,7 @@ impl Databases {
     }
 
     pub(crate) fn primary(&self, id: Position) -> Option<Arc<Primary>> {
-        self.claims
-            .lock()
-            .get(&id)
-            .cloned()
-            .flatten()
-            .filter(|primary| !primary.stopped.is_cancelled())
+        self.claims.lock().get(&id).cloned().flatten().filter(|primary| !primary.stopped.is_cancelled())
     }
 
     pub(crate) fn role(&self, id: Position) -> Role {
@@ -68,9 +63,8 @@ impl Databases {
     /// A witness, a node that is leaving and a node without disk space should not be a primary.
     pub(crate) async fn is_suitable(&self) -> bool {
         let (nodes, own) = (self.host.cluster().nodes().await, &self.host.context().node);
-        let leaving = nodes
-            .iter()
-            .any(|node| node.node == *own && (node.witness || node.draining || node.out));
+        let leaving =
+            nodes.iter().any(|node| node.node == *own && (node.witness || node.draining || node.out));
         !leaving && self.storage.require_space(HEADROOM_BYTES).is_ok()
     }
 
@@ -125,11 +119,7 @@ impl Databases {
                 }
             }
         };
-        let timed_out = move |_| {
-            Err(Error::unavailable(format!(
-                "database {name} has no reachable primary"
-            )))
-        };
+        let timed_out = move |_| Err(Error::unavailable(format!("database {name} has no reachable primary")));
         tokio::time::timeout(ROUTE_TIMEOUT, attempts)
             .map(move |result| result.unwrap_or_else(timed_out))
             .boxed()
@@ -168,9 +158,7 @@ impl Databases {
         name: &str,
         unreachable: Option<&NodeId>,
     ) -> Result<(), Error> {
-        let Current {
-            database, revision, ..
-        } = self.current(name).await?.with_id(claim.1)?;
+        let Current { database, revision, .. } = self.current(name).await?.with_id(claim.1)?;
         if self.host.tasks().shutdown_signal().is_set() {
             return Err(Error::unavailable("the node is stopping"));
         }
@@ -180,13 +168,7 @@ impl Databases {
         let journal = self.journals.create(&self.host, name, unreachable).await?;
         let mut transaction = self.host.state().transaction(&self.system);
         transaction.expect(name, revision);
-        transaction.append(
-            name,
-            &Attached {
-                journal: journal.clone(),
-                sequence: 0,
-            },
-        )?;
+        transaction.append(name, &Attached { journal: journal.clone(), sequence: 0 })?;
         match transaction.commit().await {
             Err(StateError::Conflict) => {
                 self.journals.remove(journal);
@@ -196,12 +178,10 @@ impl Databases {
         };
         let primary = Primary::new(self.clone(), name, database.id, database.image, journal);
         self.claims.lock().insert(database.id, Some(primary.clone()));
-        self.host
-            .tasks()
-            .spawn(TaskKind::Background, "database", async move {
-                primary.run().await;
-                drop(claim);
-            });
+        self.host.tasks().spawn(TaskKind::Background, "database", async move {
+            primary.run().await;
+            drop(claim);
+        });
         Ok(())
     }
 
@@ -229,14 +209,9 @@ impl Databases {
                     }
                 }
             };
-            let timed_out = |_| {
-                Err(Error::unavailable(format!(
-                    "the checkpoint of database {name} timed out"
-                )))
-            };
-            tokio::time::timeout(SYNC_TIMEOUT, sync)
-                .await
-                .unwrap_or_else(timed_out)
+            let timed_out =
+                |_| Err(Error::unavailable(format!("the checkpoint of database {name} timed out")));
+            tokio::time::timeout(SYNC_TIMEOUT, sync).await.unwrap_or_else(timed_out)
         })
     }
 }

@@ -94,18 +94,14 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
 impl Databases {
     pub(crate) fn serve_members(self: &Arc<Self>) {
         let this = self.clone();
-        self.host
-            .registry()
-            .add_binary_rpc(self.host.name(), PREFIX.to_vec(), move |request| {
-                let (this, request) = (this.clone(), decode(request));
-                async move {
-                    let response = this.handle(request.map_err(|error| error.message)?).await;
-                    rmp_serde::to_vec_named(&response)
-                        .map(Bytes::from)
-                        .map_err(|error| error.to_string())
-                }
-                .boxed()
-            });
+        self.host.registry().add_binary_rpc(self.host.name(), PREFIX.to_vec(), move |request| {
+            let (this, request) = (this.clone(), decode(request));
+            async move {
+                let response = this.handle(request.map_err(|error| error.message)?).await;
+                rmp_serde::to_vec_named(&response).map(Bytes::from).map_err(|error| error.to_string())
+            }
+            .boxed()
+        });
     }
 
     pub(crate) fn request_directly<'a>(
@@ -119,9 +115,7 @@ impl Databases {
             rmp_serde::encode::write_named(&mut bytes, request).map_err(Error::internal)?;
             let response = tokio::time::timeout(
                 timeout,
-                self.host
-                    .cluster()
-                    .request_peer(node, self.host.address_request(bytes), timeout),
+                self.host.cluster().request_peer(node, self.host.address_request(bytes), timeout),
             )
             .await;
             match response.map_err(Error::unavailable)? {
@@ -170,24 +164,13 @@ impl Databases {
             Request::Release(_) => drop(primary.stop()),
             Request::Erase(_) => return Response::Synced(Box::pin(primary.erase()).await),
             Request::Sync(_) => return Response::Synced(primary.sync().await),
-            Request::Call {
-                session,
-                options,
-                procedure,
-                input,
-                ..
-            } => {
+            Request::Call { session, options, procedure, input, .. } => {
                 let name = procedure.strip_suffix(IN_ZONE).unwrap_or(&procedure);
                 let mut procedures = self.host.registry().declared::<Registered>();
-                let run = procedures
-                    .find(|(_, known)| known.name == name)
-                    .map(|(_, known)| known.run);
+                let run = procedures.find(|(_, known)| known.name == name).map(|(_, known)| known.run);
                 drop(procedures);
                 let run = run.ok_or_else(|| {
-                    Error::new(
-                        "0A000",
-                        format!("the primary's release does not support {procedure}"),
-                    )
+                    Error::new("0A000", format!("the primary's release does not support {procedure}"))
                 });
                 return Response::Called(
                     match run.and_then(|run| Ok((run, primary.backend(session, true)?))) {
@@ -196,12 +179,9 @@ impl Databases {
                     },
                 );
             }
-            Request::Cancel { session, .. } => primary
-                .backends
-                .lock()
-                .get(&session)
-                .into_iter()
-                .for_each(|backend| backend.cancel()),
+            Request::Cancel { session, .. } => {
+                primary.backends.lock().get(&session).into_iter().for_each(|backend| backend.cancel())
+            }
             Request::Close { session, .. } => primary.close(session),
             Request::Changed { version, timeout, .. } => primary.changed(version, timeout).await,
         }

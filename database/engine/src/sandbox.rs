@@ -40,22 +40,11 @@ pub fn authorize(context: &AuthContext<'_>, fixed: bool) -> Authorization {
         AuthAction::Pragma { pragma_name, .. } if fixed && pragma_name.eq_ignore_ascii_case("query_only") => {
             false
         }
-        AuthAction::Pragma {
-            pragma_name,
-            pragma_value,
-        } => {
-            let listed = |names: &str| {
-                names
-                    .split(' ')
-                    .any(|name| name.eq_ignore_ascii_case(pragma_name))
-            };
+        AuthAction::Pragma { pragma_name, pragma_value } => {
+            let listed = |names: &str| names.split(' ').any(|name| name.eq_ignore_ascii_case(pragma_name));
             listed(PRAGMAS) || (pragma_value.is_none() && listed(READABLE_PRAGMAS))
         }
         _ => true,
     };
-    if allowed {
-        Authorization::Allow
-    } else {
-        Authorization::Deny
-    }
+    if allowed { Authorization::Allow } else { Authorization::Deny }
 }

@@ -12,9 +12,7 @@ pub(crate) fn tokens(sql: &str) -> impl Iterator<Item = Range<usize>> {
     let (bytes, mut at) = (sql.as_bytes(), 0);
     let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$' | 0x80..);
     let through = move |from: usize, end: &str| {
-        sql[from..]
-            .find(end)
-            .map_or(sql.len(), |found| from + found + end.len())
+        sql[from..].find(end).map_or(sql.len(), |found| from + found + end.len())
     };
     std::iter::from_fn(move || {
         loop {
@@ -30,14 +28,7 @@ pub(crate) fn tokens(sql: &str) -> impl Iterator<Item = Range<usize>> {
                     match byte {
                         b'\'' | b'"' | b'`' => through(start + 1, &sql[start..=start]),
                         b'[' => through(start, "]"),
-                        _ => {
-                            start
-                                + bytes[start..]
-                                    .iter()
-                                    .take_while(|byte| is_word(byte))
-                                    .count()
-                                    .max(1)
-                        }
+                        _ => start + bytes[start..].iter().take_while(|byte| is_word(byte)).count().max(1),
                     }
                 }
             };
@@ -101,10 +92,7 @@ mod tests {
         let trigger =
             "create temp trigger t after insert on a begin select case 1 when 1 then 2 end; select 1; end";
         let script = format!("\u{feff};select ';''', [;] -- ;\r\n, \";\"/*;*/;{trigger}; end; -- done");
-        assert_eq!(
-            split(&script),
-            ["select ';''', [;] -- ;\r\n, \";\"", trigger, "end"]
-        );
+        assert_eq!(split(&script), ["select ';''', [;] -- ;\r\n, \";\"", trigger, "end"]);
         assert_eq!(keyword("/* a */ insert into"), "INSERT");
     }
 
@@ -118,11 +106,8 @@ mod tests {
             ],
         );
         for _ in 0..2000 {
-            let script: String = rng
-                .bytes::<12>()
-                .iter()
-                .map(|byte| parts[usize::from(*byte) % parts.len()])
-                .collect();
+            let script: String =
+                rng.bytes::<12>().iter().map(|byte| parts[usize::from(*byte) % parts.len()]).collect();
             fuzz_script(script.as_bytes());
         }
     }

@@ -66,10 +66,7 @@ impl Current {
     pub fn with_id(self, id: Position) -> Result<Self, Error> {
         match self.database.id == id {
             true => Ok(self),
-            false => Err(Error::new(
-                "3D000",
-                format!("database {:?} was deleted", self.name),
-            )),
+            false => Err(Error::new("3D000", format!("database {:?} was deleted", self.name))),
         }
     }
 }
@@ -78,25 +75,18 @@ impl Databases {
     /// Starts the service. It must run on every member, since any may store a journal replica.
     pub fn start(host: &Host) {
         // All tenants share the node's cache, threads and session limit.
-        let main = host
-            .registry()
-            .of_main()
-            .service::<Self>()
-            .filter(|_| !host.context().is_main());
+        let main = host.registry().of_main().service::<Self>().filter(|_| !host.context().is_main());
         let databases = Arc::new(Self {
             host: host.clone(),
             journals: Journals::start(host, LEASE),
-            storage: main
-                .as_ref()
-                .map_or_else(|| Storage::new(host), |main| main.storage.clone()),
+            storage: main.as_ref().map_or_else(|| Storage::new(host), |main| main.storage.clone()),
             claims: Mutex::default(),
             replayed: Mutex::default(),
             spellings: Mutex::default(),
             relays: Mutex::default(),
-            sessions: main.as_ref().map_or_else(
-                || Arc::new(Semaphore::new(MAX_SESSIONS)),
-                |main| main.sessions.clone(),
-            ),
+            sessions: main
+                .as_ref()
+                .map_or_else(|| Arc::new(Semaphore::new(MAX_SESSIONS)), |main| main.sessions.clone()),
             reads: main.as_ref().map(|main| main.reads.clone()).unwrap_or_default(),
             settings: host.settings().unwrap_or_default(),
             monitor: main.map_or_else(|| Monitor::new(host), |main| main.monitor.for_tenant()),
@@ -106,9 +96,7 @@ impl Databases {
         let this = databases.clone();
         host.health_check(move || this.checks(MAX_SESSIONS));
         let this = databases.clone();
-        host.provide(Arc::new(BeforeBackup(Box::new(move || {
-            worker::prepare_backup(this.clone()).boxed()
-        }))));
+        host.provide(Arc::new(BeforeBackup(Box::new(move || worker::prepare_backup(this.clone()).boxed()))));
         host.spawn("databases", worker::run(databases.clone()));
         host.provide(Arc::new(databases.clone() as Arc<dyn Discardable>));
         host.provide(databases);
@@ -120,20 +108,13 @@ impl Databases {
         if context.is_main() {
             return Ok(0);
         }
-        let row = context
-            .credentials()
-            .tenant(&context.tenant)
-            .map_err(Error::unavailable)?;
+        let row = context.credentials().tenant(&context.tenant).map_err(Error::unavailable)?;
         Ok(row.map_or(0, |row| row.number))
     }
 
     /// The databases of the caller's tenant.
     pub async fn of(self: &Arc<Self>, caller: &Caller) -> Result<Arc<Self>, Error> {
-        match caller
-            .identity
-            .tenant()
-            .is_none_or(|tenant| *tenant == self.host.context().tenant)
-        {
+        match caller.identity.tenant().is_none_or(|tenant| *tenant == self.host.context().tenant) {
             true => Ok(self.clone()),
             false => Ok(self.host.of(caller).await?.require()?),
         }
@@ -141,10 +122,7 @@ impl Databases {
 
     /// Fails if a database may not grow by this much.
     pub(crate) fn check_quota(&self, bytes: u64) -> Result<(), Error> {
-        let checked = self.host.context().check_tenant_quota(Usage {
-            bytes,
-            ..Usage::default()
-        });
+        let checked = self.host.context().check_tenant_quota(Usage { bytes, ..Usage::default() });
         checked.map_err(|error| match error.is_quota_exceeded() {
             true => Error::new("53100", error.to_string()),
             false => Failure::from(error).into(),
@@ -166,11 +144,7 @@ impl Databases {
 
     /// All databases as this node knows them. After a read barrier, the list is current.
     pub(crate) fn all(&self) -> Result<Vec<(String, Database)>, Error> {
-        let rows = self
-            .host
-            .state()
-            .read_local(&self.system)?
-            .scan(&DATABASES, &[], None, usize::MAX)?;
+        let rows = self.host.state().read_local(&self.system)?.scan(&DATABASES, &[], None, usize::MAX)?;
         Ok(rows
             .into_iter()
             .map(|(name, database)| (String::from_utf8_lossy(&name).into_owned(), database))
@@ -179,11 +153,8 @@ impl Databases {
 
     /// Whether a node is attached to a database, as far as this node knows. If its state is unreadable, it assumes so.
     pub(crate) fn is_writer(&self, name: &str, id: Position, node: &NodeId) -> bool {
-        let local = self
-            .host
-            .state()
-            .read_local(&self.system)
-            .and_then(|tables| tables.get(&DATABASES, name));
+        let local =
+            self.host.state().read_local(&self.system).and_then(|tables| tables.get(&DATABASES, name));
         let is_attached = |database: Database| {
             database.id == id && database.attachment.is_some_and(|at| at.journal.writer == *node)
         };
@@ -194,22 +165,14 @@ impl Databases {
     pub(crate) fn authorize(&self, caller: &Caller, name: &str, write: bool) -> Result<(), Error> {
         // Any key may open `system`, whose tables show only what the key may see.
         if name == SYSTEM && !write && !caller.identity.is_anonymous() {
-            return Ok(self
-                .host
-                .context()
-                .check_caller(&caller.identity)
-                .map_err(Failure::from)?);
+            return Ok(self.host.context().check_caller(&caller.identity).map_err(Failure::from)?);
         }
         let operation = if write {
             Operation::write("databases:Write", name)
         } else {
             Operation::read("databases:Read", name)
         };
-        Ok(self
-            .host
-            .context()
-            .authorize(caller, operation)
-            .map_err(Failure::from)?)
+        Ok(self.host.context().authorize(caller, operation).map_err(Failure::from)?)
     }
 
     /// A database is open to the administrator and to its owner. The administrator's own are also open to scoped keys.
@@ -218,22 +181,14 @@ impl Databases {
         self.authorize(caller, name, false)?;
         let who = &caller.identity;
         let granted = match database.owner.as_str() {
-            "" => self
-                .host
-                .context()
-                .access()
-                .is_scoped(who)
-                .map_err(Failure::from)?,
+            "" => self.host.context().access().is_scoped(who).map_err(Failure::from)?,
             owner => owner == who.canonical_id,
         };
         // A role has already been checked, and needs no ownership.
         if granted || Permission::OpenOthersDatabase.allows(who) {
             return Ok(());
         }
-        Err(Error::new(
-            "42501",
-            format!("database {name} belongs to another user"),
-        ))
+        Err(Error::new("42501", format!("database {name} belongs to another user")))
     }
 
     /// The current state of a database that the caller may read.

@@ -58,14 +58,7 @@ impl Canceller {
             Some(Link::Local(backend, _)) => backend.cancel(),
             Some(Link::Remote(node, session)) => drop(
                 self.databases
-                    .request(
-                        &node,
-                        &Request::Cancel {
-                            database: self.database,
-                            session,
-                        },
-                        MAX_WAIT,
-                    )
+                    .request(&node, &Request::Cancel { database: self.database, session }, MAX_WAIT)
                     .await,
             ),
             None => {}
@@ -166,10 +159,7 @@ impl Session {
     pub fn readable(&self) -> Option<Stamp> {
         let primary = self.shared.databases.primary(self.shared.database);
         let primary = primary.filter(|_| !self.fixed)?;
-        Some(Stamp {
-            version: primary.version(),
-            position: primary.readable_end()?,
-        })
+        Some(Stamp { version: primary.version(), position: primary.readable_end()? })
     }
 
     /// A handle for other tasks.
@@ -195,15 +185,9 @@ impl Session {
             return Ok(());
         }
         let revoked = |error: Error| {
-            if error.is("57P03") {
-                error
-            } else {
-                Error::new("28000", error.message)
-            }
+            if error.is("57P03") { error } else { Error::new("28000", error.message) }
         };
-        databases
-            .authorize(&self.caller, &self.name, false)
-            .map_err(revoked)?;
+        databases.authorize(&self.caller, &self.name, false).map_err(revoked)?;
         match write {
             true => Err(Error::new(
                 "25006",
@@ -217,18 +201,10 @@ impl Session {
     pub async fn execute(&mut self, sql: &str, parameters: Vec<Value>) -> Result<Rows, Error> {
         let (keyword, words) = match self.status {
             Status::Idle => (String::new(), String::new()),
-            _ => (
-                keyword(sql),
-                sql.chars().take(100).collect::<String>().to_ascii_uppercase(),
-            ),
+            _ => (keyword(sql), sql.chars().take(100).collect::<String>().to_ascii_uppercase()),
         };
         let rollback = keyword == "ROLLBACK" && !words.split_whitespace().any(|word| word == "TO");
-        let result = self
-            .call(Execute {
-                sql: sql.to_owned(),
-                parameters,
-            })
-            .await;
+        let result = self.call(Execute { sql: sql.to_owned(), parameters }).await;
         if result.is_ok() {
             self.pragmas.record(sql);
         }
@@ -275,17 +251,8 @@ impl Session {
                 None => tokio::time::sleep(timeout).await,
             },
             Link::Remote(node, _) => {
-                let response = self
-                    .forward(
-                        &node,
-                        &Request::Changed {
-                            database,
-                            version,
-                            timeout,
-                        },
-                        2 * MAX_WAIT,
-                    )
-                    .await;
+                let response =
+                    self.forward(&node, &Request::Changed { database, version, timeout }, 2 * MAX_WAIT).await;
                 if !matches!(response, Ok(Response::Done)) {
                     self.unlink();
                 }
@@ -297,10 +264,7 @@ impl Session {
     /// Runs a procedure.
     pub async fn call<P: Procedure>(&mut self, procedure: P) -> Result<P::Output, Error> {
         if self.status == Status::Failed {
-            return Err(Error::new(
-                "25P02",
-                "the transaction was rolled back; end it with ROLLBACK",
-            ));
+            return Err(Error::new("25P02", "the transaction was rolled back; end it with ROLLBACK"));
         }
         let (procedure, deadline) = (Arc::new(procedure), Instant::now() + ROUTE_TIMEOUT);
         let mut lock = procedure.writes();
@@ -321,18 +285,12 @@ impl Session {
                         procedure: P::NAME.to_owned(),
                         input: rpc::encode(&*procedure)?,
                     };
-                    let may_commit = if options.in_transaction {
-                        procedure.commits()
-                    } else {
-                        lock && options.may_write
-                    };
+                    let may_commit =
+                        if options.in_transaction { procedure.commits() } else { lock && options.may_write };
                     let reply = self.call_remote(&node, &call, options, may_commit).await;
                     reply.and_then(|output| rpc::decode(&output).map(Some))
                 }
-                Err(error) => Reply {
-                    in_transaction: false,
-                    ..Reply::refused(error, options)
-                },
+                Err(error) => Reply { in_transaction: false, ..Reply::refused(error, options) },
             };
             if reply.moved {
                 self.unlink();
@@ -365,13 +323,7 @@ impl Session {
             let (pragmas, mut result) = (std::mem::take(&mut self.pragmas), Ok(()));
             (self.reconnected, self.contacted) = (false, Instant::now());
             for sql in pragmas.statements() {
-                result = self
-                    .call(Execute {
-                        sql,
-                        parameters: Vec::new(),
-                    })
-                    .await
-                    .map(drop);
+                result = self.call(Execute { sql, parameters: Vec::new() }).await.map(drop);
                 if result.is_err() {
                     self.reconnected = true;
                     break;

@@ -56,9 +56,7 @@ mod tests {
         let (tree, rng) = (Arc::new(Tree::new(store)), Rng::seeded(3));
         let content = |snapshot: &Snapshot| {
             let mut content = vec![1; snapshot.size as usize];
-            snapshot
-                .read_through(&tree, &Pages::new(), 0, &mut content)
-                .unwrap();
+            snapshot.read_through(&tree, &Pages::new(), 0, &mut content).unwrap();
             content
         };
         let (mut primary, mut replica) = (Snapshot::default(), Snapshot::default());
@@ -67,9 +65,7 @@ mod tests {
             let [size, page, start] = rng.bytes().map(u64::from);
             let (size, mut pages) = ((size % 4 + 1) * PAGE, Pages::new());
             let offset = page % (size / PAGE) * PAGE + start;
-            primary
-                .write(&tree, &mut pages, offset, &rng.bytes::<70>())
-                .unwrap();
+            primary.write(&tree, &mut pages, offset, &rng.bytes::<70>()).unwrap();
             let bytes = primary.encode(&tree, Timestamp::default(), size, &pages).unwrap();
             let next = SharedRecord::new(bytes, size < primary.size);
             if !shared.join(&next) {

@@ -76,12 +76,7 @@ impl Record {
 
     fn decode_header(input: &mut Bytes) -> Option<(Content, Timestamp, u64)> {
         let format = input.try_get_u8().ok()?;
-        let known = [
-            Content::Pages,
-            Content::Strings,
-            Content::MergedPages,
-            Content::Merge,
-        ];
+        let known = [Content::Pages, Content::Strings, Content::MergedPages, Content::Merge];
         let content = known.into_iter().find(|content| *content as u8 == format)?;
         let time = Timestamp::from_micros(input.try_get_i64_le().ok()?);
         let size = input.try_get_u64_le().ok().filter(|size| *size < MAX_SIZE)?;
@@ -105,24 +100,13 @@ impl Record {
                 strings.push(memtable::Entry::decode(&mut input)?);
             }
             while !input.is_empty() {
-                let (offset, length) = (
-                    input.try_get_u64_le().ok()?,
-                    usize::from(input.try_get_u16_le().ok()?),
-                );
+                let (offset, length) =
+                    (input.try_get_u64_le().ok()?, usize::from(input.try_get_u16_le().ok()?));
                 let valid =
                     offset / PAGE < size.div_ceil(PAGE) && (offset % PAGE) as usize + length <= PAGE_BYTES;
-                ranges.push((
-                    offset,
-                    (valid && length <= input.len()).then(|| input.split_to(length))?,
-                ));
+                ranges.push((offset, (valid && length <= input.len()).then(|| input.split_to(length))?));
             }
-            Some(Self {
-                content,
-                size,
-                ranges,
-                strings,
-                merged_records,
-            })
+            Some(Self { content, size, ranges, strings, merged_records })
         };
         decode(record.clone()).ok_or_else(unknown_format)
     }
@@ -142,13 +126,7 @@ pub fn parts(offset: u64, length: usize) -> impl Iterator<Item = (u64, Range<usi
 
 impl Snapshot {
     pub fn new(base: Image, end: u64) -> Self {
-        Self {
-            base,
-            guard: ReadGuard::default(),
-            size: base.size,
-            end,
-            pages: Default::default(),
-        }
+        Self { base, guard: ReadGuard::default(), size: base.size, end, pages: Default::default() }
     }
 
     pub fn changed_pages(&self) -> usize {
@@ -265,8 +243,7 @@ impl Snapshot {
     pub fn apply(&mut self, size: u64, pages: Pages) {
         // The checkpoint may still have old content beyond the previous size.
         for index in self.size.div_ceil(PAGE)..size.div_ceil(PAGE) {
-            self.pages
-                .insert_mut(index, (self.end, Bytes::from_static(&[0; PAGE_BYTES])));
+            self.pages.insert_mut(index, (self.end, Bytes::from_static(&[0; PAGE_BYTES])));
         }
         for (index, page) in pages {
             self.pages.insert_mut(index, (self.end, page.into()));
@@ -296,12 +273,7 @@ impl Snapshot {
 pub fn fuzz_record(input: &[u8]) {
     if let Ok(record) = Record::decode(&Bytes::copy_from_slice(input)) {
         let end = record.size.next_multiple_of(PAGE);
-        assert!(
-            record
-                .ranges
-                .iter()
-                .all(|(offset, data)| offset + data.len() as u64 <= end)
-        );
+        assert!(record.ranges.iter().all(|(offset, data)| offset + data.len() as u64 <= end));
     }
 }
 
@@ -330,12 +302,7 @@ mod tests {
             let ([size, page, start, step], mut pages) = (rng.bytes::<4>().map(u64::from), Pages::new());
             let size = (size % 24 + 1) * 1024;
             primary
-                .write(
-                    &tree,
-                    &mut pages,
-                    page % size.div_ceil(PAGE) * PAGE + start * 15,
-                    &rng.bytes::<70>(),
-                )
+                .write(&tree, &mut pages, page % size.div_ceil(PAGE) * PAGE + start * 15, &rng.bytes::<70>())
                 .unwrap();
             let record = primary.encode(&tree, Timestamp::default(), size, &pages).unwrap();
             (0..record.len()).for_each(|length| fuzz_record(&record[..length]));
@@ -349,10 +316,7 @@ mod tests {
                     let sink = &mut |block: stead_block::Block| {
                         store.append_unsynced(&[(block.cid, block.bytes)]).map(drop)
                     };
-                    let image = Image {
-                        size,
-                        root: tree.update(base.root, &overlay, sink).unwrap(),
-                    };
+                    let image = Image { size, root: tree.update(base.root, &overlay, sink).unwrap() };
                     primary.rebase(&tree, image, end);
                     replica = Snapshot::new(image, end);
                 }

@@ -82,10 +82,8 @@ pub struct Configured {
 impl Configured {
     pub fn apply(&self, database: &mut Database) {
         database.history_secs = self.history_secs;
-        database.history_max_bytes = self
-            .history_max_bytes
-            .or(database.history_max_bytes)
-            .filter(|bytes| *bytes > 0);
+        database.history_max_bytes =
+            self.history_max_bytes.or(database.history_max_bytes).filter(|bytes| *bytes > 0);
     }
 }
 
@@ -161,18 +159,12 @@ fn change<E>(
 }
 
 fn retain(tables: &mut Writer<'_, '_>, name: &str, checkpoint: Checkpoint) -> Result<(), StateError> {
-    tables.put(
-        &HISTORY,
-        format!("{}{:020}", history_prefix(name), checkpoint.position),
-        &checkpoint,
-    )
+    tables.put(&HISTORY, format!("{}{:020}", history_prefix(name), checkpoint.position), &checkpoint)
 }
 
 fn prune(tables: &mut Writer<'_, '_>, name: &str, keep_from: Position) -> Result<(), StateError> {
     let rows = tables.scan(&HISTORY, history_prefix(name).as_bytes(), None, usize::MAX)?;
-    let mut dropped = rows
-        .into_iter()
-        .take_while(|(_, checkpoint)| checkpoint.position < keep_from);
+    let mut dropped = rows.into_iter().take_while(|(_, checkpoint)| checkpoint.position < keep_from);
     dropped.try_for_each(|(key, _)| tables.remove(&HISTORY, key))
 }
 
@@ -195,18 +187,8 @@ impl trash::Contents for Trashed {
     }
 
     fn restore(self, tables: &mut Writer<'_, '_>, name: &str, id: Position) -> Result<(), StateError> {
-        self.history
-            .into_iter()
-            .try_for_each(|checkpoint| retain(tables, name, checkpoint))?;
-        tables.put(
-            &DATABASES,
-            name,
-            &Database {
-                id,
-                attachment: None,
-                ..self.database
-            },
-        )
+        self.history.into_iter().try_for_each(|checkpoint| retain(tables, name, checkpoint))?;
+        tables.put(&DATABASES, name, &Database { id, attachment: None, ..self.database })
     }
 }
 
@@ -215,13 +197,7 @@ pub fn journal_owner() -> Owner {
         let rows = tables.scan(&DATABASES, &[], None, usize::MAX)?.into_iter();
         let attached = rows.filter_map(|(name, database)| Some((name, database.attachment?)));
         Ok(attached
-            .map(|(name, at)| {
-                (
-                    String::from_utf8_lossy(&name).into_owned(),
-                    at.journal,
-                    at.sequence,
-                )
-            })
+            .map(|(name, at)| (String::from_utf8_lossy(&name).into_owned(), at.journal, at.sequence))
             .collect())
     })
 }
@@ -231,26 +207,12 @@ pub fn schema() -> Schema {
         .on::<MemtablesEnabled>(|_, _| Ok(()))
         .on::<Rewound>(|_, _| Ok(()))
         .on::<Created>(|tables, event| {
-            let (
-                Created {
-                    owner,
-                    history_secs,
-                    image,
-                },
-                position,
-                time,
-            ) = (event.data, event.position, event.at);
+            let (Created { owner, history_secs, image }, position, time) =
+                (event.data, event.position, event.at);
             retain(
                 tables,
                 &event.subject,
-                Checkpoint {
-                    position,
-                    time,
-                    earliest: time,
-                    image,
-                    records: None,
-                    history_bytes: 0,
-                },
+                Checkpoint { position, time, earliest: time, image, records: None, history_bytes: 0 },
             )?;
             let database = Database {
                 id: position,
@@ -269,9 +231,7 @@ pub fn schema() -> Schema {
             change(tables, &event, |database| event.data.apply(database))
         })
         .on::<HistoryHeld>(|tables, event| {
-            change(tables, &event, |database| {
-                database.holds = event.data.holds.clone()
-            })
+            change(tables, &event, |database| database.holds = event.data.holds.clone())
         })
         .on::<Attached>(|tables, event| {
             let attachment = Attachment::new(event.data.journal.clone(), event.data.sequence, event.position);
@@ -279,15 +239,7 @@ pub fn schema() -> Schema {
         })
         .on::<Checkpointed>(|tables, event| {
             let (
-                Checkpointed {
-                    image,
-                    sequence,
-                    time,
-                    earliest,
-                    records,
-                    history_bytes,
-                    keep_from,
-                },
+                Checkpointed { image, sequence, time, earliest, records, history_bytes, keep_from },
                 position,
             ) = (&event.data, event.position);
             prune(tables, &event.subject, *keep_from)?;

@@ -145,11 +145,7 @@ fn run(
 }
 
 fn in_dialect(error: Error, translation: &Translation) -> Error {
-    if translation.postgres {
-        error.for_postgres()
-    } else {
-        error
-    }
+    if translation.postgres { error.for_postgres() } else { error }
 }
 
 /// A `DROP` or `TRUNCATE` with PostgreSQL's rules, which SQLite cannot prepare.
@@ -162,11 +158,7 @@ fn removal(sql: &str, keyword: &str, translation: &Translation) -> Result<Option
 
 /// Runs several steps as one statement, so that an error undoes all of them.
 fn atomically(db: &Context<'_>, steps: impl FnOnce() -> Result<Rows, Error>) -> Result<Rows, Error> {
-    let undo = if db.is_autocommit() {
-        "ROLLBACK"
-    } else {
-        "ROLLBACK TO stead_setup; RELEASE stead_setup"
-    };
+    let undo = if db.is_autocommit() { "ROLLBACK" } else { "ROLLBACK TO stead_setup; RELEASE stead_setup" };
     db.execute_batch("SAVEPOINT stead_setup")?;
     let result = steps().and_then(|rows| {
         // Outside a transaction this commits, which a deferred foreign key can prevent.
@@ -221,10 +213,8 @@ fn step(
             "PRAGMA foreign_keys has no effect inside a transaction; put a BEGIN after it, and in psql send it alone",
         ));
     }
-    let (mut statement, changes) = (
-        db.prepare_cached(translation.sql.as_deref().unwrap_or(sql))?,
-        db.total_changes(),
-    );
+    let (mut statement, changes) =
+        (db.prepare_cached(translation.sql.as_deref().unwrap_or(sql))?, db.total_changes());
     let wanted: Vec<_> = parameters(&statement).collect();
     let count = wanted.iter().map(|(_, number)| *number).max().unwrap_or(0);
     if count != values.len() {
@@ -244,10 +234,7 @@ fn step(
         if let Some(rowids) = &mut upserted {
             width -= 1;
             if !rowids.insert(row.get(width)?) {
-                return Err(Error::new(
-                    "21000",
-                    "ON CONFLICT DO UPDATE cannot change a row twice",
-                ));
+                return Err(Error::new("21000", "ON CONFLICT DO UPDATE cannot change a row twice"));
             }
             if width == 0 {
                 continue;
@@ -279,11 +266,7 @@ fn step(
     drop(rows);
     // Only now, because a schema change makes SQLite prepare the statement again when it starts.
     result.columns = columns(&statement, keyword, translation);
-    result
-        .columns
-        .iter_mut()
-        .zip(kinds)
-        .for_each(|(column, kinds)| column.kinds = kinds);
+    result.columns.iter_mut().zip(kinds).for_each(|(column, kinds)| column.kinds = kinds);
     // PostgreSQL counts the rows of CREATE TABLE AS.
     let is_copy = translation.postgres && translation.setup.is_some();
     result.changes = if db.total_changes() == changes
@@ -350,9 +333,7 @@ impl Procedure for Execute {
         let result = run(db, &self.sql, &self.parameters, CHUNK_BYTES, &mut emit);
         let result = result.and_then(|mut result| emit(std::mem::take(&mut result.rows)).map(|()| result));
         // A statement whose result cannot be returned has made its changes all the same.
-        if result
-            .as_ref()
-            .is_err_and(|error| error.sqlstate.starts_with('5'))
+        if result.as_ref().is_err_and(|error| error.sqlstate.starts_with('5'))
             && db.total_changes() != changes
             && !db.is_autocommit()
         {
@@ -409,10 +390,7 @@ impl Procedure for Describe {
         let translated = translation.setup.as_deref().or(translation.sql.as_deref());
         let statement = db.prepare(translated.unwrap_or(sql));
         let statement = statement.map_err(|error| in_dialect(error.into(), &translation))?;
-        let parameters = parameters(&statement)
-            .map(|(_, number)| number)
-            .max()
-            .unwrap_or(0);
+        let parameters = parameters(&statement).map(|(_, number)| number).max().unwrap_or(0);
         Ok(Description {
             columns: columns(&statement, &keyword, &translation),
             parameters,

@@ -57,12 +57,7 @@ impl Resource for Recovery<'_> {
     type Error = Error;
 
     async fn attachment(&mut self) -> Result<Option<Attachment>, Error> {
-        let database = self
-            .databases
-            .current(self.name)
-            .await?
-            .with_id(self.id)?
-            .database;
+        let database = self.databases.current(self.name).await?.with_id(self.id)?.database;
         self.image = database.image;
         Ok(database.attachment)
     }
@@ -102,9 +97,7 @@ impl Resource for Recovery<'_> {
             }
             snapshot => snapshot?,
         };
-        let stored = databases
-            .checkpoint(name, &attachment.journal, &snapshot, &records, Then::Detach)
-            .await;
+        let stored = databases.checkpoint(name, &attachment.journal, &snapshot, &records, Then::Detach).await;
         let image = match stored {
             // A forced recovery may lack acknowledged commits, so its state is valid only once it is stored.
             Err(error) if databases.lacked_space(&error) && !self.forced => {
@@ -113,20 +106,13 @@ impl Resource for Recovery<'_> {
                     state: Arc::new(Unstored { snapshot, records }),
                 };
                 databases.replayed.lock().insert(self.id, replayed);
-                return Err(Error::new(
-                    "53100",
-                    format!("database {name} is read-only: {error}"),
-                ));
+                return Err(Error::new("53100", format!("database {name} is read-only: {error}")));
             }
             stored => stored?,
         };
         databases.replayed.lock().remove(&self.id);
         image.ok_or_else(|| Error::new("40001", format!("database {name} changed during its recovery")))?;
-        tracing::info!(
-            database = name,
-            records = records.len(),
-            "replayed a database's journal"
-        );
+        tracing::info!(database = name, records = records.len(), "replayed a database's journal");
         Ok(())
     }
 

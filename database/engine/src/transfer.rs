@@ -44,9 +44,7 @@ impl Databases {
         for offset in (0..size).step_by(IMPORT_BATCH_BYTES as usize) {
             let (file, range) = (file.clone(), offset..size.min(offset + IMPORT_BATCH_BYTES));
             let mut data = vec![0; (range.end - offset) as usize];
-            let mut data = THREADS
-                .run(move || file.read_exact_at(&mut data, offset).map(|()| data))
-                .await?;
+            let mut data = THREADS.run(move || file.read_exact_at(&mut data, offset).map(|()| data)).await?;
             if offset == 0 {
                 data[JOURNAL_MODE].fill(1);
             }
@@ -67,9 +65,7 @@ impl Databases {
             Err(error) => return Err(error),
         };
         if let Some(problem) = problem {
-            return Err(Error::invalid(format!(
-                "the SQLite file is damaged or unsupported: {problem}"
-            )));
+            return Err(Error::invalid(format!("the SQLite file is damaged or unsupported: {problem}")));
         }
         loop {
             let mut transaction = self.host.state().transaction(caller);
@@ -93,18 +89,12 @@ impl Databases {
             let (snapshot, tree) = (snapshot.clone(), tree.clone());
             THREADS.run(move || {
                 let mut chunk = vec![0; EXPORT_CHUNK_BYTES.min(size - start) as usize];
-                for (page, offset) in chunk
-                    .chunks_mut(PAGE as usize)
-                    .zip((start..).step_by(PAGE as usize))
-                {
+                for (page, offset) in chunk.chunks_mut(PAGE as usize).zip((start..).step_by(PAGE as usize)) {
                     snapshot.read(&tree, offset, page)?;
                 }
                 Ok(chunk.into())
             })
         };
-        Ok((
-            size,
-            stream::iter((0..size).step_by(EXPORT_CHUNK_BYTES as usize)).then(read),
-        ))
+        Ok((size, stream::iter((0..size).step_by(EXPORT_CHUNK_BYTES as usize)).then(read)))
     }
 }

@@ -28,10 +28,8 @@ fn check_deadline(name: &str, started: Instant) -> Result<(), Error> {
 impl Databases {
     /// Tells the primary to detach, and waits briefly for that. A client may attach the database again at any time.
     async fn release(self: &Arc<Self>, name: &str) -> Result<(), Error> {
-        let (id, revision) = self
-            .current(name)
-            .await
-            .map(|current| (current.database.id, current.revision))?;
+        let (id, revision) =
+            self.current(name).await.map(|current| (current.database.id, current.revision))?;
         let route = timeout(ROUTE_TIMEOUT, self.find_primary(name, id, &mut None)).await;
         match route.map_err(Error::unavailable)?? {
             None => return Ok(()),
@@ -85,11 +83,7 @@ impl Databases {
         let (tables, mut times) = (self.host.state().read_local(&self.system)?, Vec::new());
         for entry in trash::entries(&tables)? {
             let trashed: Trashed = trash::contents(&tables, &entry)?;
-            times.push(
-                entry
-                    .deleted
-                    .plus_secs(-(self.history_secs_in_force(&trashed.database) as i64)),
-            );
+            times.push(entry.deleted.plus_secs(-(self.history_secs_in_force(&trashed.database) as i64)));
         }
         Ok(times.into_iter().min())
     }
@@ -115,14 +109,8 @@ impl Databases {
             let (root, pins) = tree.clone().store(snapshot.base.root, snapshot.overlay()).await?;
             let history_bytes =
                 stead_runtime::blocking(move || tree.superseded_bytes(latest.image.root, root)).await?;
-            let (image, pins, started) = (
-                Image {
-                    size: snapshot.size,
-                    root,
-                },
-                Arc::new(pins),
-                Instant::now(),
-            );
+            let (image, pins, started) =
+                (Image { size: snapshot.size, root }, Arc::new(pins), Instant::now());
             loop {
                 let (current, mut transaction) = self.manage(caller, name).await?;
                 let current = current.with_id(latest.id)?;
@@ -139,11 +127,7 @@ impl Databases {
                     )));
                 }
                 let undo = history.last().map_or(to, |last| last.time);
-                let time = self
-                    .host
-                    .context()
-                    .now()
-                    .max(Timestamp::from_micros(undo.as_micros() + 1));
+                let time = self.host.context().now().max(Timestamp::from_micros(undo.as_micros() + 1));
                 transaction.keep_pinned(&pins);
                 transaction.reuse(name, current.revision, root.map(|root| root.cid));
                 transaction.append(

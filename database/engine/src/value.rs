@@ -33,11 +33,9 @@ impl Value {
         match json {
             Json::Null => Self::Null,
             Json::Bool(value) => Self::Integer((*value).into()),
-            Json::Number(number) => number
-                .as_i64()
-                .map(Self::Integer)
-                .or(number.as_f64().map(Self::Real))
-                .unwrap_or(Self::Null),
+            Json::Number(number) => {
+                number.as_i64().map(Self::Integer).or(number.as_f64().map(Self::Real)).unwrap_or(Self::Null)
+            }
             Json::String(text) => Self::Text(text.clone()),
             nested => Self::Text(nested.to_string()),
         }

@@ -123,9 +123,7 @@ unsafe extern "C" fn open(
         return ffi::SQLITE_CANTOPEN;
     };
     let handle = Handle {
-        methods: sqlite3_file {
-            pMethods: &raw const METHODS,
-        },
+        methods: sqlite3_file { pMethods: &raw const METHODS },
         open: Box::into_raw(Box::new(open)),
     };
     unsafe {
@@ -194,11 +192,7 @@ unsafe extern "C" fn read(file: *mut sqlite3_file, buffer: *mut c_void, length: 
         if !file.try_read(offset as u64, &mut buffer[..present])? {
             return Ok(ffi::SQLITE_INTERRUPT);
         }
-        Ok(if present < buffer.len() {
-            ffi::SQLITE_IOERR_SHORT_READ
-        } else {
-            ffi::SQLITE_OK
-        })
+        Ok(if present < buffer.len() { ffi::SQLITE_IOERR_SHORT_READ } else { ffi::SQLITE_OK })
     })
 }
 

@@ -97,9 +97,7 @@ impl View {
     }
 
     pub fn is_latest(&self) -> bool {
-        self.primary
-            .as_ref()
-            .is_some_and(|primary| primary.version() == self.head.version)
+        self.primary.as_ref().is_some_and(|primary| primary.version() == self.head.version)
     }
 
     pub fn is_dirty(&self) -> bool {
@@ -125,10 +123,7 @@ impl View {
             return Ok(spilled);
         }
         Handle::current().block_on(primary.checkpoint())?;
-        Ok(Spilled {
-            snapshot: primary.head().snapshot,
-            pins: Vec::new(),
-        })
+        Ok(Spilled { snapshot: primary.head().snapshot, pins: Vec::new() })
     }
 
     /// Moves the dirty pages into blocks, and returns the image that results.
@@ -136,19 +131,10 @@ impl View {
         let (primary, runtime) = (self.writer()?, Handle::current());
         let mut spilled = self.take_spilled(&primary)?;
         self.storage.make_space(self.dirty.len() * PAGE as usize)?;
-        spilled
-            .snapshot
-            .advance(self.size, std::mem::take(&mut self.dirty));
-        let store = self
-            .storage
-            .tree
-            .clone()
-            .store(spilled.snapshot.base.root, spilled.snapshot.overlay());
+        spilled.snapshot.advance(self.size, std::mem::take(&mut self.dirty));
+        let store = self.storage.tree.clone().store(spilled.snapshot.base.root, spilled.snapshot.overlay());
         let (root, pins) = runtime.block_on(store)?;
-        let image = Image {
-            size: self.size,
-            root,
-        };
+        let image = Image { size: self.size, root };
         spilled.snapshot = Snapshot::new(image, 0);
         spilled.pins.push(Arc::new(pins));
         self.spilled = Some(spilled);
@@ -161,26 +147,15 @@ impl View {
         let has_shrunk = self.size > 0 && self.size + free_before < self.head.snapshot.size + free;
         has_shrunk
             && (free >= trimmed + TRIM_BYTES.max(self.size / 16)
-                || self
-                    .storage
-                    .require_space(primary.space_for(self.dirty.len()))
-                    .is_err())
+                || self.storage.require_space(primary.space_for(self.dirty.len())).is_err())
     }
 
     /// Commits as a checkpoint without the unused pages. Unlike a journal record, that works on a full disk.
     fn commit_trimmed(&mut self, primary: &Primary, header: &Header) -> Result<(), Error> {
         let (size, runtime) = (self.size, Handle::current());
-        let unused = freelist::unused(
-            &mut |offset, bytes| self.read(offset, bytes).map(drop),
-            size,
-            header,
-        )?;
-        let Spilled {
-            mut snapshot,
-            mut pins,
-        } = self.take_spilled(primary)?;
-        self.storage
-            .make_space_in_reserve(self.dirty.len() * PAGE as usize)?;
+        let unused = freelist::unused(&mut |offset, bytes| self.read(offset, bytes).map(drop), size, header)?;
+        let Spilled { mut snapshot, mut pins } = self.take_spilled(primary)?;
+        self.storage.make_space_in_reserve(self.dirty.len() * PAGE as usize)?;
         snapshot.advance(self.size, std::mem::take(&mut self.dirty));
         let mut overlay = snapshot.overlay();
         for range in unused.into_iter().filter_map(freelist::whole_pages) {
@@ -188,16 +163,8 @@ impl View {
         }
         let (root, written) = runtime.block_on(self.storage.checkpoint(snapshot.base.root, overlay))?;
         pins.push(Arc::new(written));
-        runtime.block_on(primary.commit_image(
-            Image {
-                size: self.size,
-                root,
-            },
-            &pins,
-        ))?;
-        primary
-            .trimmed_bytes
-            .store(freelist::free_bytes(header), Ordering::Relaxed);
+        runtime.block_on(primary.commit_image(Image { size: self.size, root }, &pins))?;
+        primary.trimmed_bytes.store(freelist::free_bytes(header), Ordering::Relaxed);
         Ok(())
     }
 
@@ -217,9 +184,7 @@ impl View {
             return Ok(false);
         }
         if self.size > self.head.snapshot.size {
-            primary
-                .databases
-                .check_quota(self.size - self.head.snapshot.size)?;
+            primary.databases.check_quota(self.size - self.head.snapshot.size)?;
         }
         if self.should_trim(&primary, [&before, &after].map(freelist::free_bytes)) {
             self.commit_trimmed(&primary, &after)?;
@@ -227,11 +192,7 @@ impl View {
             return Ok(true);
         }
         let record = match self.spilled {
-            None => Some(
-                self.head
-                    .snapshot
-                    .encode(&tree, primary.now(), self.size, &self.dirty)?,
-            ),
+            None => Some(self.head.snapshot.encode(&tree, primary.now(), self.size, &self.dirty)?),
             Some(_) => None,
         };
         match record.filter(|record| record.len() <= MAX_RECORD_BYTES) {
@@ -277,10 +238,7 @@ impl File for View {
     }
 
     fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), Error> {
-        let below = self
-            .spilled
-            .as_ref()
-            .map_or(&self.head.snapshot, |spilled| &spilled.snapshot);
+        let below = self.spilled.as_ref().map_or(&self.head.snapshot, |spilled| &spilled.snapshot);
         below.read_through(&self.storage.tree, &self.dirty, offset, buffer)
     }
 
@@ -293,10 +251,7 @@ impl File for View {
 
     fn write(&mut self, offset: u64, data: &[u8]) -> Result<(), Error> {
         self.writer()?;
-        let below = self
-            .spilled
-            .as_ref()
-            .map_or(&self.head.snapshot, |spilled| &spilled.snapshot);
+        let below = self.spilled.as_ref().map_or(&self.head.snapshot, |spilled| &spilled.snapshot);
         below.write(&self.storage.tree, &mut self.dirty, offset, data)?;
         self.size = self.size.max(offset + data.len() as u64);
         if self.dirty.len() >= SPILL_PAGES {

@@ -39,10 +39,7 @@ pub async fn run(databases: Arc<Databases>) {
                 true => databases.role(database.id) == Role::None,
                 false => {
                     context.is_leader()
-                        && matches!(
-                            databases.ping(&writer, database.id).await,
-                            None | Some(Role::None)
-                        )
+                        && matches!(databases.ping(&writer, database.id).await, None | Some(Role::None))
                 }
             };
             // Boxed, because every tenant has this worker, and recovery is large.
@@ -54,10 +51,7 @@ pub async fn run(databases: Arc<Databases>) {
         *databases.monitor.problems.lock() = problems;
         let current = async {
             databases.host.state().read(&databases.system).await?;
-            let attachments = databases
-                .all()?
-                .into_iter()
-                .filter_map(|(_, database)| database.attachment);
+            let attachments = databases.all()?.into_iter().filter_map(|(_, database)| database.attachment);
             Ok::<_, Error>(attachments.map(|attachment| attachment.journal.id).collect())
         };
         let replicas = databases.journals.sweep(current).await;
@@ -76,27 +70,15 @@ pub async fn prepare_backup(databases: Arc<Databases>) -> Vec<String> {
     let Ok(all) = databases.all() else {
         return vec!["recent transactions of databases".to_owned()];
     };
-    let attached = all
-        .into_iter()
-        .filter(|(_, database)| database.attachment.is_some());
+    let attached = all.into_iter().filter(|(_, database)| database.attachment.is_some());
     let syncs = attached.map(|(name, _)| {
         let databases = databases.clone();
         async move {
-            let error = databases
-                .sync(&name)
-                .await
-                .err()
-                .filter(|error| !error.is("3D000"))?;
+            let error = databases.sync(&name).await.err().filter(|error| !error.is("3D000"))?;
             tracing::warn!(database = name, %error, "backing up the database's previous checkpoint");
             Some(format!("recent transactions of database {name}"))
         }
     });
     let syncs: Vec<_> = syncs.collect();
-    stream::iter(syncs)
-        .buffered(4)
-        .collect::<Vec<_>>()
-        .await
-        .into_iter()
-        .flatten()
-        .collect()
+    stream::iter(syncs).buffered(4).collect::<Vec<_>>().await.into_iter().flatten().collect()
 }

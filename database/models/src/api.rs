@@ -86,9 +86,7 @@ async fn transaction(
     }
     let mut session = models.connect(&caller, &name, query.at).await?;
     let operations = blocking(move || parse(&bytes, signed)).await?;
-    Ok(Json(OperationResults {
-        results: models.run(&mut session, operations).await?,
-    }))
+    Ok(Json(OperationResults { results: models.run(&mut session, operations).await? }))
 }
 
 fn parse(bytes: &[u8], signed: Option<[u8; 32]>) -> Result<Vec<Operation>, Error> {
@@ -99,12 +97,8 @@ fn parse(bytes: &[u8], signed: Option<[u8; 32]>) -> Result<Vec<Operation>, Error
         .map_err(|error| Error::invalid(format!("expected a JSON array of operations: {error}")))?;
     check_integers(&String::from_utf8_lossy(bytes))?;
     let parse = |(operation, number)| {
-        serde_json::from_value(operation).map_err(|error| {
-            at(
-                format_args!("operation {number}"),
-                Error::invalid(error.to_string()),
-            )
-        })
+        serde_json::from_value(operation)
+            .map_err(|error| at(format_args!("operation {number}"), Error::invalid(error.to_string())))
     };
     operations.into_iter().zip(1..).map(parse).collect()
 }
@@ -118,19 +112,13 @@ async fn add(
     content: Body,
 ) -> Result<Json<Attachment>, ApiError> {
     let Some(source) = query.source else {
-        let (signed, mut content) = (
-            body::signed_hash(&headers)?,
-            Box::pin(body::stream(content).fuse()),
-        );
-        let added = models
-            .attach(&caller, &name, (&mut content).map_err(io::Error::other), signed)
-            .await;
+        let (signed, mut content) = (body::signed_hash(&headers)?, Box::pin(body::stream(content).fuse()));
+        let added = models.attach(&caller, &name, (&mut content).map_err(io::Error::other), signed).await;
         body::drain(content).await;
         return Ok(Json(added?));
     };
-    let (bucket, key) = source
-        .split_once('/')
-        .ok_or_else(|| ApiError::invalid("source must be BUCKET/KEY"))?;
+    let (bucket, key) =
+        source.split_once('/').ok_or_else(|| ApiError::invalid("source must be BUCKET/KEY"))?;
     let objects = Reader::new(models.host.context().read_only().clone());
     let record = objects.head(&GetRequest {
         who: &caller.identity,
@@ -146,11 +134,7 @@ async fn add(
         ))
         .next("to store it unencrypted, download it and attach the file"));
     }
-    let content = objects
-        .body(&record, None, None)
-        .await?
-        .body
-        .map_err(io::Error::other);
+    let content = objects.body(&record, None, None).await?.body.map_err(io::Error::other);
     Ok(Json(models.attach(&caller, &name, content, None).await?))
 }
 

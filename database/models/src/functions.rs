@@ -13,9 +13,7 @@ pub fn register(db: &Connection) -> rusqlite::Result<()> {
     let failed = |error: Error| rusqlite::Error::UserFunctionError(error.message.into());
     let pure =
         FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DETERMINISTIC | FunctionFlags::SQLITE_INNOCUOUS;
-    db.create_scalar_function("time_bucket", 2, pure, move |call| {
-        time_bucket(call).map_err(failed)
-    })?;
+    db.create_scalar_function("time_bucket", 2, pure, move |call| time_bucket(call).map_err(failed))?;
     // A view cannot call a direct-only function, so a view named like a graph table cannot make these recurse.
     let direct = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DIRECTONLY;
     for arguments in 2..=4 {
@@ -49,9 +47,7 @@ fn time_bucket(call: &Context<'_>) -> Result<Value, Error> {
             let time = times::parse(&String::from_utf8_lossy(text))?;
             Ok(Value::Text(times::format(times::bucket(width, time))))
         }
-        _ => Err(Error::invalid(
-            "the time of time_bucket must be an integer or text",
-        )),
+        _ => Err(Error::invalid("the time of time_bucket must be an integer or text")),
     }
 }
 
@@ -69,10 +65,7 @@ fn walk(call: &Context<'_>, search: Search) -> Result<Option<String>, Error> {
     #[allow(unsafe_code)]
     // SAFETY: The reference does not leave this call, which runs on the thread that is using the connection.
     let db = unsafe { call.get_connection() }?;
-    let result = search(
-        Walk::new(&db, label.as_deref(), direction, weight.as_deref()),
-        call,
-    )?;
+    let result = search(Walk::new(&db, label.as_deref(), direction, weight.as_deref()), call)?;
     Ok(result.map(|json| json.to_string()))
 }
 

@@ -14,12 +14,8 @@ const RETENTION_INTERVAL: Duration = Duration::from_secs(600);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(6 * 3600);
 
 pub fn start(models: &Arc<Models>) {
-    repeat(models, "retention", RETENTION_INTERVAL, |models| async move {
-        models.apply_retention().await
-    });
-    repeat(models, "attachments", SWEEP_INTERVAL, |models| async move {
-        models.sweep().await.map(drop)
-    });
+    repeat(models, "retention", RETENTION_INTERVAL, |models| async move { models.apply_retention().await });
+    repeat(models, "attachments", SWEEP_INTERVAL, |models| async move { models.sweep().await.map(drop) });
 }
 
 /// Runs a job on the leader, and reports its last failure as a health check.
@@ -42,10 +38,7 @@ where
             loop {
                 tokio::time::sleep(scaled(interval)).await;
                 // Boxed, because every tenant has this worker, and the job is large.
-                let failure = Box::pin(job(models.clone()))
-                    .await
-                    .err()
-                    .map(|failure| failure.message);
+                let failure = Box::pin(job(models.clone())).await.err().map(|failure| failure.message);
                 if let Some(failure) = &failure {
                     tracing::warn!("{failure}");
                 }
@@ -59,10 +52,7 @@ impl Models {
     /// Visits every database even if one fails, and returns the last failure.
     async fn apply_retention(&self) -> Result<(), Failure> {
         let scheduled =
-            self.host
-                .state()
-                .read_local(&self.system)?
-                .scan(&RETENTION, b"", None, usize::MAX)?;
+            self.host.state().read_local(&self.system)?.scan(&RETENTION, b"", None, usize::MAX)?;
         let mut outcome = Ok(());
         for (_, database) in scheduled {
             let subject = retention_subject(&database);
@@ -88,8 +78,7 @@ impl Models {
         let mut session = self.connect(&self.system, database, None).await?;
         loop {
             let results = self.run(&mut session, vec![SeriesExpire {}.into()]).await?;
-            self.expired_rows
-                .inc_by(results[0]["deleted"].as_u64().unwrap_or(0));
+            self.expired_rows.inc_by(results[0]["deleted"].as_u64().unwrap_or(0));
             if results[0]["more"] != true {
                 return Ok(());
             }

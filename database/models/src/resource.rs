@@ -53,14 +53,9 @@ impl Resource for ModelState {
             let page = models
                 .databases
                 .open_restored(&view, &item.name)?
-                .call(Catalog::List {
-                    after: previous.clone(),
-                })
+                .call(Catalog::List { after: previous.clone() })
                 .await?;
-            after = page
-                .get(PAGE - 1)
-                .map(|last| last.cid.clone())
-                .filter(|last| *last > previous);
+            after = page.get(PAGE - 1).map(|last| last.cid.clone()).filter(|last| *last > previous);
             let mut blobs = Vec::new();
             for entry in page {
                 let is_signed =
@@ -79,10 +74,8 @@ impl Resource for ModelState {
                 blobs.push(content.blob);
             }
             for batch in blobs.chunks(BATCH) {
-                let (roots, mut transaction) = (
-                    Vec::from_iter(batch.iter().map(|blob| blob.cid)),
-                    scope.transaction(),
-                );
+                let (roots, mut transaction) =
+                    (Vec::from_iter(batch.iter().map(|blob| blob.cid)), scope.transaction());
                 backup.copy(scope, roots.clone()).await?;
                 transaction.link_pinned(roots);
                 batch.iter().try_for_each(|&blob| {
@@ -91,10 +84,8 @@ impl Resource for ModelState {
                 transaction.commit().await?;
             }
         }
-        let (has_policy, name) = (
-            tables.get(&RETENTION, retention_subject(&item.name))?.is_some(),
-            name.to_owned(),
-        );
+        let (has_policy, name) =
+            (tables.get(&RETENTION, retention_subject(&item.name))?.is_some(), name.to_owned());
         backup.after_commit(Box::pin(async move {
             let mut session = models.connect(&models.system, &name, None).await?;
             for signature in signatures {

@@ -29,10 +29,7 @@ fn rowid_guard(table: &str) -> String {
 
 fn drop_index(db: &Store<'_>, table: &str) -> Result<(), Error> {
     for event in EVENTS {
-        db.execute(
-            &format!("DROP TRIGGER IF EXISTS {}", quote(&trigger(table, event))),
-            [],
-        )?;
+        db.execute(&format!("DROP TRIGGER IF EXISTS {}", quote(&trigger(table, event))), [])?;
     }
     db.execute(&format!("DROP INDEX IF EXISTS {}", rowid_guard(table)), [])?;
     db.execute(&format!("DROP TABLE IF EXISTS {}", quote(&index(table))), [])?;
@@ -60,12 +57,7 @@ impl SearchCreate {
             Some((column, path)) => extract(&format!("{row}.{}", quote(column)), path),
             None => Ok(format!("{row}.{}", quote(column))),
         };
-        Ok(self
-            .columns
-            .iter()
-            .map(value)
-            .collect::<Result<Vec<_>, _>>()?
-            .join(", "))
+        Ok(self.columns.iter().map(value).collect::<Result<Vec<_>, _>>()?.join(", "))
     }
 
     pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
@@ -75,53 +67,30 @@ impl SearchCreate {
         }
         db.prepare(&format!("SELECT * FROM {table}"))?;
         if db.prepare(&format!("SELECT _rowid_ FROM {table}")).is_err() {
-            return Err(Error::invalid(
-                "a view or a WITHOUT ROWID table cannot have a search index",
-            ));
+            return Err(Error::invalid("a view or a WITHOUT ROWID table cannot have a search index"));
         }
         for name in &self.columns {
             let column = name.split_once('.').map_or(name.as_str(), |(column, _)| column);
-            if db
-                .prepare(&format!("SELECT t.{} FROM {table} AS t", quote(column)))
-                .is_err()
-            {
-                return Err(Error::new(
-                    "42703",
-                    format!("table {:?} has no column {column:?}", self.table),
-                ));
+            if db.prepare(&format!("SELECT t.{} FROM {table} AS t", quote(column))).is_err() {
+                return Err(Error::new("42703", format!("table {:?} has no column {column:?}", self.table)));
             }
         }
         drop_index(db, &self.table)?;
         let guard = rowid_guard(&self.table);
         db.execute(&format!("CREATE INDEX {guard} ON {table}(0) WHERE 0"), [])?;
-        let names: Vec<_> = self
-            .columns
-            .iter()
-            .map(|name| quote(&name.replace('.', "_")))
-            .collect();
+        let names: Vec<_> = self.columns.iter().map(|name| quote(&name.replace('.', "_"))).collect();
         let names = names.join(", ");
         let tokenizer = literal(self.tokenizer.as_deref().unwrap_or("unicode61"));
-        db.execute(
-            &format!("CREATE VIRTUAL TABLE {index} USING fts5({names}, tokenize = {tokenizer})"),
-            [],
-        )?;
+        db.execute(&format!("CREATE VIRTUAL TABLE {index} USING fts5({names}, tokenize = {tokenizer})"), [])?;
         let insert = format!("INSERT INTO {index}(rowid, {names})");
         let (existing, new) = (self.values("source")?, self.values("new")?);
-        let indexed = db.execute(
-            &format!("{insert} SELECT source._rowid_, {existing} FROM {table} AS source"),
-            [],
-        )?;
+        let indexed =
+            db.execute(&format!("{insert} SELECT source._rowid_, {existing} FROM {table} AS source"), [])?;
         let remove = |row| format!("DELETE FROM {index} WHERE rowid = {row}._rowid_;");
         let add = format!("{} {insert} VALUES (new._rowid_, {new});", remove("new"));
-        for (event, body) in EVENTS
-            .into_iter()
-            .zip([add.clone(), remove("old") + &add, remove("old")])
-        {
+        for (event, body) in EVENTS.into_iter().zip([add.clone(), remove("old") + &add, remove("old")]) {
             let name = quote(&trigger(&self.table, event));
-            db.execute(
-                &format!("CREATE TRIGGER {name} AFTER {event} ON {table} BEGIN {body} END"),
-                [],
-            )?;
+            db.execute(&format!("CREATE TRIGGER {name} AFTER {event} ON {table} BEGIN {body} END"), [])?;
         }
         Ok(json!({ "indexed": indexed }))
     }
@@ -179,10 +148,7 @@ impl SearchQuery {
     pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
         // Dropping the table drops the triggers, but leaves the index.
         if !exists(db, &trigger(&self.table, EVENTS[0]))? {
-            return Err(not_found(format_args!(
-                "the search index of table {:?}",
-                self.table
-            )));
+            return Err(not_found(format_args!("the search index of table {:?}", self.table)));
         }
         let phrase = |word: &str| match word.strip_suffix('*') {
             Some(prefix) => quote(prefix) + "*",
@@ -190,12 +156,7 @@ impl SearchQuery {
         };
         let query = match self.syntax {
             true => self.query.clone(),
-            false => self
-                .query
-                .split_whitespace()
-                .map(phrase)
-                .collect::<Vec<_>>()
-                .join(" "),
+            false => self.query.split_whitespace().map(phrase).collect::<Vec<_>>().join(" "),
         };
         if query.is_empty() {
             return Ok(json!([]));
@@ -207,9 +168,7 @@ impl SearchQuery {
              WHERE {index} MATCH ?1 ORDER BY {index}.rank {}",
             page(self.limit, self.offset)?
         );
-        let result = db
-            .select(&sql, &[Value::Text(query)])
-            .map_err(|error| self.explain(error))?;
+        let result = db.select(&sql, &[Value::Text(query)]).map_err(|error| self.explain(error))?;
         let names = || result.columns.iter().skip(2).map(|column| column.name.clone());
         db.charge(result.rows.len() * names().map(|name| name.len()).sum::<usize>())?;
         let hit = |values: &Vec<Value>| {

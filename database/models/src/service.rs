@@ -33,11 +33,7 @@ pub struct Models {
 impl Models {
     pub(crate) fn new(host: &Host) -> Result<Self, Failure> {
         // All tenants add to the same counters.
-        let main = host
-            .registry()
-            .of_main()
-            .service::<Self>()
-            .filter(|_| !host.context().is_main());
+        let main = host.registry().of_main().service::<Self>().filter(|_| !host.context().is_main());
         let counter = |of: fn(&Self) -> &Counter| main.as_deref().map(of).cloned().unwrap_or_default();
         let models = Self {
             host: host.clone(),
@@ -53,16 +49,8 @@ impl Models {
         };
         host.context().metrics.register(host.name(), |registry| {
             for (name, help, counter) in [
-                (
-                    "operations",
-                    "Operations in committed transactions",
-                    &models.operations,
-                ),
-                (
-                    "expired_rows",
-                    "Points and rollups that the retention job deleted",
-                    &models.expired_rows,
-                ),
+                ("operations", "Operations in committed transactions", &models.operations),
+                ("expired_rows", "Points and rollups that the retention job deleted", &models.expired_rows),
                 (
                     "released_attachments",
                     "Attachments released to garbage collection",
@@ -107,24 +95,14 @@ impl Models {
             self.schedule_retention(session.database()).await?;
         }
         let retention_now = self.host.context().retention_now();
-        let results = session
-            .call(Transaction {
-                operations,
-                retention_now,
-            })
-            .await?;
+        let results = session.call(Transaction { operations, retention_now }).await?;
         self.operations.inc_by(results.len() as u64);
         Ok(results)
     }
 
     pub(crate) async fn schedule_retention(&self, database: &str) -> Result<(), Failure> {
         let mut transaction = self.host.state().transaction(&self.system);
-        transaction.append(
-            &retention_subject(database),
-            &RetentionEnabled {
-                database: database.into(),
-            },
-        )?;
+        transaction.append(&retention_subject(database), &RetentionEnabled { database: database.into() })?;
         transaction.commit().await?;
         Ok(())
     }

@@ -43,14 +43,7 @@ events! {
 pub fn schema() -> Schema {
     Schema::new(1)
         .on::<ContentStored>(|tables, event| {
-            tables.put(
-                &CONTENTS,
-                event.subject,
-                &Content {
-                    blob: event.data.blob,
-                    unused_since: None,
-                },
-            )
+            tables.put(&CONTENTS, event.subject, &Content { blob: event.data.blob, unused_since: None })
         })
         .on::<ContentMarked>(|tables, event| {
             let content = tables.get(&CONTENTS, &event.subject)?;

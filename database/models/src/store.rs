@@ -27,21 +27,13 @@ impl<'a> Deref for Store<'a> {
 
 impl<'a> Store<'a> {
     pub fn new(context: &'a Context<'a>, retention_now: Timestamp) -> Self {
-        Self {
-            context,
-            result_bytes: Cell::new(0),
-            retention_now,
-        }
+        Self { context, result_bytes: Cell::new(0), retention_now }
     }
 
     /// Counts bytes towards the limit on the results of the transaction.
     pub fn charge(&self, bytes: usize) -> Result<(), Error> {
         self.result_bytes.set(self.result_bytes.get() + bytes);
-        require_at_most(
-            self.result_bytes.get(),
-            MAX_VALUE_BYTES,
-            "bytes of results in a transaction",
-        )
+        require_at_most(self.result_bytes.get(), MAX_VALUE_BYTES, "bytes of results in a transaction")
     }
 
     /// Runs a statement whose rows become part of the results.
@@ -78,10 +70,7 @@ pub fn ensure(db: &Connection, table: &str, schema: &str) -> Result<(), Error> {
 pub fn require_at_most(actual: usize, limit: usize, unit: &str) -> Result<(), Error> {
     match actual <= limit {
         true => Ok(()),
-        false => Err(Error::new(
-            "54000",
-            format!("limit exceeded: at most {limit} {unit}"),
-        )),
+        false => Err(Error::new("54000", format!("limit exceeded: at most {limit} {unit}"))),
     }
 }
 

@@ -34,15 +34,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub fn new(
-        wire: Wire,
-        Login {
-            caller,
-            session,
-            variables,
-            backend,
-        }: Login,
-    ) -> Self {
+    pub fn new(wire: Wire, Login { caller, session, variables, backend }: Login) -> Self {
         let (transaction, prepared) = Default::default();
         Self {
             wire,
@@ -57,10 +49,7 @@ impl Connection {
     }
 
     pub async fn serve(mut self) -> Result<(), Error> {
-        let (context, who) = (
-            self.backend.server.host.context().clone(),
-            self.caller.identity.clone(),
-        );
+        let (context, who) = (self.backend.server.host.context().clone(), self.caller.identity.clone());
         let result = context.until_revoked(&who, self.messages()).await;
         let result = result.unwrap_or_else(|error| Err(Error::new("28000", error.to_string())));
         self.drop_deferred();
@@ -134,17 +123,12 @@ impl Connection {
 
     /// Adds a request to the metrics.
     pub fn count(&self, operation: &'static str, error: Option<&Error>, started: Instant) {
-        self.backend
-            .server
-            .host
-            .context()
-            .metrics
-            .record_request(CompletedRequest {
-                gateway: NAME,
-                operation,
-                status: error.map_or(200, |error| error.http_status().as_u16()),
-                took: self.now() - started,
-            });
+        self.backend.server.host.context().metrics.record_request(CompletedRequest {
+            gateway: NAME,
+            operation,
+            status: error.map_or(200, |error| error.http_status().as_u16()),
+            took: self.now() - started,
+        });
     }
 
     async fn handle(&mut self, message: Frontend) -> Result<(), Error> {
@@ -185,16 +169,10 @@ impl Connection {
         let statements = stead_database::split(script);
         let alone = statements.len() <= 1;
         let writes = |sql: &&str| {
-            Tokens::new(sql)
-                .and_then(|tokens| command::parse(&tokens))
-                .is_ok_and(|command| command.writes())
+            Tokens::new(sql).and_then(|tokens| command::parse(&tokens)).is_ok_and(|command| command.writes())
         };
         let mut will_write = !alone && statements.iter().any(writes);
-        for sql in if statements.is_empty() {
-            vec![""]
-        } else {
-            statements
-        } {
+        for sql in if statements.is_empty() { vec![""] } else { statements } {
             let statement = self.prepare(sql, &[]).await?;
             if !statement.parameters.is_empty() {
                 return Err(Error::new("42P02", "a simple query cannot have parameters"));
@@ -230,10 +208,7 @@ impl Connection {
         self.variables.apply_timeouts(&mut self.session);
         let tag = match &statement.command {
             Command::Sql(_) => {
-                return self
-                    .run_sql(statement, parameters, describes)
-                    .await
-                    .map(Outcome::Rows);
+                return self.run_sql(statement, parameters, describes).await.map(Outcome::Rows);
             }
             Command::Empty => return Ok(Outcome::Empty),
             Command::Copy(copy) => return Box::pin(self.copy(copy)).await.map(Outcome::Done),
@@ -262,11 +237,7 @@ impl Connection {
         if statement.is_catalog && statement.sql.contains("?1") {
             parameters = vec![Box::pin(self.session_info()).await?];
         }
-        let announced = if describes {
-            None
-        } else {
-            statement.announced.lock().clone()
-        };
+        let announced = if describes { None } else { statement.announced.lock().clone() };
         let sql = crate::types::declare_scales(statement, &mut parameters)?;
         let sql = self.in_zone(&sql, &statement.zone);
         let mut cursor = if statement.has_returning && !self.transaction.is_open() {
@@ -312,10 +283,7 @@ impl Connection {
 
     fn discard_all(&mut self) -> Result<&'static str, Error> {
         if self.transaction.is_open() {
-            return Err(Error::new(
-                "25001",
-                "DISCARD ALL cannot run inside a transaction block",
-            ));
+            return Err(Error::new("25001", "DISCARD ALL cannot run inside a transaction block"));
         }
         self.prepared = Prepared::default();
         self.variables.reset(None)?;

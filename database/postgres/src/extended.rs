@@ -53,21 +53,13 @@ fn size(name: &str, statement: &Statement) -> usize {
 
 impl Prepared {
     fn statement(&self, name: &str) -> Result<Arc<Statement>, Error> {
-        let missing = || {
-            Error::new(
-                "26000",
-                format!("prepared statement \"{name:.64}\" does not exist"),
-            )
-        };
+        let missing = || Error::new("26000", format!("prepared statement \"{name:.64}\" does not exist"));
         self.statements.get(name).cloned().ok_or_else(missing)
     }
 
     fn add_statement(&mut self, name: String, statement: Statement) -> Result<(), Error> {
         if self.statements.contains_key(&name) {
-            return Err(Error::new(
-                "42P05",
-                format!("prepared statement \"{name:.64}\" already exists"),
-            ));
+            return Err(Error::new("42P05", format!("prepared statement \"{name:.64}\" already exists")));
         }
         let bytes = self.statement_bytes + size(&name, &statement);
         if !name.is_empty() && (self.statements.len() >= MAX_STATEMENTS || bytes > MAX_STATEMENT_BYTES) {
@@ -83,10 +75,7 @@ impl Prepared {
     }
 
     pub fn remove_statement(&mut self, name: &str) {
-        self.statement_bytes -= self
-            .statements
-            .remove(name)
-            .map_or(0, |statement| size(name, &statement));
+        self.statement_bytes -= self.statements.remove(name).map_or(0, |statement| size(name, &statement));
     }
 
     fn take_portal(&mut self, name: &str) -> Result<Portal, Error> {
@@ -127,10 +116,7 @@ impl Connection {
         }
         let query = standardize(&message.query)?;
         if stead_database::split(&query).len() > 1 {
-            return Err(Error::new(
-                "42601",
-                "cannot insert multiple commands into a prepared statement",
-            ));
+            return Err(Error::new("42601", "cannot insert multiple commands into a prepared statement"));
         }
         let statement = self.prepare(&query, &message.type_oids).await?;
         // An unnamed statement runs at once, and reports its errors then.
@@ -144,9 +130,7 @@ impl Connection {
     }
 
     pub fn bind(&mut self, message: Bind) -> Result<(), Error> {
-        let statement = self
-            .prepared
-            .statement(message.statement_name.as_deref().unwrap_or(""))?;
+        let statement = self.prepared.statement(message.statement_name.as_deref().unwrap_or(""))?;
         self.transaction.admit(&statement.command)?;
         let (given, expected) = (message.parameters.len(), statement.parameters.len());
         if given != expected {
@@ -164,10 +148,9 @@ impl Connection {
                     _ if parameter.resolved.kind == Kind::Interval => decode_interval(bytes, binary),
                     (Some(Type::Numeric(_)), _) if !parameter.is_array => decode_digits(bytes, binary),
                     (Some(of), _) => decode_in(self.variables.zone(), bytes, of, binary),
-                    (None, Some(oid)) if binary => Err(Error::new(
-                        "0A000",
-                        format!("the type with OID {oid} is not supported"),
-                    )),
+                    (None, Some(oid)) if binary => {
+                        Err(Error::new("0A000", format!("the type with OID {oid} is not supported")))
+                    }
                     // node-postgres sends a Buffer in this way.
                     (None, None) if binary && !described => decode(bytes, Type::Bytea, true),
                     (None, _) => decode(bytes, Type::Text, false),
@@ -179,22 +162,13 @@ impl Connection {
                 Some(bytes) => scalar(bytes),
             };
             let named = |error: Error| {
-                Error::new(
-                    &error.sqlstate,
-                    format!("parameter ${}: {}", index + 1, error.message),
-                )
+                Error::new(&error.sqlstate, format!("parameter ${}: {}", index + 1, error.message))
             };
             parameters.push(value.map_err(named)?);
         }
-        let (name, portals) = (
-            message.portal_name.unwrap_or_default(),
-            &mut self.prepared.portals,
-        );
+        let (name, portals) = (message.portal_name.unwrap_or_default(), &mut self.prepared.portals);
         if !name.is_empty() && portals.contains_key(&name) {
-            return Err(Error::new(
-                "42P03",
-                format!("portal \"{name:.64}\" already exists"),
-            ));
+            return Err(Error::new("42P03", format!("portal \"{name:.64}\" already exists")));
         }
         if !name.is_empty() && portals.len() >= MAX_PORTALS {
             return Err(Error::new(
@@ -203,16 +177,7 @@ impl Connection {
             ));
         }
         let formats = message.result_column_format_codes;
-        portals.insert(
-            name,
-            Portal {
-                statement,
-                parameters,
-                formats,
-                describes: false,
-                outcome: None,
-            },
-        );
+        portals.insert(name, Portal { statement, parameters, formats, describes: false, outcome: None });
         self.wire.send(BindComplete::new());
         Ok(())
     }
@@ -223,21 +188,13 @@ impl Connection {
             let statement = self.prepared.statement(&name)?;
             let fields = Box::pin(self.announce(&statement)).await?;
             let oid = |parameter: &Parameter| {
-                let scalar = parameter
-                    .declared
-                    .unwrap_or_else(|| match parameter.resolved.kind {
-                        Kind::Interval => INTERVAL_OID,
-                        _ => parameter.of().unwrap_or(Type::Text).postgres().oid(),
-                    });
-                if parameter.is_array {
-                    array::array_oid(scalar)
-                } else {
-                    scalar
-                }
+                let scalar = parameter.declared.unwrap_or_else(|| match parameter.resolved.kind {
+                    Kind::Interval => INTERVAL_OID,
+                    _ => parameter.of().unwrap_or(Type::Text).postgres().oid(),
+                });
+                if parameter.is_array { array::array_oid(scalar) } else { scalar }
             };
-            self.wire.send(ParameterDescription::new(
-                statement.parameters.iter().map(oid).collect(),
-            ));
+            self.wire.send(ParameterDescription::new(statement.parameters.iter().map(oid).collect()));
             return self.send_description(&fields, &[]);
         }
         let mut portal = self.prepared.take_portal(&name)?;
@@ -284,12 +241,8 @@ impl Connection {
         if describes {
             self.send_description(outcome.fields(), &portal.formats)?;
         }
-        let limit = u64::try_from(message.max_rows)
-            .ok()
-            .filter(|&rows| rows > 0)
-            .unwrap_or(u64::MAX);
-        self.send_outcome(statement, outcome, &portal.formats, limit)
-            .await?;
+        let limit = u64::try_from(message.max_rows).ok().filter(|&rows| rows > 0).unwrap_or(u64::MAX);
+        self.send_outcome(statement, outcome, &portal.formats, limit).await?;
         self.prepared.portals.insert(name, portal);
         Ok(())
     }

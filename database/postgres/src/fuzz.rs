@@ -41,26 +41,14 @@ pub fn fuzz_input(input: &[u8]) {
 
 fn analyze(sql: &str) -> Result<(), Error> {
     let tokens = Tokens::new(sql)?;
-    let _ = (
-        catalog::translate(&tokens),
-        command::parse(&tokens),
-        rewrite(&tokens),
-        fold_case(&tokens),
-    );
+    let _ = (catalog::translate(&tokens), command::parse(&tokens), rewrite(&tokens), fold_case(&tokens));
     stead_database::sql::fuzz_sql(sql.as_bytes());
     Ok(())
 }
 
 fn options(format: Format) -> Options {
     let null = if format == Format::Csv { "" } else { "\\N" }.into();
-    Options {
-        format,
-        delimiter: b',',
-        quote: b'"',
-        escape: b'"',
-        null,
-        header: false,
-    }
+    Options { format, delimiter: b',', quote: b'"', escape: b'"', null, header: false }
 }
 
 /// Reads rows of two columns from messages of the given size.
@@ -138,18 +126,8 @@ mod tests {
 
     #[test]
     fn deep_and_wide_statements_are_bounded() {
-        let deep = format!(
-            "select {}$1{}",
-            "(select max(".repeat(20_000),
-            "))".repeat(20_000)
-        );
-        for sql in [
-            deep,
-            format!(
-                "select a + a as b, b + b as a where a in ($1{})",
-                ", $2".repeat(20_000)
-            ),
-        ] {
+        let deep = format!("select {}$1{}", "(select max(".repeat(20_000), "))".repeat(20_000));
+        for sql in [deep, format!("select a + a as b, b + b as a where a in ($1{})", ", $2".repeat(20_000))] {
             assert!(analyze(&sql).is_ok());
         }
         assert!(analyze(&"(".repeat(1_000_001)).is_err_and(|error| error.is("54001")));

@@ -90,10 +90,7 @@ impl Module for PostgresModule {
                 }
             }
         };
-        host.serve(
-            NAME,
-            net::serve_raw_tcp(listener, options, host.runtime(), handler),
-        );
+        host.serve(NAME, net::serve_raw_tcp(listener, options, host.runtime(), handler));
         Ok(())
     }
 }

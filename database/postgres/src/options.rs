@@ -9,14 +9,8 @@ use stead_database::{Error, Value};
 
 const MAX_VALUE_BYTES: usize = 1024;
 /// The units of a duration in milliseconds, the largest first.
-const UNITS: [(&str, f64); 6] = [
-    ("d", 86_400_000.0),
-    ("h", 3_600_000.0),
-    ("min", 60_000.0),
-    ("s", 1000.0),
-    ("ms", 1.0),
-    ("us", 0.001),
-];
+const UNITS: [(&str, f64); 6] =
+    [("d", 86_400_000.0), ("h", 3_600_000.0), ("min", 60_000.0), ("s", 1000.0), ("ms", 1.0), ("us", 0.001)];
 
 pub struct Variable {
     pub name: &'static str,
@@ -27,21 +21,13 @@ pub struct Variable {
 
 pub static VARIABLES: LazyLock<Vec<Variable>> = LazyLock::new(|| {
     let lines = include_str!("options.txt").lines();
-    lines
-        .filter(|line| !line.starts_with('#'))
-        .filter_map(Variable::of_row)
-        .collect()
+    lines.filter(|line| !line.starts_with('#')).filter_map(Variable::of_row).collect()
 });
 
 pub fn find(name: &str) -> Result<&'static Variable, Error> {
-    let found = VARIABLES
-        .iter()
-        .find(|variable| variable.name.eq_ignore_ascii_case(name));
+    let found = VARIABLES.iter().find(|variable| variable.name.eq_ignore_ascii_case(name));
     found.ok_or_else(|| {
-        Error::new(
-            "0A000",
-            format!("configuration parameter \"{name:.64}\" is not supported"),
-        )
+        Error::new("0A000", format!("configuration parameter \"{name:.64}\" is not supported"))
     })
 }
 
@@ -50,21 +36,14 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
     let unit = if unit.is_empty() { "ms" } else { unit.trim() };
     let (_, length) = UNITS.into_iter().find(|(name, _)| *name == unit)?;
     let millis = (number.trim().parse::<f64>().ok()? * length).round_ties_even();
-    (0.0..=f64::from(i32::MAX))
-        .contains(&millis)
-        .then(|| Duration::from_millis(millis as u64))
+    (0.0..=f64::from(i32::MAX)).contains(&millis).then(|| Duration::from_millis(millis as u64))
 }
 
 /// Uses the largest unit that needs no fraction.
 fn duration_text(duration: Duration) -> String {
     let millis = duration.as_millis() as f64;
-    let unit = UNITS
-        .into_iter()
-        .find(|(_, length)| millis > 0.0 && millis % length == 0.0);
-    unit.map_or_else(
-        || "0".into(),
-        |(name, length)| format!("{}{name}", millis / length),
-    )
+    let unit = UNITS.into_iter().find(|(_, length)| millis > 0.0 && millis % length == 0.0);
+    unit.map_or_else(|| "0".into(), |(name, length)| format!("{}{name}", millis / length))
 }
 
 impl Variable {
@@ -87,14 +66,10 @@ impl Variable {
         let invalid = || Error::invalid(format!("invalid value for parameter \"{name}\": \"{text:.64}\""));
         match self.accepted {
             _ if text.len() > MAX_VALUE_BYTES => Err(invalid()),
-            "" if name == "transaction_read_only" => Err(Error::new(
-                "0A000",
-                format!("use SET TRANSACTION to change \"{name}\""),
-            )),
-            "" => Err(Error::new(
-                "55P02",
-                format!("parameter \"{name}\" cannot be changed"),
-            )),
+            "" if name == "transaction_read_only" => {
+                Err(Error::new("0A000", format!("use SET TRANSACTION to change \"{name}\"")))
+            }
+            "" => Err(Error::new("55P02", format!("parameter \"{name}\" cannot be changed"))),
             "<text>" => Ok(text.into()),
             "<zone>" => Ok(zone::of_setting(text)?.name().into()),
             "<duration>" => parse_duration(text).map(duration_text).ok_or_else(invalid),
@@ -103,10 +78,7 @@ impl Variable {
                 _ => Ok("on".into()),
             },
             _ => self.choice(text).map(String::from).ok_or_else(|| {
-                Error::new(
-                    "0A000",
-                    format!("parameter \"{name}\" does not support the value \"{text:.64}\""),
-                )
+                Error::new("0A000", format!("parameter \"{name}\" does not support the value \"{text:.64}\""))
             }),
         }
     }

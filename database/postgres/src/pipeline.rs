@@ -62,10 +62,7 @@ impl Pipeline {
 /// Whether a message may be handled before the deferred writes run. After their failure it must seem to have been
 /// skipped, so it may concern only the unnamed statement and portal.
 pub fn may_overtake(message: &[u8]) -> bool {
-    matches!(
-        message,
-        [b'P' | b'B' | b'E', _, _, _, _, 0, ..] | [b'D', _, _, _, _, b'P', 0]
-    )
+    matches!(message, [b'P' | b'B' | b'E', _, _, _, _, 0, ..] | [b'D', _, _, _, _, b'P', 0])
 }
 
 fn size(statement: &Statement, parameters: &[Value]) -> usize {
@@ -100,10 +97,8 @@ impl Procedure for Writes {
 
 impl Connection {
     pub fn may_defer(&self, statement: &Statement, parameters: &[Value]) -> bool {
-        matches!(
-            statement.command,
-            Command::Sql(Verb::Insert | Verb::Update | Verb::Delete)
-        ) && !statement.has_returning
+        matches!(statement.command, Command::Sql(Verb::Insert | Verb::Update | Verb::Delete))
+            && !statement.has_returning
             && !statement.is_catalog
             && !self.is_read_only()
             && size(statement, parameters) < MAX_BYTES
@@ -172,8 +167,7 @@ impl Connection {
                 }
                 _ => {
                     let mut outcome = self.run(&write.statement, write.parameters, false, false).await?;
-                    self.send_outcome(&write.statement, &mut outcome, &[], u64::MAX)
-                        .await?;
+                    self.send_outcome(&write.statement, &mut outcome, &[], u64::MAX).await?;
                 }
             }
             self.count("Execute", None, started);
@@ -201,11 +195,7 @@ impl Connection {
             self.enter(true).await?;
         }
         let status = self.session.status();
-        let is_local = |error: &Error| {
-            STATEMENT_ERRORS
-                .iter()
-                .any(|class| error.sqlstate.starts_with(class))
-        };
+        let is_local = |error: &Error| STATEMENT_ERRORS.iter().any(|class| error.sqlstate.starts_with(class));
         match self.session.call(Writes(writes)).await {
             Err(error) if is_local(&error) && self.session.status() == status => Ok(Vec::new()),
             result => result,

@@ -92,9 +92,7 @@ async fn watch_login(
     let (mut key, mut message) = (Vec::new(), Vec::new());
     loop {
         let (kind, length) = (server.read_u8().await?, server.read_u32().await?);
-        let size = (length as usize)
-            .checked_sub(4)
-            .filter(|size| *size <= MAX_STARTUP_BYTES);
+        let size = (length as usize).checked_sub(4).filter(|size| *size <= MAX_STARTUP_BYTES);
         let mut body = vec![0; size.ok_or(io::ErrorKind::InvalidData)?];
         server.read_exact(&mut body).await?;
         message.extend([&[kind][..], &length.to_be_bytes(), &body].concat());
@@ -129,34 +127,20 @@ impl Relay {
         let upstreams = server.host.registry().service::<Arc<dyn Upstreams>>()?;
         let user = parameters.get("user")?;
         // An access key selects an embedded database, which in a tenant may have the same name.
-        let is_key = || {
-            server
-                .host
-                .context()
-                .credentials()
-                .find_in_any_tenant(user)
-                .is_ok()
-        };
+        let is_key = || server.host.context().credentials().find_in_any_tenant(user).is_ok();
         let name = match parameters.get("database") {
             _ if upstreams.exists(user) => user,
             Some(database) if upstreams.exists(database) && !is_key() => database,
             _ => return None,
         };
-        Some(Self {
-            name: name.clone(),
-            user: user.clone(),
-            upstreams,
-            startup,
-        })
+        Some(Self { name: name.clone(), user: user.clone(), upstreams, startup })
     }
 
     /// Serves the client until either side closes its connection.
     pub async fn run(self, server: &Server, mut wire: Wire, peer: Peer) -> Result<(), Error> {
         let (context, via) = (server.host.context(), via(NAME, peer));
         let connect = async {
-            context
-                .check_throttle(&self.user, &via)
-                .map_err(|error| error.to_string())?;
+            context.check_throttle(&self.user, &via).map_err(|error| error.to_string())?;
             self.upstreams.connect(&self.name).await
         };
         let (mut upstream, gone) = match connect.await {
@@ -167,9 +151,7 @@ impl Relay {
         let forward = async {
             let address = upstream.peer_addr()?;
             keep_alive(&upstream).and(upstream.set_nodelay(true))?;
-            upstream
-                .write_all(&[&self.startup[..], &pipelined].concat())
-                .await?;
+            upstream.write_all(&[&self.startup[..], &pipelined].concat()).await?;
             let ((from_client, mut to_client), (from_server, mut to_server)) =
                 (tokio::io::split(client), upstream.split());
             let requests = async {

@@ -54,23 +54,14 @@ impl Hints {
     /// Items before the first `*` count from the start, and items after the last one from the end.
     pub fn get(&self, index: usize, columns: usize) -> Option<&Hint> {
         let leading = self.0.iter().map_while(Option::as_ref).nth(index);
-        leading.or_else(|| {
-            self.0
-                .iter()
-                .rev()
-                .map_while(Option::as_ref)
-                .nth(columns - 1 - index)
-        })
+        leading.or_else(|| self.0.iter().rev().map_while(Option::as_ref).nth(columns - 1 - index))
     }
 }
 
 /// The type that the primary reports for a column, and whether it was inferred for an expression.
 pub fn reported(column: &Column) -> (Kind, bool) {
     let name = column.declared_type.as_deref().unwrap_or_default();
-    match (
-        name.strip_prefix(INFERRED),
-        Declared::of_column(name.trim_start_matches(INFERRED)).kind,
-    ) {
+    match (name.strip_prefix(INFERRED), Declared::of_column(name.trim_start_matches(INFERRED)).kind) {
         (None, Kind::Int4) => (Kind::Int8, false),
         (inferred, kind) => (kind, inferred.is_some()),
     }
@@ -80,12 +71,7 @@ pub type Fields = Vec<Field>;
 
 impl Field {
     pub fn new(name: String, of: Type) -> Self {
-        Self {
-            name,
-            of,
-            is_interval: false,
-            zone: Zone::default(),
-        }
+        Self { name, of, is_interval: false, zone: Zone::default() }
     }
 
     pub fn encode(&self, value: &Value, binary: bool, out: &mut Vec<u8>) -> Result<(), Error> {
@@ -99,11 +85,7 @@ impl Field {
         encoded.ok_or_else(|| {
             let (name, expected, found) = (
                 &self.name,
-                if self.is_interval {
-                    "interval"
-                } else {
-                    self.of.postgres().name()
-                },
+                if self.is_interval { "interval" } else { self.of.postgres().name() },
                 value.to_json().to_string(),
             );
             let advice = "correct the value, or select it with a cast";
@@ -119,9 +101,7 @@ impl Field {
 pub fn fields_of(columns: &[Column], hints: &Hints, announced: Option<Fields>) -> Result<Fields, Error> {
     let field = |(index, column): (usize, &Column)| {
         let hint = hints.get(index, columns.len());
-        let renamed = hint
-            .and_then(|hint| hint.rename.as_ref())
-            .filter(|(text, _)| *text == column.name);
+        let renamed = hint.and_then(|hint| hint.rename.as_ref()).filter(|(text, _)| *text == column.name);
         let (kind, is_inferred) = reported(column);
         let inferred = || kind.stored().or_else(|| hint?.inferred);
         let promised = announced.as_ref().and_then(|fields| Some(fields.get(index)?.of));
@@ -202,10 +182,7 @@ impl Procedure for Returning {
     fn run(&self, db: &Context<'_>) -> Result<Self::Output, Error> {
         let result = db.query(&self.sql, &self.parameters)?;
         let fields = fields_of(&result.columns, &self.hints, self.announced.clone())?;
-        result
-            .rows
-            .iter()
-            .try_for_each(|row| encode_row(&fields, row, &[1], &mut Vec::new()))?;
+        result.rows.iter().try_for_each(|row| encode_row(&fields, row, &[1], &mut Vec::new()))?;
         Ok((fields, result.rows, result.changes))
     }
 }
@@ -221,21 +198,11 @@ pub struct Cursor {
 impl Cursor {
     pub fn new(fields: Fields, mut rows: Rows) -> Self {
         let chunk = std::mem::take(&mut rows.rows).into_iter();
-        Self {
-            fields,
-            chunk,
-            changes: rows.changes,
-            source: Some(rows),
-        }
+        Self { fields, chunk, changes: rows.changes, source: Some(rows) }
     }
 
     pub fn of_values(fields: Fields, rows: Vec<Vec<Value>>, changes: u64) -> Self {
-        Self {
-            fields,
-            chunk: rows.into_iter(),
-            source: None,
-            changes,
-        }
+        Self { fields, chunk: rows.into_iter(), source: None, changes }
     }
 }
 
@@ -257,11 +224,7 @@ impl Outcome {
 
 impl Connection {
     pub async fn next_row(&mut self, cursor: &mut Cursor) -> Result<Option<Vec<Value>>, Error> {
-        while let Some(rows) = cursor
-            .source
-            .as_mut()
-            .filter(|rows| rows.more && cursor.chunk.len() == 0)
-        {
+        while let Some(rows) = cursor.source.as_mut().filter(|rows| rows.more && cursor.chunk.len() == 0) {
             self.check_cancelled()?;
             self.session.fetch(rows).await?;
             cursor.chunk = std::mem::take(&mut rows.rows).into_iter();
@@ -285,9 +248,7 @@ impl Connection {
             let format = is_binary(formats, index).into();
             FieldDescription::new(field.name.clone(), 0, 0, oid, size, -1, format)
         };
-        self.wire.send(RowDescription::new(
-            fields.iter().enumerate().map(describe).collect(),
-        ));
+        self.wire.send(RowDescription::new(fields.iter().enumerate().map(describe).collect()));
         Ok(())
     }
 
@@ -314,9 +275,9 @@ impl Connection {
                 }
                 match &statement.command {
                     _ if count == limit => self.wire.send(PortalSuspended::new()),
-                    Command::Sql(verb) => self
-                        .wire
-                        .send(CommandComplete::new(verb.tag(count, cursor.changes))),
+                    Command::Sql(verb) => {
+                        self.wire.send(CommandComplete::new(verb.tag(count, cursor.changes)))
+                    }
                     _ => self.wire.send(CommandComplete::new("SHOW".into())),
                 }
             }

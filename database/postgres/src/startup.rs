@@ -52,18 +52,12 @@ impl Backend {
         let (key, cancelled) = ((random() & i32::MAX, random()), Arc::<AtomicBool>::default());
         let mut backends = server.backends.lock();
         if backends.len() >= server.max_connections {
-            let message = format!(
-                "too many connections: postgres.max_connections is {}",
-                server.max_connections
-            );
+            let message =
+                format!("too many connections: postgres.max_connections is {}", server.max_connections);
             return Err(Error::new("53300", message));
         }
         backends.insert(key, (session.canceller(), cancelled.clone()));
-        Ok(Self {
-            server: server.clone(),
-            key,
-            cancelled,
-        })
+        Ok(Self { server: server.clone(), key, cancelled })
     }
 }
 
@@ -130,9 +124,7 @@ async fn negotiate(server: &Server, mut stream: TcpStream) -> io::Result<Stream>
         let ssl = SslRequest::is_ssl_request_packet(&request[..length]);
         if ssl || GssEncRequest::is_gss_enc_request_packet(&request[..length]) {
             stream.read_exact(&mut request).await?;
-            stream
-                .write_u8(if ssl && server.tls.is_some() { b'S' } else { b'N' })
-                .await?;
+            stream.write_u8(if ssl && server.tls.is_some() { b'S' } else { b'N' }).await?;
         } else if !direct || server.tls.is_none() {
             return Ok(Either::Left(stream));
         }
@@ -175,44 +167,26 @@ async fn login(
     if let Some(relay) = Relay::find(server, &parameters, message) {
         return Ok(Some(Start::Relay(relay)));
     }
-    let extensions: Vec<_> = parameters
-        .keys()
-        .filter(|name| name.starts_with("_pq_."))
-        .cloned()
-        .collect();
+    let extensions: Vec<_> = parameters.keys().filter(|name| name.starts_with("_pq_.")).cloned().collect();
     if startup.protocol_number_minor > 0 || !extensions.is_empty() {
-        wire.send(NegotiateProtocolVersion::new(
-            Startup::PROTOCOL_VERSION_3_0,
-            extensions,
-        ));
+        wire.send(NegotiateProtocolVersion::new(Startup::PROTOCOL_VERSION_3_0, extensions));
     }
     let user = parameters.remove("user").unwrap_or_default();
     let caller = authenticate(server, wire, &user, peer).await?;
-    let caller = caller.with_conditions(Conditions {
-        secure,
-        keys: Vec::new(),
-    });
+    let caller = caller.with_conditions(Conditions { secure, keys: Vec::new() });
     let database = parameters.remove("database").unwrap_or(user);
     let session = match database.split_once('@') {
         None => server.databases.connect(caller.clone(), &database).await?,
         Some((name, time)) => {
             let invalid = |_| Error::new("22007", "expected a time such as NAME@2030-01-31T12:00:00Z");
-            server
-                .databases
-                .connect_at(caller.clone(), name, time.parse().map_err(invalid)?)
-                .await?
+            server.databases.connect_at(caller.clone(), name, time.parse().map_err(invalid)?).await?
         }
     };
     let variables = Variables::new(parameters).map_err(explain)?;
     let backend = Backend::register(server, &session)?;
     wire.max_message_bytes = MAX_MESSAGE_BYTES;
     wire.send(BackendKeyData::new(backend.key.0, SecretKey::I32(backend.key.1)));
-    Ok(Some(Start::Session(Box::new(Login {
-        caller,
-        session,
-        variables,
-        backend,
-    }))))
+    Ok(Some(Start::Session(Box::new(Login { caller, session, variables, backend }))))
 }
 
 async fn password_message(wire: &mut Wire, request: Authentication) -> Result<PasswordMessageFamily, Error> {
@@ -236,16 +210,10 @@ async fn authenticate(server: &Server, wire: &mut Wire, user: &str, peer: Peer) 
     let unavailable = |error: String| Error::new("57P03", error);
     let first = password_message(wire, Authentication::SASL(vec![MECHANISM.into()])).await?;
     let first = first.into_sasl_initial_response().map_err(protocol_error)?;
-    let first = first
-        .data
-        .filter(|_| first.auth_method == MECHANISM)
-        .ok_or_else(denied)?;
+    let first = first.data.filter(|_| first.auth_method == MECHANISM).ok_or_else(denied)?;
 
     // The key may have been created a moment ago on another node.
-    context
-        .caught_up()
-        .await
-        .map_err(|error| unavailable(error.to_string()))?;
+    context.caught_up().await.map_err(|error| unavailable(error.to_string()))?;
     let via = via(NAME, peer);
     let identity = match context.credentials().find_in_any_tenant(user) {
         Ok(identity) => Some(identity),
@@ -253,10 +221,8 @@ async fn authenticate(server: &Server, wire: &mut Wire, user: &str, peer: Peer) 
         Err(error) => return Err(unavailable(error.to_string())),
     };
     // An unknown key gets a random secret, so that it fails in the same way as a wrong password.
-    let secret = identity.as_ref().map_or_else(
-        || hex::encode(context.rng.bytes::<20>()),
-        |key| key.secret().into(),
-    );
+    let secret =
+        identity.as_ref().map_or_else(|| hex::encode(context.rng.bytes::<20>()), |key| key.secret().into());
     let salt = context.rng.bytes::<16>();
     let salted = stead_runtime::blocking(move || gen_salted_password(&secret, &salt, SCRAM_ITERATIONS)).await;
     let (challenge, exchange) = ScramServerAuth::new()
@@ -265,9 +231,7 @@ async fn authenticate(server: &Server, wire: &mut Wire, user: &str, peer: Peer) 
 
     let last = password_message(wire, Authentication::SASLContinue(challenge.into())).await?;
     let last = last.into_sasl_response().map_err(protocol_error)?;
-    context
-        .check_throttle(user, &via)
-        .map_err(|error| unavailable(error.to_string()))?;
+    context.check_throttle(user, &via).map_err(|error| unavailable(error.to_string()))?;
     let verified = exchange.on_client_final_message(&last.data).ok().zip(identity);
     context.record_attempt(user, &via, verified.is_some());
     let (signature, identity) = verified.ok_or_else(denied)?;

@@ -67,9 +67,8 @@ impl Statement {
 
 /// Whether a result has only columns and stars, whose names and types the primary reports.
 fn has_plain_result(tokens: &Tokens<'_>) -> bool {
-    let mut keywords = tokens
-        .top_level(0..tokens.len())
-        .filter(|&at| tokens.at(at).is_any("select returning"));
+    let mut keywords =
+        tokens.top_level(0..tokens.len()).filter(|&at| tokens.at(at).is_any("select returning"));
     keywords.all(|keyword| {
         let mut items = tokens.select_list(keyword, tokens.len()).into_iter().flatten();
         items.all(|at| {
@@ -98,10 +97,7 @@ impl Connection {
         }
         let command = command::parse(&tokens).map_err(classify)?;
         self.transaction.admit(&command)?;
-        let numbers = tokens
-            .iter()
-            .filter_map(|token| token.parameter())
-            .filter(|_| !is_catalog);
+        let numbers = tokens.iter().filter_map(|token| token.parameter()).filter(|_| !is_catalog);
         let used_parameters = numbers.max().map_or(0, |index| index + 1);
         let mut oids = oids.to_vec();
         for (index, oid) in oids.iter_mut().enumerate() {
@@ -113,10 +109,7 @@ impl Connection {
         let kind = |index| match declared(index) {
             Some(INTERVAL_OID) => Declared::from(Kind::Interval),
             Some(REAL_OID) => Declared::REAL,
-            oid => oid
-                .and_then(Type::of_oid)
-                .map_or(Kind::Unknown, Kind::from)
-                .into(),
+            oid => oid.and_then(Type::of_oid).map_or(Kind::Unknown, Kind::from).into(),
         };
         let mut kinds: Vec<Declared> = (0..used_parameters.max(oids.len())).map(kind).collect();
         // Such a parameter is passed as text, which is right only for storing it.
@@ -124,18 +117,13 @@ impl Connection {
         if !matches!(command, Command::Sql(Verb::Insert))
             && let Some(oid) = untyped.find_map(declared)
         {
-            return Err(Error::new(
-                "0A000",
-                format!("the type with OID {oid} is not supported"),
-            ));
+            return Err(Error::new("0A000", format!("the type with OID {oid} is not supported")));
         }
         let (mut sql, mut hints, mut has_returning) = (fold_case(&tokens), Hints::default(), false);
         if let Command::Sql(Verb::Select | Verb::Insert | Verb::Update | Verb::Delete) = command
             && !is_catalog
         {
-            has_returning = tokens
-                .top_level(0..tokens.len())
-                .any(|at| tokens.at(at).is("returning"));
+            has_returning = tokens.top_level(0..tokens.len()).any(|at| tokens.at(at).is("returning"));
             let needs_schema = (0..used_parameters).any(|index| declared(index).is_none());
             if needs_schema || !has_plain_result(&tokens) {
                 let translation = self.analyze(&sql, kinds.clone(), needs_schema).await?;
@@ -187,11 +175,7 @@ impl Connection {
             let count = catalog.missing.len().min(MAX_TABLES_PER_ROUND);
             let names: Vec<_> = catalog.missing.drain(..count).collect();
             let tables = self.tables(&names).await?;
-            catalog.tables.extend(
-                names
-                    .into_iter()
-                    .zip(tables.into_iter().map(|table| table.map(Arc::new))),
-            );
+            catalog.tables.extend(names.into_iter().zip(tables.into_iter().map(|table| table.map(Arc::new))));
             translation = translate(sql, &dialect, &mut catalog);
         }
         Ok(translation.unwrap_or_default())
@@ -200,19 +184,11 @@ impl Connection {
     /// Reads the definitions of some tables in one request.
     pub async fn tables(&mut self, names: &[String]) -> Result<Vec<Option<Table>>, Error> {
         let query = |index: usize| {
-            let query = Table::QUERY
-                .replace("?2", "NULL")
-                .replace("?1", &format!("?{}", index + 1));
+            let query = Table::QUERY.replace("?2", "NULL").replace("?1", &format!("?{}", index + 1));
             format!("SELECT *, {index} FROM ({query})")
         };
-        let sql = (0..names.len())
-            .map(query)
-            .collect::<Vec<_>>()
-            .join(" UNION ALL ");
-        let mut result = self
-            .session
-            .execute(&sql, names.iter().cloned().map(Value::Text).collect())
-            .await?;
+        let sql = (0..names.len()).map(query).collect::<Vec<_>>().join(" UNION ALL ");
+        let mut result = self.session.execute(&sql, names.iter().cloned().map(Value::Text).collect()).await?;
         let mut rows = vec![Vec::new(); names.len()];
         loop {
             for mut row in std::mem::take(&mut result.rows) {
@@ -246,21 +222,12 @@ impl Connection {
         let is_declared = |column: &Column| reported(column).0 != Kind::Any;
         let mut hints = statement.hints.clone();
         if !columns.iter().all(is_declared) {
-            let kinds = statement
-                .parameters
-                .iter()
-                .map(|parameter| parameter.resolved)
-                .collect();
+            let kinds = statement.parameters.iter().map(|parameter| parameter.resolved).collect();
             hints = Hints::new(self.analyze(&statement.sql, kinds, true).await?.columns);
-            let inferred = |index| {
-                hints
-                    .get(index, columns.len())
-                    .is_some_and(|hint| hint.inferred.is_some())
-            };
-            let known = columns
-                .iter()
-                .enumerate()
-                .all(|(index, column)| is_declared(column) || inferred(index));
+            let inferred =
+                |index| hints.get(index, columns.len()).is_some_and(|hint| hint.inferred.is_some());
+            let known =
+                columns.iter().enumerate().all(|(index, column)| is_declared(column) || inferred(index));
             if !known && matches!(verb, Verb::Select) && !statement.is_catalog {
                 self.sample(statement, &mut columns).await?;
             }
@@ -276,30 +243,18 @@ impl Connection {
             Kind::Int4 | Kind::Int8 if !parameter.is_array => Value::Integer(1),
             _ => Value::Null,
         };
-        let parameters = statement.parameters[..statement.used_parameters]
-            .iter()
-            .map(placeholder)
-            .collect();
-        let dialect = Dialect::postgres(
-            statement
-                .parameters
-                .iter()
-                .map(|parameter| parameter.resolved)
-                .collect(),
-        );
+        let parameters = statement.parameters[..statement.used_parameters].iter().map(placeholder).collect();
+        let dialect =
+            Dialect::postgres(statement.parameters.iter().map(|parameter| parameter.resolved).collect());
         self.variables.apply_timeouts(&mut self.session);
         match self
             .session
-            .execute(
-                &format!("{}select * from ({}) limit 100", dialect.comment(), statement.sql),
-                parameters,
-            )
+            .execute(&format!("{}select * from ({}) limit 100", dialect.comment(), statement.sql), parameters)
             .await
         {
-            Ok(rows) => columns
-                .iter_mut()
-                .zip(rows.columns)
-                .for_each(|(column, seen)| column.kinds = seen.kinds),
+            Ok(rows) => {
+                columns.iter_mut().zip(rows.columns).for_each(|(column, seen)| column.kinds = seen.kinds)
+            }
             Err(error) if error.is("57014") || self.session.status() == Status::Failed => return Err(error),
             // The placeholders may have caused the error.
             Err(_) => {}

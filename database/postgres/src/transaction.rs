@@ -57,10 +57,8 @@ impl Transaction {
 
     /// In a failed transaction, refuses every command that does not end it or recover it.
     pub fn admit(&self, command: &Command) -> Result<(), Error> {
-        let recovers = matches!(
-            command,
-            Command::Commit | Command::Rollback | Command::RollbackTo | Command::Empty
-        );
+        let recovers =
+            matches!(command, Command::Commit | Command::Rollback | Command::RollbackTo | Command::Empty);
         if self.block == Block::Failed && !recovers {
             let message = "current transaction is aborted, commands ignored until end of transaction block";
             return Err(Error::new("25P02", message));
@@ -71,9 +69,7 @@ impl Transaction {
 
 impl Connection {
     pub fn is_read_only(&self) -> bool {
-        self.variables
-            .read_only
-            .unwrap_or_else(|| self.variables.default_read_only())
+        self.variables.read_only.unwrap_or_else(|| self.variables.default_read_only())
     }
 
     /// Starts the engine's transaction before a statement, if the statement is part of one.
@@ -100,26 +96,19 @@ impl Connection {
         match &statement.command {
             Command::Begin(mode) => {
                 if explicit {
-                    self.wire
-                        .send_warning("25001", "there is already a transaction in progress");
+                    self.wire.send_warning("25001", "there is already a transaction in progress");
                 }
                 self.set_mode(*mode, Block::Explicit).await.map(|()| "BEGIN")
             }
             Command::SetTransaction(mode) => self.set_mode(*mode, block).await.map(|()| "SET"),
             command @ (Command::Commit | Command::Rollback) => {
                 if !explicit {
-                    self.wire
-                        .send_warning("25P01", "there is no transaction in progress");
+                    self.wire.send_warning("25P01", "there is no transaction in progress");
                 }
                 let commit = matches!(command, Command::Commit) && block != Block::Failed;
-                self.end(commit)
-                    .await
-                    .map(|()| if commit { "COMMIT" } else { "ROLLBACK" })
+                self.end(commit).await.map(|()| if commit { "COMMIT" } else { "ROLLBACK" })
             }
-            _ if !explicit => Err(Error::new(
-                "25P01",
-                "savepoints can only be used in transaction blocks",
-            )),
+            _ if !explicit => Err(Error::new("25P01", "savepoints can only be used in transaction blocks")),
             command => {
                 if matches!(command, Command::Savepoint) {
                     self.enter(false).await?;
@@ -186,10 +175,7 @@ impl Connection {
         let result = match self.session.status() {
             _ if !commit || !self.transaction.started => Ok(()),
             Status::Open => self.session.execute("COMMIT", Vec::new()).await.map(drop),
-            _ => Err(Error::new(
-                "40001",
-                "the transaction was rolled back before it could commit",
-            )),
+            _ => Err(Error::new("40001", "the transaction was rolled back before it could commit")),
         };
         self.discard(commit && result.is_ok()).await;
         result

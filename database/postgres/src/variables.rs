@@ -18,9 +18,7 @@ struct Values {
 
 impl Values {
     fn get(&self, variable: &Variable) -> &str {
-        self.texts
-            .get(variable.name)
-            .map_or(variable.default, String::as_str)
+        self.texts.get(variable.name).map_or(variable.default, String::as_str)
     }
 
     fn insert(&mut self, variable: &Variable, text: &str) -> Result<(), Error> {
@@ -57,16 +55,10 @@ impl Variables {
     /// Applies the parameters of a startup message, and the `-c name=value` switches in its `options`.
     pub fn new(mut parameters: BTreeMap<String, String>) -> Result<Self, Error> {
         let mut variables = Self::default();
-        let options = parameters
-            .remove("options")
-            .unwrap_or_default()
-            .replace("\\ ", "\0");
+        let options = parameters.remove("options").unwrap_or_default().replace("\\ ", "\0");
         for switch in options.split_whitespace().filter(|switch| *switch != "-c") {
-            let setting = switch
-                .strip_prefix("-c")
-                .or(switch.strip_prefix("--"))
-                .unwrap_or(switch)
-                .split_once('=');
+            let setting =
+                switch.strip_prefix("-c").or(switch.strip_prefix("--")).unwrap_or(switch).split_once('=');
             let (name, value) =
                 setting.ok_or_else(|| Error::new("0A000", "options must have the form -c name=value"))?;
             variables.set(&name.replace('-', "_"), Some(&value.replace('\0', " ")), false)?;
@@ -149,19 +141,12 @@ impl Variables {
 
     /// Zero selects the node's default.
     fn duration(&self, name: &str) -> Duration {
-        self.current
-            .texts
-            .get(name)
-            .and_then(|text| parse_duration(text))
-            .unwrap_or_default()
+        self.current.texts.get(name).and_then(|text| parse_duration(text)).unwrap_or_default()
     }
 
     /// A change applies from the next transaction.
     pub fn default_read_only(&self) -> bool {
-        self.after_rollback
-            .texts
-            .get("default_transaction_read_only")
-            .is_some_and(|value| value == "on")
+        self.after_rollback.texts.get("default_transaction_read_only").is_some_and(|value| value == "on")
     }
 
     pub fn show(&self, name: Option<&str>, read_only: bool) -> Result<Cursor, Error> {
@@ -174,10 +159,7 @@ impl Variables {
             Some(variable) => (vec![field(variable.name)], vec![vec![value(variable)]]),
             None => {
                 let row = |variable: &Variable| vec![Value::Text(variable.name.into()), value(variable)];
-                (
-                    vec![field("name"), field("setting")],
-                    VARIABLES.iter().map(row).collect(),
-                )
+                (vec![field("name"), field("setting")], VARIABLES.iter().map(row).collect())
             }
         };
         Ok(Cursor::of_values(fields, rows, 0))
@@ -185,21 +167,14 @@ impl Variables {
 
     /// The reported variables that the client has not seen yet.
     pub fn take_changes(&mut self) -> Vec<(&'static str, String)> {
-        if self
-            .reported
-            .as_ref()
-            .is_some_and(|reported| Arc::ptr_eq(reported, &self.current))
-        {
+        if self.reported.as_ref().is_some_and(|reported| Arc::ptr_eq(reported, &self.current)) {
             return Vec::new();
         }
         let previous = self.reported.replace(self.current.clone());
         let mut changes = Vec::new();
         for variable in VARIABLES.iter().filter(|variable| variable.is_reported) {
             let value = self.current.get(variable);
-            if previous
-                .as_ref()
-                .is_none_or(|previous| previous.get(variable) != value)
-            {
+            if previous.as_ref().is_none_or(|previous| previous.get(variable) != value) {
                 changes.push((variable.name, value.to_owned()));
             }
         }

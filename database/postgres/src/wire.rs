@@ -40,14 +40,7 @@ impl Wire {
         let mut context = DecodeContext::new(ProtocolVersion::PROTOCOL3_0);
         context.awaiting_frontend_ssl = false;
         let (input, output) = (BytesMut::new(), BytesMut::new());
-        Self {
-            stream,
-            input,
-            output,
-            context,
-            max_message_bytes: MAX_STARTUP_BYTES,
-            broken: false,
-        }
+        Self { stream, input, output, context, max_message_bytes: MAX_STARTUP_BYTES, broken: false }
     }
 
     /// The connection, and the bytes that were read from it but not consumed.
@@ -122,10 +115,7 @@ impl Wire {
     }
 
     pub fn send_warning(&mut self, sqlstate: &str, message: &str) {
-        self.send(NoticeResponse::new(fields(
-            "WARNING",
-            &Error::new(sqlstate, message),
-        )));
+        self.send(NoticeResponse::new(fields("WARNING", &Error::new(sqlstate, message))));
     }
 
     pub async fn flush(&mut self) -> Result<(), Error> {
@@ -149,11 +139,7 @@ impl Wire {
     }
 
     pub async fn flush_if_full(&mut self) -> Result<(), Error> {
-        if self.is_full() {
-            self.flush().await
-        } else {
-            Ok(())
-        }
+        if self.is_full() { self.flush().await } else { Ok(()) }
     }
 
     /// Reports a fatal error, if there is one, and closes the connection.
@@ -180,10 +166,5 @@ fn release(buffer: &mut BytesMut) {
 
 fn fields(severity: &str, error: &Error) -> Vec<(u8, String)> {
     let message = error.message.replace('\0', " ");
-    vec![
-        (b'S', severity.into()),
-        (b'V', severity.into()),
-        (b'C', error.sqlstate.clone()),
-        (b'M', message),
-    ]
+    vec![(b'S', severity.into()), (b'V', severity.into()), (b'C', error.sqlstate.clone()), (b'M', message)]
 }

@@ -17,16 +17,12 @@ pub fn of_setting(text: &str) -> Result<Zone, Error> {
     let Some(amount) = lowercase.strip_prefix("interval") else {
         return Zone::named(text);
     };
-    let amount = amount
-        .strip_suffix("hourtominute")
-        .filter(|clock| clock.matches(':').count() == 1)
-        .unwrap_or(amount);
+    let amount =
+        amount.strip_suffix("hourtominute").filter(|clock| clock.matches(':').count() == 1).unwrap_or(amount);
     let interval = Interval::of(&Value::Text(amount.replace('\'', "")))?;
     match i32::try_from(interval.micros / 1_000_000) {
         Ok(seconds) if interval.months == 0 && interval.days == 0 => Zone::fixed(seconds),
-        _ => Err(Error::invalid(
-            "the interval of a time zone must be less than a day",
-        )),
+        _ => Err(Error::invalid("the interval of a time zone must be less than a day")),
     }
 }
 
@@ -41,10 +37,7 @@ pub fn decode_in(zone: &Zone, bytes: &[u8], of: Type, binary: bool) -> Result<Va
 impl Connection {
     /// The request that runs a statement in the session's zone. `literals` is the zone that it was prepared in.
     pub fn in_zone<'a>(&self, sql: &'a str, literals: &Zone) -> Cow<'a, str> {
-        let zones = Zones {
-            session: self.variables.zone().clone(),
-            literals: literals.clone(),
-        };
+        let zones = Zones { session: self.variables.zone().clone(), literals: literals.clone() };
         zones.mark(sql)
     }
 

@@ -20,12 +20,10 @@ impl Fold {
             Self::Count => values.len() as f64,
             Self::Group => 1.0,
             // A running mean cannot overflow.
-            Self::Avg => rest
-                .zip(2_u32..)
-                .fold(first, |mean, (value, count)| match absorbs(mean, value) {
-                    true => mean,
-                    false => mean + (value / f64::from(count) - mean / f64::from(count)),
-                }),
+            Self::Avg => rest.zip(2_u32..).fold(first, |mean, (value, count)| match absorbs(mean, value) {
+                true => mean,
+                false => mean + (value / f64::from(count) - mean / f64::from(count)),
+            }),
             Self::Stddev => Self::Stdvar.apply(values).sqrt(),
             Self::Stdvar => {
                 let (mut mean, mut squares) = (first, 0.0);
@@ -56,9 +54,7 @@ impl Evaluator<'_> {
             Aggregation::Fold(fold) => self.fold(groups(columns), grid, &|_, values| fold.apply(values)),
             Aggregation::Quantile(parameter) => {
                 let quantiles = self.scalar(parameter, grid)?;
-                self.fold(groups(columns), grid, &|step, values| {
-                    quantile(quantiles[step], values)
-                })
+                self.fold(groups(columns), grid, &|step, values| quantile(quantiles[step], values))
             }
             Aggregation::First(order, count) => self.first(groups(columns), *order, count, grid),
             Aggregation::CountValues(label) => self.count_values(columns, grouping, label, grid),
@@ -96,13 +92,8 @@ impl Evaluator<'_> {
         grid: Grid,
     ) -> Result<Vec<Column>, Error> {
         let counts = self.scalar(count, grid)?;
-        if let Some(count) = counts
-            .iter()
-            .find(|count| count.is_nan() || count.abs() > i64::MAX as f64)
-        {
-            return Err(Error::Execution(format!(
-                "topk and bottomk cannot keep {count:e} series"
-            )));
+        if let Some(count) = counts.iter().find(|count| count.is_nan() || count.abs() > i64::MAX as f64) {
+            return Err(Error::Execution(format!("topk and bottomk cannot keep {count:e} series")));
         }
         let (mut outputs, mut ranked) = (Vec::new(), Vec::new());
         for (_, mut members) in groups {

@@ -41,11 +41,7 @@ impl Matching {
     }
 
     fn ambiguous(&self, key: &Labels, on_many_side: bool) -> Error {
-        let side = if on_many_side == self.many_is_right {
-            "right"
-        } else {
-            "left"
-        };
+        let side = if on_many_side == self.many_is_right { "right" } else { "left" };
         let advice = match on_many_side {
             true => "use group_left or group_right for many-to-one matching",
             false => "the matching labels must be unique on one side",
@@ -57,10 +53,7 @@ impl Matching {
 /// Whether any column has a value, by step.
 fn occupied(columns: &[Column], grid: Grid) -> Vec<bool> {
     let mut occupied = vec![false; grid.count];
-    columns
-        .iter()
-        .flat_map(Column::iter)
-        .for_each(|(step, _)| occupied[step] = true);
+    columns.iter().flat_map(Column::iter).for_each(|(step, _)| occupied[step] = true);
     occupied
 }
 
@@ -140,11 +133,7 @@ impl Evaluator<'_> {
         grid: Grid,
     ) -> Result<Vec<Column>, Error> {
         let (left, right) = (self.vector(left, grid)?, self.vector(right, grid)?);
-        let (many, one) = if matching.many_is_right {
-            (right, left)
-        } else {
-            (left, right)
-        };
+        let (many, one) = if matching.many_is_right { (right, left) } else { (left, right) };
         let mut partners = self.partners(one, &occupied(&many, grid), matching)?;
         let mut outputs = Vec::<Column>::new();
         for column in many {
@@ -158,11 +147,7 @@ impl Evaluator<'_> {
                     let Some((partner, other)) = partners.values[step] else {
                         continue;
                     };
-                    let (left, right) = if matching.many_is_right {
-                        (other, value)
-                    } else {
-                        (value, other)
-                    };
+                    let (left, right) = if matching.many_is_right { (other, value) } else { (value, other) };
                     let Some(result) = operator.apply(left, right, left) else {
                         continue;
                     };

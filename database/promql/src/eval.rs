@@ -50,10 +50,7 @@ impl Steps {
     /// One time. The result has the type of the expression.
     pub fn instant(time: i64) -> Result<Self, Error> {
         let steps = Self::range(time, time, 1)?;
-        Ok(Self {
-            interval: None,
-            ..steps
-        })
+        Ok(Self { interval: None, ..steps })
     }
 
     /// `start` and every `interval` after it, up to `end`. The result is a matrix.
@@ -66,9 +63,7 @@ impl Steps {
             return invalid("the end is before the start");
         }
         if (end - start) / interval > MAX_INTERVALS as i64 {
-            return invalid(&format!(
-                "a range has at most {MAX_INTERVALS} steps: use a longer step"
-            ));
+            return invalid(&format!("a range has at most {MAX_INTERVALS} steps: use a longer step"));
         }
         let interval = Some(interval);
         Ok(Self { start, end, interval })
@@ -115,11 +110,7 @@ impl Column {
 
     /// The steps that have a value.
     pub fn iter(&self) -> impl Iterator<Item = (usize, f64)> {
-        self.values
-            .iter()
-            .copied()
-            .enumerate()
-            .filter(|(_, value)| !is_stale(*value))
+        self.values.iter().copied().enumerate().filter(|(_, value)| !is_stale(*value))
     }
 
     /// Replaces or removes each value.
@@ -140,10 +131,7 @@ impl Column {
     }
 
     pub fn into_series(self, grid: Grid) -> Series {
-        let samples = self
-            .iter()
-            .map(|(step, value)| (grid.time(step), value))
-            .collect();
+        let samples = self.iter().map(|(step, value)| (grid.time(step), value)).collect();
         (self.labels, samples)
     }
 }
@@ -201,15 +189,10 @@ pub fn evaluate(
         (Plan::Vector(vector), _) => {
             let columns = evaluator.vector(vector, grid)?;
             evaluator.check_result(columns.iter().map(|column| column.iter().count()).sum())?;
-            columns
-                .into_iter()
-                .map(|column| column.into_series(grid))
-                .collect()
+            columns.into_iter().map(|column| column.into_series(grid)).collect()
         }
         _ => {
-            return Err(Error::Invalid(
-                "a range query needs a scalar or an instant vector".into(),
-            ));
+            return Err(Error::Invalid("a range query needs a scalar or an instant vector".into()));
         }
     };
     if let (Plan::Vector(_), None) = (plan, interval) {
@@ -261,21 +244,13 @@ impl Evaluator<'_> {
                 let columns = self.vector(vector, grid)?;
                 let only = |step| {
                     let mut values = columns.iter().filter_map(|column| column.get(step));
-                    values
-                        .next()
-                        .filter(|_| values.next().is_none())
-                        .unwrap_or(f64::NAN)
+                    values.next().filter(|_| values.next().is_none()).unwrap_or(f64::NAN)
                 };
                 steps.map(only).collect()
             }
             Scalar::Binary(operator, left, right) => {
-                let pairs = self
-                    .scalar(left, grid)?
-                    .into_iter()
-                    .zip(self.scalar(right, grid)?);
-                pairs
-                    .map(|(a, b)| operator.apply(a, b, a).unwrap_or(f64::NAN))
-                    .collect()
+                let pairs = self.scalar(left, grid)?.into_iter().zip(self.scalar(right, grid)?);
+                pairs.map(|(a, b)| operator.apply(a, b, a).unwrap_or(f64::NAN)).collect()
             }
         };
         self.held_values = held_values;
@@ -289,19 +264,13 @@ impl Evaluator<'_> {
         let mut parameters = vec![[1.0; 2]; grid.count];
         for (index, scalar) in scalars.iter().take(2).enumerate() {
             let values = self.scalar(scalar, grid)?;
-            parameters
-                .iter_mut()
-                .zip(values)
-                .for_each(|(pair, value)| pair[index] = value);
+            parameters.iter_mut().zip(values).for_each(|(pair, value)| pair[index] = value);
         }
         Ok(parameters)
     }
 
     fn scalar_column(&mut self, scalar: &Scalar, grid: Grid) -> Result<Column, Error> {
-        Ok(Column {
-            labels: Labels::default(),
-            values: self.scalar(scalar, grid)?,
-        })
+        Ok(Column { labels: Labels::default(), values: self.scalar(scalar, grid)? })
     }
 
     /// The columns are not empty, and have different labels.
@@ -317,12 +286,9 @@ impl Evaluator<'_> {
             Vector::Aggregate(aggregation, grouping, input) => {
                 self.aggregate(aggregation, grouping, input, grid)
             }
-            Vector::Broadcast {
-                operator,
-                vector,
-                scalar,
-                scalar_is_left,
-            } => self.broadcast(*operator, vector, scalar, *scalar_is_left, grid),
+            Vector::Broadcast { operator, vector, scalar, scalar_is_left } => {
+                self.broadcast(*operator, vector, scalar, *scalar_is_left, grid)
+            }
             Vector::Join(operator, matching, left, right) => {
                 self.join(*operator, matching, [left, right], grid)
             }

@@ -94,11 +94,7 @@ impl LabelValue {
         let check = |bytes| require_at_most(bytes, MAX_LABEL_BYTES, "bytes in a label");
         let mut value = String::new();
         match self {
-            Self::Replace {
-                source,
-                regex,
-                replacement,
-            } => {
+            Self::Replace { source, regex, replacement } => {
                 let Some(captures) = regex.captures(labels.get(source)) else {
                     return Ok(None);
                 };
@@ -141,13 +137,7 @@ impl Evaluator<'_> {
     pub fn absent(&mut self, labels: &Labels, input: &Vector, grid: Grid) -> Result<Vec<Column>, Error> {
         let (columns, mut output) = (self.vector(input, grid)?, self.column(labels.clone(), grid)?);
         for step in 0..grid.count {
-            output.set(
-                step,
-                columns
-                    .iter()
-                    .all(|column| column.get(step).is_none())
-                    .then_some(1.0),
-            );
+            output.set(step, columns.iter().all(|column| column.get(step).is_none()).then_some(1.0));
         }
         Ok(vec![output])
     }

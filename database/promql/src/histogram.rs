@@ -58,9 +58,7 @@ impl Evaluator<'_> {
         let (quantiles, columns) = (self.scalar(quantile, grid)?, self.vector(input, grid)?);
         let bounded = |column: Column| Some((column.labels.get(BOUND_LABEL).parse::<f64>().ok()?, column));
         let columns = columns.into_iter().filter_map(bounded).collect();
-        let histograms = group_by(columns, |(_, column)| {
-            column.labels.filter(|name| name != BOUND_LABEL)
-        });
+        let histograms = group_by(columns, |(_, column)| column.labels.filter(|name| name != BOUND_LABEL));
         let (mut outputs, mut buckets) = (Vec::new(), Vec::new());
         for (mut labels, mut members) in histograms {
             labels.drop_name();
@@ -69,11 +67,8 @@ impl Evaluator<'_> {
             for (step, quantile) in quantiles.iter().enumerate() {
                 self.work(members.len())?;
                 buckets.clear();
-                buckets.extend(
-                    members
-                        .iter()
-                        .filter_map(|(bound, column)| Some((*bound, column.get(step)?))),
-                );
+                buckets
+                    .extend(members.iter().filter_map(|(bound, column)| Some((*bound, column.get(step)?))));
                 if !buckets.is_empty() {
                     output.set(step, Some(bucket_quantile(*quantile, &mut buckets)));
                 }

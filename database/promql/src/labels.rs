@@ -31,9 +31,7 @@ impl Labels {
 
     /// An upper bound on the size of the labels in a message.
     pub fn encoded_bytes(&self) -> usize {
-        self.iter()
-            .map(|(name, value)| name.len() + value.len() + 8)
-            .sum()
+        self.iter().map(|(name, value)| name.len() + value.len() + 8).sum()
     }
 
     pub(crate) fn drop_name(&mut self) {
@@ -48,9 +46,7 @@ impl Labels {
 impl<'a> FromIterator<(&'a str, &'a str)> for Labels {
     fn from_iter<T: IntoIterator<Item = (&'a str, &'a str)>>(pairs: T) -> Self {
         let mut labels = Self::default();
-        pairs
-            .into_iter()
-            .for_each(|(name, value)| labels.set(name, value));
+        pairs.into_iter().for_each(|(name, value)| labels.set(name, value));
         labels
     }
 }

@@ -109,9 +109,7 @@ impl Query {
             Plan::Vector(plan::Vector::Selector(selector)) if selector.shift == Default::default() => {
                 Ok(selector.matchers)
             }
-            _ => Err(Error::Invalid(
-                "expected a series selector, such as up{job=\"node\"}".into(),
-            )),
+            _ => Err(Error::Invalid("expected a series selector, such as up{job=\"node\"}".into())),
         }
     }
 
@@ -139,13 +137,7 @@ pub fn fuzz_query(text: &str) {
             _: usize,
             out: &mut Vec<Sample>,
         ) -> Result<(), Error> {
-            let samples = [
-                (0, 1.0),
-                (1000, f64::NAN),
-                (2000, -3.0),
-                (3000, STALE),
-                (9000, 4.0),
-            ];
+            let samples = [(0, 1.0), (1000, f64::NAN), (2000, -3.0), (3000, STALE), (9000, 4.0)];
             out.extend(samples.iter().filter(|(time, _)| (from..=to).contains(time)));
             Ok(())
         }

@@ -24,11 +24,8 @@ const RAW_ONLY: [&str; 5] = ["rate", "irate", "increase", "resets", "changes"];
 pub fn parse(query: &str) -> Result<Plan, Error> {
     let scanned = scan(query)?;
     let expr = promql_parser::parser::parse(&scanned.text).map_err(syntax_error)?;
-    let mut lowering = Lowering {
-        matchers: scanned.matchers,
-        regexes: Regexes::default(),
-        rollup_selectors: 0,
-    };
+    let mut lowering =
+        Lowering { matchers: scanned.matchers, regexes: Regexes::default(), rollup_selectors: 0 };
     Ok(match expr.value_type() {
         ValueType::Scalar => Plan::Scalar(lowering.scalar(&expr)?),
         ValueType::Vector => Plan::Vector(*lowering.vector(&expr)?),
@@ -182,41 +179,24 @@ impl Lowering {
             }
             other => return Err(wrong_type("matrix", other)),
         };
-        Ok(Matrix {
-            range_ms: millis(range)?,
-            input,
-        })
+        Ok(Matrix { range_ms: millis(range)?, input })
     }
 
     fn selector(&mut self, selector: &VectorSelector) -> Result<Selector, Error> {
         let mut matchers = Vec::new();
         if let Some(name) = &selector.name {
-            matchers.push(
-                self.regexes
-                    .matcher((METRIC_NAME.into(), MatchOp::Equal, name.clone()))?,
-            );
+            matchers.push(self.regexes.matcher((METRIC_NAME.into(), MatchOp::Equal, name.clone()))?);
         }
         for placeholder in &selector.matchers.matchers {
-            let original = placeholder
-                .value
-                .parse()
-                .ok()
-                .and_then(|index: usize| self.matchers.get(index));
-            let (op, value) = original
-                .cloned()
-                .ok_or_else(|| unsupported("this form of matcher"))?;
+            let original = placeholder.value.parse().ok().and_then(|index: usize| self.matchers.get(index));
+            let (op, value) = original.cloned().ok_or_else(|| unsupported("this form of matcher"))?;
             self.rollup_selectors += usize::from(placeholder.name == ROLLUP_LABEL);
             matchers.push(self.regexes.matcher((placeholder.name.clone(), op, value))?);
         }
         if matchers.iter().all(|matcher| matcher.accepts("")) {
-            return Err(syntax_error(
-                "a selector needs a matcher that rejects the empty value".into(),
-            ));
+            return Err(syntax_error("a selector needs a matcher that rejects the empty value".into()));
         }
-        Ok(Selector {
-            matchers,
-            shift: shift(selector.at.as_ref(), selector.offset.as_ref())?,
-        })
+        Ok(Selector { matchers, shift: shift(selector.at.as_ref(), selector.offset.as_ref())? })
     }
 
     fn binary(&mut self, binary: &BinaryExpr) -> Result<Vector, Error> {
@@ -224,10 +204,7 @@ impl Lowering {
         if modifier.fill_values != Default::default() {
             return Err(unsupported("the fill modifier"));
         }
-        let sides = [
-            (&binary.lhs, &binary.rhs, true),
-            (&binary.rhs, &binary.lhs, false),
-        ];
+        let sides = [(&binary.lhs, &binary.rhs, true), (&binary.rhs, &binary.lhs, false)];
         for (scalar, vector, scalar_is_left) in sides {
             if scalar.value_type() == ValueType::Scalar {
                 return Ok(Vector::Broadcast {
@@ -239,10 +216,7 @@ impl Lowering {
             }
         }
         let (left, right) = (self.vector(&binary.lhs)?, self.vector(&binary.rhs)?);
-        let grouping = modifier
-            .matching
-            .as_ref()
-            .map_or(Grouping::Except(Vec::new()), grouping);
+        let grouping = modifier.matching.as_ref().map_or(Grouping::Except(Vec::new()), grouping);
         let set = match binary.op.id() {
             token::T_LAND => SetOperator::And,
             token::T_LOR => SetOperator::Or,
@@ -260,10 +234,7 @@ impl Lowering {
     }
 
     fn aggregate(&mut self, aggregate: &AggregateExpr) -> Result<Vector, Error> {
-        let mut grouping = aggregate
-            .modifier
-            .as_ref()
-            .map_or(Grouping::Only(Vec::new()), grouping);
+        let mut grouping = aggregate.modifier.as_ref().map_or(Grouping::Only(Vec::new()), grouping);
         let aggregation = match (aggregate.op.id(), &aggregate.param) {
             (token::T_SUM, _) => Aggregation::Fold(Fold::Sum),
             (token::T_AVG, _) => Aggregation::Fold(Fold::Avg),
@@ -285,11 +256,7 @@ impl Lowering {
             }
             _ => return Err(unsupported(format_args!("the aggregation {}", aggregate.op))),
         };
-        Ok(Vector::Aggregate(
-            aggregation,
-            grouping,
-            self.vector(&aggregate.expr)?,
-        ))
+        Ok(Vector::Aggregate(aggregation, grouping, self.vector(&aggregate.expr)?))
     }
 
     fn call(&mut self, call: &Call) -> Result<Vector, Error> {
@@ -322,10 +289,7 @@ impl Lowering {
             ("label_join", [vector, target, separator, sources @ ..]) => {
                 let value = LabelValue::Join {
                     separator: string(separator)?,
-                    sources: sources
-                        .iter()
-                        .map(|source| label_name(source))
-                        .collect::<Result<_, _>>()?,
+                    sources: sources.iter().map(|source| label_name(source)).collect::<Result<_, _>>()?,
                 };
                 Vector::Relabel(label_name(target)?, value, self.vector(vector)?)
             }
@@ -339,11 +303,7 @@ impl Lowering {
             functions::by_name(name).ok_or_else(|| unsupported(format_args!("the function {name}")))?;
         // Only the date functions can have no argument.
         let Some((vector, parameters)) = call.args.args.split_first() else {
-            return Ok(Vector::Map(
-                function,
-                Vector::Scalar(Scalar::Time).into(),
-                Vec::new(),
-            ));
+            return Ok(Vector::Map(function, Vector::Scalar(Scalar::Time).into(), Vec::new()));
         };
         let parameters = parameters.iter().map(|parameter| self.scalar(parameter));
         let parameters = parameters.collect::<Result<_, _>>()?;

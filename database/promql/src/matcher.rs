@@ -77,12 +77,7 @@ impl Regexes {
     pub fn matcher(&mut self, (name, op, value): MatcherSpec) -> Result<Matcher, Error> {
         let is_regex = matches!(op, MatchOp::Regex | MatchOp::NotRegex);
         let regex = is_regex.then(|| self.compile(&value)).transpose()?;
-        Ok(Matcher {
-            name,
-            op,
-            value,
-            regex,
-        })
+        Ok(Matcher { name, op, value, regex })
     }
 
     /// The result matches only whole values.
@@ -90,16 +85,8 @@ impl Regexes {
         if let Some(regex) = self.0.get(pattern) {
             return Ok(regex.clone());
         }
-        require_at_most(
-            self.0.len() + 1,
-            MAX_REGEXES,
-            "different regular expressions in a query",
-        )?;
-        require_at_most(
-            pattern.len(),
-            crate::MAX_QUERY_BYTES,
-            "bytes in a regular expression",
-        )?;
+        require_at_most(self.0.len() + 1, MAX_REGEXES, "different regular expressions in a query")?;
+        require_at_most(pattern.len(), crate::MAX_QUERY_BYTES, "bytes in a regular expression")?;
         let regex = RegexBuilder::new(&format!("^(?:{})$", translate(pattern)))
             .octal(true)
             .size_limit(MAX_COMPILED_BYTES)
@@ -108,11 +95,7 @@ impl Regexes {
             .map_err(|error| {
                 // The earlier lines quote the translated pattern.
                 let error = error.to_string();
-                let cause = error
-                    .lines()
-                    .last()
-                    .unwrap_or_default()
-                    .trim_start_matches("error: ");
+                let cause = error.lines().last().unwrap_or_default().trim_start_matches("error: ");
                 Error::Invalid(format!("invalid regular expression `{pattern:.100}`: {cause}"))
             })?;
         self.0.insert(pattern.into(), regex.clone());
@@ -130,9 +113,7 @@ fn translate(pattern: &str) -> String {
             '\\' => escape(rest),
             '[' if !in_class => {
                 in_class = true;
-                let prefix = ["[^]", "[]", "["]
-                    .into_iter()
-                    .find(|prefix| rest.starts_with(prefix));
+                let prefix = ["[^]", "[]", "["].into_iter().find(|prefix| rest.starts_with(prefix));
                 (prefix.map_or(1, str::len), None)
             }
             '[' => match named_class(rest) {
@@ -156,9 +137,7 @@ fn translate(pattern: &str) -> String {
 
 /// The length of a class such as `[:alpha:]` at the start of the text.
 fn named_class(text: &str) -> Option<usize> {
-    let rest = text
-        .strip_prefix("[:")?
-        .trim_start_matches(|c: char| c == '^' || c.is_ascii_lowercase());
+    let rest = text.strip_prefix("[:")?.trim_start_matches(|c: char| c == '^' || c.is_ascii_lowercase());
     rest.strip_prefix(":]").map(|rest| text.len() - rest.len())
 }
 

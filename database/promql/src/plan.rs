@@ -54,11 +54,7 @@ pub struct Matrix {
 
 pub enum MatrixInput {
     Selector(Selector),
-    Subquery {
-        vector: Vector,
-        step_ms: i64,
-        shift: Shift,
-    },
+    Subquery { vector: Vector, step_ms: i64, shift: Shift },
 }
 
 pub struct Selector {
@@ -144,15 +140,8 @@ pub enum MapFunction {
 }
 
 pub enum LabelValue {
-    Replace {
-        source: String,
-        regex: Regex,
-        replacement: String,
-    },
-    Join {
-        separator: String,
-        sources: Vec<String>,
-    },
+    Replace { source: String, regex: Regex, replacement: String },
+    Join { separator: String, sources: Vec<String> },
 }
 
 /// A function of the samples in a range.

@@ -14,19 +14,10 @@ pub fn by_name(name: &str) -> Option<RangeFunction> {
         "delta" => |window| extrapolate(window, false, 1.0),
         "irate" => |window| {
             let [before, last] = window.samples.last_chunk()?;
-            let increase = if last.1 < before.1 {
-                last.1
-            } else {
-                last.1 - before.1
-            };
+            let increase = if last.1 < before.1 { last.1 } else { last.1 - before.1 };
             Some(increase / seconds(last.0 - before.0))
         },
-        "idelta" => |window| {
-            window
-                .samples
-                .last_chunk()
-                .map(|[before, last]| last.1 - before.1)
-        },
+        "idelta" => |window| window.samples.last_chunk().map(|[before, last]| last.1 - before.1),
         "resets" => |window| count_pairs(window, |before, after| after < before),
         "changes" => |window| count_pairs(window, |a, b| a != b && !(a.is_nan() && b.is_nan())),
         "deriv" => |window| regression(window.samples, window.samples[0].0).map(|(slope, _)| slope),
@@ -48,12 +39,9 @@ pub fn by_name(name: &str) -> Option<RangeFunction> {
         "present_over_time" | "absent_over_time" => |_| Some(1.0),
         "stdvar_over_time" => |window| Some(variance(window)),
         "stddev_over_time" => |window| Some(variance(window).sqrt()),
-        "quantile_over_time" => |window| {
-            Some(quantile(
-                window.parameters[0],
-                &mut values(window).collect::<Vec<_>>(),
-            ))
-        },
+        "quantile_over_time" => {
+            |window| Some(quantile(window.parameters[0], &mut values(window).collect::<Vec<_>>()))
+        }
         _ => return None,
     };
     Some(RangeFunction {
@@ -99,11 +87,7 @@ fn extrapolate(window: &Window<'_>, is_counter: bool, divisor: f64) -> Option<f6
     }
     let interval = covered / (window.samples.len() - 1) as f64;
     let extension = |gap| {
-        if gap < interval * GAP_FACTOR {
-            gap
-        } else {
-            interval / 2.0
-        }
+        if gap < interval * GAP_FACTOR { gap } else { interval / 2.0 }
     };
     Some(change * ((covered + extension(before) + extension(after)) / covered / divisor))
 }
@@ -119,9 +103,7 @@ fn regression(samples: &[Sample], origin: i64) -> Option<(f64, f64)> {
     let mut sums = [Sum::default(); 4];
     for &(time, y) in samples {
         let x = seconds(time - origin);
-        sums.iter_mut()
-            .zip([x, y, x * y, x * x])
-            .for_each(|(sum, term)| sum.add(term));
+        sums.iter_mut().zip([x, y, x * y, x * x]).for_each(|(sum, term)| sum.add(term));
     }
     if !sums[1].total().is_finite() {
         return Some((f64::NAN, f64::NAN));

@@ -43,9 +43,8 @@ pub fn scan(query: &str) -> Result<Scanned, Error> {
     let query = quote_raw_strings(query);
     let lexer = promql_parser::parser::lexer(&query).map_err(syntax_error)?;
     let lexemes = lexer.iter().flatten();
-    let tokens: Vec<(token::TokenId, Range<usize>)> = lexemes
-        .map(|lexeme| (lexeme.tok_id(), lexeme.span().start()..lexeme.span().end()))
-        .collect();
+    let tokens: Vec<(token::TokenId, Range<usize>)> =
+        lexemes.map(|lexeme| (lexeme.tok_id(), lexeme.span().start()..lexeme.span().end())).collect();
     let (mut text, mut matchers) = (String::new(), Vec::new());
     let (mut level, mut outer_levels, mut in_braces) = (Level::default(), Vec::new(), false);
     for (index, (id, span)) in tokens.iter().enumerate() {
@@ -71,10 +70,7 @@ pub fn scan(query: &str) -> Result<Scanned, Error> {
             token::T_NUMBER => {
                 let is_signed = matches!(neighbor(-1), Some(token::T_ADD | token::T_SUB));
                 let before = neighbor(if is_signed { -2 } else { -1 });
-                if matches!(
-                    before,
-                    Some(token::T_OFFSET | token::T_LEFT_BRACKET | token::T_COLON)
-                ) {
+                if matches!(before, Some(token::T_OFFSET | token::T_LEFT_BRACKET | token::T_COLON)) {
                     parse_duration(&word)?;
                 }
             }
@@ -84,16 +80,8 @@ pub fn scan(query: &str) -> Result<Scanned, Error> {
             }
             id => level.operators += usize::from(TokenType::new(id).is_operator()),
         }
-        require_at_most(
-            outer_levels.len(),
-            MAX_NESTING,
-            "levels of parentheses in a query",
-        )?;
-        require_at_most(
-            level.depth(),
-            MAX_DEPTH,
-            "chained or nested operations in a query",
-        )?;
+        require_at_most(outer_levels.len(), MAX_NESTING, "levels of parentheses in a query")?;
+        require_at_most(level.depth(), MAX_DEPTH, "chained or nested operations in a query")?;
         text.push_str(&word);
         text.push(' ');
     }

@@ -14,10 +14,7 @@ impl Memory {
     fn new(series: &[(&str, &[f64])]) -> Self {
         let labels = |id| [(METRIC_NAME, "m"), ("id", id)].into_iter().collect();
         Self {
-            series: series
-                .iter()
-                .map(|(id, values)| (labels(*id), values.to_vec()))
-                .collect(),
+            series: series.iter().map(|(id, values)| (labels(*id), values.to_vec())).collect(),
             read_samples: 0,
             checks_left: usize::MAX,
         }
@@ -26,17 +23,11 @@ impl Memory {
     /// The values of the first series at 0, 10, ... 40 seconds.
     fn values(&mut self, query: &str) -> String {
         let steps = Steps::range(0, 40_000, 10_000).unwrap();
-        let Value::Matrix(series) = Query::parse(query)
-            .unwrap()
-            .evaluate(self, steps, 15_000)
-            .unwrap()
+        let Value::Matrix(series) = Query::parse(query).unwrap().evaluate(self, steps, 15_000).unwrap()
         else {
             panic!("a range query returns a matrix");
         };
-        let samples = series[0]
-            .1
-            .iter()
-            .map(|(time, value)| format!("{}:{value}", time / 1000));
+        let samples = series[0].1.iter().map(|(time, value)| format!("{}:{value}", time / 1000));
         samples.collect::<Vec<_>>().join(" ")
     }
 
@@ -50,9 +41,7 @@ impl Memory {
 impl Source for Memory {
     fn select(&mut self, matchers: &[Matcher], _: i64, _: i64) -> Result<Vec<(usize, Labels)>, Error> {
         let all = self.series.iter().map(|(labels, _)| labels.clone()).enumerate();
-        Ok(all
-            .filter(|(_, labels)| matchers.iter().all(|matcher| matcher.matches(labels)))
-            .collect())
+        Ok(all.filter(|(_, labels)| matchers.iter().all(|matcher| matcher.matches(labels))).collect())
     }
 
     fn read(
@@ -71,10 +60,7 @@ impl Source for Memory {
     }
 
     fn check(&mut self) -> Result<(), Error> {
-        self.checks_left = self
-            .checks_left
-            .checked_sub(1)
-            .ok_or(Error::Source("timeout".into()))?;
+        self.checks_left = self.checks_left.checked_sub(1).ok_or(Error::Source("timeout".into()))?;
         Ok(())
     }
 }
@@ -83,10 +69,7 @@ impl Source for Memory {
 fn staleness_markers_end_a_series_but_nan_is_a_value() {
     let mut source = Memory::new(&[("a", &[1.0, STALE, f64::NAN])]);
     assert_eq!(source.values("m"), "0:1 20:NaN 30:NaN");
-    assert_eq!(
-        source.values("count_over_time(m[20s])"),
-        "0:1 10:1 20:2 30:1 40:1"
-    );
+    assert_eq!(source.values("count_over_time(m[20s])"), "0:1 10:1 20:2 30:1 40:1");
     assert_eq!(source.values("timestamp(m offset 5s)"), "10:0 30:20 40:20");
 }
 
@@ -99,10 +82,7 @@ fn rates_correct_for_resets() {
 
 #[test]
 fn invalid_and_unsupported_queries_are_refused() {
-    let (nested, long) = (
-        format!("{}m{}", "(".repeat(65), ")".repeat(65)),
-        "-".repeat(60_000) + "m",
-    );
+    let (nested, long) = (format!("{}m{}", "(".repeat(65), ")".repeat(65)), "-".repeat(60_000) + "m");
     let regexes: String = (0..65).map(|number| format!("a=~'{number}',")).collect();
     for (query, message) in [
         ("", "parse error"),
@@ -118,25 +98,17 @@ fn invalid_and_unsupported_queries_are_refused() {
         ("m{a=~'(x{1000}){1000}'}", "size limit"),
         ("m{a='1' or b='2'}", "not supported"),
         ("{'a.b'}", "not supported"),
-        (
-            "histogram_count(m)",
-            "the function histogram_count is not supported",
-        ),
+        ("histogram_count(m)", "the function histogram_count is not supported"),
         ("limitk(1, m)", "the aggregation limitk is not supported"),
         ("m + fill(0) m", "the fill modifier is not supported"),
         ("label_join(m, 'a-b', '')", "invalid label name"),
-        (
-            "rate(sum(m{__rollup__='last'})[1d:1h])",
-            "rollups do not record resets",
-        ),
+        ("rate(sum(m{__rollup__='last'})[1d:1h])", "rollups do not record resets"),
         (&nested, "levels of parentheses"),
         (&long, "chained or nested operations"),
         (&"m".repeat(MAX_QUERY_BYTES + 1), "bytes in a query"),
         (&format!("m{{{regexes}}}"), "different regular expressions"),
     ] {
-        let error = Query::parse(query)
-            .err()
-            .unwrap_or_else(|| panic!("{query:.40} was accepted"));
+        let error = Query::parse(query).err().unwrap_or_else(|| panic!("{query:.40} was accepted"));
         assert!(error.to_string().contains(message), "{query:.40}: {error}");
     }
 }
@@ -151,64 +123,19 @@ fn the_deepest_queries_fit_in_the_stack_of_a_thread() {
 
 #[test]
 fn limits_stop_an_evaluation() {
-    let (mut source, all) = (
-        Memory::new(&[("a", &[1.0; 100]), ("b", &[2.0; 100])]),
-        Limits::default(),
-    );
-    let doubling = format!(
-        "{}m{}",
-        "label_join(".repeat(20),
-        ", 'id', '', 'id', 'id')".repeat(20)
-    );
+    let (mut source, all) = (Memory::new(&[("a", &[1.0; 100]), ("b", &[2.0; 100])]), Limits::default());
+    let doubling = format!("{}m{}", "label_join(".repeat(20), ", 'id', '', 'id', 'id')".repeat(20));
     for (query, limits, message) in [
-        (
-            "m",
-            Limits {
-                held_values: 2000,
-                ..all
-            },
-            "values in memory",
-        ),
-        (
-            "count_values('v', vector(time()))",
-            Limits {
-                held_values: 100_000,
-                ..all
-            },
-            "values in memory",
-        ),
-        (
-            "m",
-            Limits {
-                read_samples: 199,
-                ..all
-            },
-            "samples read",
-        ),
-        (
-            "m",
-            Limits {
-                series_samples: 99,
-                ..all
-            },
-            "samples of one series",
-        ),
-        (
-            "m",
-            Limits {
-                result_samples: 2001,
-                ..all
-            },
-            "samples in a result",
-        ),
+        ("m", Limits { held_values: 2000, ..all }, "values in memory"),
+        ("count_values('v', vector(time()))", Limits { held_values: 100_000, ..all }, "values in memory"),
+        ("m", Limits { read_samples: 199, ..all }, "samples read"),
+        ("m", Limits { series_samples: 99, ..all }, "samples of one series"),
+        ("m", Limits { result_samples: 2001, ..all }, "samples in a result"),
         ("sum_over_time(m[1y:1ms])", all, "steps in a subquery"),
         (&doubling, all, "bytes in a label"),
     ] {
         let error = source.error(query, limits);
-        assert!(
-            error.starts_with("limit exceeded") && error.contains(message),
-            "{query}: {error}"
-        );
+        assert!(error.starts_with("limit exceeded") && error.contains(message), "{query}: {error}");
     }
     source.checks_left = 2;
     assert_eq!(source.error("sum_over_time(vector(1)[1h:1s])", all), "timeout");
@@ -217,14 +144,8 @@ fn limits_stop_an_evaluation() {
 
 #[test]
 fn long_steps_skip_the_samples_between_windows() {
-    let (mut source, steps) = (
-        Memory::new(&[("a", &[1.0; 1000])]),
-        Steps::range(0, 9_000_000, 1_000_000),
-    );
-    Query::parse("m")
-        .unwrap()
-        .evaluate(&mut source, steps.unwrap(), 20_000)
-        .unwrap();
+    let (mut source, steps) = (Memory::new(&[("a", &[1.0; 1000])]), Steps::range(0, 9_000_000, 1_000_000));
+    Query::parse("m").unwrap().evaluate(&mut source, steps.unwrap(), 20_000).unwrap();
     assert_eq!(source.read_samples, 1 + 9 * 3);
 }
 
@@ -239,14 +160,8 @@ fn patterns_have_the_meaning_of_re2() {
         (r"\Q.*\E\<", ".*<", "a<"),
         (r"\p{Greek}", "α", "a"),
     ] {
-        let matchers = Query::parse(&format!("{{a=~`{pattern}`}} # `"))
-            .unwrap()
-            .into_matchers()
-            .unwrap();
-        assert!(
-            matchers[0].accepts(accepted) && !matchers[0].accepts(rejected),
-            "{pattern}"
-        );
+        let matchers = Query::parse(&format!("{{a=~`{pattern}`}} # `")).unwrap().into_matchers().unwrap();
+        assert!(matchers[0].accepts(accepted) && !matchers[0].accepts(rejected), "{pattern}");
     }
 }
 
@@ -258,11 +173,7 @@ fn damaged_queries_never_panic() {
     for (position, _) in query.char_indices() {
         fuzz_query(&query[..position]);
         for insertion in ["\\", "`", "[", "{", "-", "e30", "é", " NaN ", "'", "#"] {
-            fuzz_query(&format!(
-                "{}{insertion}{}",
-                &query[..position],
-                &query[position..]
-            ));
+            fuzz_query(&format!("{}{insertion}{}", &query[..position], &query[position..]));
         }
     }
 }

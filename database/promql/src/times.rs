@@ -15,15 +15,10 @@ fn millis(seconds: f64) -> Option<i64> {
 pub fn parse_time(text: &str) -> Result<i64, Error> {
     let time = match text.parse() {
         Ok(seconds) => millis(seconds),
-        Err(_) => text
-            .parse::<Timestamp>()
-            .ok()
-            .map(|time| time.as_micros().div_euclid(1000)),
+        Err(_) => text.parse::<Timestamp>().ok().map(|time| time.as_micros().div_euclid(1000)),
     };
     time.ok_or_else(|| {
-        Error::Invalid(format!(
-            "invalid time `{text:.40}`: use seconds since 1970 or RFC 3339"
-        ))
+        Error::Invalid(format!("invalid time `{text:.40}`: use seconds since 1970 or RFC 3339"))
     })
 }
 
@@ -33,18 +28,13 @@ pub fn parse_duration(text: &str) -> Result<i64, Error> {
     let seconds = match text.parse() {
         Ok(seconds) => Some(seconds),
         Err(_) if has_long_number(text) => None,
-        Err(_) => promql_parser::util::parse_duration(text)
-            .ok()
-            .map(|duration| duration.as_secs_f64()),
+        Err(_) => promql_parser::util::parse_duration(text).ok().map(|duration| duration.as_secs_f64()),
     };
-    seconds
-        .and_then(millis)
-        .filter(|millis| *millis > 0)
-        .ok_or_else(|| {
-            Error::Invalid(format!(
-                "invalid duration `{text:.40}`: use a positive number of seconds, or units as in 1h30m"
-            ))
-        })
+    seconds.and_then(millis).filter(|millis| *millis > 0).ok_or_else(|| {
+        Error::Invalid(format!(
+            "invalid duration `{text:.40}`: use a positive number of seconds, or units as in 1h30m"
+        ))
+    })
 }
 
 fn has_long_number(text: &str) -> bool {

@@ -29,11 +29,7 @@ impl<'a> Evaluator<'a> {
             Some(At::End) => (self.bounds.1, 0),
             Some(At::Time(time)) => (time, 0),
         };
-        Grid {
-            start: start - shift.offset_ms,
-            interval,
-            count: grid.count,
-        }
+        Grid { start: start - shift.offset_ms, interval, count: grid.count }
     }
 
     /// Visits each series that has a sample in a window, in the order of their labels.
@@ -48,9 +44,7 @@ impl<'a> Evaluator<'a> {
         let mut selected = self.source.select(&selector.matchers, from, to)?;
         selected.sort_by(|a, b| a.1.cmp(&b.1));
         let spans: Vec<_> = match ends.interval > SPARSE_FACTOR * width {
-            true => (0..ends.count)
-                .map(|step| (ends.time(step) - width, ends.time(step)))
-                .collect(),
+            true => (0..ends.count).map(|step| (ends.time(step) - width, ends.time(step))).collect(),
             false => vec![(from, to)],
         };
         let (mut samples, limit) = (Vec::new(), self.limits.series_samples);
@@ -58,8 +52,7 @@ impl<'a> Evaluator<'a> {
             samples.clear();
             for (from, to) in &spans {
                 self.work(READ_COST)?;
-                self.source
-                    .read(series, *from, *to, limit + 1 - samples.len(), &mut samples)?;
+                self.source.read(series, *from, *to, limit + 1 - samples.len(), &mut samples)?;
                 require_at_most(samples.len(), limit, "samples of one series; use a shorter range")?;
             }
             self.read_samples += samples.len();
@@ -113,18 +106,13 @@ impl<'a> Evaluator<'a> {
         let (vector, interval) = match &matrix.input {
             MatrixInput::Subquery { vector, step_ms, .. } => (vector, *step_ms),
             MatrixInput::Selector(selector) => {
-                return self.read(
-                    selector,
-                    ends,
-                    matrix.range_ms,
-                    &mut |evaluator, labels, samples| {
-                        if !samples.iter().any(|(_, value)| is_stale(*value)) {
-                            return visit(evaluator, labels, samples);
-                        }
-                        let live = samples.iter().copied().filter(|(_, value)| !is_stale(*value));
-                        visit(evaluator, labels, &live.collect::<Vec<_>>())
-                    },
-                );
+                return self.read(selector, ends, matrix.range_ms, &mut |evaluator, labels, samples| {
+                    if !samples.iter().any(|(_, value)| is_stale(*value)) {
+                        return visit(evaluator, labels, samples);
+                    }
+                    let live = samples.iter().copied().filter(|(_, value)| !is_stale(*value));
+                    visit(evaluator, labels, &live.collect::<Vec<_>>())
+                });
             }
         };
         // The steps of a subquery are multiples of its interval.
@@ -136,11 +124,7 @@ impl<'a> Evaluator<'a> {
         if count == 0 {
             return Ok(());
         }
-        let grid = Grid {
-            start,
-            interval,
-            count,
-        };
+        let grid = Grid { start, interval, count };
         for column in self.vector(vector, grid)? {
             let (labels, samples) = column.into_series(grid);
             visit(self, labels, &samples)?;
@@ -151,19 +135,15 @@ impl<'a> Evaluator<'a> {
     /// The result of an instant query whose expression is a range selector or subquery.
     pub fn raw_matrix(&mut self, matrix: &Matrix, grid: Grid) -> Result<Vec<Series>, Error> {
         let (mut series, mut total) = (Vec::new(), 0);
-        self.matrix(
-            matrix,
-            self.matrix_ends(matrix, grid),
-            &mut |evaluator, labels, samples| {
-                total += samples.len();
-                evaluator.check_result(total)?;
-                evaluator.hold(2 * samples.len() + labels_size(&labels))?;
-                if !samples.is_empty() {
-                    series.push((labels, samples.to_vec()));
-                }
-                Ok(())
-            },
-        )?;
+        self.matrix(matrix, self.matrix_ends(matrix, grid), &mut |evaluator, labels, samples| {
+            total += samples.len();
+            evaluator.check_result(total)?;
+            evaluator.hold(2 * samples.len() + labels_size(&labels))?;
+            if !samples.is_empty() {
+                series.push((labels, samples.to_vec()));
+            }
+            Ok(())
+        })?;
         Ok(series)
     }
 
@@ -190,21 +170,10 @@ impl<'a> Evaluator<'a> {
                 }
                 if function.takes_factors && parameters.iter().any(|factor| *factor <= 0.0 || *factor >= 1.0)
                 {
-                    return Err(Error::Execution(
-                        "smoothing factors must be between 0 and 1".into(),
-                    ));
+                    return Err(Error::Execution("smoothing factors must be between 0 and 1".into()));
                 }
                 evaluator.work(samples.len())?;
-                column.set(
-                    step,
-                    (function.apply)(&Window {
-                        samples,
-                        start,
-                        end,
-                        time,
-                        parameters,
-                    }),
-                );
+                column.set(step, (function.apply)(&Window { samples, start, end, time, parameters }));
             }
             if !column.is_empty() && !seen.insert(column.labels.clone()) {
                 return Err(duplicate(&column.labels));

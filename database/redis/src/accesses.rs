@@ -39,10 +39,7 @@ pub struct Accesses {
 
 impl Accesses {
     fn find(&self, hash: u64) -> Option<LastAccess> {
-        self.current
-            .get(&hash)
-            .or_else(|| self.previous.get(&hash))
-            .copied()
+        self.current.get(&hash).or_else(|| self.previous.get(&hash)).copied()
     }
 
     /// The last access, with the frequency as of now.
@@ -61,23 +58,11 @@ impl Accesses {
             let step = 1.0 / ((old - INITIAL_FREQUENCY).max(0.0) * LOG_FACTOR + 1.0);
             (old + step).min(MAX_FREQUENCY)
         });
-        if self.current.len()
-            >= if for_eviction {
-                KEYS_FOR_EVICTION
-            } else {
-                KEYS_FOR_INSPECTION
-            }
-        {
+        if self.current.len() >= if for_eviction { KEYS_FOR_EVICTION } else { KEYS_FOR_INSPECTION } {
             self.previous = std::mem::take(&mut self.current);
             (self.previous_ms, self.current_ms) = (self.current_ms, now_ms);
         }
-        self.current.insert(
-            hash,
-            LastAccess {
-                last_ms: now_ms,
-                frequency,
-            },
-        );
+        self.current.insert(hash, LastAccess { last_ms: now_ms, frequency });
     }
 
     /// Applies the options of RESTORE to a key that was just recorded.

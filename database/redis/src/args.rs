@@ -15,10 +15,7 @@ pub struct Args<'a> {
 impl<'a> Args<'a> {
     /// Fails unless `words` has the arity: the exact number of words, or the negated minimum.
     pub fn new(name: &'static str, arity: i8, words: &'a [Bytes]) -> Result<Self> {
-        let (rest, expected) = (
-            words.get(1..).unwrap_or_default(),
-            usize::from(arity.unsigned_abs()),
-        );
+        let (rest, expected) = (words.get(1..).unwrap_or_default(), usize::from(arity.unsigned_abs()));
         let args = Self { name, rest };
         match words.len() == expected || (arity < 0 && words.len() > expected) {
             true => Ok(args),
@@ -27,10 +24,7 @@ impl<'a> Args<'a> {
     }
 
     pub fn wrong_count(&self) -> Fault {
-        Fault::Reply(format!(
-            "ERR wrong number of arguments for '{}' command",
-            self.name
-        ))
+        Fault::Reply(format!("ERR wrong number of arguments for '{}' command", self.name))
     }
 
     pub fn len(&self) -> usize {
@@ -89,17 +83,12 @@ impl<'a> Args<'a> {
 
     /// The next argument in lower case, for matching with option names.
     pub fn option(&mut self) -> Option<String> {
-        self.rest
-            .split_off_first()
-            .map(|word| printable(word).to_ascii_lowercase())
+        self.rest.split_off_first().map(|word| printable(word).to_ascii_lowercase())
     }
 
     /// Consumes the next argument if it is `name`.
     pub fn flag(&mut self, name: &str) -> bool {
-        let found = self
-            .rest
-            .first()
-            .is_some_and(|word| word.eq_ignore_ascii_case(name.as_bytes()));
+        let found = self.rest.first().is_some_and(|word| word.eq_ignore_ascii_case(name.as_bytes()));
         found && self.rest.split_off_first().is_some()
     }
 
@@ -129,12 +118,8 @@ pub fn integer(text: &[u8]) -> Option<i64> {
 }
 
 pub fn float(text: &[u8]) -> Result<f64> {
-    let number = str::from_utf8(text)
-        .ok()
-        .and_then(|text| text.parse::<f64>().ok());
-    Ok(number
-        .filter(|number| !number.is_nan())
-        .ok_or("value is not a valid float")?)
+    let number = str::from_utf8(text).ok().and_then(|text| text.parse::<f64>().ok());
+    Ok(number.filter(|number| !number.is_nan()).ok_or("value is not a valid float")?)
 }
 
 /// The start of a client's text, for messages.

@@ -88,9 +88,7 @@ fn transaction(store: &Store, watches: &[Watch], commands: &[Words]) -> Result {
 
 /// Whether the error is about invalid data, a constraint, the schema or a limit.
 pub fn is_command_error(error: &Error) -> bool {
-    ["22", "23", "42", "54"]
-        .iter()
-        .any(|class| error.sqlstate.starts_with(class))
+    ["22", "23", "42", "54"].iter().any(|class| error.sqlstate.starts_with(class))
 }
 
 /// Turns a command's own failure into its reply. Other failures, such as a lost lock, end the batch.
@@ -193,15 +191,11 @@ impl Procedure for Sweep {
         store.primary.queues.lock().remove_idle(store.uptime_ms);
         let sql = format!("SELECT id, key FROM stead_redis_keys WHERE expires_ms <= ?1 LIMIT {KEYS}");
         let mut expired = Vec::new();
-        store.scan(
-            &sql,
-            [store.now_ms.min(self.retention_ms)],
-            |(id, name): (i64, Vec<u8>)| {
-                store.invalidate(&name);
-                expired.push(id);
-                Ok(true)
-            },
-        )?;
+        store.scan(&sql, [store.now_ms.min(self.retention_ms)], |(id, name): (i64, Vec<u8>)| {
+            store.invalidate(&name);
+            expired.push(id);
+            Ok(true)
+        })?;
         for id in &expired {
             store.execute("DELETE FROM stead_redis_keys WHERE id = ?1", [id])?;
         }

@@ -52,10 +52,7 @@ impl Connection {
     /// Gives up the client's place, if it has one. The request is sent even if the result is dropped.
     pub fn leave_queues(&mut self) -> Option<impl Future<Output: Send> + use<>> {
         let waiter = self.waiter.take().filter(|waiter| waiter.place.is_some())?;
-        Some(self.state.binding.as_ref()?.dispatcher.submit(Job {
-            waiter: Some(waiter),
-            ..Job::default()
-        }))
+        Some(self.state.binding.as_ref()?.dispatcher.submit(Job { waiter: Some(waiter), ..Job::default() }))
     }
 
     async fn retry_until_served(
@@ -67,22 +64,15 @@ impl Connection {
     ) -> Result {
         let mut changes = None;
         loop {
-            let Blocked {
-                keys,
-                timeout_ms,
-                resolved,
-            } = match self.call(Request::Command(words.clone()), writes).await? {
-                Reply::Blocked(blocked) => *blocked,
-                reply => return Ok(reply),
-            };
+            let Blocked { keys, timeout_ms, resolved } =
+                match self.call(Request::Command(words.clone()), writes).await? {
+                    Reply::Blocked(blocked) => *blocked,
+                    reply => return Ok(reply),
+                };
             words.splice(words.len() - resolved.len().., resolved);
-            let deadline = start
-                .checked_add(Duration::from_millis(timeout_ms))
-                .filter(|_| timeout_ms > 0);
-            let (names, versions): (Vec<_>, Vec<_>) = keys
-                .into_iter()
-                .map(|Watch(name, version)| (name, version))
-                .unzip();
+            let deadline = start.checked_add(Duration::from_millis(timeout_ms)).filter(|_| timeout_ms > 0);
+            let (names, versions): (Vec<_>, Vec<_>) =
+                keys.into_iter().map(|Watch(name, version)| (name, version)).unzip();
             let (unchanged, dispatcher) = (Reply::from_iter(versions), self.bind().await?.dispatcher);
             let changes = changes.get_or_insert_with(|| dispatcher.changes());
             waiting.get_or_insert_with(|| Waiting::new(&self.server.metrics.blocked_clients));
@@ -114,16 +104,10 @@ impl Connection {
         let (changes, poll) = match self.waiter.as_ref().and_then(|waiter| waiter.behind) {
             None => (Some(changes), None),
             Some(..=NEAR_PLACES) => (Some(changes), Some(now + POLL_INTERVAL)),
-            Some(places) => (
-                None,
-                Some(now + SLEEP_PER_PLACE * places.min(MAX_SLEEP_PLACES) as u32),
-            ),
+            Some(places) => (None, Some(now + SLEEP_PER_PLACE * places.min(MAX_SLEEP_PLACES) as u32)),
         };
-        let until = deadline
-            .filter(|deadline| poll.is_none() || *deadline > now)
-            .into_iter()
-            .chain(poll)
-            .min();
+        let until =
+            deadline.filter(|deadline| poll.is_none() || *deadline > now).into_iter().chain(poll).min();
         self.wait_for_change(changes, until).await;
         !self.closing && !self.has_timed_out(deadline)
     }

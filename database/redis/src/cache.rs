@@ -58,10 +58,7 @@ pub struct Changes {
 
 impl Changes {
     pub fn new(database: u64) -> Self {
-        Self {
-            database,
-            keys: Some(Vec::new()),
-        }
+        Self { database, keys: Some(Vec::new()) }
     }
 
     pub fn add(&mut self, key: &[u8]) {
@@ -116,10 +113,7 @@ impl Cache {
 
     /// Records the result of a read of the state `read`.
     pub fn insert(&mut self, database: u64, key: &[u8], read: Stamp, found: Found) {
-        if key.len() > MAX_KEY_BYTES
-            || found
-                .as_ref()
-                .is_some_and(|(value, _)| value.len() > MAX_VALUE_BYTES)
+        if key.len() > MAX_KEY_BYTES || found.as_ref().is_some_and(|(value, _)| value.len() > MAX_VALUE_BYTES)
         {
             return;
         }
@@ -135,12 +129,7 @@ impl Cache {
                 generation
             }
         };
-        let entry = Entry {
-            generation,
-            position: read.position,
-            key: key.into(),
-            found,
-        };
+        let entry = Entry { generation, position: read.position, key: key.into(), found };
         self.bytes += entry.size();
         let replaced = self.entries.insert(hash(database, key), entry);
         self.bytes -= replaced.map_or(0, |entry| entry.size());
@@ -154,10 +143,7 @@ impl Cache {
     /// Applies the commit that creates `version`.
     pub fn commit(&mut self, changes: Changes, version: u64) {
         let valid = self.valid.get_mut(&changes.database);
-        let Some((valid, keys)) = valid
-            .filter(|valid| valid.version + 1 == version)
-            .zip(changes.keys)
-        else {
+        let Some((valid, keys)) = valid.filter(|valid| valid.version + 1 == version).zip(changes.keys) else {
             return;
         };
         valid.version = version;

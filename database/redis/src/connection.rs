@@ -108,14 +108,8 @@ pub async fn serve(server: Arc<Server>, stream: Stream, peer: Peer) {
 
 async fn revoked(host: Host, mut signed_in: watch::Receiver<Option<Arc<Identity>>>) {
     loop {
-        let who = signed_in
-            .borrow_and_update()
-            .clone()
-            .unwrap_or_else(Identity::anonymous);
-        if !matches!(
-            host.context().until_revoked(&who, signed_in.changed()).await,
-            Ok(Ok(()))
-        ) {
+        let who = signed_in.borrow_and_update().clone().unwrap_or_else(Identity::anonymous);
+        if !matches!(host.context().until_revoked(&who, signed_in.changed()).await, Ok(Ok(()))) {
             return;
         }
     }
@@ -146,14 +140,9 @@ impl Connection {
         let mut discard = false;
         while !self.closing {
             let authenticated = self.state.caller.is_some();
-            match parser.parse(
-                &mut self.input,
-                if authenticated {
-                    MAX_MESSAGE_BYTES
-                } else {
-                    UNAUTHENTICATED_BYTES
-                },
-            ) {
+            match parser
+                .parse(&mut self.input, if authenticated { MAX_MESSAGE_BYTES } else { UNAUTHENTICATED_BYTES })
+            {
                 Ok(Some(words)) => {
                     self.handle(words).await?;
                     if authenticated && self.state.caller.is_none() {
@@ -230,9 +219,7 @@ impl Connection {
 
     /// Checks a command for the primary. Returns `None` if it has joined the open transaction.
     fn prepare(&mut self, mut words: Words) -> Result<Option<(Words, &'static commands::Command)>> {
-        let command = self
-            .check_mode(false)
-            .and_then(|()| Ok(commands::find(&words)?.0));
+        let command = self.check_mode(false).and_then(|()| Ok(commands::find(&words)?.0));
         if let Some(transaction) = &mut self.state.transaction {
             return transaction.queue(command.map(|_| words)).map(|()| None);
         }
@@ -326,11 +313,7 @@ impl Connection {
 
     /// Runs one request. Call it only when none is pending.
     pub async fn call(&mut self, request: Request, writes: bool) -> Result {
-        Ok(self
-            .submit(&[(request, writes)])
-            .await?
-            .pop()
-            .ok_or("the primary sent no reply")?)
+        Ok(self.submit(&[(request, writes)]).await?.pop().ok_or("the primary sent no reply")?)
     }
 
     /// Also returns at the deadline, and sets `closing` if the connection ends: a client that has left must
@@ -372,12 +355,7 @@ impl Connection {
 
     /// Sends the messages that have arrived, or ends the connection of a subscriber that may not have them.
     pub fn deliver_messages(&mut self) {
-        match self
-            .state
-            .subscriber
-            .as_ref()
-            .map_or(Ok(Vec::new()), Subscriber::take)
-        {
+        match self.state.subscriber.as_ref().map_or(Ok(Vec::new()), Subscriber::take) {
             Ok(messages) => messages.into_iter().for_each(|message| self.reply(message)),
             Err(fault) => {
                 self.reply(fault.into());
@@ -398,19 +376,11 @@ impl Connection {
     }
 
     async fn flush_if_full(&mut self) -> io::Result<()> {
-        if self.output.len() >= 8 * BUFFER_BYTES {
-            self.flush().await
-        } else {
-            Ok(())
-        }
+        if self.output.len() >= 8 * BUFFER_BYTES { self.flush().await } else { Ok(()) }
     }
 
     pub async fn flush(&mut self) -> io::Result<()> {
-        let limit = if self.state.caller.is_some() {
-            READ_AHEAD_BYTES
-        } else {
-            UNAUTHENTICATED_BYTES
-        };
+        let limit = if self.state.caller.is_some() { READ_AHEAD_BYTES } else { UNAUTHENTICATED_BYTES };
         let (writer, output) = (&mut self.writer, &self.output);
         let write = async {
             for chunk in output.chunks(8 * BUFFER_BYTES) {

@@ -44,10 +44,7 @@ pub const COMMANDS: &[Command] = {
 };
 
 pub fn find(name: &[u8]) -> Option<Command> {
-    COMMANDS
-        .iter()
-        .find(|command| name.eq_ignore_ascii_case(command.0.as_bytes()))
-        .copied()
+    COMMANDS.iter().find(|command| name.eq_ignore_ascii_case(command.0.as_bytes())).copied()
 }
 
 #[derive(Default)]
@@ -70,11 +67,7 @@ impl Transaction {
 }
 
 fn check_transaction_size(size: usize) -> Result<()> {
-    if size <= MAX_MESSAGE_BYTES {
-        Ok(())
-    } else {
-        fail("the transaction exceeds 16 MiB")
-    }
+    if size <= MAX_MESSAGE_BYTES { Ok(()) } else { fail("the transaction exceeds 16 MiB") }
 }
 
 impl Connection {
@@ -86,19 +79,12 @@ impl Connection {
             self.check_mode(name == "ping" || name.ends_with("subscribe"))?;
         }
         let args = Args::new(name, arity, &words);
-        if let Some(transaction) = self
-            .state
-            .transaction
-            .as_mut()
-            .filter(|_| in_multi != InMulti::Runs)
-        {
+        if let Some(transaction) = self.state.transaction.as_mut().filter(|_| in_multi != InMulti::Runs) {
             let allowed = match in_multi {
                 InMulti::Queued => args.map(drop),
                 _ => fail("Command not allowed inside a transaction"),
             };
-            return transaction
-                .queue(allowed.map(|()| words))
-                .map(|()| Some(Reply::Status("QUEUED".into())));
+            return transaction.queue(allowed.map(|()| words)).map(|()| Some(Reply::Status("QUEUED".into())));
         }
         let mut args = args?;
         let reply = match name {
@@ -130,10 +116,8 @@ impl Connection {
             "watch" => self.watch(args.rest()).await?,
             "unwatch" => self.state.watches.clear(),
             "publish" => {
-                let (message, session) = (
-                    Message::new(args.bytes()?, args.bytes()?)?,
-                    self.bind().await?.session,
-                );
+                let (message, session) =
+                    (Message::new(args.bytes()?, args.bytes()?)?, self.bind().await?.session);
                 session.authorize(true)?;
                 return Ok(self.server.broker.publish(session.id(), message).await.into());
             }
@@ -156,10 +140,7 @@ impl Connection {
     }
 
     async fn authenticate(&mut self, credentials: &[Bytes]) -> Result<()> {
-        let text: Vec<_> = credentials
-            .iter()
-            .map(|word| String::from_utf8_lossy(word))
-            .collect();
+        let text: Vec<_> = credentials.iter().map(|word| String::from_utf8_lossy(word)).collect();
         // For clients that can only send a password.
         let (key, secret) = match &text[..] {
             [key, secret] if key != "default" => (&key[..], &secret[..]),
@@ -178,10 +159,7 @@ impl Connection {
             })
         })?;
         self.server.clients.lock().get(self.id).access_key = key.to_owned();
-        let conditions = Conditions {
-            secure: self.server.secure,
-            keys: Vec::new(),
-        };
+        let conditions = Conditions { secure: self.server.secure, keys: Vec::new() };
         self.signed_in.send_replace(Some(caller.identity.clone()));
         (self.state.caller, self.state.binding) = (Some(caller.with_conditions(conditions)), None);
         Ok(())
@@ -212,8 +190,7 @@ impl Connection {
     /// The selected database. The first command that needs it opens it.
     pub async fn bind(&mut self) -> Result<Binding> {
         if self.state.binding.is_none() {
-            self.open(self.state.selected.clone().unwrap_or_else(|| "0".into()))
-                .await?;
+            self.open(self.state.selected.clone().unwrap_or_else(|| "0".into())).await?;
         }
         Ok(self.state.binding.clone().ok_or("no database is selected")?)
     }
@@ -254,14 +231,8 @@ impl Connection {
         };
         let tenant = caller.identity.tenant().unwrap_or(&server.host.context().tenant);
         let dispatcher = Dispatcher::get(&server, &session, tenant.to_string());
-        let client = (
-            caller.identity.access_key.clone(),
-            self.peer.remote.map(|remote| remote.ip()),
-        );
-        Ok(Binding {
-            session: dispatcher.share(client, session),
-            dispatcher,
-        })
+        let client = (caller.identity.access_key.clone(), self.peer.remote.map(|remote| remote.ip()));
+        Ok(Binding { session: dispatcher.share(client, session), dispatcher })
     }
 
     async fn watch(&mut self, keys: &[Bytes]) -> Result<()> {
@@ -275,14 +246,8 @@ impl Connection {
             _ => return fail("the primary sent an invalid reply"),
         };
         for (key, version) in keys.iter().zip(versions) {
-            let version = if let Reply::Integer(version) = version {
-                Some(version)
-            } else {
-                None
-            };
-            self.state
-                .watches
-                .push(Watch(Bytes::copy_from_slice(key), version));
+            let version = if let Reply::Integer(version) = version { Some(version) } else { None };
+            self.state.watches.push(Watch(Bytes::copy_from_slice(key), version));
         }
         Ok(())
     }
@@ -292,9 +257,7 @@ impl Connection {
             self.state.transaction.take().ok_or("EXEC without MULTI")?;
         let watches = std::mem::take(&mut self.state.watches);
         if failed {
-            return Err(Fault::Reply(
-                "EXECABORT Transaction discarded because of previous errors.".into(),
-            ));
+            return Err(Fault::Reply("EXECABORT Transaction discarded because of previous errors.".into()));
         }
         let (mut remote, mut local, mut writes) = (Vec::new(), Vec::new(), false);
         for (index, mut words) in commands.into_iter().enumerate() {

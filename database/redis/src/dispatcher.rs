@@ -162,10 +162,7 @@ impl Dispatcher {
             let retention_ms = host.context().retention_now().as_micros() / 1000;
             let database = link.id;
             loop {
-                let sweep = Sweep {
-                    retention_ms,
-                    database,
-                };
+                let sweep = Sweep { retention_ms, database };
                 match link.call(sweep).await {
                     Ok(true) => {}
                     Ok(false) => break,
@@ -181,10 +178,7 @@ impl Dispatcher {
                     }
                 }
             }
-            let job = Job {
-                requests: vec![Usage::request()],
-                ..Job::default()
-            };
+            let job = Job { requests: vec![Usage::request()], ..Job::default() };
             let outcomes = link.run(vec![job], Duration::ZERO).await.unwrap_or_default();
             if let Some(reply) = outcomes.first().and_then(|outcome| outcome.replies.first())
                 && let Some(labels) = labels
@@ -221,13 +215,7 @@ impl Link {
             return Ok(outcomes);
         }
         session.set_reads_memtable(memtable::only_gets(&jobs));
-        session
-            .call(Batch {
-                jobs,
-                script_timeout,
-                database,
-            })
-            .await
+        session.call(Batch { jobs, script_timeout, database }).await
     }
 
     async fn call<P: Procedure>(&mut self, procedure: P) -> Result<P::Output, Error> {
@@ -273,11 +261,7 @@ impl Workers {
             while let Some((job, responder)) = next {
                 size += job.requests.iter().map(Request::size).sum::<usize>();
                 batch.push((job, responder));
-                next = if size < BATCH_BYTES {
-                    queue.try_recv().ok()
-                } else {
-                    None
-                };
+                next = if size < BATCH_BYTES { queue.try_recv().ok() } else { None };
             }
             let mut link = None;
             self.idle.send_modify(|idle| link = idle.pop());
@@ -286,10 +270,7 @@ impl Workers {
                 return;
             };
             let (alone, together) = batch.into_iter().partition::<Vec<_>, _>(|(job, _)| job.alone);
-            for batch in [together]
-                .into_iter()
-                .chain(alone.into_iter().map(|job| vec![job]))
-            {
+            for batch in [together].into_iter().chain(alone.into_iter().map(|job| vec![job])) {
                 self.execute(&mut link, batch).await;
             }
             self.idle.send_modify(|idle| idle.push(link));
@@ -310,9 +291,7 @@ impl Workers {
             }
             Err(error) => {
                 self.metrics.unknown_outcomes.inc_by(error.is("08007").into());
-                responders
-                    .into_iter()
-                    .for_each(|responder| _ = responder.send(Err(error.clone())));
+                responders.into_iter().for_each(|responder| _ = responder.send(Err(error.clone())));
             }
         }
     }

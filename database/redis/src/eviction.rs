@@ -33,7 +33,6 @@ pub struct Policy {
     volatile: bool,
 }
 
-#[rustfmt::skip]
 const POLICIES: [(&str, Policy); 8] = [
     ("noeviction", Policy { order: Order::Never, volatile: false }),
     ("allkeys-lru", Policy { order: Order::Recency, volatile: false }),
@@ -47,25 +46,17 @@ const POLICIES: [(&str, Policy); 8] = [
 
 impl Policy {
     pub fn named(name: &[u8]) -> Option<Self> {
-        let found = POLICIES
-            .iter()
-            .find(|(known, _)| name.eq_ignore_ascii_case(known.as_bytes()));
+        let found = POLICIES.iter().find(|(known, _)| name.eq_ignore_ascii_case(known.as_bytes()));
         found.map(|(_, policy)| *policy)
     }
 
     pub fn parse(name: &[u8]) -> Result<Self> {
         let names = || POLICIES.map(|(name, _)| name).join(", ");
-        Self::named(name).map_or_else(
-            || fail(format!("maxmemory-policy must be one of {}", names())),
-            Ok,
-        )
+        Self::named(name).map_or_else(|| fail(format!("maxmemory-policy must be one of {}", names())), Ok)
     }
 
     pub fn name(self) -> &'static str {
-        POLICIES
-            .iter()
-            .find(|(_, policy)| *policy == self)
-            .map_or("", |(name, _)| name)
+        POLICIES.iter().find(|(_, policy)| *policy == self).map_or("", |(name, _)| name)
     }
 
     pub fn counts_frequency(self) -> bool {
@@ -80,11 +71,7 @@ impl Policy {
     fn candidates(self) -> Option<&'static str> {
         match self.order {
             Order::Never | Order::Expiry => None,
-            _ => Some(if self.volatile {
-                "expires_ms IS NOT NULL"
-            } else {
-                ALL_KEYS
-            }),
+            _ => Some(if self.volatile { "expires_ms IS NOT NULL" } else { ALL_KEYS }),
         }
     }
 }
@@ -93,16 +80,10 @@ impl Policy {
 pub fn prepare(store: &Store, old: Limit, new: Limit) -> Result<()> {
     let [old, new] = [old, new].map(|limit| limit.policy.candidates().filter(|_| limit.max_bytes > 0));
     if old != new {
-        store
-            .db
-            .execute_batch("DROP INDEX IF EXISTS stead_redis_keys_sample")?;
+        store.db.execute_batch("DROP INDEX IF EXISTS stead_redis_keys_sample")?;
         if let Some(candidates) = new {
             // SQLite would never use a partial index whose condition is a constant.
-            let filter = if candidates == ALL_KEYS {
-                String::new()
-            } else {
-                format!("WHERE {candidates}")
-            };
+            let filter = if candidates == ALL_KEYS { String::new() } else { format!("WHERE {candidates}") };
             store.db.execute_batch(&format!(
                 "CREATE INDEX stead_redis_keys_sample ON stead_redis_keys ({SHUFFLED_ID}) {filter}"
             ))?;
@@ -118,11 +99,7 @@ fn choose(store: &Store, policy: Policy) -> Result<Option<(Vec<u8>, bool)>> {
         return Ok(None);
     }
     let sql = "SELECT key, expires_ms <= ?1 FROM stead_redis_keys WHERE expires_ms <= ?2 ORDER BY expires_ms";
-    let latest_ms = if policy.order == Order::Expiry {
-        i64::MAX
-    } else {
-        store.now_ms
-    };
+    let latest_ms = if policy.order == Order::Expiry { i64::MAX } else { store.now_ms };
     let candidates = match (store.row(sql, (store.now_ms, latest_ms))?, policy.candidates()) {
         (None, Some(candidates)) => candidates,
         (expiring, _) => return Ok(expiring),
@@ -144,11 +121,7 @@ fn choose(store: &Store, policy: Policy) -> Result<Option<(Vec<u8>, bool)>> {
     // Among keys that the primary knows nothing about, the oldest goes first.
     let best = sample.into_iter().min_by_key(|(id, name)| {
         let access = accesses.get(name, store.uptime_ms);
-        let frequency = if policy.counts_frequency() {
-            (access.frequency * 1000.0) as i64
-        } else {
-            0
-        };
+        let frequency = if policy.counts_frequency() { (access.frequency * 1000.0) as i64 } else { 0 };
         (frequency, access.last_ms, *id)
     });
     Ok(best.map(|(_, name)| (name, false)))

@@ -58,10 +58,7 @@ impl Point {
     }
 
     pub fn score(self) -> f64 {
-        interleave(
-            cell(self.longitude, MAX_LONGITUDE),
-            cell(self.latitude, MAX_LATITUDE),
-        ) as f64
+        interleave(cell(self.longitude, MAX_LONGITUDE), cell(self.latitude, MAX_LATITUDE)) as f64
     }
 
     /// The standard geohash, whose latitudes reach the poles. Redis pads its ten characters with a zero.
@@ -98,10 +95,7 @@ impl Shape {
         let inside = match self {
             Self::Circle { radius_m } => distance_m <= radius_m,
             Self::Box { width_m, height_m } => {
-                let corner = Point {
-                    latitude: point.latitude,
-                    ..center
-                };
+                let corner = Point { latitude: point.latitude, ..center };
                 corner.distance_m(center) <= height_m / 2.0 && point.distance_m(corner) <= width_m / 2.0
             }
         };
@@ -124,10 +118,7 @@ impl Shape {
                 (2.0 * sine.min(1.0).asin(), north)
             }
         };
-        (
-            east.to_degrees() + MARGIN_DEGREES,
-            north.to_degrees() + MARGIN_DEGREES,
-        )
+        (east.to_degrees() + MARGIN_DEGREES, north.to_degrees() + MARGIN_DEGREES)
     }
 
     /// Disjoint, ascending score ranges that include every point of the shape.
@@ -142,14 +133,8 @@ impl Shape {
             .filter(|middle| middle.abs() - east <= MAX_LONGITUDE)
             .map(|middle| span(middle, east, MAX_LONGITUDE))
             .collect();
-        let widest = columns
-            .iter()
-            .chain([&rows])
-            .map(|span| span.end() - span.start())
-            .max();
-        let shift = (widest.unwrap_or(0) / (COVER_CELLS - 1))
-            .checked_ilog2()
-            .map_or(0, |bits| bits + 1);
+        let widest = columns.iter().chain([&rows]).map(|span| span.end() - span.start()).max();
+        let shift = (widest.unwrap_or(0) / (COVER_CELLS - 1)).checked_ilog2().map_or(0, |bits| bits + 1);
         let coarse = |span: &RangeInclusive<u32>| span.start() >> shift..=span.end() >> shift;
         let mut hashes: Vec<_> = columns
             .iter()
@@ -159,7 +144,6 @@ impl Shape {
         hashes.sort_unstable();
         hashes.dedup();
         let runs = hashes.chunk_by(|hash, next| hash + 1 == *next);
-        runs.map(|run| run[0] << (2 * shift)..(run[run.len() - 1] + 1) << (2 * shift))
-            .collect()
+        runs.map(|run| run[0] << (2 * shift)..(run[run.len() - 1] + 1) << (2 * shift)).collect()
     }
 }

@@ -54,10 +54,7 @@ impl Clients {
 
     pub fn reset(&mut self, id: u64) {
         let address = std::mem::take(&mut self.get(id).address);
-        *self.get(id) = Client {
-            address,
-            ..Client::default()
-        };
+        *self.get(id) = Client { address, ..Client::default() };
     }
 
     pub fn remove(&mut self, id: u64) {
@@ -66,22 +63,11 @@ impl Clients {
 
     fn describe(&self, include: impl Fn(u64, &Client) -> bool) -> String {
         let line = |(id, client): (&u64, &Client)| {
-            let (
-                Client {
-                    address,
-                    name,
-                    access_key,
-                    ..
-                },
-                database,
-            ) = (client, client.database.as_deref().unwrap_or("0"));
+            let (Client { address, name, access_key, .. }, database) =
+                (client, client.database.as_deref().unwrap_or("0"));
             format!("id={id} addr={address} name={name} db={database} user={access_key}\n")
         };
-        self.open
-            .iter()
-            .filter(|(id, client)| include(**id, client))
-            .map(line)
-            .collect()
+        self.open.iter().filter(|(id, client)| include(**id, client)).map(line).collect()
     }
 }
 
@@ -89,13 +75,12 @@ impl Connection {
     pub async fn introspect(&mut self, args: &mut Args<'_>) -> Result {
         let name = args.name;
         let reply = match name {
-            "ping" => match (
-                args.optional(Args::bytes)?,
-                self.state.subscriber.is_some() && !self.state.resp3,
-            ) {
-                (text, true) => Reply::Array(replies!["pong", text.cloned().unwrap_or_default()]),
-                (text, false) => text.map_or(Reply::Status("PONG".into()), Reply::from),
-            },
+            "ping" => {
+                match (args.optional(Args::bytes)?, self.state.subscriber.is_some() && !self.state.resp3) {
+                    (text, true) => Reply::Array(replies!["pong", text.cloned().unwrap_or_default()]),
+                    (text, false) => text.map_or(Reply::Status("PONG".into()), Reply::from),
+                }
+            }
             "echo" => args.bytes()?.into(),
             "info" => self.info(args).await.into(),
             "config" if args.flag("get") => self.get_configuration(args).await?,
@@ -114,26 +99,21 @@ impl Connection {
         names.sort_unstable();
         names.dedup();
         let (clients, key) = (&self.server.clients, &self.caller()?.identity.access_key);
-        Ok(
-            match (args.name, args.option().unwrap_or_else(|| "info".into()).as_str()) {
-                ("client", "id") => (self.id as i64).into(),
-                ("client", "setname") => self.set_name(args.bytes()?).map(|()| Reply::Ok)?,
-                ("client", "getname") => Some(clients.lock().get(self.id).name.clone())
-                    .filter(|name| !name.is_empty())
-                    .into(),
-                ("client", "setinfo") => args.take(2).map(|_| Reply::Ok)?,
-                ("client", "info") => clients.lock().describe(|id, _| id == self.id).into(),
-                ("client", "list") => clients
-                    .lock()
-                    .describe(|_, client| client.access_key == *key)
-                    .into(),
-                ("command", "count") => names.len().into(),
-                ("command", "list") => names.into_iter().collect(),
-                ("command", "docs") => args.take(args.len()).map(|_| Reply::Map(Vec::new()))?,
-                ("command", "info") => args.rest().iter().map(|_| Reply::Nil).collect(),
-                (_, other) => return args.unknown_subcommand(other),
-            },
-        )
+        Ok(match (args.name, args.option().unwrap_or_else(|| "info".into()).as_str()) {
+            ("client", "id") => (self.id as i64).into(),
+            ("client", "setname") => self.set_name(args.bytes()?).map(|()| Reply::Ok)?,
+            ("client", "getname") => {
+                Some(clients.lock().get(self.id).name.clone()).filter(|name| !name.is_empty()).into()
+            }
+            ("client", "setinfo") => args.take(2).map(|_| Reply::Ok)?,
+            ("client", "info") => clients.lock().describe(|id, _| id == self.id).into(),
+            ("client", "list") => clients.lock().describe(|_, client| client.access_key == *key).into(),
+            ("command", "count") => names.len().into(),
+            ("command", "list") => names.into_iter().collect(),
+            ("command", "docs") => args.take(args.len()).map(|_| Reply::Map(Vec::new()))?,
+            ("command", "info") => args.rest().iter().map(|_| Reply::Nil).collect(),
+            (_, other) => return args.unknown_subcommand(other),
+        })
     }
 
     /// The figures of the selected database. A client that cannot open it, and has yet to select another,
@@ -149,35 +129,24 @@ impl Connection {
     }
 
     async fn get_configuration(&mut self, args: &mut Args<'_>) -> Result {
-        let patterns = args
-            .rest()
-            .iter()
-            .map(|pattern| glob::checked(pattern).map(<[u8]>::to_ascii_lowercase));
+        let patterns =
+            args.rest().iter().map(|pattern| glob::checked(pattern).map(<[u8]>::to_ascii_lowercase));
         let patterns = patterns.collect::<Result<Vec<_>>>()?;
-        let wanted = |name: &str| {
-            patterns
-                .iter()
-                .any(|pattern| glob::matches(pattern, name.as_bytes()))
-        };
-        let mut settings: BTreeMap<_, _> = CONFIGURATION
-            .map(|(name, value)| (name, Reply::from(value)))
-            .into();
+        let wanted = |name: &str| patterns.iter().any(|pattern| glob::matches(pattern, name.as_bytes()));
+        let mut settings: BTreeMap<_, _> =
+            CONFIGURATION.map(|(name, value)| (name, Reply::from(value))).into();
         if wanted("maxmemory") || wanted("maxmemory-policy") {
             let limit = self.usage().await?.limit;
             settings.insert("maxmemory", limit.max_bytes.to_string().into());
             settings.insert("maxmemory-policy", limit.policy.name().into());
         }
         let settings = settings.into_iter().filter(|(name, _)| wanted(name));
-        Ok(Reply::Map(
-            settings.flat_map(|(name, value)| [name.into(), value]).collect(),
-        ))
+        Ok(Reply::Map(settings.flat_map(|(name, value)| [name.into(), value]).collect()))
     }
 
     async fn set_configuration(&mut self, args: &mut Args<'_>) -> Result {
         if !Permission::AdministerTenant.allows(&self.caller()?.identity) {
-            return Err(Fault::Reply(
-                "NOPERM only an administrator may run CONFIG SET".into(),
-            ));
+            return Err(Fault::Reply("NOPERM only an administrator may run CONFIG SET".into()));
         }
         let words = [&["config".into(), "set".into()], args.pairs()?.as_flattened()].concat();
         self.call(Request::Command(words), true).await
@@ -198,9 +167,7 @@ impl Connection {
         let is_shown = |title: &str| {
             let names = [title, "all", "default", "everything"];
             wanted.is_empty()
-                || wanted
-                    .iter()
-                    .any(|wanted| names.iter().any(|name| name.eq_ignore_ascii_case(wanted)))
+                || wanted.iter().any(|wanted| names.iter().any(|name| name.eq_ignore_ascii_case(wanted)))
         };
         let (mut memory, mut evicted) = (String::new(), String::new());
         if (is_shown("memory") || is_shown("stats"))
@@ -211,10 +178,8 @@ impl Connection {
             evicted = format!(" evicted_keys:{}", usage.evicted_keys);
         }
         let (server, metrics) = (&self.server, &self.server.metrics);
-        let (uptime, stead) = (
-            server.host.context().clock.instant() - server.started,
-            env!("CARGO_PKG_VERSION"),
-        );
+        let (uptime, stead) =
+            (server.host.context().clock.instant() - server.started, env!("CARGO_PKG_VERSION"));
         let (connected, blocked) = (server.clients.lock().open.len(), metrics.blocked_clients.get());
         let (commands, errors, uptime) = (metrics.commands.get(), metrics.errors.get(), uptime.as_secs());
         let sections = [
@@ -232,10 +197,7 @@ impl Connection {
             ),
             ("Memory", memory),
             ("Persistence", "loading:0 aof_enabled:1".into()),
-            (
-                "Stats",
-                format!("total_commands_processed:{commands} total_error_replies:{errors}{evicted}"),
-            ),
+            ("Stats", format!("total_commands_processed:{commands} total_error_replies:{errors}{evicted}")),
             ("Replication", "role:master connected_slaves:0".into()),
             ("Cluster", "cluster_enabled:0".into()),
         ];

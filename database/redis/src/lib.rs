@@ -97,10 +97,7 @@ impl Module for RedisModule {
         let mut options = host.listen_options();
         options.max_connections = MAX_CONNECTIONS;
         let handler = move |stream, peer| connection::serve(server, stream, peer);
-        host.serve(
-            "redis",
-            net::serve_tcp(listener, options, host.runtime(), handler),
-        );
+        host.serve("redis", net::serve_tcp(listener, options, host.runtime(), handler));
         Ok(())
     }
 }
@@ -114,10 +111,7 @@ pub fn fuzz_payloads(input: &[u8]) {
 
 /// Checks that requests parse alike however they are split, and that no pattern makes a matcher panic.
 pub fn fuzz_requests(input: &[u8]) {
-    assert_eq!(
-        parser::parse_in_chunks(input, usize::MAX),
-        parser::parse_in_chunks(input, 3)
-    );
+    assert_eq!(parser::parse_in_chunks(input, usize::MAX), parser::parse_in_chunks(input, 3));
     let (pattern, text) = input.split_at(input.len() / 2);
     glob::matches(pattern, text);
     // Backtracking can be exponential. In a script, the timeout ends it.

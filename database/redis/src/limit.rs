@@ -41,15 +41,18 @@ struct Counted {
 const OF_KEY: &str = "key_id = ?1";
 const OF_GROUPS: &str = "group_id IN (SELECT id FROM stead_redis_groups WHERE key_id = ?1)";
 
-#[rustfmt::skip]
 const COUNTED: [Counted; 7] = [
     Counted {
-        name: "keys", bytes: "2 * length(@.key) + coalesce(length(@.value), 0)",
-        updated: Some("key, value"), of_key: "id = ?1",
+        name: "keys",
+        bytes: "2 * length(@.key) + coalesce(length(@.value), 0)",
+        updated: Some("key, value"),
+        of_key: "id = ?1",
     },
     Counted {
-        name: "members", bytes: "(2 + (@.score IS NOT NULL)) * length(@.name) + coalesce(length(@.value), 0)",
-        updated: Some("value"), of_key: OF_KEY,
+        name: "members",
+        bytes: "(2 + (@.score IS NOT NULL)) * length(@.name) + coalesce(length(@.value), 0)",
+        updated: Some("value"),
+        of_key: OF_KEY,
     },
     Counted { name: "lists", bytes: "length(@.value)", updated: Some("value"), of_key: OF_KEY },
     Counted { name: "streams", bytes: "length(@.fields)", updated: None, of_key: OF_KEY },
@@ -87,12 +90,7 @@ impl Counted {
         };
         let update = self.updated.map(|columns| {
             let event = format!("AFTER UPDATE OF {columns}");
-            trigger(
-                "update",
-                &event,
-                &format!("{new} != {old}"),
-                &format!("{new} - {old}"),
-            )
+            trigger("update", &event, &format!("{new} != {old}"), &format!("{new} - {old}"))
         });
         insert + &update.unwrap_or_default() + &trigger("delete", "AFTER DELETE", "1", &format!("-{old}"))
     }
@@ -115,10 +113,7 @@ impl Limit {
     pub fn load(store: &Store) -> Result<Self> {
         let row = store.row("SELECT max_bytes, policy FROM stead_redis_limit", ())?;
         let (max_bytes, policy): (i64, String) = row.unwrap_or_default();
-        Ok(Self {
-            max_bytes,
-            policy: Policy::named(policy.as_bytes()).unwrap_or_default(),
-        })
+        Ok(Self { max_bytes, policy: Policy::named(policy.as_bytes()).unwrap_or_default() })
     }
 }
 
@@ -128,10 +123,7 @@ pub fn used_bytes(store: &Store) -> Result<i64> {
 }
 
 pub fn key_bytes(store: &Store, key: &Key) -> Result<i64> {
-    COUNTED
-        .iter()
-        .map(|table| store.number(&table.sum(table.of_key), [key.id]))
-        .sum()
+    COUNTED.iter().map(|table| store.number(&table.sum(table.of_key), [key.id])).sum()
 }
 
 /// The reply of MEMORY STATS, from which a node also answers INFO and CONFIG GET.
@@ -169,11 +161,7 @@ impl Usage {
     /// Reads the reply to [`Self::request`]. An error reply counts as no limit.
     pub fn from_reply(reply: &Reply) -> Self {
         use Reply::{Bulk, Integer};
-        let fields = if let Reply::Map(fields) = reply {
-            &fields[..]
-        } else {
-            &[]
-        };
+        let fields = if let Reply::Map(fields) = reply { &fields[..] } else { &[] };
         match fields {
             [
                 _,
@@ -186,10 +174,7 @@ impl Usage {
                 Integer(evicted_keys),
                 ..,
             ] => Self {
-                limit: Limit {
-                    max_bytes: *max_bytes,
-                    policy: Policy::named(policy).unwrap_or_default(),
-                },
+                limit: Limit { max_bytes: *max_bytes, policy: Policy::named(policy).unwrap_or_default() },
                 used_bytes: *used_bytes,
                 evicted_keys: *evicted_keys,
             },
@@ -199,11 +184,16 @@ impl Usage {
 }
 
 impl From<Usage> for Reply {
-    #[rustfmt::skip]
     fn from(usage: Usage) -> Self {
         Self::Map(replies![
-            "dataset.bytes", usage.used_bytes, "maxmemory", usage.limit.max_bytes,
-            "maxmemory-policy", usage.limit.policy.name(), "evicted.keys", usage.evicted_keys,
+            "dataset.bytes",
+            usage.used_bytes,
+            "maxmemory",
+            usage.limit.max_bytes,
+            "maxmemory-policy",
+            usage.limit.policy.name(),
+            "evicted.keys",
+            usage.evicted_keys,
         ])
     }
 }
@@ -233,9 +223,7 @@ fn configure(store: &Store, args: &mut Args) -> Result {
             }
             "maxmemory-policy" => new.policy = Policy::parse(value)?,
             other => {
-                return fail(format!(
-                    "cannot set '{other}': only maxmemory and maxmemory-policy can be set"
-                ));
+                return fail(format!("cannot set '{other}': only maxmemory and maxmemory-policy can be set"));
             }
         }
     }

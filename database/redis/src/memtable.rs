@@ -16,8 +16,7 @@ pub fn only_gets(jobs: &[Job]) -> bool {
         Request::Command(words) => is(&words[0], "get") || is(&words[0], "mget"),
         _ => false,
     };
-    jobs.iter()
-        .all(|job| !job.writes && job.requests.iter().all(is_get))
+    jobs.iter().all(|job| !job.writes && job.requests.iter().all(is_get))
 }
 
 /// Commits jobs that only set strings. Returns `None` if they must run as a batch.
@@ -36,10 +35,7 @@ pub async fn write(host: &Host, session: &mut Session, jobs: &[Job]) -> Result<O
         }
         CACHE.lock().commit(changes, version);
     };
-    let outcome = |job: &Job| Outcome {
-        replies: vec![Reply::Ok; job.requests.len()],
-        ..Outcome::default()
-    };
+    let outcome = |job: &Job| Outcome { replies: vec![Reply::Ok; job.requests.len()], ..Outcome::default() };
     let is_committed = session.put_strings(&entries, on_commit).await?;
     Ok(is_committed.then(|| jobs.iter().map(outcome).collect()))
 }
@@ -73,18 +69,12 @@ fn parse(words: &[Bytes], now_ms: i64, entries: &mut Vec<Entry>) -> Option<()> {
     };
     let mut add = |key: &Bytes, value: &Bytes, expires_ms| {
         let (key, value) = (key.clone(), value.clone());
-        entries.push(Entry {
-            key,
-            value,
-            expires_ms,
-        });
+        entries.push(Entry { key, value, expires_ms });
     };
     match words {
         [name, key, value] if is(name, "set") => add(key, value, None),
         [name, key, value, unit, amount] if is(name, "set") => {
-            let unit = ["ex", "px", "exat", "pxat"]
-                .into_iter()
-                .find(|known| is(unit, known))?;
+            let unit = ["ex", "px", "exat", "pxat"].into_iter().find(|known| is(unit, known))?;
             add(key, value, Some(expires(amount, unit)?));
         }
         [name, key, amount, value] if is(name, "setex") => add(key, value, Some(expires(amount, "ex")?)),
@@ -104,11 +94,7 @@ mod tests {
 
     fn job(command: &str, writes: bool) -> Job {
         let words = command.split(' ').map(|word| Bytes::from(word.to_owned()));
-        Job {
-            requests: vec![Request::Command(words.collect())],
-            writes,
-            ..Job::default()
-        }
+        Job { requests: vec![Request::Command(words.collect())], writes, ..Job::default() }
     }
 
     #[test]

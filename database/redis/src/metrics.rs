@@ -23,7 +23,6 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    #[rustfmt::skip]
     pub fn register(host: &Host) -> Self {
         let metrics = Self::default();
         host.context().metrics.register(host.name(), |registry| {
@@ -33,10 +32,14 @@ impl Metrics {
             registry.register("batches", "Batches of commands sent to a primary", all.batches);
             registry.register("cache_hits", "GET commands served from the primary's cache", all.cache_hits);
             registry.register(
-                "unknown_outcomes", "Batches that may or may not have committed", all.unknown_outcomes,
+                "unknown_outcomes",
+                "Batches that may or may not have committed",
+                all.unknown_outcomes,
             );
             registry.register(
-                "blocked_clients", "Clients waiting in a blocking command", all.blocked_clients,
+                "blocked_clients",
+                "Clients waiting in a blocking command",
+                all.blocked_clients,
             );
             registry.register("used_bytes", "Size of the keys of a database with a limit", all.used_bytes);
             registry.register("max_bytes", "Size limit of a database (maxmemory)", all.max_bytes);
@@ -56,8 +59,6 @@ impl Metrics {
         self.used_bytes.get_or_create(labels).set(usage.used_bytes);
         self.max_bytes.get_or_create(labels).set(usage.limit.max_bytes);
         let evicted = self.evicted_keys.get_or_create(labels);
-        evicted
-            .inner()
-            .store(usage.evicted_keys as u64, std::sync::atomic::Ordering::Relaxed);
+        evicted.inner().store(usage.evicted_keys as u64, std::sync::atomic::Ordering::Relaxed);
     }
 }

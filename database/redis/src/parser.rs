@@ -57,9 +57,7 @@ impl Parser {
             } else if line.contains(&b'"') || line.contains(&b'\'') {
                 return Err("inline commands cannot contain quotes");
             } else {
-                let words = line
-                    .split(u8::is_ascii_whitespace)
-                    .filter(|word| !word.is_empty());
+                let words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
                 self.words = words.map(Bytes::copy_from_slice).collect();
                 input.advance(end + 1);
             }

@@ -30,10 +30,7 @@ pub struct Message {
 
 impl Message {
     pub fn new(channel: &[u8], payload: &[u8]) -> Result<Self> {
-        Ok(Self {
-            channel: checked_name(channel)?,
-            payload: Bytes::copy_from_slice(payload),
-        })
+        Ok(Self { channel: checked_name(channel)?, payload: Bytes::copy_from_slice(payload) })
     }
 
     pub fn size(&self) -> usize {
@@ -89,15 +86,12 @@ impl Broker {
             offline_budget: Arc::new(Semaphore::new(MAX_BACKLOG_BYTES)),
         });
         let this = broker.clone();
-        host.registry()
-            .add_binary_rpc(host.name(), RPC_PREFIX.to_vec(), move |request| {
-                let receivers = rmp_serde::from_slice(request)
-                    .map(|(database, message)| this.deliver(database, &message));
-                let response = receivers
-                    .map(|count| count.to_string().into())
-                    .map_err(|error| error.to_string());
-                std::future::ready(response).boxed()
-            });
+        host.registry().add_binary_rpc(host.name(), RPC_PREFIX.to_vec(), move |request| {
+            let receivers =
+                rmp_serde::from_slice(request).map(|(database, message)| this.deliver(database, &message));
+            let response = receivers.map(|count| count.to_string().into()).map_err(|error| error.to_string());
+            std::future::ready(response).boxed()
+        });
         broker
     }
 
@@ -111,18 +105,11 @@ impl Broker {
         }
         let (request, mut responses) = (Bytes::from(request), Vec::new());
         for (peer, _) in peers {
-            let (this, request, offline) = (
-                self.clone(),
-                request.clone(),
-                self.offline.lock().contains(&peer.0),
-            );
+            let (this, request, offline) =
+                (self.clone(), request.clone(), self.offline.lock().contains(&peer.0));
             let cost = request.len().max(16 << 10) as u32;
             let send = async move {
-                let response = this
-                    .host
-                    .cluster()
-                    .request_peer(&peer, request, PEER_TIMEOUT)
-                    .await;
+                let response = this.host.cluster().request_peer(&peer, request, PEER_TIMEOUT).await;
                 match response {
                     Ok(count) => {
                         this.offline.lock().remove(&peer.0);
@@ -148,25 +135,16 @@ impl Broker {
                 tracing::warn!("dropped a Redis Pub/Sub message: the backlog for offline nodes is full");
             }
         }
-        local
-            + futures::future::join_all(responses)
-                .await
-                .into_iter()
-                .sum::<i64>()
+        local + futures::future::join_all(responses).await.into_iter().sum::<i64>()
     }
 
     fn deliver(&self, database: u64, Message { channel, payload }: &Message) -> i64 {
         let (topics, mut receivers) = (self.topics.lock(), 0);
         let mut send = |mailboxes: &HashMap<u64, Arc<Mailbox>>, message: Vec<Reply>| {
             receivers += mailboxes.len() as i64;
-            mailboxes
-                .values()
-                .for_each(|mailbox| mailbox.push(Reply::Push(message.clone())));
+            mailboxes.values().for_each(|mailbox| mailbox.push(Reply::Push(message.clone())));
         };
-        if let Some(mailboxes) = topics
-            .get(&(database, false))
-            .and_then(|channels| channels.get(channel))
-        {
+        if let Some(mailboxes) = topics.get(&(database, false)).and_then(|channels| channels.get(channel)) {
             send(mailboxes, replies!["message", channel, payload]);
         }
         for (pattern, mailboxes) in topics.get(&(database, true)).into_iter().flatten() {
@@ -182,19 +160,11 @@ impl Broker {
         let (topics, none) = (self.topics.lock(), Topics::new());
         let [channels, patterns] =
             [false, true].map(|patterns| topics.get(&(database, patterns)).unwrap_or(&none));
-        let subscribers = |name| {
-            [
-                Reply::from(name),
-                channels.get(name).map_or(0, HashMap::len).into(),
-            ]
-        };
+        let subscribers = |name| [Reply::from(name), channels.get(name).map_or(0, HashMap::len).into()];
         match args.option().unwrap_or_default().as_str() {
             "channels" => {
                 let pattern = glob::checked(args.optional(Args::bytes)?.map_or(b"*", |pattern| pattern))?;
-                Ok(channels
-                    .keys()
-                    .filter(|name| glob::matches(pattern, name))
-                    .collect())
+                Ok(channels.keys().filter(|name| glob::matches(pattern, name)).collect())
             }
             "numsub" => Ok(args.rest().iter().flat_map(subscribers).collect()),
             "numpat" => Ok(patterns.len().into()),
@@ -232,11 +202,7 @@ impl Subscriber {
 
     fn add(&mut self, pattern: bool, name: Bytes) {
         let mut all = self.broker.topics.lock();
-        let mailboxes = all
-            .entry((self.session.id(), pattern))
-            .or_default()
-            .entry(name.clone())
-            .or_default();
+        let mailboxes = all.entry((self.session.id(), pattern)).or_default().entry(name.clone()).or_default();
         mailboxes.insert(self.connection, self.mailbox.clone());
         self.topics.insert((pattern, name));
     }
@@ -255,9 +221,7 @@ impl Subscriber {
 
 impl Drop for Subscriber {
     fn drop(&mut self) {
-        std::mem::take(&mut self.topics)
-            .into_iter()
-            .for_each(|(pattern, name)| self.remove(pattern, name));
+        std::mem::take(&mut self.topics).into_iter().for_each(|(pattern, name)| self.remove(pattern, name));
     }
 }
 
@@ -265,23 +229,12 @@ impl Connection {
     /// SUBSCRIBE, UNSUBSCRIBE and their pattern forms, which reply once for each name.
     pub async fn subscribe(&mut self, args: &mut Args<'_>) -> Result<()> {
         let (pattern, ends) = (args.name.starts_with('p'), args.name.contains("un"));
-        let mut names = args
-            .rest()
-            .iter()
-            .map(|name| checked_name(name))
-            .collect::<Result<Vec<_>>>()?;
+        let mut names = args.rest().iter().map(|name| checked_name(name)).collect::<Result<Vec<_>>>()?;
         let session = self.bind().await?.session;
         session.authorize(false)?;
-        let current = self
-            .state
-            .subscriber
-            .iter()
-            .flat_map(|subscriber| &subscriber.topics);
+        let current = self.state.subscriber.iter().flat_map(|subscriber| &subscriber.topics);
         if names.is_empty() {
-            names = current
-                .filter(|topic| topic.0 == pattern)
-                .map(|topic| topic.1.clone())
-                .collect();
+            names = current.filter(|topic| topic.0 == pattern).map(|topic| topic.1.clone()).collect();
         } else if !ends && current.count() + names.len() > MAX_SUBSCRIPTIONS {
             return fail("a connection can have at most 10,000 subscriptions");
         }
@@ -304,12 +257,8 @@ impl Connection {
         if ends {
             self.deliver_messages();
         }
-        confirmations
-            .into_iter()
-            .for_each(|confirmation| self.reply(Reply::Push(confirmation)));
-        self.state
-            .subscriber
-            .take_if(|subscriber| subscriber.topics.is_empty());
+        confirmations.into_iter().for_each(|confirmation| self.reply(Reply::Push(confirmation)));
+        self.state.subscriber.take_if(|subscriber| subscriber.topics.is_empty());
         Ok(())
     }
 }

@@ -38,17 +38,11 @@ impl Scripts {
     }
 
     fn remove(&mut self, name: &Name) {
-        self.size -= self
-            .sources
-            .remove(name)
-            .map_or(0, |source| source.len() + ENTRY_OVERHEAD);
+        self.size -= self.sources.remove(name).map_or(0, |source| source.len() + ENTRY_OVERHEAD);
     }
 
     fn flush(&mut self, access_key: &str) {
-        let (own, others) = self
-            .order
-            .drain(..)
-            .partition::<VecDeque<_>, _>(|name| name.0 == access_key);
+        let (own, others) = self.order.drain(..).partition::<VecDeque<_>, _>(|name| name.0 == access_key);
         own.iter().for_each(|name| self.remove(name));
         self.order = others;
     }
@@ -56,10 +50,7 @@ impl Scripts {
 
 impl Connection {
     fn cached_script(&self, digest: &[u8]) -> Result<Option<Bytes>> {
-        let name = (
-            self.caller()?.identity.access_key.clone(),
-            printable(digest).to_ascii_lowercase(),
-        );
+        let name = (self.caller()?.identity.access_key.clone(), printable(digest).to_ascii_lowercase());
         Ok(self.server.scripts.lock().sources.get(&name).cloned())
     }
 
@@ -91,20 +82,11 @@ impl Connection {
                 self.bind().await?.session.authorize(false)?;
                 let source = args.bytes()?.clone();
                 let digest = self.cache_script(&source)?;
-                stead_runtime::blocking(move || lua::check_syntax(&source))
-                    .await
-                    .map(|()| digest.into())
+                stead_runtime::blocking(move || lua::check_syntax(&source)).await.map(|()| digest.into())
             }
-            "exists" => args
-                .rest()
-                .iter()
-                .map(|digest| Ok(self.cached_script(digest)?.is_some()))
-                .collect(),
+            "exists" => args.rest().iter().map(|digest| Ok(self.cached_script(digest)?.is_some())).collect(),
             "flush" => {
-                self.server
-                    .scripts
-                    .lock()
-                    .flush(&self.caller()?.identity.access_key);
+                self.server.scripts.lock().flush(&self.caller()?.identity.access_key);
                 Ok(Reply::Ok)
             }
             other => args.unknown_subcommand(other),

@@ -83,9 +83,8 @@ impl<'a> Store<'a> {
     pub fn new(db: &'a Context<'a>, database: u64, writes: bool) -> Result<Self> {
         let sql = "SELECT total(name = 'stead_redis_keys') > 0, total(name = ?1) > 0,
             total(type = 'trigger' AND substr(name, 1, 12) != 'stead_redis_') > 0 FROM sqlite_schema";
-        let (has_tables, has_limit, has_triggers): (bool, bool, bool) = db
-            .prepare_cached(sql)?
-            .query_row([limit::TABLE], |row| row.try_into())?;
+        let (has_tables, has_limit, has_triggers): (bool, bool, bool) =
+            db.prepare_cached(sql)?.query_row([limit::TABLE], |row| row.try_into())?;
         if writes && !has_tables {
             create_tables(db)?;
         }
@@ -112,10 +111,7 @@ impl<'a> Store<'a> {
             store.limit.set(Limit::load(&store)?);
         }
         let needs_accesses = store.limit.get().policy.needs_accesses();
-        store
-            .primary
-            .evicts_by_access
-            .store(needs_accesses, Ordering::Relaxed);
+        store.primary.evicts_by_access.store(needs_accesses, Ordering::Relaxed);
         // A user's trigger may change any key.
         if has_triggers {
             store.invalidate_all();
@@ -142,8 +138,7 @@ impl<'a> Store<'a> {
     /// Lets the cache keep the keys that were not invalidated when this procedure commits.
     pub fn finish(self) {
         let changes = self.changes.into_inner();
-        self.db
-            .on_commit(move |version| CACHE.lock().commit(changes, version));
+        self.db.on_commit(move |version| CACHE.lock().commit(changes, version));
     }
 
     /// For the tables that only some databases have.
@@ -154,10 +149,7 @@ impl<'a> Store<'a> {
     /// Notes that a command has used an existing key. This changes only the primary's memory.
     pub fn record_access(&self, name: &[u8]) {
         let for_eviction = self.limit.get().policy.needs_accesses();
-        self.primary
-            .accesses
-            .lock()
-            .record(name, self.uptime_ms, for_eviction);
+        self.primary.accesses.lock().record(name, self.uptime_ms, for_eviction);
     }
 
     /// Runs a statement, and returns the number of changed rows.
@@ -212,10 +204,7 @@ impl<'a> Store<'a> {
 
     /// A query's single number, or 0.
     pub fn number(&self, sql: &str, parameters: impl Params) -> Result<i64> {
-        Ok(self
-            .row(sql, parameters)?
-            .and_then(|(number,)| number)
-            .unwrap_or(0))
+        Ok(self.row(sql, parameters)?.and_then(|(number,)| number).unwrap_or(0))
     }
 
     /// Counts one element towards the command's memory limit.
@@ -247,13 +236,7 @@ impl<'a> Store<'a> {
         let Some((id, kind, size, expires_ms, version)) = self.row(sql, (name, self.now_ms))? else {
             return Ok(Key::default());
         };
-        Ok(Key {
-            id,
-            kind,
-            size,
-            expires_ms,
-            version,
-        })
+        Ok(Key { id, kind, size, expires_ms, version })
     }
 
     /// A key that is missing or has the type `kind`.
@@ -286,18 +269,13 @@ impl<'a> Store<'a> {
         let sql = "INSERT INTO stead_redis_keys (id, key, type) VALUES (?1, ?2, ?3)";
         self.execute(sql, (old.map(|(id,)| id), name, kind))?;
         self.record_access(name);
-        Ok(Key {
-            id: self.db.last_insert_rowid(),
-            kind: kind.into(),
-            ..Key::default()
-        })
+        Ok(Key { id: self.db.last_insert_rowid(), kind: kind.into(), ..Key::default() })
     }
 
     /// Deletes a key and its elements, even if it has expired.
     pub fn remove(&self, name: &[u8]) -> Result<()> {
         self.invalidate(name);
-        self.execute("DELETE FROM stead_redis_keys WHERE key = ?1", [name])
-            .map(drop)
+        self.execute("DELETE FROM stead_redis_keys WHERE key = ?1", [name]).map(drop)
     }
 
     /// Deletes all keys. Replacing large tables is much faster than deleting their rows, but would lose the triggers
@@ -361,18 +339,9 @@ fn create_tables(db: &rusqlite::Connection) -> rusqlite::Result<()> {
 fn definitions(db: &rusqlite::Connection) -> rusqlite::Result<Vec<(String, Option<String>)>> {
     let definition = |table| {
         let name = format!("stead_redis_{table}");
-        db.query_row(stead_database::TABLE_DEFINITION, [&name], |row| row.get(0))
-            .map(|sql| (name, sql))
+        db.query_row(stead_database::TABLE_DEFINITION, [&name], |row| row.get(0)).map(|sql| (name, sql))
     };
-    let tables = [
-        "pending",
-        "consumers",
-        "groups",
-        "streams",
-        "lists",
-        "members",
-        "keys",
-    ];
+    let tables = ["pending", "consumers", "groups", "streams", "lists", "members", "keys"];
     tables.into_iter().map(definition).collect()
 }
 

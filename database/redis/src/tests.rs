@@ -8,11 +8,7 @@ use mlua::{Function, Lua, MultiValue, Value};
 use proptest::prelude::*;
 
 pub fn seeded(cases: u32) -> ProptestConfig {
-    ProptestConfig {
-        rng_seed: proptest::test_runner::RngSeed::Fixed(1),
-        cases,
-        ..Default::default()
-    }
+    ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), cases, ..Default::default() }
 }
 
 /// The definition of a glob without sets or escapes.

@@ -32,28 +32,15 @@ struct Dump {
 impl Dump {
     fn restore(&self, key: &Bytes, replace: bool) -> Request {
         let expires_ms = self.expires_ms.max(0).to_string().into();
-        let mut words = vec![
-            "restore".into(),
-            key.clone(),
-            expires_ms,
-            self.payload.clone(),
-            "absttl".into(),
-        ];
+        let mut words =
+            vec!["restore".into(), key.clone(), expires_ms, self.payload.clone(), "absttl".into()];
         words.extend(replace.then(|| "replace".into()));
         Request::Command(words)
     }
 
     fn delete(&self, key: &Bytes) -> Words {
         let script = ["eval", DELETE_IF_EQUAL, "1"].map(Bytes::from);
-        [
-            script,
-            [
-                key.clone(),
-                self.payload.clone(),
-                self.expires_ms.to_string().into(),
-            ],
-        ]
-        .concat()
+        [script, [key.clone(), self.payload.clone(), self.expires_ms.to_string().into()]].concat()
     }
 }
 
@@ -72,10 +59,7 @@ impl Connection {
                 _ => return fail(SYNTAX),
             }
         }
-        let (source, target) = (
-            self.bind().await?,
-            self.connect(&printable(database.ok_or(SYNTAX)?)).await?,
-        );
+        let (source, target) = (self.bind().await?, self.connect(&printable(database.ok_or(SYNTAX)?)).await?);
         target.session.authorize(true)?;
         source.session.authorize(name == "move")?;
         if source.session.id() == target.session.id() {
@@ -87,10 +71,7 @@ impl Connection {
             let Some(dump) = self.dump(from).await? else {
                 return Ok(false.into());
             };
-            let requests = [
-                (dump.restore(to, replace), true),
-                (Request::Versions(vec![to.clone()]), false),
-            ];
+            let requests = [(dump.restore(to, replace), true), (Request::Versions(vec![to.clone()]), false)];
             let version = match &self.submit_to(&target, &requests).await?[..] {
                 [Reply::Error(error), ..] if error.starts_with("BUSYKEY") => return Ok(false.into()),
                 [Reply::Error(error), ..] => return Err(Fault::Reply(error.clone())),
@@ -109,25 +90,19 @@ impl Connection {
                 return Err(incomplete());
             }
         }
-        Err(Fault::Reply(
-            "TRYAGAIN the key kept changing while it was being moved".into(),
-        ))
+        Err(Fault::Reply("TRYAGAIN the key kept changing while it was being moved".into()))
     }
 
     async fn dump(&mut self, key: &Bytes) -> Result<Option<Dump>> {
         let commands = ["dump", "pexpiretime"].map(|name| vec![name.into(), key.clone()]);
-        let replies = match self
-            .call(Request::Transaction(Vec::new(), commands.into()), false)
-            .await?
-        {
+        let replies = match self.call(Request::Transaction(Vec::new(), commands.into()), false).await? {
             Reply::Array(replies) => replies,
             failure => vec![failure],
         };
         match &replies[..] {
-            [Reply::Bulk(payload), Reply::Integer(expires_ms)] => Ok(Some(Dump {
-                payload: payload.clone(),
-                expires_ms: *expires_ms,
-            })),
+            [Reply::Bulk(payload), Reply::Integer(expires_ms)] => {
+                Ok(Some(Dump { payload: payload.clone(), expires_ms: *expires_ms }))
+            }
             [Reply::Error(error), ..] => Err(Fault::Reply(error.clone())),
             _ => Ok(None),
         }

@@ -101,24 +101,13 @@ impl Queues {
         // Copies do not keep the buffer of a whole batch alive.
         let keys: Vec<_> = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
         for key in &keys {
-            let tickets = &mut self
-                .queues
-                .entry((place.wanted.clone(), key.clone()))
-                .or_default()
-                .tickets;
+            let tickets = &mut self.queues.entry((place.wanted.clone(), key.clone())).or_default().tickets;
             if let Err(index) = tickets.binary_search(&place.ticket) {
                 tickets.insert(index, place.ticket);
             }
         }
         self.last_ticket = self.last_ticket.max(place.ticket);
-        self.members.insert(
-            place.ticket,
-            Member {
-                place: place.clone(),
-                keys,
-                seen_ms: now_ms,
-            },
-        );
+        self.members.insert(place.ticket, Member { place: place.clone(), keys, seen_ms: now_ms });
     }
 
     fn remove(&mut self, ticket: i64) {
@@ -139,11 +128,7 @@ impl Queues {
 
     fn remove_silent(&mut self, tickets: Vec<i64>, since_ms: i64) {
         for ticket in tickets {
-            if self
-                .members
-                .get(&ticket)
-                .is_some_and(|member| member.seen_ms < since_ms)
-            {
+            if self.members.get(&ticket).is_some_and(|member| member.seen_ms < since_ms) {
                 self.remove(ticket);
             }
         }
@@ -187,11 +172,7 @@ pub fn may_take(store: &Store, wanted: &Wanted, name: &Bytes, key: &Key) -> Resu
     let queue = (wanted.clone(), name.clone());
     let (ahead, strict) = store.primary.queues.lock().ahead(&queue, ticket, store.uptime_ms);
     // A client whose group is missing must run its command to get the error.
-    let available = if ahead == 0 {
-        None
-    } else {
-        wanted.available(store, key, ahead + 1)?
-    };
+    let available = if ahead == 0 { None } else { wanted.available(store, key, ahead + 1)? };
     let covered = available.is_none_or(|count| count > ahead as i64);
     let allowed = available.is_none() || (covered && !strict);
     waiter.covered |= covered;
@@ -222,12 +203,7 @@ pub fn wait(store: &Store, wanted: &Wanted, keys: &[Bytes]) -> bool {
 
 /// Answers a queued client in place of the keys' versions: each is nil unless the client should try that key.
 pub fn poll(store: &Store, keys: &[Bytes]) -> Result<Option<Reply>> {
-    let Some(place) = store
-        .waiter
-        .borrow()
-        .as_ref()
-        .and_then(|waiter| waiter.place.clone())
-    else {
+    let Some(place) = store.waiter.borrow().as_ref().and_then(|waiter| waiter.place.clone()) else {
         return Ok(None);
     };
     let ready = |name| Ok(may_take(store, &place.wanted, name, &store.find(name)?)?.then_some(1_i64));

@@ -154,10 +154,7 @@ impl Table {
     pub fn column(&self, name: &str) -> Result<&Column> {
         let column = self.columns.iter().find(|column| column.name == name);
         column.ok_or_else(|| {
-            Error::new(
-                "42703",
-                format!("Column \"{name}\" does not exist in \"{}\"", self.name),
-            )
+            Error::new("42703", format!("Column \"{name}\" does not exist in \"{}\"", self.name))
         })
     }
 
@@ -173,31 +170,18 @@ impl Catalog {
     }
 
     pub fn version(db: &Connection) -> Result<i64> {
-        Ok(db
-            .prepare_cached("PRAGMA schema_version")?
-            .query_row([], |row| row.get(0))?)
+        Ok(db.prepare_cached("PRAGMA schema_version")?.query_row([], |row| row.get(0))?)
     }
 
     pub fn load(db: &Connection) -> Result<Self> {
-        let mut catalog = Self {
-            version: Self::version(db)?,
-            is_translated: true,
-            ..Self::default()
-        };
+        let mut catalog = Self { version: Self::version(db)?, is_translated: true, ..Self::default() };
         let sql = "SELECT l.name, l.type = 'table', l.type = 'virtual' AND s.sql LIKE '%using%fts5%',
                 (SELECT substr(name, length(?1) + 1) FROM sqlite_schema
                  WHERE type = 'trigger' AND tbl_name = l.name COLLATE NOCASE AND name GLOB ?1 || '*')
             FROM pragma_table_list l LEFT JOIN sqlite_schema s ON s.name = l.name AND s.type != 'trigger'
             WHERE l.schema = 'main' AND l.type != 'shadow' AND l.name NOT GLOB 'sqlite_*' AND l.name != 'stead_changes'
             ORDER BY s.rowid, l.name";
-        let read = |row: &Row| {
-            Ok((
-                row.get(0)?,
-                row.get(1)?,
-                row.get::<_, Option<bool>>(2)?,
-                row.get(3)?,
-            ))
-        };
+        let read = |row: &Row| Ok((row.get(0)?, row.get(1)?, row.get::<_, Option<bool>>(2)?, row.get(3)?));
         for (name, is_ordinary, is_full_text, feed) in rows(db, sql, feed::INSERT_TRIGGER, read)? {
             let mut table = Table {
                 name,
@@ -242,24 +226,15 @@ impl Catalog {
         let read = |row: &Row| Ok((row.get(0)?, row.get(1)?, row.get(2)?, row.get(3)?));
         let parts: Vec<(i64, String, String, Option<String>)> = rows(db, sql, &table.name, read)?;
         let resolve = |parts: &[(i64, String, String, Option<String>)]| {
-            let target = self
-                .tables
+            let target = self.tables.iter().position(|table| table.name.eq_ignore_ascii_case(&parts[0].1))?;
+            let referenced = parts
                 .iter()
-                .position(|table| table.name.eq_ignore_ascii_case(&parts[0].1))?;
-            let referenced = parts.iter().enumerate().map(|(index, part)| {
-                part.3
-                    .as_ref()
-                    .or(self.tables[target].primary_key.get(index))
-                    .cloned()
-            });
+                .enumerate()
+                .map(|(index, part)| part.3.as_ref().or(self.tables[target].primary_key.get(index)).cloned());
             let columns = parts.iter().map(|part| part.2.clone()).collect();
             Some((target, columns, referenced.collect::<Option<_>>()?))
         };
-        Ok(parts
-            .chunk_by(|a, b| a.0 == b.0)
-            .rev()
-            .filter_map(resolve)
-            .collect())
+        Ok(parts.chunk_by(|a, b| a.0 == b.0).rev().filter_map(resolve).collect())
     }
 
     fn add_relations(&mut self, db: &Connection, index: usize) -> Result<()> {
@@ -268,13 +243,9 @@ impl Catalog {
         let (name, primary_key) = (table.name.clone(), table.primary_key.clone());
         let in_primary_key = |columns: &[String]| columns.iter().all(|column| primary_key.contains(column));
         for (target, columns, referenced) in &keys {
-            let is_unique = unique_keys
-                .iter()
-                .any(|key| key.iter().all(|column| columns.contains(column)));
-            let directions = [
-                (index, columns, *target, referenced, true),
-                (*target, referenced, index, columns, false),
-            ];
+            let is_unique = unique_keys.iter().any(|key| key.iter().all(|column| columns.contains(column)));
+            let directions =
+                [(index, columns, *target, referenced, true), (*target, referenced, index, columns, false)];
             for (source, source_columns, target, target_columns, is_outgoing) in directions {
                 self.tables[source].relations.push(Relation {
                     target,

@@ -31,19 +31,11 @@ pub struct Connection {
 
 impl Connection {
     pub async fn new(session: Session, cache: &Arc<Schemas>, is_current: bool) -> Result<Self> {
-        let cached = cache
-            .lock()
-            .iter()
-            .find(|(id, _)| *id == session.id())
-            .map(|(_, schema)| schema.clone());
+        let cached =
+            cache.lock().iter().find(|(id, _)| *id == session.id()).map(|(_, schema)| schema.clone());
         let is_cached = cached.is_some();
         let cache = is_current.then(|| cache.clone());
-        let mut connection = Self {
-            session,
-            schema: cached.unwrap_or_default(),
-            cache,
-            schema_changes: 0,
-        };
+        let mut connection = Self { session, schema: cached.unwrap_or_default(), cache, schema_changes: 0 };
         if !is_cached {
             connection.call(Plan::default()).await?;
         }
@@ -76,19 +68,13 @@ impl Connection {
 
     async fn call(&mut self, plan: Plan) -> Result<Option<Vec<Outcome>>> {
         let catalog = match self.session.call(plan).await? {
-            Reply::Stale(catalog) => Catalog {
-                database_id: self.session.id(),
-                ..catalog
-            },
+            Reply::Stale(catalog) => Catalog { database_id: self.session.id(), ..catalog },
             Reply::Done(outcomes) => {
                 self.schema_changes = 0;
                 return Ok(Some(outcomes));
             }
         };
-        self.schema = Arc::new(Schema {
-            catalog,
-            graphql: OnceCell::new(),
-        });
+        self.schema = Arc::new(Schema { catalog, graphql: OnceCell::new() });
         if let Some(cache) = &self.cache {
             let mut cache = cache.lock();
             cache.retain(|(id, _)| *id != self.session.id());
@@ -97,10 +83,7 @@ impl Connection {
         }
         self.schema_changes += 1;
         match self.schema_changes > MAX_SCHEMA_CHANGES {
-            true => Err(Error::new(
-                "40001",
-                "The schema keeps changing; retry the request",
-            )),
+            true => Err(Error::new("40001", "The schema keeps changing; retry the request")),
             false => Ok(None),
         }
     }

@@ -91,59 +91,34 @@ pub struct Outcome {
 
 impl Plan {
     pub fn new(catalog: &Catalog, steps: Vec<Step>) -> Self {
-        Self {
-            version: Some(catalog.version),
-            translated_version: None,
-            steps,
-        }
+        Self { version: Some(catalog.version), translated_version: None, steps }
     }
 }
 
 impl Sql {
     pub fn new(text: impl Into<String>, parameters: Vec<Value>) -> Self {
-        Self {
-            text: text.into(),
-            bindings: vec![parameters],
-            is_typed: false,
-        }
+        Self { text: text.into(), bindings: vec![parameters], is_typed: false }
     }
 
     /// A statement on the user's tables, which the primary translates.
     pub fn typed(text: String, parameters: Vec<Value>) -> Self {
-        Self {
-            is_typed: true,
-            ..Self::new(text, parameters)
-        }
+        Self { is_typed: true, ..Self::new(text, parameters) }
     }
 }
 
 impl Node {
     pub fn scalar(sql: Sql) -> Self {
-        Self {
-            statements: vec![sql],
-            fields: Vec::new(),
-            shape: Shape::Scalar,
-        }
+        Self { statements: vec![sql], fields: Vec::new(), shape: Shape::Scalar }
     }
 }
 
 impl Step {
     pub fn read(node: Node) -> Self {
-        Self {
-            writes: false,
-            check: None,
-            node,
-            summary: None,
-            exactly_one: false,
-            max_affected: None,
-        }
+        Self { writes: false, check: None, node, summary: None, exactly_one: false, max_affected: None }
     }
 
     pub fn write(node: Node) -> Self {
-        Self {
-            writes: true,
-            ..Self::read(node)
-        }
+        Self { writes: true, ..Self::read(node) }
     }
 }
 
@@ -163,13 +138,7 @@ impl Procedure for Plan {
             catalog.infer_types(db)?;
             return Ok(Reply::Stale(catalog));
         }
-        let mut executor = Executor {
-            db,
-            schema_version,
-            json: String::new(),
-            rows: 0,
-            earlier_bytes: 0,
-        };
+        let mut executor = Executor { db, schema_version, json: String::new(), rows: 0, earlier_bytes: 0 };
         let outcomes = self.steps.iter().map(|step| executor.step(step));
         outcomes.collect::<Result<_>>().map(Reply::Done)
     }
@@ -193,10 +162,7 @@ impl Executor<'_, '_> {
         let earlier_rows = self.rows;
         let rows = self.node(&step.node, &[])?;
         if step.exactly_one && rows != 1 {
-            return Err(Error::new(
-                "PGRST116",
-                format!("The result contains {rows} rows, not exactly one"),
-            ));
+            return Err(Error::new("PGRST116", format!("The result contains {rows} rows, not exactly one")));
         }
         if let Some(limit) = step.max_affected.filter(|limit| rows > *limit) {
             return Err(Error::new(
@@ -213,12 +179,7 @@ impl Executor<'_, '_> {
         }
         self.earlier_bytes += self.json.len();
         let has_nested_rows = self.rows - earlier_rows > rows.unsigned_abs();
-        Ok(Outcome {
-            json: std::mem::take(&mut self.json),
-            rows,
-            has_nested_rows,
-            summary,
-        })
+        Ok(Outcome { json: std::mem::take(&mut self.json), rows, has_nested_rows, summary })
     }
 
     fn node(&mut self, node: &Node, key: &[Value]) -> Result<i64> {

@@ -50,22 +50,15 @@ pub enum ChangeField<'a> {
 pub fn enable(catalog: &Catalog, table: &Table) -> Result<Step> {
     let key = &table.primary_key;
     if !table.is_ordinary || !(1..=KEYS.len()).contains(&key.len()) {
-        let message = format!(
-            "A change feed needs a table with a primary key of at most {} columns",
-            KEYS.len()
-        );
+        let message =
+            format!("A change feed needs a table with a primary key of at most {} columns", KEYS.len());
         return Err(Error::new("0A000", message));
     }
     if table.feed.is_some() {
         return Ok(script([]));
     }
     let mut label = table.name.clone();
-    while catalog
-        .tables
-        .iter()
-        .flat_map(|table| &table.feed)
-        .any(|used| used.eq_ignore_ascii_case(&label))
-    {
+    while catalog.tables.iter().flat_map(|table| &table.feed).any(|used| used.eq_ignore_ascii_case(&label)) {
         label.push('_');
     }
     let (old, new) = (list("OLD.", key), list("NEW.", key));
@@ -98,10 +91,7 @@ pub fn enable(catalog: &Catalog, table: &Table) -> Result<Step> {
         // The log is complete for this table only after its latest start record.
         "CREATE INDEX IF NOT EXISTS stead_changes_starts ON stead_changes (source) WHERE operation = 'start'"
             .into(),
-        format!(
-            "INSERT INTO stead_changes (source, operation) VALUES ({}, 'start')",
-            literal(&label)
-        ),
+        format!("INSERT INTO stead_changes (source, operation) VALUES ({}, 'start')", literal(&label)),
         trigger("insert", log("'insert'", &new, "1")),
         trigger(
             "update",
@@ -123,15 +113,8 @@ fn trigger_name(event: &str, label: &str) -> String {
 }
 
 fn script(statements: impl IntoIterator<Item = String>) -> Step {
-    let statements = statements
-        .into_iter()
-        .map(|text| Sql::new(text, Vec::new()))
-        .collect();
-    Step::write(Node {
-        statements,
-        fields: Vec::new(),
-        shape: Shape::Object,
-    })
+    let statements = statements.into_iter().map(|text| Sql::new(text, Vec::new())).collect();
+    Step::write(Node { statements, fields: Vec::new(), shape: Shape::Object })
 }
 
 /// The offset of the positions that clients see. Fibonacci hashing puts the ranges of different databases far apart,
@@ -148,16 +131,11 @@ pub fn page(
     selection: &[(String, PageField)],
 ) -> Result<Step> {
     let Some(label) = &table.feed else {
-        return Err(Error::new(
-            "55000",
-            format!("The change feed of \"{}\" is not enabled", table.name),
-        ));
+        return Err(Error::new("55000", format!("The change feed of \"{}\" is not enabled", table.name)));
     };
     let limit = cursor.limit.unwrap_or(MAX_PAGE);
     if !(1..=MAX_PAGE).contains(&limit) {
-        return Err(Error::invalid(format!(
-            "The limit of a change feed must be between 1 and {MAX_PAGE}"
-        )));
+        return Err(Error::invalid(format!("The limit of a change feed must be between 1 and {MAX_PAGE}")));
     }
     let sql = |text: String| Sql::new(text, vec![cursor.after.map_or(Value::Null, Value::Integer)]);
     let (origin, label) = (origin(catalog), literal(label));
@@ -182,14 +160,7 @@ pub fn page(
                     KEYS.join(", ")
                 );
                 let fields = change_fields(table, selection)?;
-                Output::Nested(
-                    Vec::new(),
-                    Node {
-                        statements: vec![sql(text)],
-                        fields,
-                        shape: Shape::List,
-                    },
-                )
+                Output::Nested(Vec::new(), Node { statements: vec![sql(text)], fields, shape: Shape::List })
             }
         };
         fields.push((json_string(key), output));
@@ -200,16 +171,8 @@ pub fn page(
          FROM (SELECT coalesce({start}, (SELECT min(position) - 1 FROM stead_changes), {LAST}) AS oldest, {LAST} AS newest)
          WHERE {after} NOT BETWEEN oldest AND newest"
     ));
-    let node = Node {
-        statements: vec![next()],
-        fields,
-        shape: Shape::Object,
-    };
-    Ok(Step {
-        check: Some(check),
-        summary: Some(next()),
-        ..Step::read(node)
-    })
+    let node = Node { statements: vec![next()], fields, shape: Shape::Object };
+    Ok(Step { check: Some(check), summary: Some(next()), ..Step::read(node) })
 }
 
 fn change_fields(table: &Table, selection: &[(String, ChangeField)]) -> Result<Fields> {
@@ -241,10 +204,7 @@ fn change_fields(table: &Table, selection: &[(String, ChangeField)]) -> Result<F
             }
         })
     };
-    selection
-        .iter()
-        .map(|(key, field)| Ok((json_string(key), output(field)?)))
-        .collect()
+    selection.iter().map(|(key, field)| Ok((json_string(key), output(field)?))).collect()
 }
 
 /// A protocol's part of an event stream.
@@ -262,43 +222,31 @@ pub async fn subscribe(
     subscriber: impl Subscriber,
 ) -> Result<Response> {
     let permit = server.streams.clone().try_acquire_owned();
-    let permit = permit.map_err(|_| {
-        Error::new(
-            "53300",
-            format!("This node already serves {MAX_STREAMS} event streams"),
-        )
-    })?;
+    let permit = permit
+        .map_err(|_| Error::new("53300", format!("This node already serves {MAX_STREAMS} event streams")))?;
     let first = read(&mut connection, &mut cursor, &subscriber).await?;
     let first = page_event(&subscriber, &first);
-    let rest = stream::unfold(
-        Some((connection, cursor, subscriber, permit, false)),
-        |state| async {
-            let (mut connection, mut cursor, subscriber, permit, is_caught_up) = state?;
-            let previous = cursor.after;
-            let page = async {
-                if is_caught_up {
-                    let version = connection.session.version();
-                    connection.session.changed(version, KEEPALIVE).await?;
-                }
-                read(&mut connection, &mut cursor, &subscriber).await
-            };
-            let event = match page.await {
-                Err(error) => return Some((subscriber.error_event(&error), None)),
-                Ok(page) if page.has_nested_rows => page_event(&subscriber, &page),
-                // Changes to other tables advance the position, which would otherwise expire.
-                Ok(page) if page.summary != previous => format!("id: {}\n\n", page.summary.unwrap_or(0)),
-                Ok(_) => ":\n\n".to_owned(),
-            };
-            Some((
-                event,
-                Some((connection, cursor, subscriber, permit, cursor.after == previous)),
-            ))
-        },
-    );
+    let rest = stream::unfold(Some((connection, cursor, subscriber, permit, false)), |state| async {
+        let (mut connection, mut cursor, subscriber, permit, is_caught_up) = state?;
+        let previous = cursor.after;
+        let page = async {
+            if is_caught_up {
+                let version = connection.session.version();
+                connection.session.changed(version, KEEPALIVE).await?;
+            }
+            read(&mut connection, &mut cursor, &subscriber).await
+        };
+        let event = match page.await {
+            Err(error) => return Some((subscriber.error_event(&error), None)),
+            Ok(page) if page.has_nested_rows => page_event(&subscriber, &page),
+            // Changes to other tables advance the position, which would otherwise expire.
+            Ok(page) if page.summary != previous => format!("id: {}\n\n", page.summary.unwrap_or(0)),
+            Ok(_) => ":\n\n".to_owned(),
+        };
+        Some((event, Some((connection, cursor, subscriber, permit, cursor.after == previous))))
+    });
     let mut shutdown = server.host.tasks().shutdown_signal();
-    let events = stream::iter([first])
-        .chain(rest)
-        .take_until(async move { shutdown.wait().await });
+    let events = stream::iter([first]).chain(rest).take_until(async move { shutdown.wait().await });
     Ok(event_stream(events))
 }
 

@@ -36,21 +36,13 @@ fn accepted(input: &str) -> Result<usize> {
     let catalog = Catalog::load(&db)?;
     let table = catalog.table("a")?;
     let read = message::parse_parameters(input).and_then(|parameters| {
-        compile::select(
-            &rest::url::parse(&catalog, table, &parameters)?,
-            None,
-            Shape::List,
-        )
+        compile::select(&rest::url::parse(&catalog, table, &parameters)?, None, Shape::List)
     });
     let insert = rest::body::rows(table, input.as_bytes(), None, false)
         .and_then(|rows| compile::write(&crate::query::Query::new(table), Write::Insert(rows, None), None));
     let mut nodes = Vec::from_iter(read.into_iter().chain(insert));
     if let Ok(document) = Document::parse(input, None, Default::default()) {
-        nodes.extend(
-            graphql::plan_unvalidated(&catalog, &document)
-                .into_iter()
-                .map(|step| step.node),
-        );
+        nodes.extend(graphql::plan_unvalidated(&catalog, &document).into_iter().map(|step| step.node));
     }
     nodes.iter().for_each(|node| check(&db, node, 0));
     Ok(nodes.len())
@@ -61,12 +53,9 @@ fn check(db: &Connection, node: &Node, keys: usize) {
         let desugared = Tokens::new(&sql.text).and_then(|tokens| portable(&tokens));
         let desugared = desugared.expect("the engine accepts the tokens");
         match db.prepare(desugared.as_ref().unwrap_or(&sql.text)) {
-            Ok(statement) => assert_eq!(
-                statement.parameter_count(),
-                keys + sql.bindings[0].len(),
-                "{}",
-                sql.text
-            ),
+            Ok(statement) => {
+                assert_eq!(statement.parameter_count(), keys + sql.bindings[0].len(), "{}", sql.text)
+            }
             Err(error) => {
                 let message = error.to_string();
                 assert!(

@@ -65,21 +65,12 @@ impl Kind {
             return None;
         };
         let zone = if of == Type::Timestamptz { "Z" } else { "" };
-        Some(
-            of.format_datetime(of.parse_datetime(text, true)?)
-                .replace(' ', "T")
-                + zone,
-        )
+        Some(of.format_datetime(of.parse_datetime(text, true)?).replace(' ', "T") + zone)
     }
 }
 
 pub fn number(text: &str) -> Option<Value> {
-    let real = || {
-        text.parse()
-            .ok()
-            .filter(|real: &f64| real.is_finite())
-            .map(Value::Real)
-    };
+    let real = || text.parse().ok().filter(|real: &f64| real.is_finite()).map(Value::Real);
     text.parse().ok().map(Value::Integer).or_else(real)
 }
 

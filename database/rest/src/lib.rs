@@ -46,10 +46,7 @@ impl Module for RestModule {
             streams: Arc::new(tokio::sync::Semaphore::new(feed::MAX_STREAMS)),
         };
         let (listener, options) = (host.listener()?, host.listen_options());
-        host.serve(
-            NAME,
-            stead_module::net::serve(listener, server, options, host.runtime()),
-        );
+        host.serve(NAME, stead_module::net::serve(listener, server, options, host.runtime()));
         Ok(())
     }
 }

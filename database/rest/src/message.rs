@@ -36,21 +36,12 @@ impl Request {
 
     /// The comma-separated items of all headers with this name.
     pub fn header_items(&self, name: &str) -> impl Iterator<Item = &str> {
-        let values = self
-            .head
-            .headers
-            .get_all(name)
-            .into_iter()
-            .flat_map(HeaderValue::to_str);
-        values
-            .flat_map(|value| value.split(','))
-            .map(str::trim)
-            .filter(|item| !item.is_empty())
+        let values = self.head.headers.get_all(name).into_iter().flat_map(HeaderValue::to_str);
+        values.flat_map(|value| value.split(',')).map(str::trim).filter(|item| !item.is_empty())
     }
 
     pub fn accepts(&self, media_type: &str) -> bool {
-        self.header_items("accept")
-            .any(|item| essence(item).eq_ignore_ascii_case(media_type))
+        self.header_items("accept").any(|item| essence(item).eq_ignore_ascii_case(media_type))
     }
 
     pub fn take_parameter(&mut self, name: &str) -> Option<String> {
@@ -77,32 +68,21 @@ impl Request {
             }
         }
         if size > limit {
-            return Err(Error::new(
-                "54000",
-                format!("The body exceeds {} MiB", limit >> 20),
-            ));
+            return Err(Error::new("54000", format!("The body exceeds {} MiB", limit >> 20)));
         }
 
         let mark_bytes = self.body.len() - stead_text::strip_bom_bytes(&self.body).len();
         self.body.drain(..mark_bytes);
 
-        match self
-            .header("content-type")
-            .is_some_and(|value| essence(value).eq_ignore_ascii_case(JSON))
-        {
+        match self.header("content-type").is_some_and(|value| essence(value).eq_ignore_ascii_case(JSON)) {
             true => Ok(()),
-            false => Err(Error::new(
-                "PGRST415",
-                "The Content-Type must be application/json",
-            )),
+            false => Err(Error::new("PGRST415", "The Content-Type must be application/json")),
         }
     }
 
     /// The position that a reconnecting event stream resumes from.
     pub fn last_event_id(&self) -> Result<Option<i64>> {
-        self.header("last-event-id")
-            .map(|id| non_negative(id, "Last-Event-ID"))
-            .transpose()
+        self.header("last-event-id").map(|id| non_negative(id, "Last-Event-ID")).transpose()
     }
 }
 
@@ -116,10 +96,7 @@ pub fn non_negative(text: &str, name: &str) -> Result<i64> {
 }
 
 pub fn decode(text: &str) -> Result<String> {
-    let decoded = percent_decode_str(text)
-        .decode_utf8()
-        .ok()
-        .filter(|text| !text.contains('\0'));
+    let decoded = percent_decode_str(text).decode_utf8().ok().filter(|text| !text.contains('\0'));
     Ok(decoded
         .ok_or_else(|| Error::new("PGRST100", "The URL must be UTF-8 without NUL characters"))?
         .into_owned())
@@ -131,9 +108,7 @@ pub fn parse_parameters(query: &str) -> Result<Parameters> {
         .split('&')
         .filter(|pair| !pair.is_empty())
         .map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-    pairs
-        .map(|(key, value)| Ok((decode(key)?, decode(value)?)))
-        .collect()
+    pairs.map(|(key, value)| Ok((decode(key)?, decode(value)?))).collect()
 }
 
 pub fn method_not_allowed(method: &Method) -> Error {
@@ -164,11 +139,7 @@ pub fn empty(status: StatusCode) -> Response {
 
 pub fn json(status: StatusCode, media_type: &str, json: String) -> Response {
     let mut response = empty(status).map(|_| Full::from(json).boxed_unsync());
-    set_header(
-        &mut response,
-        header::CONTENT_TYPE,
-        &format!("{media_type}; charset=utf-8"),
-    );
+    set_header(&mut response, header::CONTENT_TYPE, &format!("{media_type}; charset=utf-8"));
     response
 }
 

@@ -96,24 +96,13 @@ pub struct Conflict {
 
 impl<'a> Query<'a> {
     pub fn new(table: &'a Table) -> Self {
-        Self {
-            table,
-            fields: Vec::new(),
-            filters: Vec::new(),
-            order: Vec::new(),
-            limit: None,
-            offset: 0,
-        }
+        Self { table, fields: Vec::new(), filters: Vec::new(), order: Vec::new(), limit: None, offset: 0 }
     }
 }
 
 impl<'a> Operand<'a> {
     pub fn new(column: &'a Column) -> Self {
-        Self {
-            column,
-            path: None,
-            as_text: false,
-        }
+        Self { column, path: None, as_text: false }
     }
 
     pub fn kind(&self) -> Kind {

@@ -9,10 +9,7 @@ pub fn phrase(text: &str) -> String {
 
 /// Matches all words.
 pub fn words(text: &str) -> String {
-    text.split_whitespace()
-        .map(phrase)
-        .reduce(|all, word| all + " " + &word)
-        .unwrap_or_else(|| phrase(""))
+    text.split_whitespace().map(phrase).reduce(|all, word| all + " " + &word).unwrap_or_else(|| phrase(""))
 }
 
 /// Search engine syntax: words, quoted phrases, `or` and `-excluded`.
@@ -21,11 +18,7 @@ pub fn web_search(text: &str) -> Result<String> {
     let mut exclude = false;
     for (index, part) in text.split('"').enumerate() {
         let is_quoted = index % 2 == 1;
-        for term in if is_quoted {
-            vec![part]
-        } else {
-            part.split_whitespace().collect()
-        } {
+        for term in if is_quoted { vec![part] } else { part.split_whitespace().collect() } {
             if !is_quoted && term.eq_ignore_ascii_case("or") {
                 alternatives.push(Default::default());
             } else if !is_quoted && term == "-" {
@@ -42,18 +35,12 @@ pub fn web_search(text: &str) -> Result<String> {
             (true, true) => {}
             (true, false) => return Err(Error::invalid("A search needs a word that is not excluded")),
             (false, true) => queries.push(required.join(" ")),
-            (false, false) => queries.push(format!(
-                "({}) NOT ({})",
-                required.join(" "),
-                excluded.join(" OR ")
-            )),
+            (false, false) => {
+                queries.push(format!("({}) NOT ({})", required.join(" "), excluded.join(" OR ")))
+            }
         }
     }
-    Ok(if queries.is_empty() {
-        phrase("")
-    } else {
-        queries.join(" OR ")
-    })
+    Ok(if queries.is_empty() { phrase("") } else { queries.join(" OR ") })
 }
 
 /// The `tsquery` operators `&`, `|`, `& !` and `:*`, and parentheses. FTS5 reports syntax errors.
@@ -63,10 +50,7 @@ pub fn tsquery(text: &str) -> String {
         let end = match first {
             '\'' => rest[1..].find('\'').map_or(rest.len(), |index| index + 2),
             _ if rest.starts_with(":*") => 2,
-            _ => rest
-                .find(|c: char| c.is_whitespace() || "&|!():".contains(c))
-                .unwrap_or(rest.len())
-                .max(1),
+            _ => rest.find(|c: char| c.is_whitespace() || "&|!():".contains(c)).unwrap_or(rest.len()).max(1),
         };
         let token = match &rest[..end] {
             "&" => "AND".into(),

@@ -32,47 +32,25 @@ impl Service for Server {
         let context = self.host.context();
         let started = context.clock.instant();
         let (head, body) = request.into_parts();
-        let is_graphql = head
-            .uri
-            .path()
-            .trim_matches('/')
-            .split('/')
-            .skip(1)
-            .eq(["graphql"]);
+        let is_graphql = head.uri.path().trim_matches('/').split('/').skip(1).eq(["graphql"]);
         let method = METHODS.into_iter().find(|method| head.method == *method);
-        let mut request = Request {
-            head,
-            parameters: Vec::new(),
-            body: Vec::new(),
-        };
+        let mut request = Request { head, parameters: Vec::new(), body: Vec::new() };
         let mut response = match self.respond(peer, &mut request, body, is_graphql).await {
             Ok(response) => response,
             Err(error) if is_graphql => graphql::error_response(&request, &error),
             Err(error) => rest::error_response(&error),
         };
         if response.status() == StatusCode::UNAUTHORIZED {
-            set_header(
-                &mut response,
-                header::WWW_AUTHENTICATE,
-                "Basic realm=\"Stead\", charset=\"UTF-8\"",
-            );
+            set_header(&mut response, header::WWW_AUTHENTICATE, "Basic realm=\"Stead\", charset=\"UTF-8\"");
         }
         // With a wildcard origin, browsers do not let other sites use stored credentials.
         set_header(&mut response, header::ACCESS_CONTROL_ALLOW_ORIGIN, "*");
-        set_header(
-            &mut response,
-            header::ACCESS_CONTROL_EXPOSE_HEADERS,
-            "Content-Range",
-        );
+        set_header(&mut response, header::ACCESS_CONTROL_EXPOSE_HEADERS, "Content-Range");
         set_header(&mut response, header::CACHE_CONTROL, "no-store");
         set_header(&mut response, header::X_CONTENT_TYPE_OPTIONS, "nosniff");
         context.metrics.record_request(CompletedRequest {
             gateway: NAME,
-            operation: if is_graphql {
-                "GraphQL"
-            } else {
-                method.unwrap_or("Other")
-            },
+            operation: if is_graphql { "GraphQL" } else { method.unwrap_or("Other") },
             status: response.status().as_u16(),
             took: context.clock.instant() - started,
         });
@@ -93,13 +71,7 @@ impl Server {
         }
         let caller = self.authenticate(peer, request).await?;
         request.parameters = message::parse_parameters(request.head.uri.query().unwrap_or_default())?;
-        let path = request
-            .head
-            .uri
-            .path()
-            .trim_matches('/')
-            .split('/')
-            .map(message::decode);
+        let path = request.head.uri.path().trim_matches('/').split('/').map(message::decode);
         let path = path.collect::<Result<Vec<_>>>()?;
         let path: Vec<_> = path.iter().map(String::as_str).collect();
         let (database, resource) = match path.as_slice() {
@@ -107,11 +79,7 @@ impl Server {
             _ => return Err(rest::invalid_path()),
         };
         // The body is read first, so that a slow client does not hold a session.
-        let limit = if is_graphql {
-            graphql::MAX_BODY_BYTES
-        } else {
-            rest::MAX_BODY_BYTES
-        };
+        let limit = if is_graphql { graphql::MAX_BODY_BYTES } else { rest::MAX_BODY_BYTES };
         let (context, who) = (self.host.context().clone(), caller.identity.clone());
         let read = context.until_revoked(&who, request.read_body(body, limit)).await;
         read.map_err(|error| Error::new("28000", error.to_string()))??;
@@ -137,16 +105,9 @@ impl Server {
             .headers
             .get("stead-at")
             .map(|value| String::from_utf8_lossy(value.as_bytes()).into());
-        let at = request
-            .take_parameter("_at")
-            .or(header)
-            .map(|text| text.parse::<Timestamp>())
-            .transpose();
+        let at = request.take_parameter("_at").or(header).map(|text| text.parse::<Timestamp>()).transpose();
         let at = at.map_err(|_| {
-            Error::new(
-                "22007",
-                "The time must be in RFC 3339 format, such as 2030-01-31T12:00:00Z",
-            )
+            Error::new("22007", "The time must be in RFC 3339 format, such as 2030-01-31T12:00:00Z")
         })?;
         let session = match at {
             Some(at) => self.databases.connect_at(caller, database, at).await?,
@@ -166,14 +127,8 @@ impl Server {
 
 fn preflight(request: &Request) -> Response {
     let mut response = message::empty(StatusCode::NO_CONTENT);
-    let headers = request
-        .header("access-control-request-headers")
-        .unwrap_or_default();
-    set_header(
-        &mut response,
-        header::ACCESS_CONTROL_ALLOW_METHODS,
-        &METHODS.join(", "),
-    );
+    let headers = request.header("access-control-request-headers").unwrap_or_default();
+    set_header(&mut response, header::ACCESS_CONTROL_ALLOW_METHODS, &METHODS.join(", "));
     set_header(&mut response, header::ACCESS_CONTROL_ALLOW_HEADERS, headers);
     set_header(&mut response, header::ACCESS_CONTROL_MAX_AGE, "3600");
     response

@@ -8,14 +8,7 @@ const fn table(
     rows: &'static str,
     columns: &'static [Column],
 ) -> Table {
-    Table {
-        name,
-        route,
-        rows,
-        partitions: Partitions::Single,
-        primary_key: 1,
-        columns,
-    }
+    Table { name, route, rows, partitions: Partitions::Single, primary_key: 1, columns }
 }
 
 impl Table {

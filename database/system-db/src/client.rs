@@ -29,22 +29,15 @@ pub struct Client {
 
 impl Client {
     pub fn new(host: &Host, caller: &Caller, interrupted: Interrupted) -> rusqlite::Result<Self> {
-        let api = host
-            .require()
-            .map_err(|failure| sql_error("system", &failure.into()))?;
+        let api = host.require().map_err(|failure| sql_error("system", &failure.into()))?;
         // Bucket policies must see the address and transport of the database's client.
         let condition = |name| caller.identity.get(&Key { name, tag: None })?.pop();
         let headers = [
-            (
-                SECURE_TRANSPORT,
-                condition("aws:SecureTransport").filter(|secure| secure == "true"),
-            ),
+            (SECURE_TRANSPORT, condition("aws:SecureTransport").filter(|secure| secure == "true")),
             (USER_AGENT, condition("aws:UserAgent")),
             (REFERER, condition("aws:Referer")),
         ];
-        let headers = headers
-            .into_iter()
-            .filter_map(|(name, value)| Some((name, value?.try_into().ok()?)));
+        let headers = headers.into_iter().filter_map(|(name, value)| Some((name, value?.try_into().ok()?)));
         let remote = caller.via.remote.as_ref().and_then(|remote| remote.parse().ok());
         Ok(Self {
             api,
@@ -65,10 +58,7 @@ impl Client {
         *request.headers_mut() = self.headers.clone();
         let (status, body) = self.runtime.block_on(async {
             let response = self.api.call(self.identity.clone(), self.peer, request).await;
-            (
-                response.status(),
-                Limited::new(response, MAX_RESPONSE_BYTES).collect().await,
-            )
+            (response.status(), Limited::new(response, MAX_RESPONSE_BYTES).collect().await)
         });
         let body = body.map_err(internal)?.to_bytes();
         if status.is_success() {

@@ -75,12 +75,7 @@ impl Filter {
             (Index::Key | Index::Position, _) if self.lookup => {}
             (Index::Key | Index::VersionKey, Value::Text(key)) => self.add_key(column, operator, key),
             (Index::Position, Value::Integer(position)) => {
-                self.add_range(
-                    column,
-                    operator,
-                    paging::cursor(&position.max(1)),
-                    position.into(),
-                );
+                self.add_range(column, operator, paging::cursor(&position.max(1)), position.into());
             }
             // SQL compares times as text, which agrees with the API only for the date.
             (Index::Time, Value::Text(time)) => {
@@ -95,12 +90,10 @@ impl Filter {
 
     /// Whether neither this row nor a later one of its partition can match.
     pub fn is_past_end(&self, row: &Json) -> bool {
-        self.end
-            .as_ref()
-            .is_some_and(|(column, end)| match column.field(row) {
-                Json::String(key) => Some(key.as_str()) > end.as_str(),
-                position => position.as_i64() > end.as_i64(),
-            })
+        self.end.as_ref().is_some_and(|(column, end)| match column.field(row) {
+            Json::String(key) => Some(key.as_str()) > end.as_str(),
+            position => position.as_i64() > end.as_i64(),
+        })
     }
 
     fn add_key(&mut self, column: &Column, operator: Operator, key: String) {
@@ -108,9 +101,7 @@ impl Filter {
             Operator::Equal => Some(key.as_str()),
             Operator::Glob => key.split(['*', '?', '[']).next(),
             // LIKE ignores the case of ASCII letters.
-            Operator::Like => key
-                .split(|c: char| "%_".contains(c) || c.is_ascii_alphabetic())
-                .next(),
+            Operator::Like => key.split(|c: char| "%_".contains(c) || c.is_ascii_alphabetic()).next(),
             Operator::AtLeast | Operator::AtMost => None,
         };
         if let Some(prefix) = prefix

@@ -18,10 +18,10 @@ pub struct SystemDbModule;
 
 impl Module for SystemDbModule {
     fn manifest(&self) -> Manifest {
-        Manifest::new("system-db", "Cluster state as SQL tables")
-            .always_on()
-            .declare(SystemTables(|connection, host, caller, interrupted| {
+        Manifest::new("system-db", "Cluster state as SQL tables").always_on().declare(SystemTables(
+            |connection, host, caller, interrupted| {
                 vtab::create_tables(connection, client::Client::new(host, caller, interrupted)?)
-            }))
+            },
+        ))
     }
 }

@@ -57,11 +57,7 @@ impl<'a> Scan<'a> {
             } else if let Some(partition) = self.pending.pop_front() {
                 self.partition = partition;
                 // The first page is small, for LIMIT. A failure on a later page is always an error.
-                let limit = if self.filter.lookup {
-                    1
-                } else {
-                    paging::DEFAULT_LIMIT
-                };
+                let limit = if self.filter.lookup { 1 } else { paging::DEFAULT_LIMIT };
                 match self.fetch(self.filter.start.clone(), limit) {
                     Err(error) if self.table.partitions != Partitions::Single && is_invisible(&error) => {}
                     result => result?,
@@ -77,19 +73,13 @@ impl<'a> Scan<'a> {
         let mut route = self.table.route.replace("{}", &encode(&self.partition));
         let separator = if route.contains('?') { '&' } else { '?' };
         route += &format!("{separator}limit={limit}");
-        for (name, value) in self
-            .filter
-            .parameters
-            .iter()
-            .chain(cursor.iter().map(|cursor| (&"cursor", cursor)))
+        for (name, value) in
+            self.filter.parameters.iter().chain(cursor.iter().map(|cursor| (&"cursor", cursor)))
         {
             route += &format!("&{name}={}", encode(value));
         }
         let mut page = self.client.get(&route)?;
-        self.next = page["next"]
-            .as_str()
-            .filter(|_| !self.filter.lookup)
-            .map(str::to_owned);
+        self.next = page["next"].as_str().filter(|_| !self.filter.lookup).map(str::to_owned);
         let Some(Json::Array(rows)) = page.pointer_mut(self.table.rows).map(Json::take) else {
             return Err(ApiError::internal("the API response contains no list"));
         };

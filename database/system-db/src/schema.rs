@@ -68,12 +68,7 @@ pub const fn boolean(name: &'static str) -> Column {
 
 impl Column {
     const fn new(name: &'static str, sql_type: &'static str) -> Self {
-        Self {
-            name,
-            sql_type,
-            path: name,
-            index: Index::None,
-        }
+        Self { name, sql_type, path: name, index: Index::None }
     }
 
     pub const fn path(self, path: &'static str) -> Self {

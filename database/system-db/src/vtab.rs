@@ -81,10 +81,7 @@ unsafe impl VTab for SystemTable {
             .zip(TABLES.iter().find(|table| table.name == name))
             .ok_or_else(|| Error::ModuleError(format!("no such system table: {name}")))?;
         let (base, client) = (sqlite3_vtab::default(), client.0.clone());
-        Ok((
-            CString::new(table.declaration())?.into(),
-            Self { base, client, table },
-        ))
+        Ok((CString::new(table.declaration())?.into(), Self { base, client, table }))
     }
 
     /// The plan has two letters for each operand: the column and the operator.
@@ -99,11 +96,7 @@ unsafe impl VTab for SystemTable {
                 usable.push((number, constraint.column() as u8, column.index, operator));
             }
         }
-        let indexed = self
-            .table
-            .columns
-            .iter()
-            .any(|column| column.index != Index::None);
+        let indexed = self.table.columns.iter().any(|column| column.index != Index::None);
         let (mut plan, mut rows, mut one_partition) =
             (String::new(), if indexed { 1e6 } else { 100.0 }, false);
         for (argument, (number, column, index, operator)) in (1..).zip(usable) {
@@ -124,12 +117,7 @@ unsafe impl VTab for SystemTable {
     }
 
     fn open(&self) -> Result<Cursor<'_>> {
-        Ok(Cursor {
-            base: sqlite3_vtab_cursor::default(),
-            source: self,
-            scan: None,
-            row: None,
-        })
+        Ok(Cursor { base: sqlite3_vtab_cursor::default(), source: self, scan: None, row: None })
     }
 }
 
@@ -161,11 +149,7 @@ unsafe impl VTabCursor for Cursor<'_> {
     }
 
     fn column(&self, context: &mut Context, column: c_int) -> Result<()> {
-        let (scan, row) = self
-            .scan
-            .as_ref()
-            .zip(self.row.as_ref())
-            .ok_or(Error::QueryReturnedNoRows)?;
+        let (scan, row) = self.scan.as_ref().zip(self.row.as_ref()).ok_or(Error::QueryReturnedNoRows)?;
         context.set_result(self.source.table.columns[column as usize].value(&scan.partition, row))
     }
 

@@ -63,19 +63,13 @@ impl History {
     /// Writes the mean of each minute after `since`, at the time of its last sample. Returns the latest such time.
     async fn record(&self, since: i64) -> Result<i64, Error> {
         let (mut batch, mut until) = (Batch::default(), since);
-        for series in self
-            .samples(since)
-            .await
-            .map_err(|error| Error::invalid(error.to_string()))?
-            .series
-        {
+        for series in self.samples(since).await.map_err(|error| Error::invalid(error.to_string()))?.series {
             let Some((first, _)) = series.points.first() else {
                 continue;
             };
-            let (index, minute) = (
-                batch.add_series(MEASUREMENT, &series.name, &self.tags)?,
-                |time: i64| (time - first) / STEP_SECS as i64,
-            );
+            let (index, minute) = (batch.add_series(MEASUREMENT, &series.name, &self.tags)?, |time: i64| {
+                (time - first) / STEP_SECS as i64
+            });
             for samples in series.points.chunk_by(|a, b| minute(a.0) == minute(b.0)) {
                 let time = samples[samples.len() - 1].0;
                 let mean = samples.iter().map(|(_, value)| value).sum::<f64>() / samples.len() as f64;
@@ -92,12 +86,8 @@ impl History {
     async fn samples(&self, since: i64) -> Result<wire::SeriesSet, Box<dyn std::error::Error + Send + Sync>> {
         let request = Request::get(format!("/api/v1/series?since={since}")).body(Body::empty())?;
         let api = self.host.require::<Box<dyn InProcessApi>>()?;
-        let response = api
-            .call(self.system.identity.clone(), Peer { remote: None }, request)
-            .await;
-        Ok(serde_json::from_slice(
-            &response.into_body().collect().await?.to_bytes(),
-        )?)
+        let response = api.call(self.system.identity.clone(), Peer { remote: None }, request).await;
+        Ok(serde_json::from_slice(&response.into_body().collect().await?.to_bytes())?)
     }
 
     /// Creates the database and the default retention policy if they are missing.
@@ -110,21 +100,12 @@ impl History {
             },
             session => session?,
         };
-        let policies = self
-            .models
-            .run(&mut session, vec![SeriesRetention::default().into()])
-            .await?;
+        let policies = self.models.run(&mut session, vec![SeriesRetention::default().into()]).await?;
         let policies = policies[0].as_array().map_or(&[][..], Vec::as_slice);
         if !policies.iter().any(|policy| policy["measurement"] == MEASUREMENT) {
             let [measurement, keep, rollup, keep_rollups] =
                 [MEASUREMENT, "7d", "1h", "365d"].map(|text| Some(text.into()));
-            let policy = SeriesRetention {
-                measurement,
-                keep,
-                rollup,
-                keep_rollups,
-                remove: false,
-            };
+            let policy = SeriesRetention { measurement, keep, rollup, keep_rollups, remove: false };
             self.models.run(&mut session, vec![policy.into()]).await?;
         }
         Ok(session)
@@ -142,20 +123,12 @@ impl History {
             Value::Integer(self.host.context().now().as_secs() - i64::from(seconds)),
         ];
         let series = |row: Vec<Value>| match <[Value; 2]>::try_from(row) {
-            Ok([Value::Text(name), Value::Text(points)]) => Some(wire::Series {
-                name,
-                points: serde_json::from_str(&points).ok()?,
-                ..Default::default()
-            }),
+            Ok([Value::Text(name), Value::Text(points)]) => {
+                Some(wire::Series { name, points: serde_json::from_str(&points).ok()?, ..Default::default() })
+            }
             _ => None,
         };
-        Ok(session
-            .execute(sql, parameters)
-            .await?
-            .rows
-            .into_iter()
-            .filter_map(series)
-            .collect())
+        Ok(session.execute(sql, parameters).await?.rows.into_iter().filter_map(series).collect())
     }
 }
 
@@ -192,8 +165,5 @@ async fn history(
             Err(_) => return Err(Error::new("57P03", "timed out reading the metrics database").into()),
         }
     }
-    Ok(Json(wire::SeriesSet {
-        step_s: STEP_SECS,
-        series,
-    }))
+    Ok(Json(wire::SeriesSet { step_s: STEP_SECS, series }))
 }

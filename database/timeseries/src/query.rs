@@ -44,9 +44,7 @@ impl<'a> Endpoint<'a> {
             "rules" => Self::Empty(r#"{"groups":[]}"#),
             "alerts" => Self::Empty(r#"{"alerts":[]}"#),
             _ => {
-                let label = path
-                    .strip_prefix("label/")
-                    .and_then(|rest| rest.strip_suffix("/values"));
+                let label = path.strip_prefix("label/").and_then(|rest| rest.strip_suffix("/values"));
                 label.map_or(Self::Unknown, Self::LabelValues)
             }
         }
@@ -68,10 +66,7 @@ struct Parameters(Vec<(String, String)>);
 
 impl Parameters {
     fn all(&self, name: &str) -> impl Iterator<Item = &str> {
-        self.0
-            .iter()
-            .filter(move |pair| pair.0 == name)
-            .map(|pair| pair.1.as_str())
+        self.0.iter().filter(move |pair| pair.0 == name).map(|pair| pair.1.as_str())
     }
 
     fn optional<T, E: std::fmt::Display>(
@@ -79,11 +74,7 @@ impl Parameters {
         name: &str,
         parse: impl FnOnce(&str) -> Result<T, E>,
     ) -> Result<Option<T>, Refusal> {
-        let value = self
-            .all(name)
-            .find(|value| !value.is_empty())
-            .map(parse)
-            .transpose();
+        let value = self.all(name).find(|value| !value.is_empty()).map(parse).transpose();
         value.map_err(|error| bad_request(format!("parameter {name}: {error}")))
     }
 
@@ -92,18 +83,13 @@ impl Parameters {
         name: &str,
         parse: impl FnOnce(&str) -> Result<T, E>,
     ) -> Result<T, Refusal> {
-        self.optional(name, parse)?
-            .ok_or_else(|| bad_request(format!("the parameter {name} is missing")))
+        self.optional(name, parse)?.ok_or_else(|| bad_request(format!("the parameter {name} is missing")))
     }
 
     /// Clients of Prometheus send times with a year of nine digits for an open range.
     fn bound(&self, name: &str, open: i64, open_year: &str) -> Result<i64, Refusal> {
         let parse = |text: &str| {
-            if text.starts_with(open_year) {
-                Ok(open)
-            } else {
-                parse_time(text)
-            }
+            if text.starts_with(open_year) { Ok(open) } else { parse_time(text) }
         };
         Ok(self.optional(name, parse)?.unwrap_or(open))
     }
@@ -119,10 +105,7 @@ pub fn refusal(error: Error) -> Refusal {
 fn success(data: &str, warnings: &[String]) -> String {
     match warnings {
         [] => format!(r#"{{"status":"success","data":{data}}}"#),
-        _ => format!(
-            r#"{{"status":"success","data":{data},"warnings":{}}}"#,
-            json!(warnings)
-        ),
+        _ => format!(r#"{{"status":"success","data":{data},"warnings":{}}}"#, json!(warnings)),
     }
 }
 
@@ -139,19 +122,12 @@ pub fn respond(outcome: Result<String, Refusal>) -> Response<Full<Bytes>> {
                 _ if status.is_server_error() => "internal",
                 _ => "bad_data",
             };
-            (
-                status,
-                json!({ "status": "error", "errorType": kind, "error": message }).to_string(),
-            )
+            (status, json!({ "status": "error", "errorType": kind, "error": message }).to_string())
         }
     };
     let mut response = Response::new(Full::from(body));
     *response.status_mut() = status;
-    let mut set = |name, value| {
-        response
-            .headers_mut()
-            .insert(name, header::HeaderValue::from_static(value))
-    };
+    let mut set = |name, value| response.headers_mut().insert(name, header::HeaderValue::from_static(value));
     set(header::CONTENT_TYPE, "application/json");
     if status == StatusCode::UNAUTHORIZED {
         set(header::WWW_AUTHENTICATE, "Basic realm=\"Stead\"");
@@ -190,24 +166,18 @@ impl Server {
             Endpoint::Query => {
                 let now = self.host.context().now().as_micros().div_euclid(1000);
                 let steps = Steps::instant(parameters.optional("time", parse_time)?.unwrap_or(now));
-                self.evaluate(session, &parameters, steps.map_err(bad_request)?)
-                    .await
+                self.evaluate(session, &parameters, steps.map_err(bad_request)?).await
             }
             Endpoint::QueryRange => {
                 let time = |name| parameters.required(name, parse_time);
-                let steps = Steps::range(
-                    time("start")?,
-                    time("end")?,
-                    parameters.required("step", parse_duration)?,
-                );
-                self.evaluate(session, &parameters, steps.map_err(bad_request)?)
-                    .await
+                let steps =
+                    Steps::range(time("start")?, time("end")?, parameters.required("step", parse_duration)?);
+                self.evaluate(session, &parameters, steps.map_err(bad_request)?).await
             }
             Endpoint::Series => self.discover(session, &parameters, Listing::Series).await,
             Endpoint::Labels => self.discover(session, &parameters, Listing::Names).await,
             Endpoint::LabelValues(name) => {
-                self.discover(session, &parameters, Listing::Values(name.into()))
-                    .await
+                self.discover(session, &parameters, Listing::Values(name.into())).await
             }
             Endpoint::BuildInfo => {
                 // Grafana chooses its requests by this version. A `features` member would identify Mimir.
@@ -229,16 +199,9 @@ impl Server {
         steps: Steps,
     ) -> Result<String, Refusal> {
         let query: String = parameters.required("query", str::parse)?;
-        let procedure = Evaluate::new(
-            &query,
-            steps,
-            parameters.optional("lookback_delta", parse_duration)?,
-        );
-        let Outcome { data, warnings, .. } = self
-            .models
-            .read_series(session, procedure)
-            .await
-            .map_err(refusal)?;
+        let procedure = Evaluate::new(&query, steps, parameters.optional("lookback_delta", parse_duration)?);
+        let Outcome { data, warnings, .. } =
+            self.models.read_series(session, procedure).await.map_err(refusal)?;
         Ok(blocking(move || success(&data.to_json(), &warnings)).await)
     }
 
@@ -256,15 +219,10 @@ impl Server {
             parameters.bound("start", i64::MIN, "-292273086-")?,
             parameters.bound("end", i64::MAX, "292277025-")?,
         );
-        let limit = parameters
-            .optional("limit", str::parse)?
-            .filter(|limit: &usize| *limit > 0);
+        let limit = parameters.optional("limit", str::parse)?.filter(|limit: &usize| *limit > 0);
         let procedure = Discover::new(listing, selectors, range, limit);
-        let Outcome { data, warnings, .. } = self
-            .models
-            .read_series(session, procedure)
-            .await
-            .map_err(refusal)?;
+        let Outcome { data, warnings, .. } =
+            self.models.read_series(session, procedure).await.map_err(refusal)?;
         Ok(blocking(move || success(&json!(data).to_string(), &warnings)).await)
     }
 }

@@ -80,11 +80,7 @@ fn decode(body: Bytes) -> Result<Vec<Selection>, Refusal> {
         Ok((matcher.name, op, matcher.value))
     };
     let selection = |query: Query| {
-        let matchers = query
-            .matchers
-            .into_iter()
-            .map(matcher)
-            .collect::<Result<_, _>>()?;
+        let matchers = query.matchers.into_iter().map(matcher).collect::<Result<_, _>>()?;
         Ok((matchers, (query.start_ms, query.end_ms)))
     };
     request.queries.into_iter().map(selection).collect()
@@ -93,10 +89,7 @@ fn decode(body: Bytes) -> Result<Vec<Selection>, Refusal> {
 /// Appends series to an encoded `QueryResult`.
 fn encode(page: Vec<Series>, mut result: Vec<u8>) -> Vec<u8> {
     for (labels, samples) in page {
-        let label = |(name, value): (&str, &str)| Label {
-            name: name.into(),
-            value: value.into(),
-        };
+        let label = |(name, value): (&str, &str)| Label { name: name.into(), value: value.into() };
         let series = TimeSeries {
             labels: labels.iter().map(label).collect(),
             samples: samples
@@ -117,10 +110,7 @@ impl Server {
         body: listen::Body,
     ) -> Result<Response<Full<Bytes>>, Refusal> {
         let caller = self.authenticate(peer, parts).await?;
-        let mut session = self
-            .databases
-            .connect(caller.clone(), &database_parameter(parts)?)
-            .await?;
+        let mut session = self.databases.connect(caller.clone(), &database_parameter(parts)?).await?;
         let body = self.read_body(&caller, body, MAX_REQUEST_BYTES).await?;
         let selections = blocking(move || decode(body)).await?;
         let _permit = self.reads.acquire().await;
@@ -138,10 +128,7 @@ impl Server {
         let body = body.map_err(|error| Refusal(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
         let mut response = Response::new(Full::from(body));
         let headers = response.headers_mut();
-        headers.insert(
-            header::CONTENT_TYPE,
-            HeaderValue::from_static("application/x-protobuf"),
-        );
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/x-protobuf"));
         headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("snappy"));
         Ok(response)
     }
@@ -156,12 +143,7 @@ impl Server {
         let (mut result, mut after) = (Vec::new(), None);
         loop {
             let procedure = Export::new(matchers.clone(), range, after);
-            let (page, has_more) = self
-                .models
-                .read_series(session, procedure)
-                .await
-                .map_err(refusal)?
-                .data;
+            let (page, has_more) = self.models.read_series(session, procedure).await.map_err(refusal)?.data;
             after = page.last().map(|(labels, _)| labels.clone());
             result = blocking(move || encode(page, result)).await;
             if result.len() > budget {

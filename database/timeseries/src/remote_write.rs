@@ -46,9 +46,7 @@ pub fn decode(mut message: &[u8]) -> Result<Batch, Error> {
         }
         message = rest;
         let length = prost::decode_length_delimiter(&mut message).map_err(malformed)?;
-        let field = message
-            .split_off(..length)
-            .ok_or_else(|| malformed("it is truncated"))?;
+        let field = message.split_off(..length).ok_or_else(|| malformed("it is truncated"))?;
         match *key {
             SERIES_KEY if length > MAX_SERIES_BYTES => return Err(malformed("a series exceeds 1 MiB")),
             SERIES_KEY => add(&mut batch, TimeSeries::decode(field).map_err(malformed)?)?,
@@ -61,9 +59,7 @@ pub fn decode(mut message: &[u8]) -> Result<Batch, Error> {
 fn add(batch: &mut Batch, series: TimeSeries) -> Result<(), Error> {
     let labels = series.labels.into_iter().filter(|label| !label.value.is_empty());
     let mut tags: Tags = labels.map(|label| (label.name, label.value)).collect();
-    let name = tags
-        .remove("__name__")
-        .ok_or_else(|| malformed("a series has no __name__ label"))?;
+    let name = tags.remove("__name__").ok_or_else(|| malformed("a series has no __name__ label"))?;
     if series.samples.is_empty() {
         return Ok(());
     }

@@ -45,10 +45,7 @@ pub fn bad_request(message: impl ToString) -> Refusal {
 }
 
 fn too_large() -> Refusal {
-    Refusal(
-        StatusCode::PAYLOAD_TOO_LARGE,
-        "the uncompressed body exceeds 16 MiB".into(),
-    )
+    Refusal(StatusCode::PAYLOAD_TOO_LARGE, "the uncompressed body exceeds 16 MiB".into())
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -75,12 +72,7 @@ impl Service for Server {
         let started = context.clock.instant();
         let (operation, response) = self.route(peer, &parts, body).await;
         let (status, took) = (response.status().as_u16(), context.clock.instant() - started);
-        context.metrics.record_request(CompletedRequest {
-            gateway: NAME,
-            operation,
-            status,
-            took,
-        });
+        context.metrics.record_request(CompletedRequest { gateway: NAME, operation, status, took });
         response
     }
 }
@@ -98,28 +90,20 @@ fn respond(outcome: Result<(), Refusal>) -> Response<Full<Bytes>> {
             _ if status.is_server_error() => "unavailable",
             _ => "invalid",
         };
-        *response.body_mut() = json!({ "code": code, "error": message, "message": message })
-            .to_string()
-            .into();
+        *response.body_mut() =
+            json!({ "code": code, "error": message, "message": message }).to_string().into();
         *response.status_mut() = status;
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         if status == StatusCode::UNAUTHORIZED {
-            headers.insert(
-                header::WWW_AUTHENTICATE,
-                HeaderValue::from_static("Token realm=\"Stead\""),
-            );
+            headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Token realm=\"Stead\""));
         }
     }
     response
 }
 
 pub fn header_text(parts: &Parts, name: header::HeaderName) -> &str {
-    parts
-        .headers
-        .get(name)
-        .and_then(|value| value.to_str().ok())
-        .unwrap_or_default()
+    parts.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
 pub fn database_parameter(parts: &Parts) -> Result<String, Refusal> {
@@ -142,9 +126,7 @@ pub fn decompress(body: Bytes, encoding: &str) -> Result<Bytes, Refusal> {
             return Err(too_large());
         }
         "snappy" => {
-            plain = snap::raw::Decoder::new()
-                .decompress_vec(&body)
-                .map_err(|error| invalid(&error))?
+            plain = snap::raw::Decoder::new().decompress_vec(&body).map_err(|error| invalid(&error))?
         }
         _ => {
             return Err(Refusal(
@@ -183,9 +165,8 @@ impl Server {
         body: listen::Body,
     ) -> (&'static str, Response<Full<Bytes>>) {
         let path = parts.uri.path();
-        if let Some((database, endpoint)) = path
-            .strip_prefix("/prometheus/")
-            .and_then(|rest| rest.split_once("/api/v1/"))
+        if let Some((database, endpoint)) =
+            path.strip_prefix("/prometheus/").and_then(|rest| rest.split_once("/api/v1/"))
         {
             // A data source URL may end in a slash.
             let (database, endpoint) = (database.trim_end_matches('/'), Endpoint::parse(endpoint));
@@ -197,10 +178,9 @@ impl Server {
             (&Method::POST, "/write" | "/api/v2/write") => {
                 ("Write", self.write(peer, parts, body, Format::Lines).await)
             }
-            (&Method::POST, "/api/v1/prom/write") => (
-                "RemoteWrite",
-                self.write(peer, parts, body, Format::RemoteWrite).await,
-            ),
+            (&Method::POST, "/api/v1/prom/write") => {
+                ("RemoteWrite", self.write(peer, parts, body, Format::RemoteWrite).await)
+            }
             (&Method::POST, "/api/v1/prom/read") => match self.remote_read(peer, parts, body).await {
                 Ok(response) => return ("RemoteRead", response),
                 Err(refusal) => ("RemoteRead", Err(refusal)),
@@ -229,10 +209,7 @@ impl Server {
             .await
             .map_err(|error| Refusal(StatusCode::UNAUTHORIZED, error.to_string()))?
             .map_err(|error| match error.is::<LengthLimitError>() {
-                true => Refusal(
-                    StatusCode::PAYLOAD_TOO_LARGE,
-                    format!("the body exceeds {limit} bytes"),
-                ),
+                true => Refusal(StatusCode::PAYLOAD_TOO_LARGE, format!("the body exceeds {limit} bytes")),
                 false => bad_request(error),
             })?;
         Ok(body.to_bytes())
@@ -249,10 +226,7 @@ impl Server {
         let parameter = |name| query_value(parts.uri.query().unwrap_or_default(), name);
         let database = database_parameter(parts)?;
         if header_text(parts, header::CONTENT_TYPE).contains("io.prometheus.write.v2") {
-            return Err(Refusal(
-                StatusCode::UNSUPPORTED_MEDIA_TYPE,
-                "use remote write 1.0".into(),
-            ));
+            return Err(Refusal(StatusCode::UNSUPPORTED_MEDIA_TYPE, "use remote write 1.0".into()));
         }
         let mut session = self.databases.connect(caller.clone(), &database).await?;
         session.authorize(true)?;
@@ -261,11 +235,7 @@ impl Server {
         let (precision, now) = (parameter("precision"), self.host.context().now());
         let encoding = header_text(parts, header::CONTENT_ENCODING).to_ascii_lowercase();
         let decode = move || match format {
-            Format::Lines => Ok(parse_lines(
-                &decompress(body, &encoding)?,
-                precision.as_deref(),
-                now,
-            )?),
+            Format::Lines => Ok(parse_lines(&decompress(body, &encoding)?, precision.as_deref(), now)?),
             Format::RemoteWrite => Ok::<_, Refusal>(remote_write::decode(&decompress(body, "snappy")?)?),
         };
         let batch = blocking(decode).await?;

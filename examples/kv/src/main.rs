@@ -26,9 +26,8 @@ async fn run() -> Result<(), Failure> {
         .enable("kv")
         .listen(listen.parse().map_err(|_| usage())?);
     if let Some(ticket) = args.get(2) {
-        builder = builder.join(ticket.parse().map_err(Failure::usage)?, |code| {
-            println!("approval code: {code}")
-        });
+        builder =
+            builder.join(ticket.parse().map_err(Failure::usage)?, |code| println!("approval code: {code}"));
     }
     let node = builder.start().await?;
     println!("listening on: {}", node.endpoints()["kv"]);

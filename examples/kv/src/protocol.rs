@@ -73,13 +73,8 @@ async fn execute(store: &Store, caller: &mut Caller, request: &[u8]) -> Result<S
         },
         ["SET", key, value] => format!("OK {}", store.set(caller, key, value.as_bytes(), None).await?),
         ["CAS", key, revision, value] => {
-            let revision = revision
-                .parse()
-                .map_err(|_| invalid("the revision is not a number"))?;
-            format!(
-                "OK {}",
-                store.set(caller, key, value.as_bytes(), Some(revision)).await?
-            )
+            let revision = revision.parse().map_err(|_| invalid("the revision is not a number"))?;
+            format!("OK {}", store.set(caller, key, value.as_bytes(), Some(revision)).await?)
         }
         ["DEL", key] => {
             store.delete(caller, key).await?;

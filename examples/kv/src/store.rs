@@ -45,9 +45,7 @@ impl Store {
     pub async fn get(&self, caller: &Caller, key: &str) -> Result<Option<(Position, Vec<u8>)>, Failure> {
         let state = self.host.state();
         let tables = state.read(caller).await?;
-        self.host
-            .context()
-            .authorize(caller, Operation::read("kv:Get", key))?;
+        self.host.context().authorize(caller, Operation::read("kv:Get", key))?;
         let Some(value) = tables.get(&VALUES, key)? else {
             return Ok(None);
         };
@@ -62,9 +60,7 @@ impl Store {
         value: &[u8],
         expected: Option<Position>,
     ) -> Result<Position, Failure> {
-        self.host
-            .context()
-            .authorize(caller, Operation::write("kv:Set", key))?;
+        self.host.context().authorize(caller, Operation::write("kv:Set", key))?;
         check_size("key", key.len(), MAX_KEY_BYTES)?;
         check_size("value", value.len(), self.max_value_bytes)?;
         let mut transaction = self.host.state().transaction(caller);
@@ -77,9 +73,7 @@ impl Store {
     }
 
     pub async fn delete(&self, caller: &Caller, key: &str) -> Result<(), Failure> {
-        self.host
-            .context()
-            .authorize(caller, Operation::write("kv:Delete", key))?;
+        self.host.context().authorize(caller, Operation::write("kv:Delete", key))?;
         check_size("key", key.len(), MAX_KEY_BYTES)?;
         let mut transaction = self.host.state().transaction(caller);
         transaction.append(key, &Delete {})?;
@@ -91,9 +85,6 @@ impl Store {
 pub(crate) fn check_size(name: &str, size: usize, limit: usize) -> Result<(), Failure> {
     match size <= limit {
         true => Ok(()),
-        false => Err(Failure::new(
-            codes::TOO_LARGE,
-            format!("the {name} exceeds {limit} bytes"),
-        )),
+        false => Err(Failure::new(codes::TOO_LARGE, format!("the {name} exceeds {limit} bytes"))),
     }
 }

@@ -54,14 +54,11 @@ fn record(host: &Host, TokenUse(series, number, expires): TokenUse) -> io::Resul
 }
 
 pub fn start(host: &Host) {
-    host.handle(
-        &Arc::new(Mutex::new(host.clone())),
-        |host, request: TokenUse| async move {
-            tokio::task::block_in_place(|| record(&host.lock(), request))
-                .inspect_err(|error| tracing::warn!(%error, "cannot update a use counter"))
-                .map_err(|error| error.to_string())
-        },
-    );
+    host.handle(&Arc::new(Mutex::new(host.clone())), |host, request: TokenUse| async move {
+        tokio::task::block_in_place(|| record(&host.lock(), request))
+            .inspect_err(|error| tracing::warn!(%error, "cannot update a use counter"))
+            .map_err(|error| error.to_string())
+    });
 }
 
 impl Accounts {
@@ -70,10 +67,8 @@ impl Accounts {
     pub async fn is_first_use(&self, series: &str, number: u64, expires: Timestamp) -> Option<bool> {
         let mut members = 0;
         let mut stored = 0;
-        for (_, response) in self
-            .host
-            .request_members(&TokenUse(series.to_owned(), number, expires), TIMEOUT)
-            .await
+        for (_, response) in
+            self.host.request_members(&TokenUse(series.to_owned(), number, expires), TIMEOUT).await
         {
             match response {
                 Ok(false) => return Some(false),

@@ -47,10 +47,7 @@ impl NewCredential {
 
     /// A session of the command line.
     pub fn device_session(method: &str) -> Self {
-        Self {
-            seconds: Some(7 * 86_400),
-            ..Self::session(method)
-        }
+        Self { seconds: Some(7 * 86_400), ..Self::session(method) }
     }
 }
 
@@ -104,13 +101,9 @@ impl Accounts {
                 account.name
             )));
         }
-        let sessions = all
-            .iter()
-            .rev()
-            .filter(|own| own.kind == CredentialKind::Session && new.kind == own.kind);
-        sessions
-            .skip(MAX_SESSIONS - 1)
-            .try_for_each(|oldest| change.remove("", "", oldest))?;
+        let sessions =
+            all.iter().rev().filter(|own| own.kind == CredentialKind::Session && new.kind == own.kind);
+        sessions.skip(MAX_SESSIONS - 1).try_for_each(|oldest| change.remove("", "", oldest))?;
         let (mut id, secret_key) = stead_objects::new_key_pair(&context.rng);
         if new.kind == CredentialKind::Temporary {
             id.replace_range(..2, TEMPORARY_PREFIX);
@@ -141,21 +134,8 @@ impl Accounts {
             CredentialKind::Temporary => ("role.assumed", &new.label),
         };
         change.put(action, &format!("{} ({detail})", account.name), &credential)?;
-        let Credential {
-            id: access_key,
-            tenant,
-            user: id,
-            expires,
-            ..
-        } = credential;
-        Ok(Issued {
-            user: account.name.clone(),
-            id,
-            tenant,
-            access_key,
-            secret_key,
-            expires,
-        })
+        let Credential { id: access_key, tenant, user: id, expires, .. } = credential;
+        Ok(Issued { user: account.name.clone(), id, tenant, access_key, secret_key, expires })
     }
 
     /// Issues a credential for an account that a provider has just authenticated.
@@ -170,15 +150,12 @@ impl Accounts {
 
     /// The latest state of an account that was read earlier.
     pub(crate) fn current(&self, rows: &Directory, account: &Account) -> Result<Account> {
-        rows.of_tenant(&account.tenant, &account.id)?
-            .ok_or_else(|| refused("the account no longer exists"))
+        rows.of_tenant(&account.tenant, &account.id)?.ok_or_else(|| refused("the account no longer exists"))
     }
 
     pub(crate) fn end_sessions(&self, change: &mut Change, account: &Account, except: &str) -> Result<()> {
         let all = self.credentials(&change.rows, account)?;
-        let mut sessions = all
-            .iter()
-            .filter(|own| own.kind == CredentialKind::Session && own.id != except);
+        let mut sessions = all.iter().filter(|own| own.kind == CredentialKind::Session && own.id != except);
         sessions.try_for_each(|session| change.remove("", "", session))
     }
 
@@ -238,10 +215,9 @@ impl Accounts {
                 let before = change.rows.account_named(&tenant, name)?;
                 let mut account = match (before.clone(), &key) {
                     (Some(account), _) => account,
-                    (None, Some(key)) => Account {
-                        keys_only: true,
-                        ..self.new_account(change, &tenant, name, key)?
-                    },
+                    (None, Some(key)) => {
+                        Account { keys_only: true, ..self.new_account(change, &tenant, name, key)? }
+                    }
                     (None, None) => return Err(conflict(format!("user {name} was just deleted"))),
                 };
                 let row = change
@@ -293,10 +269,7 @@ impl Accounts {
                     _ => change.put(
                         "key.revoked",
                         &format!("{user} ({access_key})"),
-                        &Credential {
-                            revoked: Some(self.context().now()),
-                            ..credential
-                        },
+                        &Credential { revoked: Some(self.context().now()), ..credential },
                     ),
                 }
             })
@@ -319,9 +292,8 @@ impl Accounts {
 
     /// The account behind a session that has not been signed out. The session itself may have expired.
     pub fn session_account(&self, rows: &Directory, session: &str) -> Result<Option<(Account, Credential)>> {
-        let Some(session) = rows
-            .get::<Credential>(session)?
-            .filter(|found| found.kind == CredentialKind::Session)
+        let Some(session) =
+            rows.get::<Credential>(session)?.filter(|found| found.kind == CredentialKind::Session)
         else {
             return Ok(None);
         };
@@ -334,12 +306,7 @@ impl Accounts {
 
 fn check_scope(scope: &Scope) -> Result<()> {
     match scope.buckets.len() <= 100 {
-        true => scope
-            .buckets
-            .iter()
-            .try_for_each(|bucket| check_text("a bucket name", bucket)),
-        false => Err(stead_module::api::ApiError::invalid(
-            "a key can be limited to at most 100 buckets",
-        )),
+        true => scope.buckets.iter().try_for_each(|bucket| check_text("a bucket name", bucket)),
+        false => Err(stead_module::api::ApiError::invalid("a key can be limited to at most 100 buckets")),
     }
 }

@@ -42,11 +42,7 @@ impl Accounts {
         let mac = self.context().secrets.sign(PURPOSE, letters.as_bytes());
         letters
             .chars()
-            .chain(
-                mac[..2]
-                    .iter()
-                    .map(|byte| char::from(ALPHABET[usize::from(*byte) % ALPHABET.len()])),
-            )
+            .chain(mac[..2].iter().map(|byte| char::from(ALPHABET[usize::from(*byte) % ALPHABET.len()])))
             .collect()
     }
 
@@ -70,19 +66,13 @@ impl Accounts {
             .change(caller, |change| {
                 let account = self.recently_signed_in(&change.rows, caller)?;
                 let id = self.ticket_id(PURPOSE, &code);
-                if code
-                    .get(..RANDOM_LETTERS)
-                    .is_none_or(|letters| self.with_check_letters(letters) != code)
+                if code.get(..RANDOM_LETTERS).is_none_or(|letters| self.with_check_letters(letters) != code)
                     || change.rows.get::<Ticket>(&id)?.is_some()
                 {
                     return Err(ApiError::invalid("the code is mistyped or already approved")
                         .next("compare it with the one that `stead login` shows"));
                 }
-                change.put(
-                    "device.approved",
-                    &account.name,
-                    &self.ticket(id, &account, LIFETIME_SECONDS),
-                )
+                change.put("device.approved", &account.name, &self.ticket(id, &account, LIFETIME_SECONDS))
             })
             .await
     }
@@ -94,12 +84,9 @@ impl Accounts {
             .ok_or_else(|| refused("the code has expired").next("run `stead login` again"))?;
         let approval = |rows: &crate::Directory| {
             let pending = || ApiError::new(StatusCode::CONFLICT, PENDING, "the code has not been approved");
-            let ticket = rows
-                .get::<Ticket>(&self.ticket_id(PURPOSE, &code))?
-                .ok_or_else(pending)?;
+            let ticket = rows.get::<Ticket>(&self.ticket_id(PURPOSE, &code))?.ok_or_else(pending)?;
             Ok::<_, ApiError>((
-                rows.of_tenant::<Account>(&ticket.tenant, &ticket.user)?
-                    .ok_or_else(pending)?,
+                rows.of_tenant::<Account>(&ticket.tenant, &ticket.user)?.ok_or_else(pending)?,
                 ticket,
             ))
         };
@@ -108,12 +95,7 @@ impl Accounts {
             .change(&actor(&name, via), |change| {
                 let (account, ticket) = approval(&change.rows)?;
                 change.remove("", "", &ticket)?;
-                self.issue(
-                    change,
-                    &account,
-                    &NewCredential::device_session("command line"),
-                    false,
-                )
+                self.issue(change, &account, &NewCredential::device_session("command line"), false)
             })
             .await
     }

@@ -22,12 +22,7 @@ pub const PROVIDER: Code = Code(806);
 pub const PENDING: Code = Code(807);
 
 const fn page(code: Code, title: &'static str, meaning: &'static str, next: &'static str) -> Page {
-    Page {
-        code,
-        title,
-        meaning,
-        next,
-    }
+    Page { code, title, meaning, next }
 }
 
 pub(crate) const PAGES: [Page; 8] = [
@@ -94,11 +89,7 @@ pub fn disabled(name: &str) -> ApiError {
 /// A missing item.
 pub fn not_found(kind: &str, name: &str) -> ApiError {
     let name: String = name.chars().take(128).collect();
-    ApiError::new(
-        StatusCode::NOT_FOUND,
-        NOT_FOUND,
-        format!("{kind} {name:?} does not exist"),
-    )
+    ApiError::new(StatusCode::NOT_FOUND, NOT_FOUND, format!("{kind} {name:?} does not exist"))
 }
 
 /// A change that the current state does not allow.
@@ -113,12 +104,7 @@ pub fn exists(kind: &str, name: &str) -> ApiError {
 
 /// An action that the caller may not perform.
 pub fn denied(caller: &Caller, what: &str, on: &str) -> ApiError {
-    ObjectError::Denied {
-        who: caller.identity.principal.0.clone(),
-        what: what.into(),
-        on: on.into(),
-    }
-    .into()
+    ObjectError::Denied { who: caller.identity.principal.0.clone(), what: what.into(), on: on.into() }.into()
 }
 
 /// Whether an error has this code.

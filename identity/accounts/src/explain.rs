@@ -44,13 +44,8 @@ const TENANT_SERVICES: [&str; 10] = [
 ];
 
 /// The actions that a key without roles gets from its scope.
-const SCOPED_ACTIONS: [&str; 5] = [
-    "functions:Invoke",
-    "images:Read",
-    "images:Write",
-    "streams:Read",
-    "streams:Write",
-];
+const SCOPED_ACTIONS: [&str; 5] =
+    ["functions:Invoke", "images:Read", "images:Write", "streams:Read", "streams:Write"];
 
 /// A decision and its reason.
 #[derive(Serialize, Deserialize, schemars::JsonSchema)]
@@ -74,9 +69,7 @@ impl ModuleGrant {
     pub fn new(
         decide: impl Fn(&Arc<Identity>, &str, &str) -> Option<String> + Send + Sync + 'static,
     ) -> Self {
-        Self {
-            decide: Box::new(decide),
-        }
+        Self { decide: Box::new(decide) }
     }
 }
 
@@ -88,12 +81,8 @@ impl Accounts {
             .declared::<PolicyActions>()
             .flat_map(|(_, actions)| actions.0)
             .map(|action| (*action).to_owned());
-        let of_routes = registry
-            .declared::<Endpoint>()
-            .filter_map(|(_, route)| route.action());
-        BTreeSet::from_iter(declared.chain(of_routes))
-            .into_iter()
-            .collect()
+        let of_routes = registry.declared::<Endpoint>().filter_map(|(_, route)| route.action());
+        BTreeSet::from_iter(declared.chain(of_routes)).into_iter().collect()
     }
 
     pub(crate) fn unknown_action(&self, action: &str) -> ApiError {
@@ -106,9 +95,7 @@ impl Accounts {
     /// Refuses a policy whose resources name an unknown service, because a Deny would then have no effect.
     pub(crate) fn check_services(policy: &str, actions: &[String]) -> Result<()> {
         fn list(value: &Value) -> &[Value] {
-            value
-                .as_array()
-                .map_or(std::slice::from_ref(value), Vec::as_slice)
+            value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
         }
         let policy = policy.parse::<Value>().unwrap_or_default();
         let known = BTreeSet::from_iter(actions.iter().filter_map(|action| action.split(':').next()));
@@ -119,10 +106,7 @@ impl Accounts {
             .filter_map(|resource| resource.as_str()?.strip_prefix("arn:stead:")?.split(':').next())
             .find(|service| !service.contains(['*', '?', '$']) && !known.contains(service));
         unknown.map_or(Ok(()), |service| {
-            let advice = format!(
-                "use arn:aws:s3:::BUCKET, or one of: {}",
-                Vec::from_iter(known).join(", ")
-            );
+            let advice = format!("use arn:aws:s3:::BUCKET, or one of: {}", Vec::from_iter(known).join(", "));
             Err(ApiError::invalid(format!("unknown service {service:?} in a resource")).next(advice))
         })
     }
@@ -138,73 +122,48 @@ impl Accounts {
     ) -> Result<Decision> {
         let tenant = self.manage(caller, tenant)?;
         let (host, rows) = (self.host.for_tenant(&tenant).await?, self.rows()?);
-        let account = rows
-            .account_named(&tenant, user)?
-            .filter(|account| !account.keys_only);
+        let account = rows.account_named(&tenant, user)?.filter(|account| !account.keys_only);
         let who = match &account {
             Some(account) if account.disabled => {
-                return Ok(Decision {
-                    allowed: false,
-                    reason: "the account is disabled".into(),
-                });
+                return Ok(Decision { allowed: false, reason: "the account is disabled".into() });
             }
             Some(account) => Arc::new(self.context().credentials().of_account(&rows, account, None)?),
             None => self.key_of(&rows, &tenant, user)?,
         };
-        let name = resource
-            .rsplit(":::")
-            .next()
-            .unwrap_or_default()
-            .trim_start_matches("s3://");
+        let name = resource.rsplit(":::").next().unwrap_or_default().trim_start_matches("s3://");
         let (allowed, reason, role) = match Action::ALL
             .iter()
             .find(|known| known.name().eq_ignore_ascii_case(action))
         {
             Some(action) => {
-                let (bucket, key) = name
-                    .split_once('/')
-                    .map_or((name, None), |(bucket, key)| (bucket, Some(key)));
+                let (bucket, key) =
+                    name.split_once('/').map_or((name, None), |(bucket, key)| (bucket, Some(key)));
                 if key.is_none() && action.resource_type() == ResourceType::Object {
                     return Err(ApiError::invalid(format!("{} applies to objects", action.name()))
                         .next("give the resource as BUCKET/KEY"));
                 }
 
-                host.context().access().explain(&AccessRequest {
-                    key,
-                    ..AccessRequest::bucket(&who, *action, bucket)
-                })?
+                host.context()
+                    .access()
+                    .explain(&AccessRequest { key, ..AccessRequest::bucket(&who, *action, bucket) })?
             }
             None => {
-                let known = self
-                    .known_actions()
-                    .into_iter()
-                    .find(|known| known.eq_ignore_ascii_case(action));
+                let known = self.known_actions().into_iter().find(|known| known.eq_ignore_ascii_case(action));
                 let action = known.ok_or_else(|| self.unknown_action(action))?;
-                let (by_role, grants) = (
-                    explain_module(&host, &who, &action, name),
-                    host.registry().services::<ModuleGrant>(),
-                );
-                match grants
-                    .iter()
-                    .find_map(|grant| (grant.decide)(&who, &action, name))
-                {
+                let (by_role, grants) =
+                    (explain_module(&host, &who, &action, name), host.registry().services::<ModuleGrant>());
+                match grants.iter().find_map(|grant| (grant.decide)(&who, &action, name)) {
                     Some(reason) if !by_role.0 => (true, reason, None),
                     _ => by_role,
                 }
             }
         };
-        let grants = account
-            .map(|account| rows.grants(&account))
-            .transpose()?
-            .unwrap_or_default();
+        let grants = account.map(|account| rows.grants(&account)).transpose()?.unwrap_or_default();
         let source = grants
             .into_iter()
             .find(|(name, _)| Some(&**name) == role)
             .map(|(_, source)| format!(" (granted {source})"));
-        Ok(Decision {
-            allowed,
-            reason: reason + &source.unwrap_or_default(),
-        })
+        Ok(Decision { allowed, reason: reason + &source.unwrap_or_default() })
     }
 
     /// The access key of this id, or the only one of a user who has no account.
@@ -219,27 +178,17 @@ impl Accounts {
             .map(|key| key.access_key)
             .collect();
         if let Some(holder) = rows.account_named(tenant, user)? {
-            ids.extend(
-                self.credentials(rows, &holder)?
-                    .into_iter()
-                    .map(|Credential { id, .. }| id),
-            );
+            ids.extend(self.credentials(rows, &holder)?.into_iter().map(|Credential { id, .. }| id));
         }
         let credentials = self.context().credentials().limited_to(tenant.clone());
-        let mut keys: Vec<_> = ids
-            .iter()
-            .map(String::as_str)
-            .chain([user])
-            .filter_map(|id| credentials.find(id).ok())
-            .collect();
+        let mut keys: Vec<_> =
+            ids.iter().map(String::as_str).chain([user]).filter_map(|id| credentials.find(id).ok()).collect();
         keys.dedup_by(|a, b| a.scope == b.scope);
         match &keys[..] {
             [key] => Ok(key.clone()),
             [] => Err(not_found("user or access key", user)),
-            _ => Err(
-                ApiError::invalid(format!("the keys of {user} have different scopes"))
-                    .next("give an id from `stead key list` instead"),
-            ),
+            _ => Err(ApiError::invalid(format!("the keys of {user} have different scopes"))
+                .next("give an id from `stead key list` instead")),
         }
     }
 }
@@ -250,15 +199,8 @@ fn explain_module<'a>(
     action: &str,
     name: &str,
 ) -> (bool, String, Option<&'a str>) {
-    let (service, reads) = (
-        action.split(':').next().unwrap_or_default(),
-        action.ends_with(":Read"),
-    );
-    let operation = if reads {
-        Operation::read(action, name)
-    } else {
-        Operation::write(action, name)
-    };
+    let (service, reads) = (action.split(':').next().unwrap_or_default(), action.ends_with(":Read"));
+    let operation = if reads { Operation::read(action, name) } else { Operation::write(action, name) };
     let (allowed, reason) = match has_roles(who).then(|| role_decision(who, action, name)) {
         _ if !who.is_in_main_tenant() && !TENANT_SERVICES.contains(&service) => {
             (false, "only the main tenant has this service")

@@ -43,21 +43,14 @@ pub trait PasswordProvider: Send + Sync {
 impl Accounts {
     /// Returns the person's account with their current roles. A person without a role is refused.
     pub async fn link(&self, person: &Person, via: &Via) -> Result<Account> {
-        let Person {
-            provider,
-            tenant,
-            roles,
-            ..
-        } = person;
+        let Person { provider, tenant, roles, .. } = person;
         let subject = self.external_subject(person);
         let link = format!("link/{tenant}/{subject}");
         let no_role = || {
             let [name, groups] = [&person.name, &person.groups.join("; ")]
                 .map(|text| String::from_iter(text.chars().take(300)));
-            refused(format!(
-                "no group of {name} at {provider} is mapped to a role; received [{groups}]"
-            ))
-            .next("ask an administrator to check `stead sso list`")
+            refused(format!("no group of {name} at {provider} is mapped to a role; received [{groups}]"))
+                .next("ask an administrator to check `stead sso list`")
         };
         let is_new = self.rows()?.find::<Account>(&link)?.is_none();
         let key = match (is_new, roles.is_empty()) {
@@ -97,11 +90,7 @@ impl Accounts {
     /// The value of [`External::subject`] in a person's account.
     pub fn external_subject(&self, person: &Person) -> String {
         let identity = [&person.issuer, "\0", &person.subject].concat();
-        hex::encode(
-            self.context()
-                .secrets
-                .sign("external subject", identity.as_bytes()),
-        )
+        hex::encode(self.context().secrets.sign("external subject", identity.as_bytes()))
     }
 
     /// Updates an external account without a sign-in. `person` is `None` if the user has no access.
@@ -137,12 +126,7 @@ impl Accounts {
         before: Option<&Account>,
         account: &mut Account,
     ) -> Result<()> {
-        let roles = Vec::from_iter(
-            account
-                .external
-                .iter()
-                .flat_map(|external| external.roles.clone()),
-        );
+        let roles = Vec::from_iter(account.external.iter().flat_map(|external| external.roles.clone()));
         let action = match (before, self.set_suspended(change, account, roles.is_empty())?) {
             (None, _) => "user.created",
             (Some(before), _) if before == account => return Ok(()),
@@ -150,11 +134,7 @@ impl Accounts {
             (_, true) if account.disabled => "user.suspended",
             (_, true) => "user.resumed",
         };
-        change.put(
-            action,
-            &format!("{} with roles [{}]", account.name, roles.join(", ")),
-            account,
-        )
+        change.put(action, &format!("{} with roles [{}]", account.name, roles.join(", ")), account)
     }
 
     fn copy_profile(&self, change: &mut Change, account: &Account, person: &Person) -> Result<()> {
@@ -183,15 +163,10 @@ impl Accounts {
                     .external
                     .as_mut()
                     .filter(|external| external.provider == provider && !external.roles.is_subset(roles));
-                external
-                    .map(|external| external.roles.retain(|role| roles.contains(role)))
-                    .is_some()
+                external.map(|external| external.roles.retain(|role| roles.contains(role))).is_some()
             });
             keep_administrator(&change.rows, tenant, &changed, None)?;
-            changed
-                .iter()
-                .take(BATCH)
-                .try_for_each(|account| change.put("", "", account))?;
+            changed.iter().take(BATCH).try_for_each(|account| change.put("", "", account))?;
             Ok(changed.len() <= BATCH)
         };
         while !self.store.change(caller, &mut step).await? {}
@@ -200,10 +175,8 @@ impl Accounts {
 
     /// A name that no user or key has ever had, because policies and buckets may still refer to those.
     fn free_name(&self, rows: &crate::Directory, person: &Person) -> Result<String> {
-        let (accounts, keys) = (
-            rows.list::<Account>(&format!("{}/", person.tenant))?,
-            self.context().access().users()?,
-        );
+        let (accounts, keys) =
+            (rows.list::<Account>(&format!("{}/", person.tenant))?, self.context().access().users()?);
         let name = person
             .name
             .to_lowercase()
@@ -213,12 +186,8 @@ impl Accounts {
             let has_keys = person.tenant == Tenant::main() && keys.id_of(name).is_some();
             check_user_name(name).is_ok() && !has_keys && accounts.iter().all(|account| account.name != *name)
         };
-        let candidates = [
-            name.clone(),
-            format!("{name}@{}", person.provider),
-            fallback(&name),
-            fallback("user"),
-        ];
+        let candidates =
+            [name.clone(), format!("{name}@{}", person.provider), fallback(&name), fallback("user")];
         candidates
             .into_iter()
             .find(is_free)

@@ -16,9 +16,8 @@ const MAX_PASSKEYS: usize = 20;
 impl Accounts {
     /// The account of a caller that has signed in. An access key cannot manage its account.
     pub fn signed_in(&self, rows: &Directory, caller: &Caller) -> Result<(Account, crate::Credential)> {
-        let session = self
-            .session_account(rows, &caller.identity.access_key)?
-            .filter(|_| caller.identity.is_session());
+        let session =
+            self.session_account(rows, &caller.identity.access_key)?.filter(|_| caller.identity.is_session());
         session.ok_or_else(|| {
             denied(caller, "use an account", "without signing in to it")
                 .next("sign in to the console as a user, or run `stead login`")
@@ -53,8 +52,7 @@ impl Accounts {
                 if profile.password != before {
                     self.end_sessions(change, &account, &caller.identity.access_key)?;
                 }
-                self.put_profile(change, action, &account, &profile)
-                    .map(|()| output)
+                self.put_profile(change, action, &account, &profile).map(|()| output)
             })
             .await
     }
@@ -72,22 +70,16 @@ impl Accounts {
 
     /// Returns a new secret in base32, and the token that [`Self::confirm_totp`] needs. Nothing is stored yet.
     pub fn begin_totp(&self, caller: &Caller) -> Result<(String, String)> {
-        let (account, secret) = (
-            self.recently_signed_in(&self.rows()?, caller)?,
-            self.context().rng.bytes::<20>(),
-        );
-        Ok((
-            BASE32_NOPAD.encode(&secret),
-            self.seal_token(ENROLMENT, &(account.id, secret), RECENT_SECONDS),
-        ))
+        let (account, secret) =
+            (self.recently_signed_in(&self.rows()?, caller)?, self.context().rng.bytes::<20>());
+        Ok((BASE32_NOPAD.encode(&secret), self.seal_token(ENROLMENT, &(account.id, secret), RECENT_SECONDS)))
     }
 
     /// Enrols the app that produced `code`, and returns new recovery codes.
     pub async fn confirm_totp(&self, caller: &Caller, token: &str, code: &str) -> Result<Vec<String>> {
         self.change_profile(caller, "totp.enabled", |account, profile| {
-            let enrolment = self
-                .open_token::<(String, [u8; 20])>(ENROLMENT, token)
-                .filter(|(id, _)| *id == account.id);
+            let enrolment =
+                self.open_token::<(String, [u8; 20])>(ENROLMENT, token).filter(|(id, _)| *id == account.id);
             let mut totp = Totp {
                 secret: enrolment
                     .ok_or_else(|| ApiError::invalid("the enrolment has expired").next("start again"))?
@@ -113,28 +105,18 @@ impl Accounts {
 
     /// Replaces the recovery codes.
     pub async fn renew_recovery_codes(&self, caller: &Caller) -> Result<Vec<String>> {
-        self.change_profile(caller, "recovery-codes.renewed", |_, profile| {
-            match profile.has_totp() {
-                true => Ok(self.new_recovery_codes(profile)),
-                false => Err(
-                    conflict("recovery codes replace an authenticator app, and none is enrolled")
-                        .next("enrol one first"),
-                ),
-            }
+        self.change_profile(caller, "recovery-codes.renewed", |_, profile| match profile.has_totp() {
+            true => Ok(self.new_recovery_codes(profile)),
+            false => Err(conflict("recovery codes replace an authenticator app, and none is enrolled")
+                .next("enrol one first")),
         })
         .await
     }
 
     fn new_recovery_codes(&self, profile: &mut Profile) -> Vec<String> {
-        let random = || {
-            BASE32_NOPAD
-                .encode(&self.context().rng.bytes::<10>())
-                .to_lowercase()
-        };
-        let codes: Vec<_> = (0..10)
-            .map(|_| random())
-            .map(|code| format!("{}-{}", &code[..8], &code[8..]))
-            .collect();
+        let random = || BASE32_NOPAD.encode(&self.context().rng.bytes::<10>()).to_lowercase();
+        let codes: Vec<_> =
+            (0..10).map(|_| random()).map(|code| format!("{}-{}", &code[..8], &code[8..])).collect();
         profile.recovery_codes = codes.iter().map(|code| recovery_hash(code)).collect();
         codes
     }
@@ -155,9 +137,7 @@ impl Accounts {
             }
             profile.passkeys.retain(|passkey| passkey.id != response.id);
             if profile.passkeys.len() >= MAX_PASSKEYS {
-                return Err(conflict(format!(
-                    "the limit of {MAX_PASSKEYS} passkeys is reached"
-                )));
+                return Err(conflict(format!("the limit of {MAX_PASSKEYS} passkeys is reached")));
             }
             profile
                 .passkeys
@@ -171,9 +151,7 @@ impl Accounts {
     pub async fn remove_passkey(&self, caller: &Caller, id: &str) -> Result<()> {
         self.change_profile(caller, "passkey.removed", |_, profile| {
             let index = profile.passkeys.iter().position(|passkey| passkey.id == id);
-            profile
-                .passkeys
-                .remove(index.ok_or_else(|| not_found("passkey", id))?);
+            profile.passkeys.remove(index.ok_or_else(|| not_found("passkey", id))?);
             Ok(())
         })
         .await

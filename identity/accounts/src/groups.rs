@@ -14,8 +14,7 @@ pub const BATCH: usize = 100;
 
 impl Accounts {
     pub(crate) fn group(&self, rows: &Directory, tenant: &Tenant, name: &str) -> Result<Group> {
-        rows.of_tenant(tenant, name)?
-            .ok_or_else(|| not_found("group", name).next("see `stead group list`"))
+        rows.of_tenant(tenant, name)?.ok_or_else(|| not_found("group", name).next("see `stead group list`"))
     }
 
     /// Fails unless a role exists.
@@ -45,26 +44,16 @@ impl Accounts {
                             number: 0,
                             roles: Default::default(),
                         };
-                        Group {
-                            number: FIRST_NUMBER + change.depend_on(&group)?,
-                            ..group
-                        }
+                        Group { number: FIRST_NUMBER + change.depend_on(&group)?, ..group }
                     }
                     found => found?,
                 };
-                add.iter()
-                    .try_for_each(|role| require_role(&change.rows, &tenant, role))?;
+                add.iter().try_for_each(|role| require_role(&change.rows, &tenant, role))?;
                 edit(&mut group.roles, "role", add, remove)?;
                 keep_administrator(&change.rows, &tenant, &[], Some(&group))?;
-                let target = format!(
-                    "{name} with roles [{}]",
-                    Vec::from_iter(group.roles.clone()).join(", ")
-                );
-                change.put(
-                    if is_new { "group.created" } else { "group.changed" },
-                    &target,
-                    &group,
-                )
+                let target =
+                    format!("{name} with roles [{}]", Vec::from_iter(group.roles.clone()).join(", "));
+                change.put(if is_new { "group.created" } else { "group.changed" }, &target, &group)
             })
             .await
     }
@@ -73,17 +62,11 @@ impl Accounts {
     pub async fn delete_group(&self, caller: &Caller, tenant: Option<&Tenant>, name: &str) -> Result<()> {
         let tenant = self.manage(caller, tenant)?;
         let mut step = |change: &mut crate::store::Change| {
-            let group = Group {
-                roles: Default::default(),
-                ..self.group(&change.rows, &tenant, name)?
-            };
+            let group = Group { roles: Default::default(), ..self.group(&change.rows, &tenant, name)? };
             keep_administrator(&change.rows, &tenant, &[], Some(&group))?;
             let mut members = change.rows.accounts(&tenant)?;
             members.retain_mut(|account| account.groups.remove(name));
-            members
-                .iter()
-                .take(BATCH)
-                .try_for_each(|account| change.put("", "", account))?;
+            members.iter().take(BATCH).try_for_each(|account| change.put("", "", account))?;
             match members.len() <= BATCH {
                 true => change.remove("group.deleted", name, &group).map(|()| true),
                 false => change.put("", "", &group).map(|()| false),
@@ -119,11 +102,7 @@ impl Accounts {
     ) -> Result<()> {
         let tenant = self.manage(caller, tenant)?;
         let parsed = self.check_role(name, policy)?;
-        let role = Role {
-            tenant: tenant.clone(),
-            name: name.to_owned(),
-            policy: parsed.text().to_owned(),
-        };
+        let role = Role { tenant: tenant.clone(), name: name.to_owned(), policy: parsed.text().to_owned() };
         self.store
             .change(caller, |change| {
                 match (change.rows.of_tenant::<Role>(&tenant, name)?, is_new) {
@@ -148,10 +127,8 @@ impl Accounts {
         require_custom(name)?;
         self.store
             .change(caller, |change| {
-                let role = change
-                    .rows
-                    .of_tenant::<Role>(&tenant, name)?
-                    .ok_or_else(|| not_found("role", name))?;
+                let role =
+                    change.rows.of_tenant::<Role>(&tenant, name)?.ok_or_else(|| not_found("role", name))?;
                 if let Some((kind, holder)) = holder(&change.rows, &tenant, name)? {
                     return Err(conflict(format!("{kind} {holder} has the role {name}"))
                         .next(format!("run `stead {kind} set {holder} --remove-role {name}`")));
@@ -169,9 +146,7 @@ fn holder(rows: &Directory, tenant: &Tenant, role: &str) -> Result<Option<(&'sta
     let mut all = groups
         .map(|group| ("group", group.name, group.roles))
         .chain(users.map(|account| ("user", account.name, account.roles)));
-    Ok(all
-        .find(|(.., roles)| roles.contains(role))
-        .map(|(kind, name, _)| (kind, name)))
+    Ok(all.find(|(.., roles)| roles.contains(role)).map(|(kind, name, _)| (kind, name)))
 }
 
 fn require_custom(name: &str) -> Result<()> {

@@ -25,30 +25,15 @@ impl Accounts {
     }
 
     async fn create_home(&self, context: &WriteContext, folder: Folder) -> Result<()> {
-        let (objects, caller) = (
-            Objects::new(context.clone()),
-            crate::actor("node", &Via::default()),
-        );
+        let (objects, caller) = (Objects::new(context.clone()), crate::actor("node", &Via::default()));
         if context.access().bucket(HOME_BUCKET)?.is_none()
-            && let Err(error) = objects
-                .create_bucket(HOME_BUCKET, Default::default(), caller.clone())
-                .await
+            && let Err(error) = objects.create_bucket(HOME_BUCKET, Default::default(), caller.clone()).await
             && context.access().bucket(HOME_BUCKET)?.is_none()
         {
             return Err(error.into());
         }
-        let first_key = ListQuery {
-            prefix: folder.prefix.clone(),
-            max: 1,
-            ..ListQuery::default()
-        };
-        if context
-            .views
-            .names()?
-            .list(HOME_BUCKET, &first_key)?
-            .objects
-            .is_empty()
-        {
+        let first_key = ListQuery { prefix: folder.prefix.clone(), max: 1, ..ListQuery::default() };
+        if context.views.names()?.list(HOME_BUCKET, &first_key)?.objects.is_empty() {
             let request = PutRequest {
                 bucket: folder.bucket,
                 key: folder.prefix,
@@ -61,10 +46,7 @@ impl Accounts {
                 expect: Some(Expect::Absent),
                 caller,
             };
-            match objects
-                .put(request, futures::stream::empty(), Verify::default())
-                .await
-            {
+            match objects.put(request, futures::stream::empty(), Verify::default()).await {
                 Ok(_) | Err(ObjectError::Precondition(_)) => {}
                 Err(error) => return Err(error.into()),
             }
@@ -85,9 +67,7 @@ impl Accounts {
             return Ok(());
         }
         let name = users.name_of(owner).unwrap_or(owner);
-        Err(conflict(format!(
-            "bucket {HOME_BUCKET} belongs to {name}, who can therefore read all homes"
-        ))
-        .next("move that user's data to another bucket, and delete the bucket"))
+        Err(conflict(format!("bucket {HOME_BUCKET} belongs to {name}, who can therefore read all homes"))
+            .next("move that user's data to another bucket, and delete the bucket"))
     }
 }

@@ -29,17 +29,13 @@ impl Accounts {
                 Self::require_local(&account)?;
                 self.end_invitations(change, &account)?;
                 let ticket = self.ticket(self.ticket_id(PURPOSE, &token), &account, LIFETIME_SECONDS);
-                change
-                    .put("user.invited", name, &ticket)
-                    .map(|()| (token.clone(), ticket.expires))
+                change.put("user.invited", name, &ticket).map(|()| (token.clone(), ticket.expires))
             })
             .await
     }
 
     pub(crate) fn end_invitations(&self, change: &mut crate::store::Change, account: &Account) -> Result<()> {
-        tickets(&change.rows, account)?
-            .iter()
-            .try_for_each(|ticket| change.remove("", "", ticket))
+        tickets(&change.rows, account)?.iter().try_for_each(|ticket| change.remove("", "", ticket))
     }
 
     /// Whether an account has an invitation that has not been used or expired.
@@ -78,29 +74,20 @@ impl Accounts {
 
     /// Sets the password, and ends the user's sessions. A second factor stays in place.
     pub async fn accept_invitation(&self, token: &str, password: &str, via: &Via) -> Result<Account> {
-        self.throttled(
-            &Attempt {
-                via,
-                subject: PURPOSE,
-                is_password: false,
-            },
-            None,
-            async {
-                let name = self.invited(&self.rows()?, token)?.name;
-                let hash = self.hash_password(password).await?;
-                self.store
-                    .change(&actor(&name, via), |change| {
-                        let account = self.invited(&change.rows, token)?;
-                        let mut profile = self.profile(&change.rows, &account)?;
-                        profile.password = Some(hash.clone());
-                        self.end_invitations(change, &account)?;
-                        self.end_sessions(change, &account, "")?;
-                        self.put_profile(change, "invitation.accepted", &account, &profile)
-                            .map(|()| account)
-                    })
-                    .await
-            },
-        )
+        self.throttled(&Attempt { via, subject: PURPOSE, is_password: false }, None, async {
+            let name = self.invited(&self.rows()?, token)?.name;
+            let hash = self.hash_password(password).await?;
+            self.store
+                .change(&actor(&name, via), |change| {
+                    let account = self.invited(&change.rows, token)?;
+                    let mut profile = self.profile(&change.rows, &account)?;
+                    profile.password = Some(hash.clone());
+                    self.end_invitations(change, &account)?;
+                    self.end_sessions(change, &account, "")?;
+                    self.put_profile(change, "invitation.accepted", &account, &profile).map(|()| account)
+                })
+                .await
+        })
         .await
     }
 }

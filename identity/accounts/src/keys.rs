@@ -29,25 +29,17 @@ stead_module::requests! {
 }
 
 pub fn start(accounts: &Arc<Accounts>) {
-    accounts
-        .host
-        .handle(accounts, |this, KeyringStore(text)| async move {
-            this.update_keyring(&Vec::from_iter(Keyring::parse(&text)), &[])
-                .map_err(|error| error.body.detail)
-        });
-    accounts
-        .host
-        .handle(accounts, |this, KeyringSend(to, ids)| async move {
-            let keys: Vec<_> = ids
-                .iter()
-                .filter_map(|id| this.context().keyring().key(id))
-                .collect();
-            let nodes = this.host.cluster().nodes().await;
-            if !keys.is_empty() && nodes.iter().any(|node| node.node == to && !node.witness) {
-                this.send_keys(&to, &keys).await;
-            }
-            Ok(())
-        });
+    accounts.host.handle(accounts, |this, KeyringStore(text)| async move {
+        this.update_keyring(&Vec::from_iter(Keyring::parse(&text)), &[]).map_err(|error| error.body.detail)
+    });
+    accounts.host.handle(accounts, |this, KeyringSend(to, ids)| async move {
+        let keys: Vec<_> = ids.iter().filter_map(|id| this.context().keyring().key(id)).collect();
+        let nodes = this.host.cluster().nodes().await;
+        if !keys.is_empty() && nodes.iter().any(|node| node.node == to && !node.witness) {
+            this.send_keys(&to, &keys).await;
+        }
+        Ok(())
+    });
     let this = accounts.clone();
     accounts.host.spawn("keyring", async move {
         let (context, system) = (this.context(), Tenant::system());
@@ -57,11 +49,7 @@ pub fn start(accounts: &Arc<Accounts>) {
             if let Err(error) = &result {
                 tracing::debug!(%error, "cannot update the keyring");
             }
-            let timeout = if matches!(result, Ok(true)) {
-                VERIFY_INTERVAL
-            } else {
-                RETRY
-            };
+            let timeout = if matches!(result, Ok(true)) { VERIFY_INTERVAL } else { RETRY };
             _ = tokio::time::timeout(timeout, context.tail.wait_past(&system, position)).await;
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
@@ -81,14 +69,12 @@ impl Accounts {
         self.update_keyring(&keys, &[])?;
         let (own, mut holders) = (&self.context().node, self.host.cluster().nodes().await);
         holders.retain(|node| !node.witness && !node.out);
-        let peers = holders
-            .iter()
-            .filter(|node| node.node != *own && node.up != Some(false) && !node.asleep);
+        let peers = holders.iter().filter(|node| node.node != *own && node.up != Some(false) && !node.asleep);
         let results = join_all(peers.map(|node| self.send_keys(&node.node, &keys))).await;
         let stored = 1 + results.iter().filter(|stored| **stored).count();
         if stored < 2 && holders.len() >= min_holders {
             return Err(
-                ObjectError::Behind("no other member could store the new encryption key".into()).into(),
+                ObjectError::Behind("no other member could store the new encryption key".into()).into()
             );
         }
         Ok(keys.iter().map(Keyring::id).collect())

@@ -144,25 +144,15 @@ impl Accounts {
         }
         match Permission::ManageUsers.allows(who) {
             true => self.manage(caller, tenant),
-            false => Err(denied(
-                caller,
-                "perform",
-                format!("{action} {resource}").trim_end(),
-            )),
+            false => Err(denied(caller, "perform", format!("{action} {resource}").trim_end())),
         }
     }
 
     /// Fails unless the tenant exists.
     pub fn require_tenant(&self, tenant: &Tenant) -> Result<()> {
         let exists = *tenant == Tenant::main()
-            || self
-                .context()
-                .credentials()
-                .tenant(tenant)?
-                .is_some_and(|row| !row.deleted);
-        exists
-            .then_some(())
-            .ok_or_else(|| not_found("tenant", tenant.as_str()))
+            || self.context().credentials().tenant(tenant)?.is_some_and(|row| !row.deleted);
+        exists.then_some(()).ok_or_else(|| not_found("tenant", tenant.as_str()))
     }
 
     fn tenant_of(&self, caller: &Caller) -> Tenant {

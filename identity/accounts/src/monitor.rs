@@ -47,47 +47,27 @@ pub fn start(accounts: &Arc<Accounts>) -> Result<(), Failure> {
     let mut settings = host.watch_settings::<Settings>()?;
     host.spawn("signin-settings", async move {
         loop {
-            let Settings {
-                max_failures,
-                block_secs,
-            } = *settings.current();
-            context
-                .throttle()
-                .configure(max_failures, Duration::from_secs(block_secs));
+            let Settings { max_failures, block_secs } = *settings.current();
+            context.throttle().configure(max_failures, Duration::from_secs(block_secs));
             settings.changed().await;
         }
     });
-    host.handle(accounts.context(), |context, FailedSignIns| async move {
-        Ok(context.throttle().recent())
-    });
+    host.handle(accounts.context(), |context, FailedSignIns| async move { Ok(context.throttle().recent()) });
     host.handle(accounts.context(), |context, UnblockSignIns| async move {
         context.throttle().reset();
         Ok(context.throttle().recent())
     });
-    let (context, failures, blocks) = (
-        accounts.context().clone(),
-        Counter::<u64>::default(),
-        Gauge::<i64>::default(),
-    );
+    let (context, failures, blocks) =
+        (accounts.context().clone(), Counter::<u64>::default(), Gauge::<i64>::default());
     context.metrics.register("identity", |registry| {
-        registry.register(
-            "failed_signins",
-            "Failed sign-ins in all protocols",
-            failures.clone(),
-        );
+        registry.register("failed_signins", "Failed sign-ins in all protocols", failures.clone());
         registry.register("blocks", "Clients and accounts that are blocked", blocks.clone());
     });
     host.health_check(move || {
         let blocked = context.throttle().blocked();
-        failures
-            .inner()
-            .fetch_max(context.throttle().total(), std::sync::atomic::Ordering::Relaxed);
+        failures.inner().fetch_max(context.throttle().total(), std::sync::atomic::Ordering::Relaxed);
         blocks.set(blocked.len() as i64);
-        let more = if blocked.len() > 1 {
-            format!(" and {} more", blocked.len() - 1)
-        } else {
-            String::new()
-        };
+        let more = if blocked.len() > 1 { format!(" and {} more", blocked.len() - 1) } else { String::new() };
         let warn = |first| {
             health::warn(
                 "sign-ins",
@@ -95,11 +75,7 @@ pub fn start(accounts: &Arc<Accounts>) -> Result<(), Failure> {
                 "see `stead audit --failed`; `stead access unblock` lifts all blocks",
             )
         };
-        blocked
-            .first()
-            .map(|first| (THROTTLED, warn(first)))
-            .into_iter()
-            .collect()
+        blocked.first().map(|first| (THROTTLED, warn(first))).into_iter().collect()
     });
     let this = accounts.clone();
     host.spawn("credential-expiry", async move {
@@ -118,22 +94,14 @@ pub fn start(accounts: &Arc<Accounts>) -> Result<(), Failure> {
 impl Accounts {
     async fn sweep(&self) -> Result<()> {
         let (caller, now) = (actor("node", &Default::default()), self.context().retention_now());
-        self.remove_all::<Ticket>(&caller, |_, ticket| Ok(ticket.expires < now))
-            .await?;
+        self.remove_all::<Ticket>(&caller, |_, ticket| Ok(ticket.expires < now)).await?;
         self.remove_all::<Credential>(&caller, |rows, credential| {
-            let keep = if credential.kind == CredentialKind::Temporary {
-                0
-            } else {
-                KEEP_SECONDS
-            };
+            let keep = if credential.kind == CredentialKind::Temporary { 0 } else { KEEP_SECONDS };
             let is_orphan = rows
                 .of_tenant::<Account>(&credential.tenant, &credential.user)?
                 .is_none_or(|account| account.deleted);
             Ok(is_orphan
-                || credential
-                    .revoked
-                    .or(credential.expires)
-                    .is_some_and(|ended| ended.plus_secs(keep) < now))
+                || credential.revoked.or(credential.expires).is_some_and(|ended| ended.plus_secs(keep) < now))
         })
         .await
         .map(drop)
@@ -154,9 +122,7 @@ impl Accounts {
         }
         for batch in due.chunks(BATCH) {
             self.store
-                .change(caller, |change| {
-                    batch.iter().try_for_each(|row| change.remove("", "", row))
-                })
+                .change(caller, |change| batch.iter().try_for_each(|row| change.remove("", "", row)))
                 .await?;
         }
         Ok(due.len())

@@ -60,11 +60,7 @@ pub(crate) struct Checked {
 }
 
 pub(crate) fn decode(text: &str) -> Result<Vec<u8>, &'static str> {
-    BASE64
-        .decode(text)
-        .ok()
-        .filter(|bytes| bytes.len() <= 4096)
-        .ok_or(MALFORMED)
+    BASE64.decode(text).ok().filter(|bytes| bytes.len() <= 4096).ok_or(MALFORMED)
 }
 
 impl Response {
@@ -86,9 +82,7 @@ impl Response {
         let origin = url::Url::parse(&client.origin).map_err(|_| MALFORMED)?;
         if client.r#type != kind
             || client.cross_origin
-            || origin
-                .host_str()
-                .is_none_or(|host| Sha256::digest(host)[..] != *party)
+            || origin.host_str().is_none_or(|host| Sha256::digest(host)[..] != *party)
         {
             return Err("the passkey's response is for another site or purpose");
         }

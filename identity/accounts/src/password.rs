@@ -23,12 +23,7 @@ pub struct Password {
 impl Password {
     /// OWASP's recommended minimum. No password matches it yet.
     pub fn unset(salt: [u8; 16]) -> Self {
-        Self {
-            memory_kib: 19 << 10,
-            passes: 2,
-            salt: hex::encode(salt),
-            hash: String::new(),
-        }
+        Self { memory_kib: 19 << 10, passes: 2, salt: hex::encode(salt), hash: String::new() }
     }
 
     fn derive(&self, password: &str) -> Result<String, argon2::Error> {
@@ -69,22 +64,12 @@ impl Accounts {
             );
             return Err(ApiError::invalid(message).next("choose a longer phrase"));
         }
-        let (parameters, _turn) = (
-            Password::unset(self.context().rng.bytes()),
-            self.hashing.acquire().await,
-        );
-        Ok(Password {
-            hash: derive(&parameters, password).await?,
-            ..parameters
-        })
+        let (parameters, _turn) = (Password::unset(self.context().rng.bytes()), self.hashing.acquire().await);
+        Ok(Password { hash: derive(&parameters, password).await?, ..parameters })
     }
 }
 
 /// The caller holds a permit of `Accounts::hashing`.
 pub async fn matches(stored: &Password, password: &str) -> Result<bool> {
-    Ok(derive(stored, password)
-        .await?
-        .as_bytes()
-        .ct_eq(stored.hash.as_bytes())
-        .into())
+    Ok(derive(stored, password).await?.as_bytes().ct_eq(stored.hash.as_bytes()).into())
 }

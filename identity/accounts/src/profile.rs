@@ -50,28 +50,18 @@ pub struct SealedProfile {
     sealed: String,
 }
 
-row!(SealedProfile, "profile", |row| format!(
-    "{}/{}",
-    row.tenant, row.user
-));
+row!(SealedProfile, "profile", |row| format!("{}/{}", row.tenant, row.user));
 
 impl SealedProfile {
     /// A row that only identifies the account's.
     pub fn of(account: &Account) -> Self {
-        Self {
-            tenant: account.tenant.clone(),
-            user: account.id.clone(),
-            sealed: String::new(),
-        }
+        Self { tenant: account.tenant.clone(), user: account.id.clone(), sealed: String::new() }
     }
 }
 
 pub fn missing_key(account: &Account) -> ApiError {
-    ObjectError::Behind(format!(
-        "this node lacks the key of user {}; see `stead doctor`",
-        account.name
-    ))
-    .into()
+    ObjectError::Behind(format!("this node lacks the key of user {}; see `stead doctor`", account.name))
+        .into()
 }
 
 /// `main` has the keys of the cluster or backup that the rows belong to.
@@ -110,10 +100,7 @@ impl Accounts {
         change.put(
             action,
             &account.name,
-            &SealedProfile {
-                sealed: self.seal_for(account, &row.key(), &json)?,
-                ..row
-            },
+            &SealedProfile { sealed: self.seal_for(account, &row.key(), &json)?, ..row },
         )
     }
 

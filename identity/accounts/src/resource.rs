@@ -19,15 +19,19 @@ use stead_module::resources::{
 };
 use stead_units::Size;
 
-#[rustfmt::skip]
 pub fn declare(manifest: Manifest) -> Manifest {
     manifest
         .resource(Kind::new("tenant", Stage::Foundation, Tenants))
         .resource(Kind::new("role", Stage::Foundation, Roles).for_tenants())
         .resource(Kind::new("group", Stage::Foundation, Groups).for_tenants())
         .resource(Kind::new("user", Stage::Foundation, Users).for_tenants())
-        .resource(Kind::new("secret", Stage::Foundation, Secrets).for_tenants().reversible().actions("secrets")
-            .secrets(&["value"]))
+        .resource(
+            Kind::new("secret", Stage::Foundation, Secrets)
+                .for_tenants()
+                .reversible()
+                .actions("secrets")
+                .secrets(&["value"]),
+        )
 }
 
 fn service(scope: &Scope) -> Result<Arc<Accounts>> {
@@ -62,19 +66,14 @@ struct Tenants;
 #[stead_module::async_trait]
 impl Resource for Tenants {
     fn list(&self, view: &View) -> Result<Vec<Item>> {
-        let tenants = view
-            .directory()?
-            .list::<TenantRow>("")?
-            .into_iter()
-            .filter(|row| row.number > 0 && !row.deleted);
+        let tenants =
+            view.directory()?.list::<TenantRow>("")?.into_iter().filter(|row| row.number > 0 && !row.deleted);
         let define = |quota: TenantQuota| TenantDefinition {
             max_size: quota.bytes.map(Size),
             max_objects: quota.objects,
             max_buckets: quota.buckets,
         };
-        Ok(tenants
-            .map(|row| Item::defined(row.name.as_str(), define(row.quota)))
-            .collect())
+        Ok(tenants.map(|row| Item::defined(row.name.as_str(), define(row.quota))).collect())
     }
 
     fn normalize(&self, definition: Value) -> Result<Value> {
@@ -96,16 +95,8 @@ impl Resource for Tenants {
             buckets: wanted.max_buckets,
         };
         match change.is_new() {
-            true => {
-                service(scope)?
-                    .create_tenant(&scope.caller, &change.name, quota)
-                    .await
-            }
-            false => {
-                service(scope)?
-                    .set_tenant_quota(&scope.caller, &change.name, quota)
-                    .await
-            }
+            true => service(scope)?.create_tenant(&scope.caller, &change.name, quota).await,
+            false => service(scope)?.set_tenant_quota(&scope.caller, &change.name, quota).await,
         }
     }
 
@@ -119,16 +110,10 @@ impl Resource for Tenants {
         if !self.list(&scope.view())?.iter().any(|other| other.name == name) {
             check_new_tenant(&accounts.rows()?, name)
                 .map_err(|error| error.next("choose another name with --as"))?;
-            self.apply(scope, &Change::new(name, None, json!(item.definition)))
-                .await?;
+            self.apply(scope, &Change::new(name, None, json!(item.definition))).await?;
         }
-        let tenant = name
-            .parse()
-            .map_err(|_| ApiError::invalid("invalid tenant name"))?;
-        let mut holders = backup
-            .view(scope)
-            .directory()?
-            .list::<Account>(&format!("{}/", item.name))?;
+        let tenant = name.parse().map_err(|_| ApiError::invalid("invalid tenant name"))?;
+        let mut holders = backup.view(scope).directory()?.list::<Account>(&format!("{}/", item.name))?;
         holders.retain(|account| account.keys_only && !account.deleted);
         for Account { name, .. } in holders {
             let key = accounts.new_key().await?;
@@ -137,14 +122,7 @@ impl Resource for Tenants {
                 .change(&scope.caller, |change| {
                     if change.rows.account_named(&tenant, &name)?.is_none() {
                         let account = accounts.new_account(change, &tenant, &name, &key)?;
-                        change.put(
-                            "",
-                            "",
-                            &Account {
-                                keys_only: true,
-                                ..account
-                            },
-                        )?;
+                        change.put("", "", &Account { keys_only: true, ..account })?;
                     }
                     Ok(())
                 })
@@ -192,9 +170,7 @@ impl Resource for Roles {
     }
 
     async fn check(&self, scope: &Scope, change: &Change, _: &Plan) -> Result {
-        service(scope)?
-            .check_role(&change.name, &change.wanted["policy"].to_string())
-            .map(drop)
+        service(scope)?.check_role(&change.name, &change.wanted["policy"].to_string()).map(drop)
     }
 
     async fn apply(&self, scope: &Scope, change: &Change) -> Result {
@@ -234,30 +210,16 @@ impl Resource for Groups {
     async fn check(&self, scope: &Scope, change: &Change, plan: &Plan) -> Result {
         let GroupDefinition { roles } = change.wanted()?;
         check_name("group", &change.name).and(require_roles(plan, &roles))?;
-        let group = Group {
-            tenant: scope.tenant().clone(),
-            name: change.name.clone(),
-            number: 0,
-            roles,
-        };
+        let group = Group { tenant: scope.tenant().clone(), name: change.name.clone(), number: 0, roles };
         keep_administrator(&scope.view().directory()?, scope.tenant(), &[], Some(&group))
     }
 
     async fn apply(&self, scope: &Scope, change: &Change) -> Result {
         let (new, old): (GroupDefinition, GroupDefinition) =
             (change.wanted()?, change.current()?.unwrap_or_default());
-        let (add, remove) = (
-            difference(&new.roles, &old.roles),
-            difference(&old.roles, &new.roles),
-        );
+        let (add, remove) = (difference(&new.roles, &old.roles), difference(&old.roles, &new.roles));
         service(scope)?
-            .put_group(
-                &scope.caller,
-                Some(scope.tenant()),
-                &change.name,
-                change.is_new(),
-                (&add, &remove),
-            )
+            .put_group(&scope.caller, Some(scope.tenant()), &change.name, change.is_new(), (&add, &remove))
             .await
     }
 }
@@ -294,35 +256,26 @@ impl Resource for Users {
     /// The users of an external provider are created by their first sign-in, so they have no definition.
     fn list(&self, view: &View) -> Result<Vec<Item>> {
         let directory = view.directory()?;
-        let items = directory
-            .accounts(&view.context.tenant)?
-            .into_iter()
-            .filter(|account| !account.keys_only)
-            .map(|account| {
-                if account.external.is_some() {
-                    return Ok(Item::named(account.name));
-                }
-                let (
-                    profile,
-                    Account {
+        let items =
+            directory.accounts(&view.context.tenant)?.into_iter().filter(|account| !account.keys_only).map(
+                |account| {
+                    if account.external.is_some() {
+                        return Ok(Item::named(account.name));
+                    }
+                    let (profile, Account { name, roles, groups, disabled, .. }) =
+                        (open_profile(&view.main, &directory, &account)?, account);
+                    Ok(Item::defined(
                         name,
-                        roles,
-                        groups,
-                        disabled,
-                        ..
-                    },
-                ) = (open_profile(&view.main, &directory, &account)?, account);
-                Ok(Item::defined(
-                    name,
-                    UserDefinition {
-                        display_name: profile.display_name,
-                        email: profile.email,
-                        roles,
-                        groups,
-                        disabled,
-                    },
-                ))
-            });
+                        UserDefinition {
+                            display_name: profile.display_name,
+                            email: profile.email,
+                            roles,
+                            groups,
+                            disabled,
+                        },
+                    ))
+                },
+            );
         items.collect()
     }
 
@@ -333,32 +286,20 @@ impl Resource for Users {
     async fn check(&self, scope: &Scope, change: &Change, plan: &Plan) -> Result {
         let UserDefinition { roles, groups, .. } = change.wanted()?;
         check_user_name(&change.name).and(require_roles(plan, &roles))?;
-        groups
-            .iter()
-            .try_for_each(|group| plan.require("group", group).map(drop))?;
+        groups.iter().try_for_each(|group| plan.require("group", group).map(drop))?;
         service(scope)?.validate(&user_change(change)?).await?;
         // Users change in the order of their names, and an administrator must remain after each.
         let (directory, mut changed) = (scope.view().directory()?, Vec::new());
-        for (name, definition) in plan
-            .changes("user")
-            .filter(|(name, _)| !change.is_new() && *name <= change.name.as_str())
+        for (name, definition) in
+            plan.changes("user").filter(|(name, _)| !change.is_new() && *name <= change.name.as_str())
         {
-            let UserDefinition {
+            let UserDefinition { roles, groups, disabled, .. } = decode(&json!(definition))?;
+            changed.extend(directory.account_named(scope.tenant(), name)?.map(|account| Account {
                 roles,
                 groups,
                 disabled,
-                ..
-            } = decode(&json!(definition))?;
-            changed.extend(
-                directory
-                    .account_named(scope.tenant(), name)?
-                    .map(|account| Account {
-                        roles,
-                        groups,
-                        disabled,
-                        ..account
-                    }),
-            );
+                ..account
+            }));
         }
         keep_administrator(&directory, scope.tenant(), &changed, None)
     }
@@ -366,14 +307,8 @@ impl Resource for Users {
     async fn apply(&self, scope: &Scope, change: &Change) -> Result {
         let (accounts, tenant, wanted) = (service(scope)?, Some(scope.tenant()), user_change(change)?);
         match change.is_new() {
-            true => accounts
-                .create_user(&scope.caller, tenant, &change.name, &wanted)
-                .await
-                .map(drop),
-            false => accounts
-                .change_user(&scope.caller, tenant, &change.name, &wanted)
-                .await
-                .map(drop),
+            true => accounts.create_user(&scope.caller, tenant, &change.name, &wanted).await.map(drop),
+            false => accounts.change_user(&scope.caller, tenant, &change.name, &wanted).await.map(drop),
         }
     }
 
@@ -384,13 +319,9 @@ impl Resource for Users {
             .definition
             .clone()
             .ok_or_else(|| ApiError::invalid("the user's next sign-in at its provider creates it"))?;
-        self.check(scope, &Change::new(name, None, definition), &Plan::new(scope))
-            .await?;
+        self.check(scope, &Change::new(name, None, definition), &Plan::new(scope)).await?;
         let old = accounts.account(&view.directory()?, &view.context.tenant, &item.name)?;
-        let (profile, key) = (
-            open_profile(&view.main, &view.directory()?, &old)?,
-            accounts.new_key().await?,
-        );
+        let (profile, key) = (open_profile(&view.main, &view.directory()?, &old)?, accounts.new_key().await?);
         accounts
             .store
             .change(&scope.caller, |change| {
@@ -450,27 +381,18 @@ impl Resource for Secrets {
     }
 
     async fn delete(&self, scope: &Scope, name: &str) -> Result {
-        service(scope)?
-            .delete_secret(&scope.caller, Some(scope.tenant()), name)
-            .await
+        service(scope)?.delete_secret(&scope.caller, Some(scope.tenant()), name).await
     }
 
     fn trashed(&self, view: &View) -> Result<Vec<trash::Entry>> {
-        Ok(rows::<TrashedSecret>(view)?
-            .into_iter()
-            .map(|row| row.entry)
-            .collect())
+        Ok(rows::<TrashedSecret>(view)?.into_iter().map(|row| row.entry).collect())
     }
 
     async fn untrash(&self, scope: &Scope, entry: &trash::Entry, name: &str) -> Result {
-        service(scope)?
-            .untrash_secret(&scope.caller, scope.tenant(), entry, name)
-            .await
+        service(scope)?.untrash_secret(&scope.caller, scope.tenant(), entry, name).await
     }
 
     async fn purge(&self, scope: &Scope, entry: &trash::Entry) -> Result {
-        service(scope)?
-            .purge_secret(&scope.caller, scope.tenant(), entry)
-            .await
+        service(scope)?.purge_secret(&scope.caller, scope.tenant(), entry).await
     }
 }

@@ -36,20 +36,14 @@ pub struct TrashedSecret {
     secret: Secret,
 }
 
-row!(TrashedSecret, "trashed-secret", |row| trash_key(
-    &row.tenant,
-    &row.entry
-));
+row!(TrashedSecret, "trashed-secret", |row| trash_key(&row.tenant, &row.entry));
 
 fn trash_key(tenant: &Tenant, entry: &Entry) -> String {
     format!("{tenant}/{}/{}", entry.name, entry.id)
 }
 
 fn trashed(change: &Change, tenant: &Tenant, entry: &Entry) -> Result<TrashedSecret> {
-    change
-        .rows
-        .get(&trash_key(tenant, entry))?
-        .ok_or_else(|| entry.gone())
+    change.rows.get(&trash_key(tenant, entry))?.ok_or_else(|| entry.gone())
 }
 
 fn check_limit(change: &Change, tenant: &Tenant) -> Result<()> {
@@ -80,9 +74,7 @@ impl Secret {
 pub fn check_secret(name: &str, value: &str) -> Result<()> {
     if !(1..=128).contains(&name.len())
         || name.starts_with('.')
-        || !name
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || "._-@".contains(c))
+        || !name.chars().all(|c| c.is_ascii_alphanumeric() || "._-@".contains(c))
     {
         return Err(ApiError::invalid("invalid secret name")
             .next("use up to 128 letters, digits and the characters . _ - @"));
@@ -94,15 +86,7 @@ pub fn check_secret(name: &str, value: &str) -> Result<()> {
 }
 
 fn destroy_key(change: &mut Change, secret: &Secret) -> Result<()> {
-    change.put(
-        "",
-        "",
-        &KeyRow {
-            id: secret.key.clone(),
-            tenant: secret.tenant.clone(),
-            destroyed: true,
-        },
-    )
+    change.put("", "", &KeyRow { id: secret.key.clone(), tenant: secret.tenant.clone(), destroyed: true })
 }
 
 impl Accounts {
@@ -138,11 +122,7 @@ impl Accounts {
                 change.put(
                     "",
                     "",
-                    &KeyRow {
-                        id: secret.key.clone(),
-                        tenant: tenant.clone(),
-                        destroyed: false,
-                    },
+                    &KeyRow { id: secret.key.clone(), tenant: tenant.clone(), destroyed: false },
                 )?;
                 change.put("secret.set", name, &secret)
             })
@@ -153,19 +133,14 @@ impl Accounts {
     /// The value of a secret, for a caller with `secrets:Read`. A module reads its own as [`crate::actor`].
     pub fn secret(&self, caller: &Caller, tenant: Option<&Tenant>, name: &str) -> Result<String> {
         let tenant = self.manage_or(caller, tenant, "secrets:Read", name)?;
-        let secret = self
-            .rows()?
-            .of_tenant::<Secret>(&tenant, name)?
-            .ok_or_else(|| not_found("secret", name))?;
+        let secret =
+            self.rows()?.of_tenant::<Secret>(&tenant, name)?.ok_or_else(|| not_found("secret", name))?;
         secret.open(self.context().keyring())
     }
 
     /// The secrets of a tenant, for a caller with `secrets:Read` on all of them.
     pub fn secrets(&self, caller: &Caller, tenant: Option<&Tenant>) -> Result<Vec<Secret>> {
-        Ok(self.rows()?.list(&format!(
-            "{}/",
-            self.manage_or(caller, tenant, "secrets:Read", "")?
-        ))?)
+        Ok(self.rows()?.list(&format!("{}/", self.manage_or(caller, tenant, "secrets:Read", "")?))?)
     }
 
     /// Deletes a secret, into the trash if there is one. The caller needs `secrets:Write`.
@@ -188,11 +163,7 @@ impl Accounts {
                     change.put(
                         "",
                         name,
-                        &TrashedSecret {
-                            tenant: tenant.clone(),
-                            entry,
-                            secret: secret.clone(),
-                        },
+                        &TrashedSecret { tenant: tenant.clone(), entry, secret: secret.clone() },
                     )?;
                 } else {
                     destroy_key(change, &secret)?;
@@ -216,19 +187,14 @@ impl Accounts {
                 let row = trashed(change, tenant, entry)?;
                 let (value, mut secret) = (
                     row.secret.open(context.keyring())?,
-                    Secret {
-                        name: name.to_owned(),
-                        ..row.secret.clone()
-                    },
+                    Secret { name: name.to_owned(), ..row.secret.clone() },
                 );
                 check_secret(name, &value).and(check_limit(change, tenant))?;
                 if change.rows.get::<Secret>(&secret.key())?.is_some() {
                     return Err(name_taken("secret", name));
                 }
                 // The ciphertext is bound to the name.
-                secret.sealed = secret
-                    .own_key(context.keyring())?
-                    .seal(&secret.key(), &value, &context.rng);
+                secret.sealed = secret.own_key(context.keyring())?.seal(&secret.key(), &value, &context.rng);
                 change.put("secret.restored", name, &secret)?;
                 change.remove("", &entry.name, &row)
             })

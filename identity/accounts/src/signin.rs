@@ -25,26 +25,13 @@ fn redeem(profile: &mut Profile, code: Option<&str>, now: stead_event::Timestamp
         return Ok("password");
     };
     let required = || {
-        ApiError::new(
-            StatusCode::UNAUTHORIZED,
-            CODE_REQUIRED,
-            "enter the code from your authenticator app",
-        )
+        ApiError::new(StatusCode::UNAUTHORIZED, CODE_REQUIRED, "enter the code from your authenticator app")
     };
-    let code = code
-        .filter(|code| !code.is_empty())
-        .ok_or_else(required)?
-        .replace(' ', "");
+    let code = code.filter(|code| !code.is_empty()).ok_or_else(required)?.replace(' ', "");
     if code.len() == 6 {
-        return totp
-            .redeem(&code, now)
-            .map(|()| "password and code")
-            .map_err(refused);
+        return totp.redeem(&code, now).map(|()| "password and code").map_err(refused);
     }
-    let index = profile
-        .recovery_codes
-        .iter()
-        .position(|hash| *hash == recovery_hash(&code));
+    let index = profile.recovery_codes.iter().position(|hash| *hash == recovery_hash(&code));
     profile
         .recovery_codes
         .remove(index.ok_or_else(|| refused("the recovery code is wrong or has been used"))?);
@@ -64,9 +51,7 @@ impl Accounts {
         match &result {
             Ok(_) => self.context().throttle().succeeded(attempt),
             Err(error) if has_code(error, SIGN_IN) => {
-                self.context()
-                    .throttle()
-                    .failed(attempt, name, &error.body.detail)
+                self.context().throttle().failed(attempt, name, &error.body.detail)
             }
             Err(_) => {}
         }
@@ -118,9 +103,9 @@ impl Accounts {
     ) -> Result<Account> {
         self.with_password((tenant.as_str(), name), password, via, |account, _| async move {
             match self.profile(&self.rows()?, &account)?.has_totp() {
-                true => Err(refused(
-                    "the account has a second factor; use the secret of one of its access keys",
-                )),
+                true => {
+                    Err(refused("the account has a second factor; use the secret of one of its access keys"))
+                }
                 false => Ok(account),
             }
         })
@@ -137,20 +122,11 @@ impl Accounts {
     ) -> Result<T> {
         let subject = format!("{tenant}/{name}");
         let (attempt, tenant) = (
-            Attempt {
-                via,
-                subject: &subject,
-                is_password: true,
-            },
+            Attempt { via, subject: &subject, is_password: true },
             tenant.parse::<Tenant>().unwrap_or_else(|_| Tenant::system()),
         );
-        let account = self
-            .rows()?
-            .account_named(&tenant, name)?
-            .filter(|account| !account.keys_only);
-        let known = account
-            .as_ref()
-            .map(|account| (tenant.clone(), account.name.clone()));
+        let account = self.rows()?.account_named(&tenant, name)?.filter(|account| !account.keys_only);
+        let known = account.as_ref().map(|account| (tenant.clone(), account.name.clone()));
         self.throttled(&attempt, known, async {
             if password.is_empty() || password.len() > password::MAX_BYTES {
                 return Err(refused("the password is empty or longer than 1,024 bytes"));
@@ -171,15 +147,11 @@ impl Accounts {
             // Parallel guesses have all passed the first check.
             self.check_throttle(&attempt)?;
             // An unknown user takes as long as a wrong password.
-            let matches = password::matches(
-                &stored.clone().unwrap_or_else(|| Password::unset([0; 16])),
-                password,
-            )
-            .await?;
+            let matches =
+                password::matches(&stored.clone().unwrap_or_else(|| Password::unset([0; 16])), password)
+                    .await?;
             drop(turn);
-            let account = account
-                .filter(|_| matches)
-                .ok_or_else(|| refused(WRONG_PASSWORD))?;
+            let account = account.filter(|_| matches).ok_or_else(|| refused(WRONG_PASSWORD))?;
             if !self.rows()?.is_active(&account)? {
                 return Err(crate::errors::disabled(name));
             }
@@ -197,20 +169,12 @@ impl Accounts {
     pub async fn sign_in_with_passkey(&self, response: &passkey::Response, via: &Via) -> Result<Issued> {
         let id = hex::encode(passkey::decode(&response.user).unwrap_or_default());
         let account = self.rows()?.find::<Account>(&format!("id/{id}"))?;
-        let known = account
-            .as_ref()
-            .map(|account| (account.tenant.clone(), account.name.clone()));
-        let attempt = Attempt {
-            via,
-            subject: "passkey",
-            is_password: false,
-        };
+        let known = account.as_ref().map(|account| (account.tenant.clone(), account.name.clone()));
+        let attempt = Attempt { via, subject: "passkey", is_password: false };
         self.throttled(&attempt, known, async {
             let unknown = || refused("this passkey is not registered");
-            let (account, checked) = (
-                account.ok_or_else(unknown)?,
-                response.check("webauthn.get").map_err(refused)?,
-            );
+            let (account, checked) =
+                (account.ok_or_else(unknown)?, response.check("webauthn.get").map_err(refused)?);
             let (spent, used) = (
                 || refused("the challenge has expired or has been used"),
                 self.ticket_id("challenge", &checked.challenge),

@@ -68,10 +68,7 @@ impl Rows for Schema {
 
 fn replace<R: Row>(tables: &mut Writer<'_, '_>, key: &str, row: Option<&R>) -> Result<(), StateError> {
     let index_keys = |row: Option<&R>| {
-        row.map(R::index_keys)
-            .unwrap_or_default()
-            .into_iter()
-            .map(|own| format!("{}/{own}", R::NAME))
+        row.map(R::index_keys).unwrap_or_default().into_iter().map(|own| format!("{}/{own}", R::NAME))
     };
     for index_key in index_keys(tables.get(&R::TABLE, key)?.as_ref()) {
         tables.remove(&INDEX, index_key)?;
@@ -104,18 +101,12 @@ pub struct Change {
 impl Store {
     /// The store of the host's module.
     pub fn new(host: &Host) -> Self {
-        Self {
-            host: host.clone(),
-            turn: Mutex::default(),
-        }
+        Self { host: host.clone(), turn: Mutex::default() }
     }
 
     /// The rows as this node has applied them.
     pub fn rows(&self) -> Result<Directory> {
-        Ok(Directory::of_module(
-            &self.host.context().views,
-            self.host.name(),
-        )?)
+        Ok(Directory::of_module(&self.host.context().views, self.host.name())?)
     }
 
     /// Builds a change from the current state and commits it. After a conflict, `build` runs again.
@@ -177,26 +168,13 @@ impl Change {
     /// Inserts or replaces a row.
     pub fn put<R: Row>(&mut self, action: &str, target: &str, row: &R) -> Result<()> {
         let (subject, audit) = self.prepare(action, target, row)?;
-        Ok(self.transaction.append(
-            &subject,
-            &Stored {
-                audit,
-                row: row.clone(),
-            },
-        )?)
+        Ok(self.transaction.append(&subject, &Stored { audit, row: row.clone() })?)
     }
 
     /// Removes a row.
     pub fn remove<R: Row>(&mut self, action: &str, target: &str, row: &R) -> Result<()> {
         let (subject, audit) = self.prepare(action, target, row)?;
-        Ok(self.transaction.append(
-            &subject,
-            &Removed::<R> {
-                audit,
-                key: row.key(),
-                row: PhantomData,
-            },
-        )?)
+        Ok(self.transaction.append(&subject, &Removed::<R> { audit, key: row.key(), row: PhantomData })?)
     }
 
     /// Requires a row to stay as it is, and returns the revision of its subject.

@@ -42,11 +42,7 @@ impl Accounts {
     /// Removes the mark after an administrator's decision, so that the provider cannot undo that.
     pub(crate) fn override_suspension(&self, change: &mut Change, account: &Account) -> Result<()> {
         // The row of an account that stays disabled does not change, so this event records the decision.
-        let action = if account.disabled && !account.deleted {
-            "user.disabled"
-        } else {
-            ""
-        };
+        let action = if account.disabled && !account.deleted { "user.disabled" } else { "" };
         match change.rows.get::<Ticket>(&mark_id(account))? {
             Some(mark) => change.remove(action, &account.name, &mark),
             None => Ok(()),

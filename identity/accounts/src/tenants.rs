@@ -40,10 +40,8 @@ pub fn check_new_tenant(rows: &Directory, name: &str) -> Result<Tenant> {
     let all = rows.list::<TenantRow>("")?;
     match all.iter().find(|row| row.name == tenant) {
         Some(row) if row.deleted => {
-            return Err(
-                conflict(format!("tenant {name} was deleted, and its log keeps the name"))
-                    .next("choose another name"),
-            );
+            return Err(conflict(format!("tenant {name} was deleted, and its log keeps the name"))
+                .next("choose another name"));
         }
         Some(_) => return Err(exists("tenant", name)),
         None if all.iter().filter(|row| !row.deleted).count() > MAX_TENANTS => {
@@ -77,18 +75,13 @@ impl Accounts {
     }
 
     fn main_row(&self, rows: &Directory) -> Result<TenantRow> {
-        Ok(rows
-            .get("main")?
-            .unwrap_or_else(|| self.new_row(Tenant::main(), 0)))
+        Ok(rows.get("main")?.unwrap_or_else(|| self.new_row(Tenant::main(), 0)))
     }
 
     /// The tenants that the caller administers, with `main` first.
     pub fn tenants(&self, caller: &Caller) -> Result<Vec<TenantRow>> {
         let (own, rows) = (self.manage(caller, None)?, self.rows()?);
-        let others = rows
-            .list::<TenantRow>("")?
-            .into_iter()
-            .filter(|row| row.number > 0 && !row.deleted);
+        let others = rows.list::<TenantRow>("")?.into_iter().filter(|row| row.number > 0 && !row.deleted);
         Ok([self.main_row(&rows)?]
             .into_iter()
             .chain(others)
@@ -108,23 +101,11 @@ impl Accounts {
                 let number = all.iter().map(|row| row.number).max().unwrap_or(0) + 1;
                 // Writing the row of main serializes the choice of numbers.
                 change.put("", "", &self.main_row(&change.rows)?)?;
-                change.put(
-                    "",
-                    "",
-                    &KeyRow {
-                        id: key.clone(),
-                        tenant: tenant.clone(),
-                        destroyed: false,
-                    },
-                )?;
+                change.put("", "", &KeyRow { id: key.clone(), tenant: tenant.clone(), destroyed: false })?;
                 change.put(
                     "tenant.created",
                     name,
-                    &TenantRow {
-                        keys: vec![key.clone()],
-                        quota,
-                        ..self.new_row(tenant.clone(), number)
-                    },
+                    &TenantRow { keys: vec![key.clone()], quota, ..self.new_row(tenant.clone(), number) },
                 )
             })
             .await
@@ -181,10 +162,7 @@ impl Accounts {
             // Any event may have stored data, in whichever module.
             if !with_data
                 && (views.position(tenant) > 0
-                    || !self
-                        .rows()?
-                        .list::<crate::Secret>(&format!("{name}/"))?
-                        .is_empty())
+                    || !self.rows()?.list::<crate::Secret>(&format!("{name}/"))?.is_empty())
             {
                 return Err(conflict(format!("tenant {name} has stored data"))
                     .next("add --with-data to destroy it; this cannot be undone"));
@@ -207,14 +185,7 @@ impl Accounts {
             return Err(conflict("this node lacks some of the cluster's keys")
                 .next("follow the advice of `stead doctor`"));
         }
-        if self
-            .host
-            .cluster()
-            .nodes()
-            .await
-            .iter()
-            .any(|node| !node.witness && node.up == Some(false))
-        {
+        if self.host.cluster().nodes().await.iter().any(|node| !node.witness && node.up == Some(false)) {
             return Err(conflict("an offline member may have the lost keys")
                 .next("start it, or remove it with `stead node remove`"));
         }
@@ -226,14 +197,7 @@ impl Accounts {
                         .filter_map(|id| change.rows.get::<KeyRow>(id).transpose())
                         .collect::<Result<Vec<_>, _>>()?;
                     rows.into_iter().try_for_each(|row| {
-                        change.put(
-                            "key.abandoned",
-                            &row.id.clone(),
-                            &KeyRow {
-                                destroyed: true,
-                                ..row
-                            },
-                        )
+                        change.put("key.abandoned", &row.id.clone(), &KeyRow { destroyed: true, ..row })
                     })
                 })
                 .await?;
@@ -252,20 +216,14 @@ impl Accounts {
         for (tenant, key) in tenants.iter().zip(self.new_keys(tenants.len(), 2).await?) {
             self.store
                 .change(caller, |change| {
-                    let mut row = change
-                        .rows
-                        .get::<TenantRow>(tenant.name.as_str())?
-                        .unwrap_or_else(|| tenant.clone());
+                    let mut row =
+                        change.rows.get::<TenantRow>(tenant.name.as_str())?.unwrap_or_else(|| tenant.clone());
                     row.keys.push(key.clone());
                     row.rotated = Some(context.now());
                     change.put(
                         "",
                         "",
-                        &KeyRow {
-                            id: key.clone(),
-                            tenant: row.name.clone(),
-                            destroyed: false,
-                        },
+                        &KeyRow { id: key.clone(), tenant: row.name.clone(), destroyed: false },
                     )?;
                     change.put("keys.rotated", row.name.as_str(), &row)
                 })
@@ -273,11 +231,7 @@ impl Accounts {
         }
         let (objects, request) = (
             Objects::new(context.clone()),
-            KeyRequest {
-                name: ADMINISTRATOR.into(),
-                scope: Default::default(),
-                given: None,
-            },
+            KeyRequest { name: ADMINISTRATOR.into(), scope: Default::default(), given: None },
         );
         let root = objects.create_key(request, caller.clone()).await?;
         let replaced = self
@@ -289,9 +243,7 @@ impl Accounts {
                 }
                 let replaced = row.root_keys.clone();
                 row.root_keys.push(root.access_key.clone());
-                change
-                    .put("root.rotated", &root.access_key, &row)
-                    .map(|()| replaced)
+                change.put("root.rotated", &root.access_key, &row).map(|()| replaced)
             })
             .await?;
         self.reconcile_keys().await?;
@@ -300,21 +252,13 @@ impl Accounts {
             .await?;
         let mut older_keys = self.count_valid_credentials()?;
         let keys = context.views.keys()?.keys()?;
-        for key in keys
-            .iter()
-            .filter(|key| key.revoked.is_none() && key.access_key != root.access_key)
-        {
+        for key in keys.iter().filter(|key| key.revoked.is_none() && key.access_key != root.access_key) {
             match replaced.contains(&key.access_key) {
                 true => objects.revoke_key(&key.access_key, caller.clone()).await?,
                 false => older_keys += 1,
             }
         }
-        Ok(Rotated {
-            access_key: root.access_key,
-            secret_key: root.secret_key,
-            sessions_ended,
-            older_keys,
-        })
+        Ok(Rotated { access_key: root.access_key, secret_key: root.secret_key, sessions_ended, older_keys })
     }
 
     /// Counts those of disabled users too, who may be enabled again.

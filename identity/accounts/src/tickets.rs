@@ -18,20 +18,12 @@ pub struct Ticket {
     pub expires: Timestamp,
 }
 
-row!(
-    Ticket,
-    "ticket",
-    |row| row.id.clone(),
-    vec![format!("{}/{}", row.user, row.id)]
-);
+row!(Ticket, "ticket", |row| row.id.clone(), vec![format!("{}/{}", row.user, row.id)]);
 
 impl Accounts {
     /// A key rotation changes the id, and so ends all tickets.
     pub(crate) fn ticket_id(&self, purpose: &str, value: &str) -> String {
-        format!(
-            "{purpose}/{}",
-            hex::encode(self.context().secrets.newest().sign(purpose, value.as_bytes()))
-        )
+        format!("{purpose}/{}", hex::encode(self.context().secrets.newest().sign(purpose, value.as_bytes())))
     }
 
     pub(crate) fn ticket(&self, id: String, account: &Account, seconds: i64) -> Ticket {
@@ -56,12 +48,7 @@ impl Accounts {
         let sealed = BASE64_URL_SAFE_NO_PAD
             .decode(Some(token).filter(|token| token.len() <= MAX_TOKEN_BYTES)?)
             .ok()?;
-        let json = self
-            .context()
-            .secrets
-            .newest()
-            .unseal(purpose, &BASE64_STANDARD.encode(sealed))
-            .ok()?;
+        let json = self.context().secrets.newest().unseal(purpose, &BASE64_STANDARD.encode(sealed)).ok()?;
         let (expires, value): (Timestamp, T) = serde_json::from_str(&json).ok()?;
         (self.context().now() < expires).then_some(value)
     }

@@ -47,20 +47,12 @@ mod tests {
 
     #[test]
     fn a_code_works_once_and_only_near_its_time() {
-        let (mut totp, at) = (
-            Totp {
-                secret: [7; 20],
-                last_step: 0,
-            },
-            |step: i64| Timestamp::from_micros(step * 30_000_000),
-        );
+        let (mut totp, at) =
+            (Totp { secret: [7; 20], last_step: 0 }, |step: i64| Timestamp::from_micros(step * 30_000_000));
         let code = totp.code(1000);
         assert!(totp.redeem(&code, at(998)).is_err() && totp.redeem(&code, at(1002)).is_err());
         assert_eq!(totp.redeem(&code, at(1001)), Ok(()));
         assert!(totp.redeem(&code, at(1001)).unwrap_err().contains("already"));
-        assert!(
-            totp.redeem(&totp.code(999), at(1000)).is_err(),
-            "older than the last one"
-        );
+        assert!(totp.redeem(&totp.code(999), at(1000)).is_err(), "older than the last one");
     }
 }

@@ -69,9 +69,9 @@ pub fn check_user_name(name: &str) -> Result<()> {
 pub fn check_text(what: &str, text: &str) -> Result<()> {
     match text.len() <= 256 && !text.chars().any(char::is_control) {
         true => Ok(()),
-        false => Err(ApiError::invalid(format!(
-            "{what} must be at most 256 bytes, without control characters"
-        ))),
+        false => {
+            Err(ApiError::invalid(format!("{what} must be at most 256 bytes, without control characters")))
+        }
     }
 }
 
@@ -106,30 +106,20 @@ pub fn keep_administrator(
 ) -> Result<()> {
     let groups = rows.list::<Group>(&format!("{tenant}/"))?;
     let is_administrator = |account: &Account, changed: Option<&Group>| {
-        let mut groups = groups
-            .iter()
-            .map(|own| changed.filter(|changed| changed.name == own.name).unwrap_or(own));
+        let mut groups =
+            groups.iter().map(|own| changed.filter(|changed| changed.name == own.name).unwrap_or(own));
         let has_role = account.roles.contains("admin")
-            || account
-                .external
-                .as_ref()
-                .is_some_and(|external| external.roles.contains("admin"))
+            || account.external.as_ref().is_some_and(|external| external.roles.contains("admin"))
             || groups.any(|group| group.roles.contains("admin") && account.groups.contains(&group.name));
         has_role && !account.disabled && !account.deleted
     };
     let all = rows.accounts(tenant)?;
     let remains = all.iter().any(|own| {
-        is_administrator(
-            changed.iter().find(|changed| changed.id == own.id).unwrap_or(own),
-            group,
-        )
+        is_administrator(changed.iter().find(|changed| changed.id == own.id).unwrap_or(own), group)
     });
     match all.iter().find(|own| !remains && is_administrator(own, None)) {
-        Some(last) => Err(conflict(format!(
-            "{} is the last administrator of tenant {tenant}",
-            last.name
-        ))
-        .next("first give another user the admin role")),
+        Some(last) => Err(conflict(format!("{} is the last administrator of tenant {tenant}", last.name))
+            .next("first give another user the admin role")),
         None => Ok(()),
     }
 }
@@ -142,9 +132,8 @@ impl UserChange {
             ("+group", &self.add_groups),
             ("-group", &self.remove_groups),
         ];
-        let parts = lists
-            .into_iter()
-            .flat_map(|(what, names)| names.iter().map(move |own| format!(" {what} {own}")));
+        let parts =
+            lists.into_iter().flat_map(|(what, names)| names.iter().map(move |own| format!(" {what} {own}")));
         parts.fold(name.to_owned(), |text, part| text + &part)
     }
 }
@@ -166,11 +155,8 @@ impl Accounts {
         key: &str,
     ) -> Result<Account> {
         self.require_tenant(tenant)?;
-        let mut keys = if *tenant == Tenant::main() {
-            self.context().views.keys()?.keys()?
-        } else {
-            Vec::new()
-        };
+        let mut keys =
+            if *tenant == Tenant::main() { self.context().views.keys()?.keys()? } else { Vec::new() };
         let users = self.context().access().users()?;
         let id = users.current_id_of(name).filter(|_| *tenant == Tenant::main());
         keys.retain(|key| key.revoked.is_none() && Some(&*key.canonical_id) == id);
@@ -191,15 +177,7 @@ impl Accounts {
             created: self.context().now(),
         };
         account.number = FIRST_NUMBER + change.depend_on(&account)?;
-        change.put(
-            "",
-            "",
-            &KeyRow {
-                id: key.to_owned(),
-                tenant: tenant.clone(),
-                destroyed: false,
-            },
-        )?;
+        change.put("", "", &KeyRow { id: key.to_owned(), tenant: tenant.clone(), destroyed: false })?;
         Ok(account)
     }
 
@@ -219,17 +197,12 @@ impl Accounts {
             .store
             .change(caller, |change| {
                 let mut account = match change.rows.account_named(&tenant, name)? {
-                    Some(holder) if holder.keys_only => Account {
-                        keys_only: false,
-                        ..holder
-                    },
+                    Some(holder) if holder.keys_only => Account { keys_only: false, ..holder },
                     Some(_) => return Err(exists("user", name)),
                     None => self.new_account(change, &tenant, name, &key)?,
                 };
                 self.apply(change, &mut account, wanted, &password)?;
-                change
-                    .put("user.created", &wanted.summary(name), &account)
-                    .map(|()| account)
+                change.put("user.created", &wanted.summary(name), &account).map(|()| account)
             })
             .await?;
         // The `sharing` module retries, and reports a lasting failure.
@@ -267,16 +240,11 @@ impl Accounts {
     }
 
     pub(crate) async fn validate(&self, wanted: &UserChange) -> Result<Option<crate::password::Password>> {
-        check_text(
-            "the full name",
-            wanted.display_name.as_deref().unwrap_or_default(),
-        )?;
+        check_text("the full name", wanted.display_name.as_deref().unwrap_or_default())?;
         let email = wanted.email.as_deref().unwrap_or_default();
         check_text("the email address", email)?;
         if !email.is_empty() && (!email.contains('@') || email.contains(' ')) {
-            return Err(ApiError::invalid(
-                "the email address must have the form NAME@DOMAIN",
-            ));
+            return Err(ApiError::invalid("the email address must have the form NAME@DOMAIN"));
         }
         match &wanted.password {
             Some(password) => self.hash_password(password).await.map(Some),
@@ -297,18 +265,8 @@ impl Accounts {
         for name in &wanted.add_groups {
             self.group(&change.rows, &account.tenant, name)?;
         }
-        edit(
-            &mut account.roles,
-            "role",
-            &wanted.add_roles,
-            &wanted.remove_roles,
-        )?;
-        edit(
-            &mut account.groups,
-            "group",
-            &wanted.add_groups,
-            &wanted.remove_groups,
-        )?;
+        edit(&mut account.roles, "role", &wanted.add_roles, &wanted.remove_roles)?;
+        edit(&mut account.groups, "group", &wanted.add_groups, &wanted.remove_groups)?;
         if let Some(disabled) = wanted.disabled {
             account.disabled = disabled;
             self.override_suspension(change, account)?;
@@ -339,11 +297,10 @@ impl Accounts {
     /// A password or passkey would outlast the user's removal at the provider.
     pub(crate) fn require_local(account: &Account) -> Result<()> {
         match &account.external {
-            Some(external) => Err(conflict(format!(
-                "{} signs in through provider {}",
-                account.name, external.provider
-            ))
-            .next("make the change there")),
+            Some(external) => {
+                Err(conflict(format!("{} signs in through provider {}", account.name, external.provider))
+                    .next("make the change there"))
+            }
             None => Ok(()),
         }
     }
@@ -371,17 +328,9 @@ impl Accounts {
             change.put("user.deleted", name, &account).map(|()| account.id)
         }).await?;
         // These keys are already refused. The events make that visible in listings.
-        let (objects, keys) = (
-            Objects::new(self.context().clone()),
-            self.context().views.keys()?.keys()?,
-        );
-        for key in keys
-            .iter()
-            .filter(|key| key.canonical_id == id && key.revoked.is_none())
-        {
-            objects
-                .revoke_key(&key.access_key, crate::actor(&who.principal.0, &caller.via))
-                .await?;
+        let (objects, keys) = (Objects::new(self.context().clone()), self.context().views.keys()?.keys()?);
+        for key in keys.iter().filter(|key| key.canonical_id == id && key.revoked.is_none()) {
+            objects.revoke_key(&key.access_key, crate::actor(&who.principal.0, &caller.via)).await?;
         }
         self.reconcile_keys().await.map(drop)
     }

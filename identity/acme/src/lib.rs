@@ -79,10 +79,7 @@ impl Directory {
             terms_of_service_agreed: true,
             only_return_existing: false,
         };
-        let (_, credentials) = self
-            .client(tasks)
-            .create(&account, self.url.clone(), None)
-            .await?;
+        let (_, credentials) = self.client(tasks).create(&account, self.url.clone(), None).await?;
         Ok(serde_json::to_string(&credentials).map_err(instant_acme::Error::from)?)
     }
 
@@ -96,10 +93,8 @@ impl Directory {
     ) -> Result<Issued, AcmeError> {
         let credentials = serde_json::from_str(account).map_err(|_| AcmeError::UnknownAccount)?;
         let account = self.client(tasks).from_credentials(credentials).await?;
-        let identifier = |name: &String| {
-            name.parse()
-                .map_or_else(|_| Identifier::Dns(name.clone()), Identifier::Ip)
-        };
+        let identifier =
+            |name: &String| name.parse().map_or_else(|_| Identifier::Dns(name.clone()), Identifier::Ip);
         let identifiers: Vec<_> = names.iter().map(identifier).collect();
         let mut order = account.new_order(&NewOrder::new(&identifiers)).await?;
         let challenges = pending_challenges(&mut order, solver.kind()).await?;
@@ -110,17 +105,11 @@ impl Directory {
         solver.cleanup(&challenges).await;
         validated?;
         let key = order.finalize().await?;
-        Ok(Issued {
-            chain: order.poll_certificate(&POLL).await?,
-            key,
-        })
+        Ok(Issued { chain: order.poll_certificate(&POLL).await?, key })
     }
 
     fn client(&self, tasks: &Tasks) -> AccountBuilder {
-        Account::builder_with_http(Box::new(Transport {
-            ca: self.ca.clone(),
-            tasks: tasks.clone(),
-        }))
+        Account::builder_with_http(Box::new(Transport { ca: self.ca.clone(), tasks: tasks.clone() }))
     }
 }
 
@@ -180,10 +169,8 @@ async fn validate(order: &mut Order, kind: ChallengeKind) -> Result<(), AcmeErro
     let mut authorizations = order.authorizations();
     while let Some(Ok(mut authorization)) = authorizations.next().await {
         let state = authorization.refresh().await?;
-        if let Some(detail) = state
-            .challenges
-            .iter()
-            .find_map(|challenge| challenge.error.as_ref()?.detail.as_ref())
+        if let Some(detail) =
+            state.challenges.iter().find_map(|challenge| challenge.error.as_ref()?.detail.as_ref())
         {
             return Err(AcmeError::Challenge(format!("{}: {detail}", state.identifier())));
         }

@@ -47,13 +47,7 @@ impl HttpTokens {
     /// The response body for a request path, if it belongs to a pending challenge.
     pub fn response(&self, path: &str) -> Option<String> {
         let pending = self.0.lock();
-        Some(
-            pending
-                .iter()
-                .find(|challenge| challenge.location == path)?
-                .value
-                .clone(),
-        )
+        Some(pending.iter().find(|challenge| challenge.location == path)?.value.clone())
     }
 }
 
@@ -78,19 +72,10 @@ pub struct DnsHook(pub PathBuf);
 
 impl DnsHook {
     async fn run(&self, action: &str, challenge: &Challenge) -> Result<(), String> {
-        let failed = |reason| {
-            format!(
-                "DNS hook `{} {action} {}`: {reason}",
-                self.0.display(),
-                challenge.location
-            )
-        };
+        let failed =
+            |reason| format!("DNS hook `{} {action} {}`: {reason}", self.0.display(), challenge.location);
         // The ACME server supplies the name, and hooks often pass it to other programs.
-        if !challenge
-            .location
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
-        {
+        if !challenge.location.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c)) {
             return Err(failed("invalid record name".to_owned()));
         }
         // Standard error is inherited, not quoted: it may contain credentials, and errors reach alerts.

@@ -42,11 +42,8 @@ impl instant_acme::HttpClient for Transport {
         request: Request<BodyWrapper<Bytes>>,
     ) -> BoxFuture<'static, Result<BytesResponse, Error>> {
         let response = tokio::time::timeout(REQUEST_TIMEOUT, self.clone().send(request));
-        Box::pin(async move {
-            response
-                .await
-                .unwrap_or_else(|_| Err("timeout".into()))
-                .map_err(Error::Other)
-        })
+        Box::pin(
+            async move { response.await.unwrap_or_else(|_| Err("timeout".into())).map_err(Error::Other) },
+        )
     }
 }

@@ -20,45 +20,29 @@ pub struct Bound {
 
 impl Bound {
     pub fn tenant(&self) -> Tenant {
-        self.caller
-            .identity
-            .tenant()
-            .cloned()
-            .unwrap_or_else(Tenant::main)
+        self.caller.identity.tenant().cloned().unwrap_or_else(Tenant::main)
     }
 }
 
 impl Server {
     /// `name` is `uid=USER,ou=people[,o=TENANT],BASE` or `cn=ACCESS_KEY,ou=keys,BASE`.
     pub(crate) async fn bind(&self, name: &str, password: &str, via: &Via) -> Result<Bound, Outcome> {
-        let (accounts, context, name) = (
-            &self.accounts,
-            self.accounts.context(),
-            stead_ldap::normalize(name),
-        );
+        let (accounts, context, name) =
+            (&self.accounts, self.accounts.context(), stead_ldap::normalize(name));
         context.caught_up().await?;
         let unknown = || {
             Outcome(
                 Outcome::INVALID_CREDENTIALS,
-                format!(
-                    "bind as uid=USER,ou=people,{0} or cn=ACCESS_KEY,ou=keys,{0}",
-                    self.base
-                ),
+                format!("bind as uid=USER,ou=people,{0} or cn=ACCESS_KEY,ou=keys,{0}", self.base),
             )
         };
-        let relative = name
-            .strip_suffix(&self.base)
-            .and_then(|name| name.strip_suffix(','))
-            .ok_or_else(unknown)?;
+        let relative =
+            name.strip_suffix(&self.base).and_then(|name| name.strip_suffix(',')).ok_or_else(unknown)?;
         let components: Option<Vec<_>> = relative.split(',').map(|part| part.split_once('=')).collect();
         let (user, tenant) = match components.ok_or_else(unknown)?[..] {
             [("cn", key), ("ou", "keys")] => {
                 let caller = context.authenticate(&key.to_uppercase(), password, via.clone())?;
-                return Ok(Bound {
-                    name,
-                    caller,
-                    password_of: None,
-                });
+                return Ok(Bound { name, caller, password_of: None });
             }
             [("uid", user), ("ou", "people")] => (user, Tenant::main()),
             [("uid", user), ("ou", "people"), ("o", tenant)] => {
@@ -124,10 +108,7 @@ impl Server {
         {
             return Ok(());
         }
-        Err(Outcome(
-            Outcome::INVALID_CREDENTIALS,
-            "the account has changed; bind again".into(),
-        ))
+        Err(Outcome(Outcome::INVALID_CREDENTIALS, "the account has changed; bind again".into()))
     }
 
     pub(crate) async fn revoked(&self, bound: &Bound) {

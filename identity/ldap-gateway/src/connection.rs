@@ -31,11 +31,7 @@ struct Response {
 }
 
 pub async fn serve(server: Arc<Server>, mut stream: Stream, peer: Peer) {
-    let mut connection = Connection {
-        server: server.clone(),
-        peer,
-        bound: None,
-    };
+    let mut connection = Connection { server: server.clone(), peer, bound: None };
     loop {
         let bound = connection.bound.clone();
         let revoked = async {
@@ -49,11 +45,7 @@ pub async fn serve(server: Arc<Server>, mut stream: Stream, peer: Peer) {
             stream.write_all(&connection.respond(request).await?).await.ok()?;
             stream.flush().await.ok()
         };
-        let limit = if bound.is_some() {
-            IDLE_TIMEOUT
-        } else {
-            UNBOUND_TIMEOUT
-        };
+        let limit = if bound.is_some() { IDLE_TIMEOUT } else { UNBOUND_TIMEOUT };
         tokio::select! {
             result = timeout(limit, exchange) => if result != Ok(Some(())) {
                 return;
@@ -65,35 +57,18 @@ pub async fn serve(server: Arc<Server>, mut stream: Stream, peer: Peer) {
 
 impl Connection {
     /// `None` closes the connection.
-    async fn respond(
-        &mut self,
-        Message {
-            id,
-            operation,
-            controls,
-        }: Message,
-    ) -> Option<Vec<u8>> {
+    async fn respond(&mut self, Message { id, operation, controls }: Message) -> Option<Vec<u8>> {
         self.server.requests.inc();
         let (mut response, fields) = (Response::default(), &operation.children[..]);
-        let is_paging = |control: &Element| {
-            control
-                .children
-                .first()
-                .is_some_and(|name| name.text() == PAGED_RESULTS)
-        };
+        let is_paging =
+            |control: &Element| control.children.first().is_some_and(|name| name.text() == PAGED_RESULTS);
         let is_critical = |control: &Element| {
-            control
-                .children
-                .iter()
-                .any(|field| field.tag == tag::BOOLEAN && field.bytes != [0])
+            control.children.iter().any(|field| field.tag == tag::BOOLEAN && field.bytes != [0])
         };
         let result = match operation.tag {
             tag::UNBIND => return None,
             tag::ABANDON => return Some(Vec::new()),
-            _ if controls
-                .iter()
-                .any(|control| is_critical(control) && !is_paging(control)) =>
-            {
+            _ if controls.iter().any(|control| is_critical(control) && !is_paging(control)) => {
                 self.bound.take_if(|_| operation.tag == tag::BIND);
                 Err(Outcome(
                     Outcome::UNAVAILABLE_CRITICAL_EXTENSION,
@@ -101,10 +76,7 @@ impl Connection {
                 ))
             }
             tag::BIND => self.bind(fields).await,
-            tag::SEARCH => {
-                self.search(fields, controls.into_iter().find(is_paging), &mut response)
-                    .await
-            }
+            tag::SEARCH => self.search(fields, controls.into_iter().find(is_paging), &mut response).await,
             tag::COMPARE => self.compare(fields).await,
             tag::EXTENDED if fields.first()?.text() == WHO_AM_I => {
                 let name = self.bound.as_ref().map(|bound| format!("dn:{}", bound.name));
@@ -115,23 +87,15 @@ impl Connection {
                 Outcome::PROTOCOL_ERROR,
                 "unsupported operation; instead of StartTLS, use ldaps://".into(),
             )),
-            tag::MODIFY | tag::ADD | tag::DELETE | tag::RENAME => Err(Outcome(
-                Outcome::UNWILLING,
-                "the directory is read-only; use `stead user`".into(),
-            )),
+            tag::MODIFY | tag::ADD | tag::DELETE | tag::RENAME => {
+                Err(Outcome(Outcome::UNWILLING, "the directory is read-only; use `stead user`".into()))
+            }
             _ => return None,
         };
         let (Ok(Outcome(code, message)) | Err(Outcome(code, message))) = result;
-        let response_tag = if operation.tag == tag::SEARCH {
-            tag::SEARCH_DONE
-        } else {
-            (operation.tag | 0x20) + 1
-        };
-        let outcome = [
-            Element::number(tag::ENUMERATED, code),
-            Element::string(""),
-            Element::string(message),
-        ];
+        let response_tag =
+            if operation.tag == tag::SEARCH { tag::SEARCH_DONE } else { (operation.tag | 0x20) + 1 };
+        let outcome = [Element::number(tag::ENUMERATED, code), Element::string(""), Element::string(message)];
         let last = Message {
             id,
             operation: Element::list(response_tag, outcome.into_iter().chain(response.fields)),
@@ -153,10 +117,7 @@ impl Connection {
         let [_version, name, password] = fields else {
             return Err(Outcome::malformed());
         };
-        let is_local = self
-            .peer
-            .remote
-            .is_some_and(|remote| remote.ip().to_canonical().is_loopback());
+        let is_local = self.peer.remote.is_some_and(|remote| remote.ip().to_canonical().is_loopback());
         match (name.bytes.is_empty(), password.bytes.is_empty()) {
             _ if password.tag != tag::FIRST_FIELD => {
                 return Err(Outcome(Outcome::METHOD_NOT_SUPPORTED, "use a simple bind".into()));
@@ -171,11 +132,8 @@ impl Connection {
                 ));
             }
             _ => {
-                self.bound = Some(
-                    self.server
-                        .bind(&name.text(), &password.text(), &via("ldap", self.peer))
-                        .await?,
-                )
+                self.bound =
+                    Some(self.server.bind(&name.text(), &password.text(), &via("ldap", self.peer)).await?)
             }
         }
         Ok(Outcome::SUCCESS)
@@ -187,20 +145,15 @@ impl Connection {
         name: String,
         work: impl FnOnce(Vec<Entry>) -> T + Send + 'static,
     ) -> Result<T, Outcome> {
-        let bound = self
-            .bound
-            .clone()
-            .ok_or_else(|| Outcome(Outcome::INSUFFICIENT_ACCESS, "bind first".into()))?;
+        let bound =
+            self.bound.clone().ok_or_else(|| Outcome(Outcome::INSUFFICIENT_ACCESS, "bind first".into()))?;
         let server = self.server.clone();
         server.accounts.context().caught_up().await?;
         stead_runtime::blocking(move || {
             let entries = server.entries(&bound)?;
             let exists = entries.iter().any(|entry| entry.name == name);
             exists.then(|| work(entries)).ok_or_else(|| {
-                Outcome(
-                    Outcome::NO_SUCH_OBJECT,
-                    format!("no such entry; the base is {}", server.base),
-                )
+                Outcome(Outcome::NO_SUCH_OBJECT, format!("no such entry; the base is {}", server.base))
             })
         })
         .await
@@ -212,21 +165,10 @@ impl Connection {
         };
         let (name, assertion) = (normalize(&name.text()), assertion.clone());
         let holds = move |name: &str, entries: Vec<Entry>| {
-            entries
-                .iter()
-                .any(|entry| entry.name == name && filter::matches(&assertion, entry) == Some(true))
+            entries.iter().any(|entry| entry.name == name && filter::matches(&assertion, entry) == Some(true))
         };
-        let holds = self
-            .with_entries(name.clone(), move |entries| holds(&name, entries))
-            .await?;
-        Ok(Outcome(
-            if holds {
-                Outcome::COMPARE_TRUE
-            } else {
-                Outcome::COMPARE_FALSE
-            },
-            String::new(),
-        ))
+        let holds = self.with_entries(name.clone(), move |entries| holds(&name, entries)).await?;
+        Ok(Outcome(if holds { Outcome::COMPARE_TRUE } else { Outcome::COMPARE_FALSE }, String::new()))
     }
 
     async fn search(
@@ -235,17 +177,7 @@ impl Connection {
         paging: Option<Element>,
         response: &mut Response,
     ) -> Result<Outcome, Outcome> {
-        let [
-            base,
-            scope,
-            _aliases,
-            size_limit,
-            _time_limit,
-            types_only,
-            wanted,
-            attributes,
-        ] = fields
-        else {
+        let [base, scope, _aliases, size_limit, _time_limit, types_only, wanted, attributes] = fields else {
             return Err(Outcome::malformed());
         };
         if filter::size(wanted) + attributes.children.len() > MAX_FILTER_ELEMENTS {
@@ -258,11 +190,7 @@ impl Connection {
         let mut found = match (base.as_str(), scope) {
             ("", Some(0)) => vec![entries::root(&self.server.base)],
             _ => {
-                let base = if base.is_empty() {
-                    self.server.base.clone()
-                } else {
-                    base
-                };
+                let base = if base.is_empty() { self.server.base.clone() } else { base };
                 let select = {
                     let base = base.clone();
                     move |entry: &Entry| {
@@ -270,14 +198,11 @@ impl Connection {
                             && filter::matches(&wanted, entry) == Some(true)
                     }
                 };
-                self.with_entries(base, |entries| entries.into_iter().filter(select).collect())
-                    .await?
+                self.with_entries(base, |entries| entries.into_iter().filter(select).collect()).await?
             }
         };
-        let (limit, mut outcome) = (
-            size_limit.to_number().ok_or_else(Outcome::malformed)? as usize,
-            Outcome::SUCCESS,
-        );
+        let (limit, mut outcome) =
+            (size_limit.to_number().ok_or_else(Outcome::malformed)? as usize, Outcome::SUCCESS);
         let is_cut = limit > 0 && found.len() > limit;
         found.truncate(if is_cut { limit } else { usize::MAX });
         let is_last_page = match paging {
@@ -287,10 +212,8 @@ impl Connection {
         if is_cut && is_last_page {
             outcome.0 = Outcome::SIZE_LIMIT_EXCEEDED;
         }
-        response.entries = found
-            .iter()
-            .map(|entry| entry.encode(&attributes.children, types_only.bytes != [0]))
-            .collect();
+        response.entries =
+            found.iter().map(|entry| entry.encode(&attributes.children, types_only.bytes != [0])).collect();
         Ok(outcome)
     }
 }
@@ -315,10 +238,7 @@ fn page(control: &Element, found: &mut Vec<Entry>, response: &mut Response) -> O
     let has_more = found.len() > size;
     found.truncate(size);
     let cookie = found.last().filter(|_| has_more).map_or("", |entry| &entry.name);
-    let value = Element::list(
-        tag::SEQUENCE,
-        [Element::number(tag::INTEGER, 0), Element::string(cookie)],
-    );
+    let value = Element::list(tag::SEQUENCE, [Element::number(tag::INTEGER, 0), Element::string(cookie)]);
     response.controls.push(Element::list(
         tag::SEQUENCE,
         [Element::string(PAGED_RESULTS), Element::string(value.encode())],

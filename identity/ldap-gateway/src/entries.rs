@@ -17,20 +17,12 @@ pub struct Entry {
 
 impl Entry {
     fn new(name: String, classes: &[&str]) -> Self {
-        Self {
-            name,
-            attributes: Vec::new(),
-        }
-        .with("objectClass", ["top"].iter().chain(classes))
+        Self { name, attributes: Vec::new() }.with("objectClass", ["top"].iter().chain(classes))
     }
 
     fn with(mut self, attribute: &'static str, values: impl IntoIterator<Item = impl ToString>) -> Self {
         let values = values.into_iter().map(|value| value.to_string());
-        self.attributes.extend(
-            values
-                .filter(|value| !value.is_empty())
-                .map(|value| (attribute, value)),
-        );
+        self.attributes.extend(values.filter(|value| !value.is_empty()).map(|value| (attribute, value)));
         self
     }
 
@@ -49,50 +41,31 @@ impl Entry {
                     .iter()
                     .any(|own| matches!(&own.bytes[..], b"*" | b"+") || own.text().eq_ignore_ascii_case(name))
         };
-        let attributes = self
-            .attributes
-            .chunk_by(|a, b| a.0 == b.0)
-            .filter(|values| is_wanted(values[0].0))
-            .map(|values| {
-                let set = values
-                    .iter()
-                    .filter(|_| !types_only)
-                    .map(|(_, value)| Element::string(value));
-                Element::list(
-                    tag::SEQUENCE,
-                    [Element::string(values[0].0), Element::list(tag::SET, set)],
-                )
-            });
-        Element::list(
-            tag::ENTRY,
-            [
-                Element::string(&self.name),
-                Element::list(tag::SEQUENCE, attributes),
-            ],
-        )
+        let attributes =
+            self.attributes.chunk_by(|a, b| a.0 == b.0).filter(|values| is_wanted(values[0].0)).map(
+                |values| {
+                    let set = values.iter().filter(|_| !types_only).map(|(_, value)| Element::string(value));
+                    Element::list(tag::SEQUENCE, [Element::string(values[0].0), Element::list(tag::SET, set)])
+                },
+            );
+        Element::list(tag::ENTRY, [Element::string(&self.name), Element::list(tag::SEQUENCE, attributes)])
     }
 }
 
 /// Formats the first 32 of some hexadecimal digits.
 fn as_uuid(digits: &str) -> String {
-    [0..8, 8..12, 12..16, 16..20, 20..32]
-        .map(|part| digits.get(part).unwrap_or_default())
-        .join("-")
+    [0..8, 8..12, 12..16, 16..20, 20..32].map(|part| digits.get(part).unwrap_or_default()).join("-")
 }
 
 /// Applications store this id, so its derivation must never change. A recreated group has another number.
 fn group_uuid(group: &Group) -> String {
-    as_uuid(&hex::encode(Sha256::digest(format!(
-        "group/{}/{}/{}",
-        group.tenant, group.name, group.number
-    ))))
+    as_uuid(&hex::encode(Sha256::digest(format!("group/{}/{}/{}", group.tenant, group.name, group.number))))
 }
 
 /// The root DSE, which needs no bind.
 pub fn root(base: &str) -> Entry {
-    let entry = Entry::new(String::new(), &[])
-        .with("namingContexts", [base])
-        .with("supportedLDAPVersion", [3]);
+    let entry =
+        Entry::new(String::new(), &[]).with("namingContexts", [base]).with("supportedLDAPVersion", [3]);
     entry
         .with("supportedControl", [PAGED_RESULTS])
         .with("supportedExtension", [WHO_AM_I])
@@ -127,11 +100,7 @@ impl Server {
         );
         for user in &users {
             let (profile, id) = (self.accounts.profile(&rows, user)?, &user.id);
-            let full_name = if profile.display_name.is_empty() {
-                &user.name
-            } else {
-                &profile.display_name
-            };
+            let full_name = if profile.display_name.is_empty() { &user.name } else { &profile.display_name };
             entries.push(
                 Entry::new(
                     person(&user.name),
@@ -153,10 +122,7 @@ impl Server {
         }
         for group in rows.list::<Group>(&format!("{tenant}/"))? {
             let members = Vec::from_iter(
-                users
-                    .iter()
-                    .filter(|user| user.groups.contains(&group.name))
-                    .map(|user| user.name.as_str()),
+                users.iter().filter(|user| user.groups.contains(&group.name)).map(|user| user.name.as_str()),
             );
             if sees_all || !members.is_empty() {
                 let entry = Entry::new(group_name(&group.name), &["groupOfNames", "posixGroup"])
@@ -165,9 +131,7 @@ impl Server {
                     .with("gidNumber", [group.number])
                     .with("entryUUID", [group_uuid(&group)]);
                 entries.push(
-                    entry
-                        .with("member", members.iter().copied().map(person))
-                        .with("memberUid", members),
+                    entry.with("member", members.iter().copied().map(person)).with("memberUid", members),
                 );
             }
         }

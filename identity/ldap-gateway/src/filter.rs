@@ -33,9 +33,7 @@ pub fn matches(filter: &Element, entry: &Entry) -> Option<bool> {
         (tag::AT_LEAST, [attribute, value]) => ordered(attribute, value, Ordering::is_ge),
         (tag::AT_MOST, [attribute, value]) => ordered(attribute, value, Ordering::is_le),
         (tag::SUBSTRINGS, [attribute, parts]) => Some(
-            entry
-                .values(&attribute.text())
-                .any(|value| has_parts(&value.to_lowercase(), &parts.children)),
+            entry.values(&attribute.text()).any(|value| has_parts(&value.to_lowercase(), &parts.children)),
         ),
         _ => None,
     }

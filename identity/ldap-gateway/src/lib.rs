@@ -106,10 +106,7 @@ impl Module for LdapModule {
                 () = shutdown.wait() => {}
             }
         };
-        host.serve(
-            "ldap",
-            net::serve_tcp(listener, host.listen_options(), host.runtime(), handler),
-        );
+        host.serve("ldap", net::serve_tcp(listener, host.listen_options(), host.runtime(), handler));
         Ok(())
     }
 }
@@ -118,9 +115,6 @@ impl Module for LdapModule {
 pub fn fuzz_requests(input: &[u8]) {
     for element in stead_ldap::Element::decode(input).unwrap_or_default() {
         filter::matches(&element, &entries::root("dc=stead"));
-        assert_eq!(
-            stead_ldap::Element::decode(&element.encode()).ok(),
-            Some(vec![element])
-        );
+        assert_eq!(stead_ldap::Element::decode(&element.encode()).ok(), Some(vec![element]));
     }
 }

@@ -76,20 +76,14 @@ fn length(first: u8, extra: &[u8]) -> usize {
     if extra.is_empty() {
         first.into()
     } else {
-        extra
-            .iter()
-            .fold(0, |length, byte| length << 8 | usize::from(*byte))
+        extra.iter().fold(0, |length, byte| length << 8 | usize::from(*byte))
     }
 }
 
 impl Element {
     /// A primitive value.
     pub fn new(tag: u8, bytes: impl AsRef<[u8]>) -> Self {
-        Self {
-            tag,
-            bytes: bytes.as_ref().to_vec(),
-            children: Vec::new(),
-        }
+        Self { tag, bytes: bytes.as_ref().to_vec(), children: Vec::new() }
     }
 
     /// An octet string.
@@ -99,19 +93,12 @@ impl Element {
 
     /// An integer or an enumerated value. LDAP has no negative ones.
     pub fn number(tag: u8, value: u32) -> Self {
-        Self::new(
-            tag,
-            &u64::from(value).to_be_bytes()[7 - (32 - value.leading_zeros() as usize) / 8..],
-        )
+        Self::new(tag, &u64::from(value).to_be_bytes()[7 - (32 - value.leading_zeros() as usize) / 8..])
     }
 
     /// A constructed value.
     pub fn list(tag: u8, children: impl IntoIterator<Item = Self>) -> Self {
-        Self {
-            tag,
-            bytes: Vec::new(),
-            children: children.into_iter().collect(),
-        }
+        Self { tag, bytes: Vec::new(), children: children.into_iter().collect() }
     }
 
     /// The content as text.
@@ -124,20 +111,14 @@ impl Element {
         let fits = *self.bytes.first()? < 0x80;
         self.bytes
             .iter()
-            .try_fold(0_u32, |value, byte| {
-                Some(value.checked_mul(256)? | u32::from(*byte))
-            })
+            .try_fold(0_u32, |value, byte| Some(value.checked_mul(256)? | u32::from(*byte)))
             .filter(|_| fits)
     }
 
     /// The encoded value.
     pub fn encode(&self) -> Vec<u8> {
-        let content: Vec<u8> = self
-            .bytes
-            .iter()
-            .copied()
-            .chain(self.children.iter().flat_map(Self::encode))
-            .collect();
+        let content: Vec<u8> =
+            self.bytes.iter().copied().chain(self.children.iter().flat_map(Self::encode)).collect();
         let header = match content.len() {
             length @ 0..0x80 => vec![self.tag, length as u8],
             length => [&[self.tag, 0x84][..], &(length as u32).to_be_bytes()].concat(),
@@ -158,9 +139,7 @@ impl Element {
         while !input.is_empty() {
             let (&[tag, first], rest) = input.split_first_chunk().ok_or_else(truncated)?;
             let (extra, rest) = rest.split_at_checked(extra_bytes(first)?).ok_or_else(truncated)?;
-            let (content, rest) = rest
-                .split_at_checked(length(first, extra))
-                .ok_or_else(truncated)?;
+            let (content, rest) = rest.split_at_checked(length(first, extra)).ok_or_else(truncated)?;
             elements.push(match tag & CONSTRUCTED {
                 0 => Self::new(tag, content),
                 _ => Self::list(tag, Self::decode_at(content, depth + 1)?),
@@ -185,11 +164,7 @@ pub struct Message {
 impl Message {
     /// A message without controls.
     pub fn new(id: u32, operation: Element) -> Self {
-        Self {
-            id,
-            operation,
-            controls: Vec::new(),
-        }
+        Self { id, operation, controls: Vec::new() }
     }
 
     /// Reads one message of at most `max_bytes`. It does not read ahead, so TLS may start after it.
@@ -212,10 +187,7 @@ impl Message {
         Ok(Self {
             id,
             operation,
-            controls: fields
-                .next()
-                .map(|controls| controls.children)
-                .unwrap_or_default(),
+            controls: fields.next().map(|controls| controls.children).unwrap_or_default(),
         })
     }
 
@@ -224,9 +196,7 @@ impl Message {
         let controls = (!self.controls.is_empty()).then(|| Element::list(tag::CONTROLS, self.controls));
         Element::list(
             tag::SEQUENCE,
-            [Element::number(tag::INTEGER, self.id), self.operation]
-                .into_iter()
-                .chain(controls),
+            [Element::number(tag::INTEGER, self.id), self.operation].into_iter().chain(controls),
         )
         .encode()
     }
@@ -273,16 +243,8 @@ mod tests {
     #[test]
     fn numbers_are_minimal_and_nesting_is_limited() {
         let bytes = |value| Element::number(tag::INTEGER, value).bytes;
-        assert_eq!(
-            [bytes(0), bytes(127), bytes(128)],
-            [vec![0], vec![127], vec![0, 128]]
-        );
+        assert_eq!([bytes(0), bytes(127), bytes(128)], [vec![0], vec![127], vec![0, 128]]);
         let deep = (0..=MAX_DEPTH).fold(Element::string(""), |inner, _| Element::list(tag::NOT, [inner]));
-        assert!(
-            Element::decode(&deep.encode())
-                .unwrap_err()
-                .to_string()
-                .contains("deeply")
-        );
+        assert!(Element::decode(&deep.encode()).unwrap_err().to_string().contains("deeply"));
     }
 }

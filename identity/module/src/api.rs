@@ -25,11 +25,7 @@ fn no_content((): ()) -> StatusCode {
 
 fn console_url(accounts: &Accounts) -> Result<String> {
     accounts.host().registry().console_url().ok_or_else(|| {
-        ApiError::new(
-            StatusCode::CONFLICT,
-            codes::MODULE_DISABLED,
-            "this node has no console",
-        )
-        .next("set web.url to the address of a node that has one")
+        ApiError::new(StatusCode::CONFLICT, codes::MODULE_DISABLED, "this node has no console")
+            .next("set web.url to the address of a node that has one")
     })
 }

@@ -23,10 +23,7 @@ pub struct InTenant {
 
 impl InTenant {
     async fn connect(&self, global: &Global, path: &str) -> Result<(Client, Url), Failure> {
-        Ok((
-            find(global, Needs::Node).await?,
-            Url::new(path).maybe("tenant", self.tenant.as_deref()),
-        ))
+        Ok((find(global, Needs::Node).await?, Url::new(path).maybe("tenant", self.tenant.as_deref())))
     }
 }
 
@@ -47,7 +44,5 @@ fn changed(global: &Global, kind: &str, name: &str, verb: &str) -> Result<u8, Fa
 }
 
 fn joined(items: impl IntoIterator<Item = String>) -> String {
-    Some(Vec::from_iter(items).join(", "))
-        .filter(|text| !text.is_empty())
-        .unwrap_or_else(|| "-".into())
+    Some(Vec::from_iter(items).join(", ")).filter(|text| !text.is_empty()).unwrap_or_else(|| "-".into())
 }

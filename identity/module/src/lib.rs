@@ -47,10 +47,7 @@ impl Module for IdentityModule {
         ))
         .routes(api::users::routes())
         .routes(api::offboarding::routes())
-        .declare(Confirmation::computed(
-            "user offboard",
-            cli::offboarding::describe,
-        ))
+        .declare(Confirmation::computed("user offboard", cli::offboarding::describe))
         .declare(Confirmation::destroys(
             "user delete",
             "This permanently deletes user {name}, with its password, second factors and keys.",
@@ -59,24 +56,13 @@ impl Module for IdentityModule {
             "group delete",
             "This permanently deletes group {name}; its members lose its roles.",
         ))
-        .declare(Confirmation::destroys(
-            "role delete",
-            "This permanently deletes role {name}.",
-        ))
+        .declare(Confirmation::destroys("role delete", "This permanently deletes role {name}."))
         .routes(api::roles::routes())
         .routes(api::signin::routes())
-        .declare(ConsolePublic {
-            prefix: "/api/v1/signin/",
-            any_host: false,
-        })
+        .declare(ConsolePublic { prefix: "/api/v1/signin/", any_host: false })
         .declare(Commands::new(cli::users::run).group(Group::Access))
         .declare(Commands::new(cli::roles::run).group(Group::Access));
-        with_page(
-            manifest,
-            ("Users", "users"),
-            "may_operate",
-            include_str!("../console/users.js"),
-        )
+        with_page(manifest, ("Users", "users"), "may_operate", include_str!("../console/users.js"))
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
@@ -85,11 +71,7 @@ impl Module for IdentityModule {
         let registry = host.registry().clone();
         host.health_check(move || {
             let has_tls = registry.service::<ApiContext>().is_some_and(|api| {
-                api.node()
-                    .facts()
-                    .endpoints
-                    .get("web")
-                    .is_some_and(|url| url.starts_with("https:"))
+                api.node().facts().endpoints.get("web").is_some_and(|url| url.starts_with("https:"))
             });
             let is_stale = has_tls && registry.console_url().is_some_and(|url| url.starts_with("http:"));
             let warning = || {
@@ -107,18 +89,10 @@ impl Module for IdentityModule {
 
 impl Module for AccountModule {
     fn manifest(&self) -> Manifest {
-        let manifest = Manifest::new(
-            "account",
-            "A user's own password, second factors, keys and sessions",
-        )
-        .routes(api::account::routes())
-        .declare(Commands::new(cli::login::run).group(Group::Access));
-        with_page(
-            manifest,
-            ("Account", "user"),
-            "has_account",
-            include_str!("../console/account.js"),
-        )
+        let manifest = Manifest::new("account", "A user's own password, second factors, keys and sessions")
+            .routes(api::account::routes())
+            .declare(Commands::new(cli::login::run).group(Group::Access));
+        with_page(manifest, ("Account", "user"), "has_account", include_str!("../console/account.js"))
     }
 }
 
@@ -126,17 +100,9 @@ impl Module for TenantsModule {
     fn manifest(&self) -> Manifest {
         let manifest = Manifest::new("tenants", "Separate organisations in one cluster")
             .routes(api::tenants::routes())
-            .declare(Confirmation::computed(
-                "tenant delete",
-                cli::tenants::describe_deletion,
-            ))
+            .declare(Confirmation::computed("tenant delete", cli::tenants::describe_deletion))
             .declare(Commands::new(cli::tenants::run).group(Group::Access));
-        with_page(
-            manifest,
-            ("Tenants", "cluster"),
-            "may_operate",
-            include_str!("../console/tenants.js"),
-        )
+        with_page(manifest, ("Tenants", "cluster"), "may_operate", include_str!("../console/tenants.js"))
     }
 }
 
@@ -145,17 +111,9 @@ impl Module for SecretsModule {
         let manifest = Manifest::new("secrets", "Encrypted values for modules and programs")
             .routes(api::secrets::routes())
             .declare(Confirmation::trashes("secret delete", "secret"))
-            .declare(Confirmation::computed(
-                "secret set",
-                cli::secrets::describe_replacement,
-            ))
+            .declare(Confirmation::computed("secret set", cli::secrets::describe_replacement))
             .declare(Commands::new(cli::secrets::run).group(Group::Access));
-        with_page(
-            manifest,
-            ("Secrets", "lock"),
-            "may_operate",
-            include_str!("../console/secrets.js"),
-        )
+        with_page(manifest, ("Secrets", "lock"), "may_operate", include_str!("../console/secrets.js"))
     }
 }
 
@@ -164,11 +122,6 @@ impl Module for AuditModule {
         let manifest = Manifest::new("audit", "Sign-ins and changes to access")
             .routes(api::audit::routes())
             .declare(Commands::new(cli::audit::run).group(Group::Monitoring));
-        with_page(
-            manifest,
-            ("Audit", "log"),
-            "may_operate",
-            include_str!("../console/audit.js"),
-        )
+        with_page(manifest, ("Audit", "log"), "may_operate", include_str!("../console/audit.js"))
     }
 }

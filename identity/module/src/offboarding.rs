@@ -66,13 +66,7 @@ pub struct Request {
 
 impl Item {
     fn new(kind: &str, name: impl Into<String>, description: impl Into<String>, state: State) -> Self {
-        Self {
-            kind: kind.into(),
-            name: name.into(),
-            description: description.into(),
-            state,
-            error: None,
-        }
+        Self { kind: kind.into(), name: name.into(), description: description.into(), state, error: None }
     }
 
     fn fail(&mut self, error: &ApiError) {
@@ -93,17 +87,11 @@ struct Step {
 
 impl Step {
     fn ends(kind: &str, name: impl Into<String>, description: impl Into<String>, ending: Ending) -> Self {
-        Self {
-            item: Item::new(kind, name, description, State::Pending),
-            ending: Some(ending),
-        }
+        Self { item: Item::new(kind, name, description, State::Pending), ending: Some(ending) }
     }
 
     fn review(kind: &str, name: impl Into<String>, description: impl Into<String>) -> Self {
-        Self {
-            item: Item::new(kind, name, description, State::Review),
-            ending: None,
-        }
+        Self { item: Item::new(kind, name, description, State::Review), ending: None }
     }
 }
 
@@ -125,22 +113,14 @@ impl Offboarder {
         name: &str,
     ) -> Result<Self> {
         let tenant = accounts.manage(&caller, tenant)?;
-        let all = accounts
-            .rows()?
-            .list::<Account>(&format!("{tenant}/"))?
-            .into_iter();
+        let all = accounts.rows()?.list::<Account>(&format!("{tenant}/"))?.into_iter();
         let account = all
             .filter(|account| account.name == name && !account.keys_only)
             .max_by_key(|account| account.number)
             .ok_or_else(|| not_found("user", name))?;
         let scope = Scope::new(&accounts.host().of(&caller).await?, &caller);
         let scope = scope.in_tenant(Some(&tenant)).await?;
-        Ok(Self {
-            accounts,
-            caller,
-            scope,
-            account,
-        })
+        Ok(Self { accounts, caller, scope, account })
     }
 
     /// Disables the user, and ends every pending item. One failure does not stop the others.
@@ -171,20 +151,15 @@ impl Offboarder {
     fn check_kept(&self, steps: &[Step], keep: &[String]) -> Result<()> {
         for id in keep {
             match steps.iter().find(|step| step.item.id() == *id) {
-                Some(Step {
-                    ending: Some(Ending::Disable),
-                    ..
-                }) => {
+                Some(Step { ending: Some(Ending::Disable), .. }) => {
                     return Err(ApiError::invalid("offboarding always disables the user"));
                 }
                 Some(_) => {}
                 None => {
-                    let next = format!(
-                        "use a KIND/NAME from `stead user offboard {} --dry-run`",
-                        self.account.name
-                    );
+                    let next =
+                        format!("use a KIND/NAME from `stead user offboard {} --dry-run`", self.account.name);
                     return Err(
-                        ApiError::invalid(format!("cannot keep {id:.200}: it is not in the list")).next(next),
+                        ApiError::invalid(format!("cannot keep {id:.200}: it is not in the list")).next(next)
                     );
                 }
             }
@@ -197,10 +172,7 @@ impl Offboarder {
         if self.caller.identity.canonical_id == self.account.id {
             return Err(conflict("you cannot offboard yourself").next("ask another administrator"));
         }
-        if let Some(step) = steps
-            .iter_mut()
-            .find(|step| matches!(step.ending, Some(Ending::Disable)))
-        {
+        if let Some(step) = steps.iter_mut().find(|step| matches!(step.ending, Some(Ending::Disable))) {
             self.end(&Ending::Disable).await?;
             (step.item.state, step.ending) = (State::Ended, None);
             for step in self.inventory().await? {

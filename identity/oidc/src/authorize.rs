@@ -53,17 +53,8 @@ struct OidcRedirect {
 }
 
 pub fn routes() -> [Endpoint; 1] {
-    let route = post(
-        "/api/v1/oidc/authorizations",
-        TAG,
-        "Signs the caller in to an application",
-        approve,
-    );
-    [route
-        .takes::<OidcApproval>()
-        .json::<OidcRedirect>()
-        .access(Access::Authenticated)
-        .for_tenants()]
+    let route = post("/api/v1/oidc/authorizations", TAG, "Signs the caller in to an application", approve);
+    [route.takes::<OidcApproval>().json::<OidcRedirect>().access(Access::Authenticated).for_tenants()]
 }
 
 impl Provider {
@@ -83,20 +74,11 @@ impl Provider {
     /// An error about the client or its URI must not be sent to that URI.
     fn authorize(&self, parameters: &Parameters) -> Result<String> {
         let (get, now) = (|name| parameters.get(name), self.accounts.context().now());
-        let (client, redirect_uri) = (
-            self.client(get("client_id").unwrap_or_default())?,
-            get("redirect_uri").unwrap_or_default(),
-        );
-        if !client
-            .config
-            .redirect_uris
-            .iter()
-            .any(|registered| registered == redirect_uri)
-        {
-            let message = format!(
-                "the redirect URI {redirect_uri:?} is not registered for application {}",
-                client.id
-            );
+        let (client, redirect_uri) =
+            (self.client(get("client_id").unwrap_or_default())?, get("redirect_uri").unwrap_or_default());
+        if !client.config.redirect_uris.iter().any(|registered| registered == redirect_uri) {
+            let message =
+                format!("the redirect URI {redirect_uri:?} is not registered for application {}", client.id);
             return Err(ApiError::invalid(message).next("an administrator can add it with `stead oidc set`"));
         }
         let has = |name, word| get(name).is_some_and(|words| words.split(' ').any(|own| own == word));
@@ -117,11 +99,7 @@ impl Provider {
                 "invalid_request",
                 "only response_mode=query is supported",
             ),
-            (
-                !has("scope", "openid"),
-                "invalid_scope",
-                "the scope must include openid",
-            ),
+            (!has("scope", "openid"), "invalid_scope", "the scope must include openid"),
             (
                 client.config.public && get("code_challenge").is_none(),
                 "invalid_request",
@@ -132,11 +110,7 @@ impl Provider {
                 "invalid_request",
                 "code_challenge_method must be S256",
             ),
-            (
-                max_age.is_err(),
-                "invalid_request",
-                "max_age must be a number of seconds",
-            ),
+            (max_age.is_err(), "invalid_request", "max_age must be a number of seconds"),
             (
                 ["state", "nonce", "scope", "code_challenge"]
                     .iter()
@@ -161,11 +135,7 @@ impl Provider {
                 ],
             );
         }
-        let max_age = if has("prompt", "login") {
-            Some(0)
-        } else {
-            max_age.unwrap_or_default()
-        };
+        let max_age = if has("prompt", "login") { Some(0) } else { max_age.unwrap_or_default() };
         let [state, nonce, challenge] =
             ["state", "nonce", "code_challenge"].map(|name| get(name).map(str::to_owned));
         let scopes = ["openid", "profile", "email", "groups", "offline_access"]
@@ -187,11 +157,7 @@ impl Provider {
 }
 
 pub async fn start(Service(provider): Service<Provider>, request: http::Request<Body>) -> Response {
-    to_browser(
-        Parameters::of(request)
-            .await
-            .and_then(|(parameters, _)| provider.authorize(&parameters)),
-    )
+    to_browser(Parameters::of(request).await.and_then(|(parameters, _)| provider.authorize(&parameters)))
 }
 
 async fn approve(
@@ -209,10 +175,7 @@ async fn approve(
         return Err(denied(&caller, "use application", &client.id)
             .next("ask an administrator to add you to one of its groups"));
     }
-    if request
-        .signed_in_since
-        .is_some_and(|since| session.created < since)
-    {
+    if request.signed_in_since.is_some_and(|since| session.created < since) {
         return Err(ApiError::new(
             StatusCode::FORBIDDEN,
             SIGN_IN_AGAIN,
@@ -238,22 +201,12 @@ async fn approve(
     // The application gets its state back separately.
     let code = accounts.seal_token(
         CODE,
-        &Code {
-            request: Request {
-                state: None,
-                ..request.clone()
-            },
-            grant,
-        },
+        &Code { request: Request { state: None, ..request.clone() }, grant },
         CODE_SECONDS,
     );
     let url = with_query(
         &request.redirect_uri,
-        &[
-            ("code", Some(&code)),
-            ("state", request.state.as_deref()),
-            ("iss", Some(&provider.issuer()?)),
-        ],
+        &[("code", Some(&code)), ("state", request.state.as_deref()), ("iss", Some(&provider.issuer()?))],
     )?;
     Ok(Json(OidcRedirect { url }))
 }

@@ -79,11 +79,7 @@ pub struct Options {
 impl Options {
     fn apply(self, old: Config) -> Config {
         let list = |new: Vec<String>, old: Vec<String>| {
-            if new.is_empty() {
-                old
-            } else {
-                new.into_iter().filter(|item| !item.is_empty()).collect()
-            }
+            if new.is_empty() { old } else { new.into_iter().filter(|item| !item.is_empty()).collect() }
         };
         let one = |new: Option<String>, old| new.or(old).filter(|text| !text.is_empty());
         Config {
@@ -91,9 +87,7 @@ impl Options {
             post_logout_uris: list(self.post_logout_uri, old.post_logout_uris),
             backchannel_logout_uri: one(self.backchannel_logout_uri, old.backchannel_logout_uri),
             origin: one(self.origin, old.origin),
-            groups: list(self.group, old.groups.into_iter().collect())
-                .into_iter()
-                .collect(),
+            groups: list(self.group, old.groups.into_iter().collect()).into_iter().collect(),
             public: self.public.unwrap_or(old.public),
         }
     }
@@ -121,29 +115,19 @@ pub async fn run(global: &Global, Command::Oidc { tenant, action }: Command) -> 
         .into_iter()
         .find(|own| own.client_id == options.name || own.client_id.split('~').next() == Some(&options.name));
     let url = url.segment(&options.name);
-    let change = OidcClientChange {
-        config: options.apply(old.map(|old| old.config).unwrap_or_default()),
-        new_secret,
-    };
+    let change =
+        OidcClientChange { config: options.apply(old.map(|old| old.config).unwrap_or_default()), new_secret };
     let saved: OidcClient = read(client.send(json_request(method, url, &change)?).await?).await?;
     if global.json {
         output::json(&saved);
         return Ok(failure::OK);
     }
-    output::line(format_args!(
-        "issuer         {}\nclient id      {}",
-        list.issuer, saved.client_id
-    ));
+    output::line(format_args!("issuer         {}\nclient id      {}", list.issuer, saved.client_id));
     if saved.config.origin.is_some() {
-        output::line(format_args!(
-            "forward auth   {}/forward-auth/{}",
-            list.issuer, saved.client_id
-        ));
+        output::line(format_args!("forward auth   {}/forward-auth/{}", list.issuer, saved.client_id));
     }
     if let Some(secret) = saved.client_secret {
-        output::line(format_args!(
-            "client secret  {secret}\n\nSave the secret now. It is not shown again."
-        ));
+        output::line(format_args!("client secret  {secret}\n\nSave the secret now. It is not shown again."));
     }
     Ok(failure::OK)
 }
@@ -154,10 +138,7 @@ fn print_list(global: &Global, list: OidcClientList) {
     }
     let mut table = Table::new(&["Client id", "Groups", "Addresses"].map(|name| (name, Align::Left)))
         .or("No applications.");
-    for OidcClient {
-        client_id, config, ..
-    } in list.clients
-    {
+    for OidcClient { client_id, config, .. } in list.clients {
         let groups = if config.groups.is_empty() {
             "all users".into()
         } else {

@@ -80,9 +80,9 @@ fn hash(secret: &str) -> String {
 
 impl Client {
     pub fn has_secret(&self, secret: &str) -> bool {
-        self.secret_hash.as_ref().map_or(self.config.public, |stored| {
-            stored.as_bytes().ct_eq(hash(secret).as_bytes()).into()
-        })
+        self.secret_hash
+            .as_ref()
+            .map_or(self.config.public, |stored| stored.as_bytes().ct_eq(hash(secret).as_bytes()).into())
     }
 
     pub fn admits(&self, account: &Account) -> bool {
@@ -101,10 +101,7 @@ impl Config {
             .redirect_uris
             .iter()
             .filter(|_| !matches!(own.as_str(), "localhost" | "127.0.0.1" | "[::1]"));
-        match redirects
-            .chain(&self.origin)
-            .any(|uri| host(uri).as_ref() == Some(&own))
-        {
+        match redirects.chain(&self.origin).any(|uri| host(uri).as_ref() == Some(&own)) {
             true => Err(ApiError::invalid(format!(
                 "an application on {own} would receive the console's session cookies"
             ))
@@ -118,26 +115,16 @@ impl Config {
             return Err("the application's settings exceed 16 KiB".into());
         }
         if self.redirect_uris.is_empty() && self.origin.is_none() {
-            return Err(
-                "an application needs a redirect URI, or an origin for forward authentication".into(),
-            );
+            return Err("an application needs a redirect URI, or an origin for forward authentication".into());
         }
         // Native applications use schemes such as `app.immich:`.
         let is_valid = |url: Url, native: bool| {
             (matches!(url.scheme(), "http" | "https") || (native && url.scheme().contains('.')))
                 && url.fragment().is_none()
         };
-        let redirects = self
-            .redirect_uris
-            .iter()
-            .chain(&self.post_logout_uris)
-            .map(|uri| (uri, true));
-        let mut all = redirects.chain(
-            self.backchannel_logout_uri
-                .iter()
-                .chain(&self.origin)
-                .map(|uri| (uri, false)),
-        );
+        let redirects = self.redirect_uris.iter().chain(&self.post_logout_uris).map(|uri| (uri, true));
+        let mut all =
+            redirects.chain(self.backchannel_logout_uri.iter().chain(&self.origin).map(|uri| (uri, false)));
         if let Some((uri, _)) = all.find(|(uri, native)| {
             uri.contains(['*', ' '])
                 || !uri.is_ascii()
@@ -182,11 +169,7 @@ impl Provider {
     /// The tenant and the client id that a request names.
     fn locate(&self, caller: &Caller, query: &TenantQuery, name: &str) -> Result<(Tenant, String)> {
         let tenant = self.accounts.manage(caller, query.tenant.as_ref())?;
-        let suffix = if tenant == Tenant::main() {
-            String::new()
-        } else {
-            format!("~{tenant}")
-        };
+        let suffix = if tenant == Tenant::main() { String::new() } else { format!("~{tenant}") };
         let name = name.strip_suffix(&suffix).unwrap_or(name);
         check_name("application", name).map(|()| (tenant, format!("{name}{suffix}")))
     }
@@ -198,23 +181,12 @@ async fn list(
     Query(query): Query<TenantQuery>,
 ) -> Result<Json<OidcClientList>> {
     let tenant = provider.accounts.manage(&caller, query.tenant.as_ref())?;
-    let clients = provider
-        .store
-        .rows()?
-        .list::<Client>("")?
-        .into_iter()
-        .filter(|client| client.tenant == tenant);
+    let clients =
+        provider.store.rows()?.list::<Client>("")?.into_iter().filter(|client| client.tenant == tenant);
     let clients = clients
-        .map(|client| OidcClient {
-            client_id: client.id,
-            config: client.config,
-            client_secret: None,
-        })
+        .map(|client| OidcClient { client_id: client.id, config: client.config, client_secret: None })
         .collect();
-    Ok(Json(OidcClientList {
-        issuer: provider.issuer()?,
-        clients,
-    }))
+    Ok(Json(OidcClientList { issuer: provider.issuer()?, clients }))
 }
 
 async fn set<const NEW: bool>(
@@ -224,20 +196,12 @@ async fn set<const NEW: bool>(
     Query(query): Query<TenantQuery>,
     JsonBody(wanted): JsonBody<OidcClientChange>,
 ) -> Result<Json<OidcClient>> {
-    let ((tenant, id), accounts, mut config) = (
-        provider.locate(&caller, &query, &name)?,
-        &provider.accounts,
-        wanted.config,
-    );
-    config
-        .validate()
-        .map_err(|message| ApiError::invalid(message).next("see `stead oidc add --help`"))?;
+    let ((tenant, id), accounts, mut config) =
+        (provider.locate(&caller, &query, &name)?, &provider.accounts, wanted.config);
+    config.validate().map_err(|message| ApiError::invalid(message).next("see `stead oidc add --help`"))?;
     config.check_host(&provider.console()?)?;
     for group in &config.groups {
-        accounts
-            .rows()?
-            .of_tenant::<Group>(&tenant, group)?
-            .ok_or_else(|| not_found("group", group))?;
+        accounts.rows()?.of_tenant::<Group>(&tenant, group)?.ok_or_else(|| not_found("group", group))?;
     }
     provider
         .store
@@ -248,66 +212,31 @@ async fn set<const NEW: bool>(
                 }
                 (None, false) => return Err(not_found("application", &id)),
                 (None, true)
-                    if change
-                        .rows
-                        .list::<Client>("")?
-                        .iter()
-                        .filter(|own| own.tenant == tenant)
-                        .count()
+                    if change.rows.list::<Client>("")?.iter().filter(|own| own.tenant == tenant).count()
                         >= MAX_CLIENTS =>
                 {
-                    return Err(conflict(format!(
-                        "the limit of {MAX_CLIENTS} applications is reached"
-                    )));
+                    return Err(conflict(format!("the limit of {MAX_CLIENTS} applications is reached")));
                 }
                 (old, _) => old,
             };
             // It makes nodes open connections into their own network.
-            let before = old
-                .as_ref()
-                .and_then(|old| old.config.backchannel_logout_uri.as_ref());
+            let before = old.as_ref().and_then(|old| old.config.backchannel_logout_uri.as_ref());
             if !caller.identity.is_in_main_tenant()
-                && config
-                    .backchannel_logout_uri
-                    .as_ref()
-                    .is_some_and(|uri| Some(uri) != before)
+                && config.backchannel_logout_uri.as_ref().is_some_and(|uri| Some(uri) != before)
             {
                 return Err(denied(&caller, "set the back-channel logout URI of", &id)
                     .next("ask an administrator of the cluster"));
             }
-            let (nonce, kept) = old.map_or_else(
-                || (accounts.random_token(), None),
-                |old| (old.nonce, old.secret_hash),
-            );
+            let (nonce, kept) =
+                old.map_or_else(|| (accounts.random_token(), None), |old| (old.nonce, old.secret_hash));
             let needs_secret = !config.public && !config.redirect_uris.is_empty();
             let client_secret =
                 (needs_secret && (kept.is_none() || wanted.new_secret)).then(|| accounts.random_token());
-            let secret_hash = client_secret
-                .as_deref()
-                .map(hash)
-                .or(kept)
-                .filter(|_| needs_secret);
-            let client = Client {
-                id: id.clone(),
-                tenant: tenant.clone(),
-                nonce,
-                config: config.clone(),
-                secret_hash,
-            };
-            change.put(
-                if NEW {
-                    "application.added"
-                } else {
-                    "application.changed"
-                },
-                &id,
-                &client,
-            )?;
-            Ok(Json(OidcClient {
-                client_id: client.id,
-                config: client.config,
-                client_secret,
-            }))
+            let secret_hash = client_secret.as_deref().map(hash).or(kept).filter(|_| needs_secret);
+            let client =
+                Client { id: id.clone(), tenant: tenant.clone(), nonce, config: config.clone(), secret_hash };
+            change.put(if NEW { "application.added" } else { "application.changed" }, &id, &client)?;
+            Ok(Json(OidcClient { client_id: client.id, config: client.config, client_secret }))
         })
         .await
 }
@@ -321,9 +250,7 @@ async fn remove(
     let (_, id) = provider.locate(&caller, &query, &name)?;
     provider
         .store
-        .change(&caller, |change| {
-            change.remove("application.removed", &id, &provider.client(&id)?)
-        })
+        .change(&caller, |change| change.remove("application.removed", &id, &provider.client(&id)?))
         .await?;
     Ok(StatusCode::NO_CONTENT)
 }

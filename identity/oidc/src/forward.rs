@@ -35,12 +35,7 @@ impl Cookies<'_> {
             .iter()
             .filter_map(|value| str::from_utf8(value.as_bytes()).ok())
             .flat_map(|text| text.split(';'));
-        pairs.find_map(|pair| {
-            pair.trim()
-                .strip_prefix(&self.prefix)?
-                .strip_prefix(name)?
-                .strip_prefix('=')
-        })
+        pairs.find_map(|pair| pair.trim().strip_prefix(&self.prefix)?.strip_prefix(name)?.strip_prefix('='))
     }
 
     fn set(&self, name: &str, value: &str, seconds: i64) -> String {
@@ -66,18 +61,9 @@ pub async fn check<const STATUS: u16>(
         )
             .into_response()
     };
-    let result = async {
-        provider
-            .forward(&provider.client(&client)?, &headers, &via, redirect)
-            .await
-    }
-    .await;
+    let result = async { provider.forward(&provider.client(&client)?, &headers, &via, redirect).await }.await;
     result.unwrap_or_else(|error| {
-        to_browser(Err(if has_code(&error, SIGN_IN) {
-            error.status(StatusCode::FORBIDDEN)
-        } else {
-            error
-        }))
+        to_browser(Err(if has_code(&error, SIGN_IN) { error.status(StatusCode::FORBIDDEN) } else { error }))
     })
 }
 
@@ -103,20 +89,13 @@ impl Provider {
         let secure = origin.starts_with("https:");
         let cookies = Cookies {
             headers,
-            prefix: format!(
-                "{}stead-{}-",
-                if secure { "__Host-" } else { "" },
-                client.id.replace('@', "%")
-            ),
+            prefix: format!("{}stead-{}-", if secure { "__Host-" } else { "" }, client.id.replace('@', "%")),
             secure,
         };
         // Binds a code to the browser that asked for it.
         let challenge = |state: &str| hex::encode(Sha256::digest(state));
 
-        if let Some(query) = target
-            .strip_prefix(CALLBACK)
-            .and_then(|rest| rest.strip_prefix('?'))
-        {
+        if let Some(query) = target.strip_prefix(CALLBACK).and_then(|rest| rest.strip_prefix('?')) {
             let parameters = Parameters::parse(query.as_bytes())?;
             let is_ours = |code: &Code| {
                 code.request.is_forwarded
@@ -137,9 +116,8 @@ impl Provider {
                 cookies.set("session", &session, SESSION_SECONDS),
             ));
         }
-        let grant = cookies
-            .get("session")
-            .and_then(|token| self.accounts.open_token::<String>(SESSION, token));
+        let grant =
+            cookies.get("session").and_then(|token| self.accounts.open_token::<String>(SESSION, token));
         match grant.map(|grant| self.active(&grant)) {
             Some(Ok(active)) if active.grant.client == client.id => return self.identify(&active),
             Some(Err(error)) if !has_code(&error, SIGN_IN) => return Err(error),
@@ -159,10 +137,7 @@ impl Provider {
             is_forwarded: true,
             ..Request::default()
         };
-        Ok(redirect(
-            self.approval_page(&request)?,
-            cookies.set("state", &state, 1800),
-        ))
+        Ok(redirect(self.approval_page(&request)?, cookies.set("state", &state, 1800)))
     }
 
     /// Every header is present, so that a proxy replaces the client's own.
@@ -186,9 +161,7 @@ impl Provider {
         let value = |claim| {
             HeaderValue::from_bytes(text(&claims[claim]).as_bytes()).unwrap_or(HeaderValue::from_static(""))
         };
-        Ok(
-            HeaderMap::from_iter(headers.map(|(name, claim)| (HeaderName::from_static(name), value(claim))))
-                .into_response(),
-        )
+        Ok(HeaderMap::from_iter(headers.map(|(name, claim)| (HeaderName::from_static(name), value(claim))))
+            .into_response())
     }
 }

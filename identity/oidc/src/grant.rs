@@ -31,12 +31,7 @@ pub struct Grant {
     pub expires: Timestamp,
 }
 
-row!(
-    Grant,
-    "grant",
-    |row| row.id.clone(),
-    vec![format!("{}/{}", row.session, row.id)]
-);
+row!(Grant, "grant", |row| row.id.clone(), vec![format!("{}/{}", row.session, row.id)]);
 
 /// A grant whose user is still signed in and may use its application.
 pub struct Active {
@@ -48,11 +43,7 @@ pub struct Active {
 impl Grant {
     /// It stays while its code is valid.
     pub fn into_revoked(self, now: Timestamp) -> Self {
-        Self {
-            revoked: true,
-            expires: now.plus_secs(600),
-            ..self
-        }
+        Self { revoked: true, expires: now.plus_secs(600), ..self }
     }
 }
 
@@ -63,30 +54,21 @@ impl Provider {
             .rows()?
             .get::<Client>(&grant.client)?
             .filter(|client| client.nonce == grant.client_nonce);
-        let signed_in = self
-            .accounts
-            .session_account(&self.accounts.rows()?, &grant.session)?;
+        let signed_in = self.accounts.session_account(&self.accounts.rows()?, &grant.session)?;
         match (client, signed_in) {
             _ if grant.revoked || grant.expires <= self.accounts.context().now() => {
                 Err(refused("the sign-in has expired or was revoked"))
             }
-            (Some(client), Some((account, session))) if client.admits(&account) => Ok(Active {
-                grant,
-                account,
-                session,
-            }),
-            _ => Err(refused(
-                "the user has signed out, or may no longer use the application",
-            )),
+            (Some(client), Some((account, session))) if client.admits(&account) => {
+                Ok(Active { grant, account, session })
+            }
+            _ => Err(refused("the user has signed out, or may no longer use the application")),
         }
     }
 
     pub(crate) fn active(&self, id: &str) -> Result<Active> {
         self.activate(
-            self.store
-                .rows()?
-                .get(id)?
-                .ok_or_else(|| refused("the sign-in has expired or was revoked"))?,
+            self.store.rows()?.get(id)?.ok_or_else(|| refused("the sign-in has expired or was revoked"))?,
         )
     }
 
@@ -96,41 +78,32 @@ impl Provider {
         let (grant, name) = (&active.grant, &active.account.name);
         let is_first = self
             .store
-            .change(&actor(name, via), |change| {
-                match change.rows.get::<Grant>(&grant.id)? {
-                    Some(used) if used.revoked => Ok(false),
-                    Some(used) => change
-                        .put("application.code-reused", &grant.client, &used.into_revoked(now))
-                        .map(|()| false),
-                    None => {
-                        let mut others = change.rows.find_all::<Grant>(&format!("{}/", grant.session))?;
-                        others.retain(|other| !other.revoked);
-                        if let Some(oldest) = others
-                            .iter()
-                            .min_by_key(|other| other.expires)
-                            .filter(|_| others.len() >= MAX_PER_SESSION)
-                        {
-                            change.put("", "", &oldest.clone().into_revoked(now))?;
-                        }
-                        change
-                            .put("application.signin", &grant.client, grant)
-                            .map(|()| true)
+            .change(&actor(name, via), |change| match change.rows.get::<Grant>(&grant.id)? {
+                Some(used) if used.revoked => Ok(false),
+                Some(used) => change
+                    .put("application.code-reused", &grant.client, &used.into_revoked(now))
+                    .map(|()| false),
+                None => {
+                    let mut others = change.rows.find_all::<Grant>(&format!("{}/", grant.session))?;
+                    others.retain(|other| !other.revoked);
+                    if let Some(oldest) = others
+                        .iter()
+                        .min_by_key(|other| other.expires)
+                        .filter(|_| others.len() >= MAX_PER_SESSION)
+                    {
+                        change.put("", "", &oldest.clone().into_revoked(now))?;
                     }
+                    change.put("application.signin", &grant.client, grant).map(|()| true)
                 }
             })
             .await?;
-        is_first
-            .then_some(active)
-            .ok_or_else(|| refused("the code has already been used"))
+        is_first.then_some(active).ok_or_else(|| refused("the code has already been used"))
     }
 
     /// Replaces a refresh token. The use of an older one revokes the grant, because one of its users is a thief.
     pub(crate) async fn rotate(&self, mut active: Active, generation: u64, via: &Via) -> Result<Active> {
         let now = self.accounts.context().now();
-        let is_first = self
-            .accounts
-            .is_first_use(&active.grant.id, generation, active.grant.expires)
-            .await;
+        let is_first = self.accounts.is_first_use(&active.grant.id, generation, active.grant.expires).await;
         if is_first == Some(true) && generation >= active.grant.generation {
             active.grant.generation = generation + 1;
             return Ok(active);
@@ -141,18 +114,11 @@ impl Provider {
                 match change.rows.get::<Grant>(&active.grant.id)? {
                     Some(grant) if grant.revoked => Ok(None),
                     Some(grant) if is_first.is_none() && generation >= grant.generation => {
-                        let grant = Grant {
-                            generation: generation + 1,
-                            ..grant
-                        };
+                        let grant = Grant { generation: generation + 1, ..grant };
                         change.put("", "", &grant).map(|()| Some(grant))
                     }
                     Some(grant) => change
-                        .put(
-                            "application.token-reused",
-                            &active.grant.client,
-                            &grant.into_revoked(now),
-                        )
+                        .put("application.token-reused", &active.grant.client, &grant.into_revoked(now))
                         .map(|()| None),
                     None => Ok(None),
                 }
@@ -164,20 +130,12 @@ impl Provider {
 
     /// The claims about the user that the grant's scope allows.
     pub(crate) fn claims(&self, Active { grant, account, .. }: &Active) -> Result<Value> {
-        let (rows, has) = (self.accounts.rows()?, |scope| {
-            grant.scope.split(' ').any(|own| own == scope)
-        });
-        let (profile, mut claims) = (
-            self.accounts.profile(&rows, account)?,
-            json!({ "sub": account.id }),
-        );
+        let (rows, has) = (self.accounts.rows()?, |scope| grant.scope.split(' ').any(|own| own == scope));
+        let (profile, mut claims) = (self.accounts.profile(&rows, account)?, json!({ "sub": account.id }));
         if has("profile") {
             claims["preferred_username"] = json!(account.name);
-            claims["name"] = json!(if profile.display_name.is_empty() {
-                &account.name
-            } else {
-                &profile.display_name
-            });
+            claims["name"] =
+                json!(if profile.display_name.is_empty() { &account.name } else { &profile.display_name });
             claims["nickname"] = json!(account.name);
             if let Some((given, family)) = profile.display_name.rsplit_once(' ') {
                 (claims["given_name"], claims["family_name"]) = (json!(given), json!(family));

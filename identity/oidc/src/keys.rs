@@ -54,12 +54,7 @@ impl SigningKey {
         let mut signature = vec![0; self.pair.public().modulus_len()];
         // This padding uses no randomness.
         self.pair
-            .sign(
-                &RSA_PKCS1_SHA256,
-                &ring::rand::SystemRandom::new(),
-                signed.as_bytes(),
-                &mut signature,
-            )
+            .sign(&RSA_PKCS1_SHA256, &ring::rand::SystemRandom::new(), signed.as_bytes(), &mut signature)
             .map_err(failed)?;
         Ok(format!("{signed}.{}", BASE64.encode(signature)))
     }
@@ -68,11 +63,7 @@ impl SigningKey {
     pub fn verify(&self, token: &str) -> Option<Value> {
         let (signed, signature) = token.rsplit_once('.')?;
         self.public()
-            .verify(
-                &RSA_PKCS1_2048_8192_SHA256,
-                signed.as_bytes(),
-                &BASE64.decode(signature).ok()?,
-            )
+            .verify(&RSA_PKCS1_2048_8192_SHA256, signed.as_bytes(), &BASE64.decode(signature).ok()?)
             .ok()?;
         serde_json::from_slice(&BASE64.decode(signed.split_once('.')?.1).ok()?).ok()
     }
@@ -82,19 +73,13 @@ impl Provider {
     /// The current key, which is created at its first use.
     pub(crate) async fn signing_key(&self) -> Result<Arc<SigningKey>> {
         let (context, mut cached) = (self.accounts.context(), self.key.lock().await);
-        let rotations = context
-            .credentials()
-            .tenant(&Tenant::main())?
-            .map(|row| row.keys.clone())
-            .unwrap_or_default();
+        let rotations =
+            context.credentials().tenant(&Tenant::main())?.map(|row| row.keys.clone()).unwrap_or_default();
         let generation = rotations.len();
         if let Some(key) = cached.as_ref().filter(|key| key.generation == generation) {
             return Ok(key.clone());
         }
-        if rotations
-            .last()
-            .is_some_and(|id| context.keyring().key(id).is_none())
-        {
+        if rotations.last().is_some_and(|id| context.keyring().key(id).is_none()) {
             return Err(ObjectError::Behind(
                 "this node lacks the cluster's newest key; see `stead doctor`".into(),
             )
@@ -108,10 +93,7 @@ impl Provider {
                     || Some(BASE64.encode(KeyPair::generate(KeySize::Rsa2048).ok()?.as_der().ok()?.as_ref()));
                 let sealed = context.secrets.seal(
                     LABEL,
-                    &stead_runtime::blocking(generate)
-                        .await
-                        .ok_or(())
-                        .map_err(failed)?,
+                    &stead_runtime::blocking(generate).await.ok_or(()).map_err(failed)?,
                     &context.rng,
                 );
                 let new = StoredKey {
@@ -130,14 +112,10 @@ impl Provider {
                     .await?
             }
         };
-        let der = BASE64
-            .decode(context.secrets.unseal(LABEL, &stored.sealed).map_err(failed)?)
-            .map_err(failed)?;
-        let key = SigningKey {
-            generation,
-            id: stored.id,
-            pair: RsaKeyPair::from_pkcs8(&der).map_err(failed)?,
-        };
+        let der =
+            BASE64.decode(context.secrets.unseal(LABEL, &stored.sealed).map_err(failed)?).map_err(failed)?;
+        let key =
+            SigningKey { generation, id: stored.id, pair: RsaKeyPair::from_pkcs8(&der).map_err(failed)? };
         Ok(cached.insert(Arc::new(key)).clone())
     }
 }

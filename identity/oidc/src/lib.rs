@@ -39,32 +39,21 @@ struct Provider {
 #[async_trait]
 impl Module for OidcModule {
     fn manifest(&self) -> Manifest {
-        resource::declare(Manifest::new(
-            "oidc",
-            "Signs users in to other applications with OpenID Connect",
-        ))
-        .outbound()
-        .needs_keys()
-        .state(
-            Schema::new(1)
-                .rows::<clients::Client>()
-                .rows::<grant::Grant>()
-                .rows::<keys::StoredKey>(),
-        )
-        .routes(clients::routes())
-        .routes(authorize::routes())
-        .routes(protocol::routes())
-        .declare(ConsolePublic {
-            prefix: "/oidc/",
-            any_host: true,
-        })
-        .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Access))
-        .declare(ConsolePage {
-            title: "App sign-in",
-            icon: "share",
-            script: include_str!("../console.js"),
-        })
-        .declare(ConsoleNeeds("may_operate"))
+        resource::declare(Manifest::new("oidc", "Signs users in to other applications with OpenID Connect"))
+            .outbound()
+            .needs_keys()
+            .state(Schema::new(1).rows::<clients::Client>().rows::<grant::Grant>().rows::<keys::StoredKey>())
+            .routes(clients::routes())
+            .routes(authorize::routes())
+            .routes(protocol::routes())
+            .declare(ConsolePublic { prefix: "/oidc/", any_host: true })
+            .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Access))
+            .declare(ConsolePage {
+                title: "App sign-in",
+                icon: "share",
+                script: include_str!("../console.js"),
+            })
+            .declare(ConsoleNeeds("may_operate"))
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {

@@ -24,14 +24,7 @@ pub async fn end_session(
     Extension(via): Extension<Via>,
     request: http::Request<Body>,
 ) -> Response {
-    to_browser(
-        async {
-            provider
-                .end_session(&Parameters::of(request).await?.0, &via)
-                .await
-        }
-        .await,
-    )
+    to_browser(async { provider.end_session(&Parameters::of(request).await?.0, &via).await }.await)
 }
 
 impl Provider {
@@ -48,25 +41,17 @@ impl Provider {
                 with_query(uri, &[("state", parameters.get("state"))])?
             }
             Some(uri) => {
-                let message = format!(
-                    "the logout URI {uri:?} is not registered for application {}",
-                    client.id
-                );
+                let message =
+                    format!("the logout URI {uri:?} is not registered for application {}", client.id);
                 return Err(
                     ApiError::invalid(message).next("an administrator can add it with `stead oidc set`")
                 );
             }
         };
         // The application may already have revoked its tokens.
-        let grant = self
-            .store
-            .rows()?
-            .get::<Grant>(claims["sid"].as_str().unwrap_or_default())?;
+        let grant = self.store.rows()?.get::<Grant>(claims["sid"].as_str().unwrap_or_default())?;
         let signed_in = grant
-            .map(|grant| {
-                self.accounts
-                    .session_account(&self.accounts.rows()?, &grant.session)
-            })
+            .map(|grant| self.accounts.session_account(&self.accounts.rows()?, &grant.session))
             .transpose()?
             .flatten();
         if let Some((account, session)) = signed_in {
@@ -83,11 +68,7 @@ impl Provider {
             if let Err(error) = self.retire_grants().await {
                 tracing::debug!(%error, "cannot retire grants");
             }
-            _ = timeout(
-                Duration::from_secs(300),
-                context.tail.wait_past(&system, position),
-            )
-            .await;
+            _ = timeout(Duration::from_secs(300), context.tail.wait_past(&system, position)).await;
             sleep(Duration::from_secs(1)).await;
         }
     }
@@ -98,9 +79,7 @@ impl Provider {
         let has_ended = |grant: &Grant| {
             !grant.revoked
                 && grant.expires > context.now()
-                && self
-                    .activate(grant.clone())
-                    .is_err_and(|error| has_code(&error, SIGN_IN))
+                && self.activate(grant.clone()).is_err_and(|error| has_code(&error, SIGN_IN))
         };
         let mut due = self.store.rows()?.list::<Grant>("")?;
         due.retain(|grant| is_expired(grant) || has_ended(grant));
@@ -122,9 +101,8 @@ impl Provider {
                     Ok(ended)
                 })
                 .await?;
-            for (grant, result) in ended
-                .iter()
-                .zip(join_all(ended.iter().map(|grant| self.notify(grant))).await)
+            for (grant, result) in
+                ended.iter().zip(join_all(ended.iter().map(|grant| self.notify(grant))).await)
             {
                 if let Err(error) = result {
                     tracing::warn!(client = grant.client, %error, "cannot send a back-channel logout");
@@ -149,10 +127,7 @@ impl Provider {
             "iat": now, "exp": now + 120, "jti": self.accounts.random_token(),
             "events": { "http://schemas.openid.net/event/backchannel-logout": {} },
         });
-        let form = format!(
-            "logout_token={}",
-            self.signing_key().await?.sign("logout+jwt", &claims)?
-        );
+        let form = format!("logout_token={}", self.signing_key().await?.sign("logout+jwt", &claims)?);
         let request = http::Request::post(&url::Url::parse(&uri)?[url::Position::BeforePath..])
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
         let http: HttpClient = HttpClient::new(
@@ -161,9 +136,6 @@ impl Provider {
         );
         let request = request.body(form.into())?;
         let status = timeout(NOTICE_TIMEOUT, http.send(request)).await??.status();
-        status
-            .is_success()
-            .then_some(())
-            .ok_or_else(|| format!("status {status}").into())
+        status.is_success().then_some(()).ok_or_else(|| format!("status {status}").into())
     }
 }

@@ -15,52 +15,16 @@ const MAX_PARAMETER_BYTES: usize = 8 << 10;
 pub fn routes() -> [Endpoint; 12] {
     const TAG: &str = "oidc";
     [
-        get(
-            "/oidc/.well-known/openid-configuration",
-            TAG,
-            "The discovery document",
-            discovery,
-        )
-        .any_json(),
+        get("/oidc/.well-known/openid-configuration", TAG, "The discovery document", discovery).any_json(),
         get("/oidc/jwks", TAG, "The public signing key", keys).any_json(),
         get("/oidc/authorize", TAG, "Starts the code flow", authorize::start).status(303),
         post("/oidc/authorize", TAG, "Starts the code flow", authorize::start).status(303),
-        post(
-            "/oidc/token",
-            TAG,
-            "Exchanges a code or a refresh token",
-            token::exchange,
-        )
-        .any_json(),
+        post("/oidc/token", TAG, "Exchanges a code or a refresh token", token::exchange).any_json(),
         post("/oidc/revoke", TAG, "Revokes the grant of a token", token::revoke).any_json(),
-        get(
-            "/oidc/userinfo",
-            TAG,
-            "The claims for an access token",
-            token::userinfo,
-        )
-        .any_json(),
-        post(
-            "/oidc/userinfo",
-            TAG,
-            "The claims for an access token",
-            token::userinfo,
-        )
-        .any_json(),
-        get(
-            "/oidc/logout",
-            TAG,
-            "Ends the user's session",
-            logout::end_session,
-        )
-        .status(303),
-        post(
-            "/oidc/logout",
-            TAG,
-            "Ends the user's session",
-            logout::end_session,
-        )
-        .status(303),
+        get("/oidc/userinfo", TAG, "The claims for an access token", token::userinfo).any_json(),
+        post("/oidc/userinfo", TAG, "The claims for an access token", token::userinfo).any_json(),
+        get("/oidc/logout", TAG, "Ends the user's session", logout::end_session).status(303),
+        post("/oidc/logout", TAG, "Ends the user's session", logout::end_session).status(303),
         get(
             "/oidc/forward-auth/{client}",
             TAG,
@@ -68,13 +32,8 @@ pub fn routes() -> [Endpoint; 12] {
             forward::check::<302>,
         )
         .status(200),
-        get(
-            "/oidc/auth-request/{client}",
-            TAG,
-            "Authenticates a request for nginx",
-            forward::check::<401>,
-        )
-        .status(200),
+        get("/oidc/auth-request/{client}", TAG, "Authenticates a request for nginx", forward::check::<401>)
+            .status(200),
     ]
     .map(|route| route.access(Access::Public))
 }
@@ -112,9 +71,7 @@ impl Parameters {
 
 /// Adds the parameters that have a value to a registered URI.
 pub fn with_query(uri: &str, parameters: &[(&str, Option<&str>)]) -> Result<String> {
-    let present = parameters
-        .iter()
-        .filter_map(|(name, value)| Some((name, (*value)?)));
+    let present = parameters.iter().filter_map(|(name, value)| Some((name, (*value)?)));
     let url = Url::parse_with_params(uri, present).map_err(|error| ApiError::invalid(error.to_string()))?;
     Ok(url.as_str().trim_end_matches('?').into())
 }
@@ -123,22 +80,15 @@ pub fn with_query(uri: &str, parameters: &[(&str, Option<&str>)]) -> Result<Stri
 pub fn to_browser(location: Result<String>) -> Response {
     match location {
         Ok(location) => (StatusCode::SEE_OTHER, [(LOCATION, location)]).into_response(),
-        Err(error) => (
-            error.status,
-            format!("{}\nNext step: {}\n", error.body.detail, error.body.next),
-        )
-            .into_response(),
+        Err(error) => {
+            (error.status, format!("{}\nNext step: {}\n", error.body.detail, error.body.next)).into_response()
+        }
     }
 }
 
 /// No route uses the console's cookie, so any page may read the response.
 pub fn to_program(status: StatusCode, value: Value) -> Response {
-    (
-        status,
-        [(ACCESS_CONTROL_ALLOW_ORIGIN, "*"), (CACHE_CONTROL, "no-store")],
-        Json(value),
-    )
-        .into_response()
+    (status, [(ACCESS_CONTROL_ALLOW_ORIGIN, "*"), (CACHE_CONTROL, "no-store")], Json(value)).into_response()
 }
 
 async fn discovery(Service(provider): Service<Provider>) -> Result<Response> {
@@ -170,15 +120,10 @@ async fn discovery(Service(provider): Service<Provider>) -> Result<Response> {
         ("end_session_endpoint", "logout"),
         ("jwks_uri", "jwks"),
     ];
-    endpoints
-        .into_iter()
-        .for_each(|(name, path)| document[name] = json!(format!("{issuer}/{path}")));
+    endpoints.into_iter().for_each(|(name, path)| document[name] = json!(format!("{issuer}/{path}")));
     Ok(to_program(StatusCode::OK, document))
 }
 
 async fn keys(Service(provider): Service<Provider>) -> Result<Response> {
-    Ok(to_program(
-        StatusCode::OK,
-        json!({ "keys": [provider.signing_key().await?.jwk()] }),
-    ))
+    Ok(to_program(StatusCode::OK, json!({ "keys": [provider.signing_key().await?.jwk()] })))
 }

@@ -50,22 +50,14 @@ struct Clients;
 #[stead_module::async_trait]
 impl Resource for Clients {
     fn list(&self, view: &View) -> Result<Vec<Item>> {
-        let clients = Directory::of_module(&view.main.views, "oidc")?
-            .list::<Client>("")?
-            .into_iter();
+        let clients = Directory::of_module(&view.main.views, "oidc")?.list::<Client>("")?.into_iter();
         let item = |client: Client| {
             Item::defined(
                 client.id.split('~').next().unwrap_or_default(),
-                Definition {
-                    config: client.config,
-                    secret_sha256: client.secret_hash,
-                },
+                Definition { config: client.config, secret_sha256: client.secret_hash },
             )
         };
-        Ok(clients
-            .filter(|client| client.tenant == view.context.tenant)
-            .map(item)
-            .collect())
+        Ok(clients.filter(|client| client.tenant == view.context.tenant).map(item).collect())
     }
 
     fn normalize(&self, definition: Value) -> Result<Value> {
@@ -87,18 +79,12 @@ impl Resource for Clients {
         let config = change.wanted::<Definition>()?.config;
         check_name("application", &change.name)?;
         config.check_host(&scope.host.registry().console_url().unwrap_or_default())?;
-        let before = change
-            .current::<Definition>()?
-            .and_then(|old| old.config.backchannel_logout_uri);
+        let before = change.current::<Definition>()?.and_then(|old| old.config.backchannel_logout_uri);
         if !scope.caller.identity.is_in_main_tenant()
             && config.backchannel_logout_uri.is_some()
             && config.backchannel_logout_uri != before
         {
-            return Err(denied(
-                &scope.caller,
-                "set the back-channel logout URI of",
-                &change.name,
-            ));
+            return Err(denied(&scope.caller, "set the back-channel logout URI of", &change.name));
         }
         if change.is_new() && self.list(&scope.view())?.len() + plan.changes("oidc").count() > MAX_CLIENTS {
             return Err(conflict(
@@ -106,20 +92,11 @@ impl Resource for Clients {
                 "remove one",
             ));
         }
-        config
-            .groups
-            .iter()
-            .try_for_each(|group| plan.require("group", group).map(drop))
+        config.groups.iter().try_for_each(|group| plan.require("group", group).map(drop))
     }
 
     async fn apply(&self, scope: &Scope, change: &Change) -> Result {
-        let (
-            Definition {
-                config,
-                secret_sha256,
-            },
-            tenant,
-        ) = (change.wanted()?, scope.tenant().clone());
+        let (Definition { config, secret_sha256 }, tenant) = (change.wanted()?, scope.tenant().clone());
         let id = if scope.host.context().is_main() {
             change.name.clone()
         } else {
@@ -133,18 +110,11 @@ impl Resource for Clients {
             secret_hash: secret_sha256,
         };
         Store::new(&scope.host)
-            .change(&scope.caller, |rows| {
-                match rows.rows.get::<Client>(&client.id)? {
-                    Some(Client { nonce, .. }) => rows.put(
-                        "application.changed",
-                        &client.id,
-                        &Client {
-                            nonce,
-                            ..client.clone()
-                        },
-                    ),
-                    None => rows.put("application.added", &client.id, &client),
+            .change(&scope.caller, |rows| match rows.rows.get::<Client>(&client.id)? {
+                Some(Client { nonce, .. }) => {
+                    rows.put("application.changed", &client.id, &Client { nonce, ..client.clone() })
                 }
+                None => rows.put("application.added", &client.id, &client),
             })
             .await
     }

@@ -29,15 +29,11 @@ fn oauth_error(refusal: &str, error: ApiError) -> Response {
         StatusCode::NOT_IMPLEMENTED => (StatusCode::BAD_REQUEST, "unsupported_grant_type"),
         status => (status, "temporarily_unavailable"),
     };
-    let mut response = to_program(
-        status,
-        json!({ "error": code, "error_description": error.body.detail }),
-    );
+    let mut response = to_program(status, json!({ "error": code, "error_description": error.body.detail }));
     if code == "invalid_token" {
-        response.headers_mut().insert(
-            WWW_AUTHENTICATE,
-            HeaderValue::from_static(r#"Bearer error="invalid_token""#),
-        );
+        response
+            .headers_mut()
+            .insert(WWW_AUTHENTICATE, HeaderValue::from_static(r#"Bearer error="invalid_token""#));
     }
     response
 }
@@ -53,18 +49,16 @@ impl Provider {
         let basic = authorization(&headers, "basic")
             .and_then(|text| String::from_utf8(BASE64_STANDARD.decode(text).ok()?).ok());
         let (id, secret) = match basic.as_deref().and_then(|text| text.split_once(':')) {
-            Some((id, secret)) => [id, secret]
-                .map(|text| percent_decode_str(text).decode_utf8_lossy().into_owned())
-                .into(),
+            Some((id, secret)) => {
+                [id, secret].map(|text| percent_decode_str(text).decode_utf8_lossy().into_owned()).into()
+            }
             None => <(String, String)>::from(
                 ["client_id", "client_secret"]
                     .map(|name| parameters.get(name).unwrap_or_default().to_owned()),
             ),
         };
         let client = self.store.rows()?.get::<Client>(&id)?;
-        let name = client
-            .as_ref()
-            .map(|client| (client.tenant.clone(), client.id.clone()));
+        let name = client.as_ref().map(|client| (client.tenant.clone(), client.id.clone()));
         let attempt = Attempt {
             via,
             subject: &format!("client {}", name.as_ref().map_or("", |(_, id)| id)),
@@ -90,9 +84,7 @@ impl Provider {
                 let Code { request, grant } =
                     code.ok_or_else(|| refused("the code is invalid or has expired"))?;
                 if get("redirect_uri") != Some(&request.redirect_uri) {
-                    return Err(refused(
-                        "the redirect URI differs from that of the authorization request",
-                    ));
+                    return Err(refused("the redirect URI differs from that of the authorization request"));
                 }
                 if get("code_verifier")
                     .map(|verifier| BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(verifier)))
@@ -114,11 +106,8 @@ impl Provider {
                     .status(StatusCode::NOT_IMPLEMENTED));
             }
         };
-        let (grant, now, mut claims) = (
-            &active.grant,
-            self.accounts.context().now().as_secs(),
-            self.claims(&active)?,
-        );
+        let (grant, now, mut claims) =
+            (&active.grant, self.accounts.context().now().as_secs(), self.claims(&active)?);
         let own = json!({
             "iss": self.issuer()?, "aud": client.id, "iat": now, "exp": now + ACCESS_SECONDS,
             "auth_time": active.session.created.as_secs(), "sid": grant.id, "nonce": nonce,
@@ -128,10 +117,8 @@ impl Provider {
             .flatten()
             .filter(|(_, value)| !value.is_null())
             .for_each(|(name, value)| claims[name] = value.clone());
-        let seal = |purpose, seconds| {
-            self.accounts
-                .seal_token(purpose, &(&grant.id, grant.generation), seconds)
-        };
+        let seal =
+            |purpose, seconds| self.accounts.seal_token(purpose, &(&grant.id, grant.generation), seconds);
         Ok(json!({
             "token_type": "Bearer",
             "access_token": seal(ACCESS, ACCESS_SECONDS),
@@ -144,9 +131,7 @@ impl Provider {
 
     /// The grant of a token, and the token's generation.
     fn open(&self, purpose: &str, token: Option<&str>) -> Result<(Active, u64)> {
-        let opened = self
-            .accounts
-            .open_token::<(String, u64)>(purpose, token.unwrap_or_default());
+        let opened = self.accounts.open_token::<(String, u64)>(purpose, token.unwrap_or_default());
         let (grant, generation) = opened.ok_or_else(|| refused("the token is invalid or has expired"))?;
         Ok((self.active(&grant)?, generation))
     }
@@ -157,13 +142,11 @@ impl Provider {
             .find_map(|purpose| self.accounts.open_token::<(String, u64)>(purpose, token?));
         let (id, _) = opened.unwrap_or_default();
         self.store
-            .change(&actor(&client.id, via), |change| {
-                match change.rows.get::<Grant>(&id)? {
-                    Some(grant) if grant.client == client.id && !grant.revoked => {
-                        change.put("", "", &grant.into_revoked(self.accounts.context().now()))
-                    }
-                    _ => Ok(()),
+            .change(&actor(&client.id, via), |change| match change.rows.get::<Grant>(&id)? {
+                Some(grant) if grant.client == client.id && !grant.revoked => {
+                    change.put("", "", &grant.into_revoked(self.accounts.context().now()))
                 }
+                _ => Ok(()),
             })
             .await?;
         Ok(json!({}))
@@ -171,10 +154,7 @@ impl Provider {
 }
 
 fn respond(refusal: &str, result: Result<Value>) -> Response {
-    result.map_or_else(
-        |error| oauth_error(refusal, error),
-        |value| to_program(StatusCode::OK, value),
-    )
+    result.map_or_else(|error| oauth_error(refusal, error), |value| to_program(StatusCode::OK, value))
 }
 
 pub async fn exchange(
@@ -183,10 +163,9 @@ pub async fn exchange(
     request: http::Request<Body>,
 ) -> Response {
     match provider.authenticate(request, &via).await {
-        Ok((client, parameters)) => respond(
-            "invalid_grant",
-            provider.exchange(&client, &parameters, &via).await,
-        ),
+        Ok((client, parameters)) => {
+            respond("invalid_grant", provider.exchange(&client, &parameters, &via).await)
+        }
         Err(error) => oauth_error("invalid_client", error),
     }
 }

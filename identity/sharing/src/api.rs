@@ -135,51 +135,20 @@ struct SharingQuery {
 
 pub fn routes() -> [Endpoint; 6] {
     [
-        get(
-            "/api/v1/folders",
-            TAG,
-            "The caller's home and the folders shared with it",
-            folders,
-        )
-        .json::<UserFolders>(),
-        get(
-            "/api/v1/shares",
-            TAG,
-            "Lists shared folders and share links",
-            list,
-        )
-        .query::<SharingQuery>()
-        .json::<SharingList>(),
-        post(
-            "/api/v1/shares",
-            TAG,
-            "Shares a folder with a user or group",
-            share,
-        )
-        .takes::<NewShare>()
-        .created::<ShareInfo>(),
-        post(
-            "/api/v1/shares/links",
-            TAG,
-            "Creates a link to a file or folder",
-            link,
-        )
-        .takes::<NewLink>()
-        .created::<LinkInfo>(),
-        get(
-            "/api/v1/shares/recipients",
-            TAG,
-            "The users and groups to share with",
-            recipients,
-        )
-        .json::<ShareRecipients>(),
-        delete(
-            "/api/v1/shares/{id}",
-            TAG,
-            "Removes a share, or revokes a link",
-            remove,
-        )
-        .status(204),
+        get("/api/v1/folders", TAG, "The caller's home and the folders shared with it", folders)
+            .json::<UserFolders>(),
+        get("/api/v1/shares", TAG, "Lists shared folders and share links", list)
+            .query::<SharingQuery>()
+            .json::<SharingList>(),
+        post("/api/v1/shares", TAG, "Shares a folder with a user or group", share)
+            .takes::<NewShare>()
+            .created::<ShareInfo>(),
+        post("/api/v1/shares/links", TAG, "Creates a link to a file or folder", link)
+            .takes::<NewLink>()
+            .created::<LinkInfo>(),
+        get("/api/v1/shares/recipients", TAG, "The users and groups to share with", recipients)
+            .json::<ShareRecipients>(),
+        delete("/api/v1/shares/{id}", TAG, "Removes a share, or revokes a link", remove).status(204),
     ]
     .map(|route| route.access(Access::Authenticated).for_tenants())
 }
@@ -197,21 +166,14 @@ async fn folders(Service(sharing): Service<Sharing>, caller: Caller) -> Result<J
             folders.home = Some(described);
             continue;
         };
-        let owner = sharing
-            .store
-            .rows()?
-            .of_tenant::<FolderShare>(&tenant, id)?
-            .and_then(|share| share.owner);
+        let owner =
+            sharing.store.rows()?.of_tenant::<FolderShare>(&tenant, id)?.and_then(|share| share.owner);
         described.owner = Some(sharing.owner_name(&tenant, owner.as_ref())?);
         folders.shared.push(described);
     }
     // A folder can be shared both with the user and with its groups.
-    folders
-        .shared
-        .sort_by_key(|folder| (folder.bucket.clone(), folder.prefix.clone(), !folder.writable));
-    folders
-        .shared
-        .dedup_by(|a, b| (&a.bucket, &a.prefix) == (&b.bucket, &b.prefix));
+    folders.shared.sort_by_key(|folder| (folder.bucket.clone(), folder.prefix.clone(), !folder.writable));
+    folders.shared.dedup_by(|a, b| (&a.bucket, &a.prefix) == (&b.bucket, &b.prefix));
     Ok(Json(folders))
 }
 
@@ -225,10 +187,7 @@ async fn list(
         |share: &FolderShare| manages(&caller, share.owner.as_ref(), &share.bucket, &share.prefix);
     let receives = |share: &FolderShare| {
         who.may_read(&share.bucket)
-            && who
-                .folders()
-                .iter()
-                .any(|folder| folder.share.as_ref() == Some(&share.id))
+            && who.folders().iter().any(|folder| folder.share.as_ref() == Some(&share.id))
     };
     let (shares, links) = if query.deleted {
         grants::suspended(&sharing.store.rows()?, &tenant)?
@@ -236,9 +195,7 @@ async fn list(
         (sharing.shares(&tenant)?, sharing.links(&tenant)?)
     };
     let shares = shares.iter().filter(|share| is_managed(share) || receives(share));
-    let links = links
-        .iter()
-        .filter(|link| manages(&caller, link.owner.as_ref(), &link.bucket, &link.key));
+    let links = links.iter().filter(|link| manages(&caller, link.owner.as_ref(), &link.bucket, &link.key));
     Ok(Json(SharingList {
         shares: shares
             .map(|share| {
@@ -280,10 +237,7 @@ async fn link(
     JsonBody(wanted): JsonBody<NewLink>,
 ) -> Result<(StatusCode, Json<LinkInfo>)> {
     refuse_token(&caller, token)?;
-    Ok((
-        StatusCode::CREATED,
-        Json(sharing.create_link(&caller, &wanted).await?),
-    ))
+    Ok((StatusCode::CREATED, Json(sharing.create_link(&caller, &wanted).await?)))
 }
 
 async fn recipients(Service(sharing): Service<Sharing>, caller: Caller) -> Result<Json<ShareRecipients>> {
@@ -296,11 +250,7 @@ async fn recipients(Service(sharing): Service<Sharing>, caller: Caller) -> Resul
         others.filter(|account| !account.keys_only && !account.disabled && account.id != who.canonical_id);
     Ok(Json(ShareRecipients {
         users: users.map(|account| account.name).collect(),
-        groups: rows
-            .list::<Group>(&format!("{tenant}/"))?
-            .into_iter()
-            .map(|group| group.name)
-            .collect(),
+        groups: rows.list::<Group>(&format!("{tenant}/"))?.into_iter().map(|group| group.name).collect(),
     }))
 }
 

@@ -64,10 +64,7 @@ pub enum Action {
         deleted: bool,
     },
     /// Remove a share, or revoke a link
-    #[command(
-        visible_alias = "rm",
-        after_help = "Example:\n  stead share remove 3f9c2a71b0de"
-    )]
+    #[command(visible_alias = "rm", after_help = "Example:\n  stead share remove 3f9c2a71b0de")]
     Remove {
         /// The id from `stead share list`
         id: String,
@@ -77,36 +74,12 @@ pub enum Action {
 pub async fn run(global: &Global, Command::Share { action }: Command) -> Result<u8, Failure> {
     let (client, url) = (find(global, Needs::Node).await?, Url::new("/api/v1/shares"));
     match action {
-        Action::Add {
-            path,
-            user,
-            group,
-            write,
-        } => {
-            let share: ShareInfo = client
-                .post(
-                    url,
-                    &NewShare {
-                        path,
-                        user,
-                        group,
-                        writable: write,
-                    },
-                )
-                .await?;
-            output::report(global, share, |share| {
-                output::line(format_args!("shared {}", share.summary()))
-            });
+        Action::Add { path, user, group, write } => {
+            let share: ShareInfo = client.post(url, &NewShare { path, user, group, writable: write }).await?;
+            output::report(global, share, |share| output::line(format_args!("shared {}", share.summary())));
         }
-        Action::Link {
-            path,
-            expires,
-            password_stdin,
-            uploads,
-        } => {
-            let password = password_stdin
-                .then(|| Secret::from_stdin("password"))
-                .transpose()?;
+        Action::Link { path, expires, password_stdin, uploads } => {
+            let password = password_stdin.then(|| Secret::from_stdin("password")).transpose()?;
             let wanted = NewLink {
                 path,
                 expires_s: Some(expires),
@@ -130,9 +103,7 @@ pub async fn run(global: &Global, Command::Share { action }: Command) -> Result<
         Action::Remove { id } => {
             client.call(Method::DELETE, url.segment(&id)).await?;
             let removed = serde_json::json!({ "share": id, "removed": true });
-            output::report(global, removed, |_| {
-                output::line(format_args!("share {id} removed"))
-            });
+            output::report(global, removed, |_| output::line(format_args!("share {id} removed")));
         }
     }
     Ok(failure::OK)
@@ -141,26 +112,12 @@ pub async fn run(global: &Global, Command::Share { action }: Command) -> Result<
 fn print_list(list: SharingList) {
     let access = |active: bool, text: &str| if active { text } else { "suspended" }.to_owned();
     let shares = list.shares.into_iter().map(|share| {
-        let access = access(
-            share.active,
-            if share.writable { "read and write" } else { "read" },
-        );
+        let access = access(share.active, if share.writable { "read and write" } else { "read" });
         let recipient = share.recipient();
-        vec![
-            share.id,
-            share.path,
-            share.owner,
-            recipient,
-            access,
-            "never".into(),
-        ]
+        vec![share.id, share.path, share.owner, recipient, access, "never".into()]
     });
     let links = list.links.into_iter().map(|link| {
-        let recipient = if link.has_password {
-            "link with password"
-        } else {
-            "link"
-        };
+        let recipient = if link.has_password { "link with password" } else { "link" };
         vec![
             link.id,
             link.path,

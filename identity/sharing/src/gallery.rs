@@ -45,14 +45,8 @@ impl Visit<'_> {
         let uri = match is_folder(&key) {
             true if has("list") => return self.listing(&key).await.map(Some),
             true if has("dates") => {
-                let after = self
-                    .parameter("after")
-                    .map(|name| format!("&after={}", encode(&name)));
-                format!(
-                    "/api/v1/dates-taken/{bucket}?prefix={}{}",
-                    encode(&key),
-                    after.unwrap_or_default()
-                )
+                let after = self.parameter("after").map(|name| format!("&after={}", encode(&name)));
+                format!("/api/v1/dates-taken/{bucket}?prefix={}{}", encode(&key), after.unwrap_or_default())
             }
             false if has("thumbnail") => {
                 let options = format!("quick={}&large={}", has("quick"), has("large"));
@@ -60,10 +54,8 @@ impl Visit<'_> {
             }
             _ => return Ok(None),
         };
-        let (result, body) = self
-            .call_api(Method::GET, uri, Default::default(), Body::empty())
-            .await?
-            .into_parts();
+        let (result, body) =
+            self.call_api(Method::GET, uri, Default::default(), Body::empty()).await?.into_parts();
         if !result.status.is_success() {
             return Err(ApiError::invalid("the request failed").status(result.status));
         }
@@ -79,9 +71,7 @@ impl Visit<'_> {
     /// A page of a folder, in the form of the API's listing. `name` selects the entries that start with it.
     async fn listing(&self, folder: &str) -> Result<Response> {
         let prefix = format!("{folder}{}", self.parameter("name").unwrap_or_default());
-        let after = self
-            .parameter("cursor")
-            .map(|key| format!("{}{key}", self.link.key));
+        let after = self.parameter("cursor").map(|key| format!("{}{key}", self.link.key));
         let page = self.list(prefix, after, PAGE_ENTRIES).await?;
         let relative = |key: &String| key.strip_prefix(&self.link.key).unwrap_or_default().to_owned();
         let item = |(key, record): &(String, ObjectRecord)| {
@@ -100,9 +90,7 @@ impl Visit<'_> {
 
     /// Whether a new key needs a file to be a folder, or has a folder's name. File protocols then show only the folder.
     async fn has_name_conflict(&self, key: &str) -> Result<bool> {
-        let slashes = key
-            .match_indices('/')
-            .filter(|(at, _)| *at >= self.link.key.len());
+        let slashes = key.match_indices('/').filter(|(at, _)| *at >= self.link.key.len());
         for parent in slashes.map(|(at, _)| &key[..at]) {
             let first = self.list(parent.to_owned(), None, 1).await?;
             if first.objects.iter().any(|(other, _)| other == parent) {
@@ -116,10 +104,7 @@ impl Visit<'_> {
     /// Adds a file as the link's owner. It never replaces one.
     pub async fn upload(&self, below: &str, body: Body) -> Result<Response> {
         if !self.accepts_uploads() {
-            return Ok(refusal(
-                StatusCode::FORBIDDEN,
-                "this link does not accept uploads",
-            ));
+            return Ok(refusal(StatusCode::FORBIDDEN, "this link does not accept uploads"));
         }
         let key = format!("{}{below}", self.link.key);
         if !is_valid_path(below) {

@@ -34,20 +34,12 @@ pub struct Grant {
     pub suspension: Option<Suspension>,
 }
 
-row!(Grant, "suspended", |grant| format!(
-    "{}/{}",
-    grant.tenant, grant.id
-));
+row!(Grant, "suspended", |grant| format!("{}/{}", grant.tenant, grant.id));
 
 impl Grant {
     /// The active and suspended grants whose row key starts with `prefix`, without expired active links.
     pub fn list(rows: &Directory, prefix: &str, now: Timestamp) -> Result<Vec<Self>> {
-        let active = |tenant, id, item| Self {
-            tenant,
-            id,
-            item,
-            suspension: None,
-        };
+        let active = |tenant, id, item| Self { tenant, id, item, suspension: None };
         let mut all = rows.list::<Self>(prefix)?;
         for share in rows.list::<FolderShare>(prefix)? {
             all.push(active(share.tenant.clone(), share.id.clone(), Item::Share(share)));
@@ -84,9 +76,9 @@ impl Grant {
 
     pub fn is_expired(&self, now: Timestamp) -> bool {
         match &self.item {
-            Item::Share(_) => self
-                .suspension
-                .is_some_and(|since| since.at.plus_secs(MAX_SUSPENDED_SECS) <= now),
+            Item::Share(_) => {
+                self.suspension.is_some_and(|since| since.at.plus_secs(MAX_SUSPENDED_SECS) <= now)
+            }
             Item::Link(link) => link.expires <= now,
         }
     }

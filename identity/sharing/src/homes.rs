@@ -42,11 +42,7 @@ pub fn start(host: &Host, accounts: &Arc<Accounts>) {
 
 /// `done` has the revision of each tenant's directory for which all homes exist.
 async fn create_missing(accounts: &Accounts, done: &mut HashMap<Tenant, Position>) -> Result<()> {
-    let others = accounts
-        .rows()?
-        .list::<TenantRow>("")?
-        .into_iter()
-        .filter(|row| !row.deleted);
+    let others = accounts.rows()?.list::<TenantRow>("")?.into_iter().filter(|row| !row.deleted);
     let mut result = Ok(());
     for tenant in [Tenant::main()].into_iter().chain(others.map(|row| row.name)) {
         let revision = accounts.rows()?.revision(&format!("directory/{tenant}"))?;

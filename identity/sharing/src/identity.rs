@@ -61,9 +61,7 @@ fn is_restored(names: &Names, bucket: &str, (key, record): &Object) -> Result<bo
     let Some(source) = &record.source else {
         return Ok(false);
     };
-    let source = source
-        .rsplit_once("?versionId=")
-        .map_or(source.as_str(), |(path, _)| path);
+    let source = source.rsplit_once("?versionId=").map_or(source.as_str(), |(path, _)| path);
     if source == format!("{bucket}/{key}") {
         return Ok(true);
     }
@@ -85,10 +83,7 @@ fn deletion(names: &Names, bucket: &str, (key, record): &Object) -> Result<Optio
 fn refills(names: &Names, grant: &Grant, owner: &str, record: &ObjectRecord) -> Result<bool> {
     let (bucket, path) = grant.target();
     let markers = names.versions(bucket, path)?;
-    if markers
-        .iter()
-        .any(|state| state.marker && state.at >= grant.created())
-    {
+    if markers.iter().any(|state| state.marker && state.at >= grant.created()) {
         return Ok(false);
     }
     // S3 tools often delete before they upload.

@@ -42,35 +42,20 @@ impl Module for SharingModule {
         Manifest::new(SHARING_MODULE, "Home folders, shared folders and share links")
             .always_on()
             .needs_keys()
-            .state(
-                Schema::new(1)
-                    .rows::<FolderShare>()
-                    .rows::<links::Link>()
-                    .rows::<grants::Grant>(),
-            )
+            .state(Schema::new(1).rows::<FolderShare>().rows::<links::Link>().rows::<grants::Grant>())
             .sentences("", SENTENCES)
             .routes(api::routes())
             .routes(visit::routes())
             .offboarding(offboarding::Offboarder)
-            .declare(ConsolePublic {
-                prefix: visit::PREFIX,
-                any_host: false,
-            })
+            .declare(ConsolePublic { prefix: visit::PREFIX, any_host: false })
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))
-            .declare(ConsolePage {
-                title: "Sharing",
-                icon: "share",
-                script: include_str!("../console.js"),
-            })
+            .declare(ConsolePage { title: "Sharing", icon: "share", script: include_str!("../console.js") })
             .declare(ConsoleNeeds("may_share"))
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
-        let sharing = Arc::new(Sharing {
-            host: host.clone(),
-            accounts: host.require()?,
-            store: Store::new(host),
-        });
+        let sharing =
+            Arc::new(Sharing { host: host.clone(), accounts: host.require()?, store: Store::new(host) });
         paths::start(&sharing);
         watch::start(&sharing);
         homes::start(host, &sharing.accounts);
@@ -84,22 +69,10 @@ const SENTENCES: &[(&str, &str)] = &[
     ("*?audit.action=share.removed", "stopped sharing {audit.target}"),
     ("*?audit.action=link.created", "created a link to {audit.target}"),
     ("*?audit.action=link.revoked", "revoked a link to {audit.target}"),
-    (
-        "*?audit.action=share.ended",
-        "ended a share of {audit.target}, which was moved or deleted",
-    ),
-    (
-        "*?audit.action=link.ended",
-        "ended a link to {audit.target}, which was moved or deleted",
-    ),
-    (
-        "*?audit.action=share.restored",
-        "resumed a share of {audit.target}, which was restored",
-    ),
-    (
-        "*?audit.action=link.restored",
-        "resumed a link to {audit.target}, which was restored",
-    ),
+    ("*?audit.action=share.ended", "ended a share of {audit.target}, which was moved or deleted"),
+    ("*?audit.action=link.ended", "ended a link to {audit.target}, which was moved or deleted"),
+    ("*?audit.action=share.restored", "resumed a share of {audit.target}, which was restored"),
+    ("*?audit.action=link.restored", "resumed a link to {audit.target}, which was restored"),
     ("suspended", "~kept a share or link for a restore"),
     ("suspended-removed", "~removed a suspended share or link"),
     ("share", "~updated a shared folder"),
@@ -133,9 +106,7 @@ impl Sharing {
 
     /// The name of a share's or link's owner.
     fn owner_name(&self, tenant: &Tenant, id: Option<&String>) -> Result<String> {
-        Ok(self
-            .account(tenant, id)?
-            .map_or_else(|| "root".into(), |account| account.name))
+        Ok(self.account(tenant, id)?.map_or_else(|| "root".into(), |account| account.name))
     }
 
     fn new_id(&self) -> String {

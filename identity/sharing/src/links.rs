@@ -40,12 +40,7 @@ pub struct Link {
     pub uploads: bool,
 }
 
-row!(
-    Link,
-    "link",
-    |link| format!("{}/{}", link.tenant, link.id),
-    vec![link.digest.clone()]
-);
+row!(Link, "link", |link| format!("{}/{}", link.tenant, link.id), vec![link.digest.clone()]);
 
 impl Link {
     pub fn path(&self) -> String {
@@ -67,12 +62,7 @@ impl Sharing {
         let context = self.host.context();
         match self.account(&link.tenant, link.owner.as_ref())? {
             Some(owner) => owner
-                .seal(
-                    (&context.secrets, context.keyring()),
-                    &link.id,
-                    text,
-                    &context.rng,
-                )
+                .seal((&context.secrets, context.keyring()), &link.id, text, &context.rng)
                 .map_err(|error| ApiError::internal(error.to_string())),
             None => Ok(context.secrets.seal(&link.id, text, &context.rng)),
         }
@@ -92,10 +82,8 @@ impl Sharing {
         if !(1..=MAX_SECS).contains(&seconds) {
             return Err(ApiError::invalid("a link must expire in 1 second to 366 days"));
         }
-        let (target, context) = (
-            self.target(caller, &wanted.path, wanted.uploads).await?,
-            self.host.context(),
-        );
+        let (target, context) =
+            (self.target(caller, &wanted.path, wanted.uploads).await?, self.host.context());
         if wanted.uploads && !is_folder(&target.key) {
             return Err(ApiError::invalid("only a link to a folder can accept uploads"));
         }
@@ -137,10 +125,8 @@ impl Sharing {
 
     /// The links that have not expired, oldest first.
     pub(crate) fn links(&self, tenant: &Tenant) -> Result<Vec<Link>> {
-        let (mut links, now) = (
-            self.store.rows()?.list::<Link>(&format!("{tenant}/"))?,
-            self.host.context().now(),
-        );
+        let (mut links, now) =
+            (self.store.rows()?.list::<Link>(&format!("{tenant}/"))?, self.host.context().now());
         links.retain(|link| now < link.expires);
         links.sort_by_key(|link| link.created);
         Ok(links)
@@ -148,9 +134,7 @@ impl Sharing {
 
     pub(crate) fn describe_link(&self, caller: &Caller, link: &Link) -> Result<LinkInfo> {
         let is_own = link.owner == owner_id(caller) && !caller.identity.is_restricted();
-        let token = is_own
-            .then(|| self.unseal(link, &link.sealed_token))
-            .transpose()?;
+        let token = is_own.then(|| self.unseal(link, &link.sealed_token)).transpose()?;
         let console = self.host.registry().console_url().unwrap_or_default();
         Ok(LinkInfo {
             id: link.id.clone(),
@@ -170,9 +154,7 @@ impl Sharing {
         let (rows, credentials) = (self.accounts.rows()?, self.host.context().credentials());
         let owner = match &link.owner {
             None if link.tenant == Tenant::main() => {
-                return Ok(credentials
-                    .find(&credentials.successor(self.host.root_access_key()))
-                    .ok());
+                return Ok(credentials.find(&credentials.successor(self.host.root_access_key())).ok());
             }
             None => rows.account_named(&link.tenant, ADMINISTRATOR)?,
             Some(id) => rows.of_tenant(&link.tenant, id)?,
@@ -198,11 +180,7 @@ impl Sharing {
 
     pub(crate) async fn is_password(&self, link: &Link, password: &str) -> Result<bool> {
         match &link.sealed_password {
-            Some(sealed) => {
-                self.accounts
-                    .matches_secret(&self.unseal(link, sealed)?, password)
-                    .await
-            }
+            Some(sealed) => self.accounts.matches_secret(&self.unseal(link, sealed)?, password).await,
             None => Ok(true),
         }
     }

@@ -16,11 +16,7 @@ impl Offboarding for Offboarder {
         shares.extend(sharing.shares(&account.tenant)?);
         for share in shares {
             if share.owner.as_ref() == Some(&account.id) {
-                found.push(Arrangement::new(
-                    "share",
-                    &share.id,
-                    sharing.describe_share(&share)?.summary(),
-                ));
+                found.push(Arrangement::new("share", &share.id, sharing.describe_share(&share)?.summary()));
             }
         }
         let links = sharing.links(&account.tenant)?.into_iter().chain(links);
@@ -31,8 +27,6 @@ impl Offboarding for Offboarder {
     }
 
     async fn end(&self, host: &Host, caller: &Caller, account: &Account, item: &Arrangement) -> Result<()> {
-        host.require::<Sharing>()?
-            .remove(caller, &account.tenant, &item.name)
-            .await
+        host.require::<Sharing>()?.remove(caller, &account.tenant, &item.name).await
     }
 }

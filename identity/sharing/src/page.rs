@@ -14,12 +14,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self' 'u
      media-src 'self'; connect-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
 const STYLE: &str = include_str!("../page.css");
 /// Everything except slashes and the unreserved characters of RFC 3986.
-const IN_PATH: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'/')
-    .remove(b'-')
-    .remove(b'_')
-    .remove(b'.')
-    .remove(b'~');
+const IN_PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 
 /// The file or folder that a page shows.
 pub struct Place<'a> {
@@ -43,11 +38,7 @@ impl Place<'_> {
 
     fn page(&self, action: &str, body: &str) -> Response {
         let (url, expires) = (self.url(self.below), moment(self.expires));
-        let parent = self
-            .below
-            .trim_end_matches('/')
-            .rfind('/')
-            .map_or("", |slash| &self.below[..=slash]);
+        let parent = self.below.trim_end_matches('/').rfind('/').map_or("", |slash| &self.below[..=slash]);
         let up = match self.below {
             "" => String::new(),
             _ => format!(r#" <a href="{}">Parent folder</a>"#, self.url(parent)),
@@ -89,10 +80,8 @@ fn html(status: StatusCode, title: &str, body: &str) -> Response {
 <body><main><h1>{title}</h1>{body}</main></body></html>
 "#
     );
-    let headers = [
-        (header::CONTENT_TYPE, "text/html; charset=utf-8"),
-        (header::CONTENT_SECURITY_POLICY, POLICY),
-    ];
+    let headers =
+        [(header::CONTENT_TYPE, "text/html; charset=utf-8"), (header::CONTENT_SECURITY_POLICY, POLICY)];
     (status, headers, text).into_response()
 }
 
@@ -130,10 +119,7 @@ pub fn folder(place: &Place<'_>, prefix: &str, page: &Page) -> Response {
     let row = |(key, size): (&String, String)| {
         let name = key.strip_prefix(prefix).filter(|name| !name.is_empty())?;
         let url = place.url(&format!("{}{name}", place.below));
-        Some(format!(
-            r#"<li><a href="{url}">{}</a><span class="quiet">{size}</span></li>"#,
-            escape(name)
-        ))
+        Some(format!(r#"<li><a href="{url}">{}</a><span class="quiet">{size}</span></li>"#, escape(name)))
     };
     let rows: String = folders.chain(files).filter_map(row).collect();
     let next = page.next.as_ref().and_then(|last| last.strip_prefix(prefix));

@@ -14,15 +14,12 @@ use stead_objects::moves::changes_owner;
 
 /// The rest of a key, if it is the file `path` or lies in the folder `path`.
 fn below<'a>(key: &'a str, path: &str) -> Option<&'a str> {
-    key.strip_prefix(path)
-        .filter(|rest| rest.is_empty() || is_folder(path))
+    key.strip_prefix(path).filter(|rest| rest.is_empty() || is_folder(path))
 }
 
 pub fn start(sharing: &Arc<Sharing>) {
     let follower = Follower(sharing.clone());
-    sharing
-        .host
-        .provide::<Box<dyn FollowsMoves>>(Arc::new(Box::new(follower)));
+    sharing.host.provide::<Box<dyn FollowsMoves>>(Arc::new(Box::new(follower)));
 }
 
 struct Follower(Arc<Sharing>);
@@ -31,11 +28,7 @@ struct Follower(Arc<Sharing>);
 impl FollowsMoves for Follower {
     async fn moved(&self, caller: &Caller, bucket: &str, from: &str, to: &str) {
         if let Err(error) = self.0.follow(caller, bucket, from, to).await {
-            tracing::warn!(
-                bucket,
-                error = error.body.detail,
-                "shares and links did not follow a rename"
-            );
+            tracing::warn!(bucket, error = error.body.detail, "shares and links did not follow a rename");
         }
     }
 }

@@ -25,9 +25,7 @@ impl Sharing {
             },
             (None, Some(name)) => {
                 let group = rows.of_tenant::<Group>(&tenant, name)?;
-                Ok(Recipient::Group(
-                    group.ok_or_else(|| not_found("group", name))?.number,
-                ))
+                Ok(Recipient::Group(group.ok_or_else(|| not_found("group", name))?.number))
             }
             _ => Err(ApiError::invalid("name either a user or a group")),
         }
@@ -101,9 +99,7 @@ impl Sharing {
             }
             Recipient::Group(number) => {
                 let mut groups = rows.list::<Group>(&format!("{tenant}/"))?.into_iter();
-                group = groups
-                    .find(|group| group.number == *number)
-                    .map(|group| group.name);
+                group = groups.find(|group| group.number == *number).map(|group| group.name);
                 exists = group.is_some();
             }
             _ => {}

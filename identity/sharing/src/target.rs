@@ -23,24 +23,12 @@ pub fn is_folder(key: &str) -> bool {
 
 /// Whether a user's own roles, or the root user's rights, cover a file or a whole folder.
 pub fn may_share(who: &Identity, bucket: &str, key: &str, writable: bool) -> bool {
-    Permission::SharePath {
-        bucket,
-        key,
-        writable,
-    }
-    .allows(who)
+    Permission::SharePath { bucket, key, writable }.allows(who)
 }
 
 /// The current state of a file that `who` may read.
 pub fn file(reader: &Reader, who: &Identity, bucket: &str, key: &str) -> Result<ObjectRecord> {
-    Ok(reader.head(&GetRequest {
-        who,
-        bucket,
-        key,
-        version: None,
-        at: None,
-        range: None,
-    })?)
+    Ok(reader.head(&GetRequest { who, bucket, key, version: None, at: None, range: None })?)
 }
 
 impl std::fmt::Display for Target {
@@ -60,20 +48,10 @@ impl Sharing {
         }
         let host = self.host.for_tenant(&tenant_of(caller)).await?;
         let reader = Reader::new(host.context().read_only().clone());
-        let prefix = if is_folder(key) {
-            key.to_owned()
-        } else {
-            format!("{key}/")
-        };
-        let first_key = ListQuery {
-            prefix: prefix.clone(),
-            max: 1,
-            ..ListQuery::default()
-        };
+        let prefix = if is_folder(key) { key.to_owned() } else { format!("{key}/") };
+        let first_key = ListQuery { prefix: prefix.clone(), max: 1, ..ListQuery::default() };
         let listing = reader.list(who, bucket, &first_key);
-        let has_contents = listing
-            .as_ref()
-            .is_ok_and(|(page, _)| key.is_empty() || !page.objects.is_empty());
+        let has_contents = listing.as_ref().is_ok_and(|(page, _)| key.is_empty() || !page.objects.is_empty());
         let key = if has_contents { &prefix } else { key };
         if !may_share(who, bucket, key, writable) {
             let next = "users can share what their own roles allow, with a session or a key without a scope";
@@ -85,9 +63,6 @@ impl Sharing {
             listing?;
             return Err(not_found("folder", path).next("check the path with `stead ls`"));
         }
-        Ok(Target {
-            bucket: bucket.to_owned(),
-            key: key.to_owned(),
-        })
+        Ok(Target { bucket: bucket.to_owned(), key: key.to_owned() })
     }
 }

@@ -31,36 +31,15 @@ const DOWNLOAD_POLICY: &str = "default-src 'none'; sandbox; frame-ancestors 'non
 pub fn routes() -> [Endpoint; 5] {
     [
         get("/s/{token}", "sharing", "Opens a share link", handle).bytes("text/html"),
-        post(
-            "/s/{token}",
-            "sharing",
-            "Submits the password of a share link",
-            handle,
-        )
-        .takes_text()
-        .status(303),
-        get(
-            "/s/{token}/{*path}",
-            "sharing",
-            "Opens a file or folder below a share link",
-            handle,
-        )
-        .bytes("text/html"),
-        put(
-            "/s/{token}/{*path}",
-            "sharing",
-            "Adds a file through a share link that accepts uploads",
-            handle,
-        )
-        .takes_bytes()
-        .status(201),
-        put(
-            "/s/{token}",
-            "sharing",
-            "Refuses an upload without a file name",
-            refuse_unnamed,
-        )
-        .status(405),
+        post("/s/{token}", "sharing", "Submits the password of a share link", handle)
+            .takes_text()
+            .status(303),
+        get("/s/{token}/{*path}", "sharing", "Opens a file or folder below a share link", handle)
+            .bytes("text/html"),
+        put("/s/{token}/{*path}", "sharing", "Adds a file through a share link that accepts uploads", handle)
+            .takes_bytes()
+            .status(201),
+        put("/s/{token}", "sharing", "Refuses an upload without a file name", refuse_unnamed).status(405),
     ]
     .map(|route| route.access(Access::Public).label("ShareLink"))
 }
@@ -86,30 +65,24 @@ async fn refuse_unnamed(request: Request<Body>) -> ApiError {
 async fn handle(Service(sharing): Service<Sharing>, request: Request<Body>) -> Response {
     let (request, body) = request.into_parts();
     let mut response =
-        respond(sharing, &request, body)
-            .await
-            .unwrap_or_else(|error| match error.body.status {
-                // The details would name the owner and its paths.
-                403 | 404 => page::message(
-                    StatusCode::NOT_FOUND,
-                    "Not available",
-                    "The link has expired or was revoked, or the file was removed.",
-                ),
-                400..500 => error.into_response(),
-                _ => page::message(
-                    StatusCode::SERVICE_UNAVAILABLE,
-                    "Temporarily unavailable",
-                    "Try again later.",
-                ),
-            });
+        respond(sharing, &request, body).await.unwrap_or_else(|error| match error.body.status {
+            // The details would name the owner and its paths.
+            403 | 404 => page::message(
+                StatusCode::NOT_FOUND,
+                "Not available",
+                "The link has expired or was revoked, or the file was removed.",
+            ),
+            400..500 => error.into_response(),
+            _ => {
+                page::message(StatusCode::SERVICE_UNAVAILABLE, "Temporarily unavailable", "Try again later.")
+            }
+        });
     for (name, value) in [
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (header::REFERRER_POLICY, "no-referrer"),
         (header::CACHE_CONTROL, "no-store"),
     ] {
-        response
-            .headers_mut()
-            .insert(name, HeaderValue::from_static(value));
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
     }
     response
 }
@@ -124,14 +97,7 @@ async fn respond(sharing: Arc<Sharing>, request: &Parts, body: Body) -> Result<R
     let below = percent_decode_str(below).decode_utf8_lossy();
     let (link, owner) = sharing.open_link(token)?.ok_or_else(unavailable)?;
     let via = request.extensions.get().cloned().unwrap_or_default();
-    let visit = Visit {
-        sharing,
-        request,
-        token,
-        link,
-        owner,
-        via,
-    };
+    let visit = Visit { sharing, request, token, link, owner, via };
     if request.method == Method::POST {
         return visit.unlock(&body::whole(&request.headers, body).await?).await;
     }
@@ -151,10 +117,7 @@ async fn respond(sharing: Arc<Sharing>, request: &Parts, body: Body) -> Result<R
     if let Some(response) = visit.for_script(&below).await? {
         return Ok(response);
     }
-    let accept = request
-        .headers
-        .get(header::ACCEPT)
-        .and_then(|value| value.to_str().ok());
+    let accept = request.headers.get(header::ACCEPT).and_then(|value| value.to_str().ok());
     let is_browser = accept.is_some_and(|accept| accept.contains("text/html"));
     match is_browser && visit.parameter("download").is_none() {
         true => visit.show(&below).await,
@@ -173,99 +136,55 @@ impl Visit<'_> {
 
     /// The cookie that proves the password on any node.
     fn proof(&self) -> String {
-        hex::encode(
-            self.sharing
-                .host
-                .context()
-                .secrets
-                .sign("share link", self.token.as_bytes()),
-        )
+        hex::encode(self.sharing.host.context().secrets.sign("share link", self.token.as_bytes()))
     }
 
     fn is_unlocked(&self) -> bool {
         let headers = self.request.headers.get_all(header::COOKIE).into_iter();
-        let cookies = headers
-            .filter_map(|value| value.to_str().ok())
-            .flat_map(|text| text.split(';'));
+        let cookies = headers.filter_map(|value| value.to_str().ok()).flat_map(|text| text.split(';'));
         let mut proofs = cookies.filter_map(|cookie| cookie.trim().strip_prefix(COOKIE));
         !self.link.has_password()
             || proofs.any(|proof| proof.as_bytes().ct_eq(self.proof().as_bytes()).into())
     }
 
     async fn unlock(&self, form: &[u8]) -> Result<Response> {
-        let password = form_urlencoded::parse(form)
-            .find(|(name, _)| name == "password")
-            .unwrap_or_default()
-            .1;
+        let password =
+            form_urlencoded::parse(form).find(|(name, _)| name == "password").unwrap_or_default().1;
         // curl sends a password file with its final line break.
         let password = password.trim_end_matches(['\r', '\n']);
         let subject = format!("link/{}", self.link.id);
-        let attempt = Attempt {
-            via: &self.via,
-            subject: &subject,
-            is_password: true,
-        };
+        let attempt = Attempt { via: &self.via, subject: &subject, is_password: true };
         let check = async {
             let is_right = self.sharing.is_password(&self.link, password).await?;
-            is_right
-                .then_some(())
-                .ok_or_else(|| refused(format!("wrong password for {subject}")))
+            is_right.then_some(()).ok_or_else(|| refused(format!("wrong password for {subject}")))
         };
         match self.sharing.accounts.throttled(&attempt, None, check).await {
             Err(error) if has_code(&error, SIGN_IN) => {
-                return Ok(page::password(
-                    StatusCode::UNAUTHORIZED,
-                    &self.base(),
-                    "The password is wrong.",
-                ));
+                return Ok(page::password(StatusCode::UNAUTHORIZED, &self.base(), "The password is wrong."));
             }
             Err(error) if has_code(&error, THROTTLED) => {
                 let problem = "There were too many attempts. Try again in a few minutes.";
-                return Ok(page::password(
-                    StatusCode::TOO_MANY_REQUESTS,
-                    &self.base(),
-                    problem,
-                ));
+                return Ok(page::password(StatusCode::TOO_MANY_REQUESTS, &self.base(), problem));
             }
             result => result?,
         }
-        let secure = if is_secure(&self.request.headers) {
-            "; Secure"
-        } else {
-            ""
-        };
-        let cookie = format!(
-            "{COOKIE}{}; Path={}; HttpOnly; SameSite=Lax{secure}",
-            self.proof(),
-            self.base()
-        );
-        Ok((
-            StatusCode::SEE_OTHER,
-            [(header::LOCATION, self.base()), (header::SET_COOKIE, cookie)],
-        )
+        let secure = if is_secure(&self.request.headers) { "; Secure" } else { "" };
+        let cookie =
+            format!("{COOKIE}{}; Path={}; HttpOnly; SameSite=Lax{secure}", self.proof(), self.base());
+        Ok((StatusCode::SEE_OTHER, [(header::LOCATION, self.base()), (header::SET_COOKIE, cookie)])
             .into_response())
     }
 
     /// The name to show for a key.
     fn name<'a>(&'a self, key: &'a str) -> &'a str {
-        key.rsplit('/')
-            .find(|part| !part.is_empty())
-            .unwrap_or(&self.link.bucket)
+        key.rsplit('/').find(|part| !part.is_empty()).unwrap_or(&self.link.bucket)
     }
 
     /// A deleted folder must not look like an empty one.
     pub async fn require_folder(&self, key: &str) -> Result<()> {
         let host = self.sharing.host.for_tenant(&self.link.tenant).await?;
-        let first_key = ListQuery {
-            prefix: key.to_owned(),
-            max: 1,
-            ..ListQuery::default()
-        };
-        let page = host
-            .context()
-            .views
-            .names()?
-            .list(&self.link.bucket, &first_key)?;
+        let first_key = ListQuery { prefix: key.to_owned(), max: 1, ..ListQuery::default() };
+        let page = host.context().views.names()?.list(&self.link.bucket, &first_key)?;
         if page.objects.is_empty() && !key.is_empty() {
             return Err(unavailable());
         }
@@ -282,12 +201,7 @@ impl Visit<'_> {
 
     pub async fn list(&self, prefix: String, after: Option<String>, max: usize) -> Result<Page> {
         let (reader, caller) = self.reader().await?;
-        let query = ListQuery {
-            after,
-            prefix,
-            delimiter: Some("/".into()),
-            max,
-        };
+        let query = ListQuery { after, prefix, delimiter: Some("/".into()), max };
         Ok(reader.list(&caller.identity, &self.link.bucket, &query)?.0)
     }
 
@@ -345,10 +259,9 @@ impl Visit<'_> {
         let parent = key.strip_suffix('/').and_then(|folder| folder.rfind('/'));
         let base = page::encode(parent.map_or("", |slash| &key[..=slash]));
         let (uri, name) = match is_folder(key) {
-            true => (
-                format!("/api/v1/zip?bucket={bucket}&prefix={encoded}&base={base}"),
-                format!("{name}.zip"),
-            ),
+            true => {
+                (format!("/api/v1/zip?bucket={bucket}&prefix={encoded}&base={base}"), format!("{name}.zip"))
+            }
             false => (format!("/api/v1/objects/{bucket}/{encoded}"), name.to_owned()),
         };
         let mut headers = self.request.headers.clone();
@@ -364,21 +277,13 @@ impl Visit<'_> {
         let mut response = Response::new(self.while_open(body));
         *response.status_mut() = stored.status;
         let headers = response.headers_mut();
-        for name in [
-            header::CONTENT_LENGTH,
-            header::CONTENT_RANGE,
-            header::ACCEPT_RANGES,
-            header::ETAG,
-        ] {
+        for name in [header::CONTENT_LENGTH, header::CONTENT_RANGE, header::ACCEPT_RANGES, header::ETAG] {
             headers.extend(stored.headers.get(&name).map(|value| (name, value.clone())));
         }
         let kind = page::media_type(&name).unwrap_or("application/octet-stream");
         let attachment = format!("attachment; filename*=UTF-8''{}", page::encode(&name));
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
-        headers.insert(
-            header::CONTENT_SECURITY_POLICY,
-            HeaderValue::from_static(DOWNLOAD_POLICY),
-        );
+        headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(DOWNLOAD_POLICY));
         headers.extend(HeaderValue::from_str(&attachment).map(|value| (header::CONTENT_DISPOSITION, value)));
         Ok(response)
     }

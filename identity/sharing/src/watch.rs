@@ -46,14 +46,7 @@ fn stamped(rows: &Directory, prefix: &str, now: Timestamp) -> Result<Vec<(Stamp,
             (None, Item::Link(_)) => rows.revision(&format!("link/{row}"))?,
         };
         let is_suspended = grant.suspension.is_some();
-        all.push((
-            Stamp {
-                row,
-                is_suspended,
-                position,
-            },
-            grant,
-        ));
+        all.push((Stamp { row, is_suspended, position }, grant));
     }
     Ok(all)
 }
@@ -155,12 +148,7 @@ impl Watcher {
         }
         let mut position = stamp.position;
         if matches!(grant.item, Item::Link(_)) {
-            let lines = self
-                .sharing
-                .host
-                .context()
-                .tail
-                .read(&Tenant::system(), stamp.position, 1);
+            let lines = self.sharing.host.context().tail.read(&Tenant::system(), stamp.position, 1);
             let Some(line) = lines.map_err(ApiError::log_damaged)?.pop() else {
                 return Ok(names.position()?);
             };
@@ -228,9 +216,6 @@ impl Watcher {
                 None => Ok(()),
             }
         };
-        self.sharing
-            .store
-            .change(&actor("node", &Via::default()), update)
-            .await
+        self.sharing.store.change(&actor("node", &Via::default()), update).await
     }
 }

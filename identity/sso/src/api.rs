@@ -72,36 +72,16 @@ struct SsoReply {
 pub fn routes() -> impl Iterator<Item = Endpoint> {
     const PROVIDER: &str = "/api/v1/sso/{provider}";
     let public = [
-        get(
-            "/api/v1/signin/providers",
-            TAG,
-            "Lists the OIDC providers to sign in with",
-            choices,
-        )
-        .query::<TenantQuery>()
-        .json::<SsoChoices>(),
-        post(
-            "/api/v1/signin/providers/{provider}/start",
-            TAG,
-            "Starts a sign-in at a provider",
-            start,
-        )
-        .json::<SsoRedirect>(),
-        post(
-            "/api/v1/signin/providers/{provider}/finish",
-            TAG,
-            "Finishes a sign-in at a provider",
-            finish,
-        )
-        .takes::<SsoReply>()
-        .json::<Issued>(),
-        post(
-            "/api/v1/signin/providers/{provider}/device",
-            TAG,
-            "Starts a provider's device flow",
-            device,
-        )
-        .json::<DeviceRequest>(),
+        get("/api/v1/signin/providers", TAG, "Lists the OIDC providers to sign in with", choices)
+            .query::<TenantQuery>()
+            .json::<SsoChoices>(),
+        post("/api/v1/signin/providers/{provider}/start", TAG, "Starts a sign-in at a provider", start)
+            .json::<SsoRedirect>(),
+        post("/api/v1/signin/providers/{provider}/finish", TAG, "Finishes a sign-in at a provider", finish)
+            .takes::<SsoReply>()
+            .json::<Issued>(),
+        post("/api/v1/signin/providers/{provider}/device", TAG, "Starts a provider's device flow", device)
+            .json::<DeviceRequest>(),
         post(
             "/api/v1/signin/providers/{provider}/device/token",
             TAG,
@@ -111,36 +91,23 @@ pub fn routes() -> impl Iterator<Item = Endpoint> {
         .takes::<DeviceCode>()
         .json::<Issued>(),
     ];
-    public
-        .into_iter()
-        .map(|route| route.access(Access::Public))
-        .chain([
-            get("/api/v1/sso", TAG, "Lists external providers", list).json::<SsoProviderList>(),
-            post(PROVIDER, TAG, "Adds a provider", set::<true>)
-                .query::<TenantQuery>()
-                .takes::<SsoProviderChange>()
-                .status(204),
-            put(PROVIDER, TAG, "Replaces a provider's settings", set::<false>)
-                .query::<TenantQuery>()
-                .takes::<SsoProviderChange>()
-                .status(204),
-            delete(PROVIDER, TAG, "Removes a provider", remove).status(204),
-            post(
-                "/api/v1/sso/{provider}/test",
-                TAG,
-                "Tests the connection to a provider",
-                test,
-            )
+    public.into_iter().map(|route| route.access(Access::Public)).chain([
+        get("/api/v1/sso", TAG, "Lists external providers", list).json::<SsoProviderList>(),
+        post(PROVIDER, TAG, "Adds a provider", set::<true>)
+            .query::<TenantQuery>()
+            .takes::<SsoProviderChange>()
+            .status(204),
+        put(PROVIDER, TAG, "Replaces a provider's settings", set::<false>)
+            .query::<TenantQuery>()
+            .takes::<SsoProviderChange>()
+            .status(204),
+        delete(PROVIDER, TAG, "Removes a provider", remove).status(204),
+        post("/api/v1/sso/{provider}/test", TAG, "Tests the connection to a provider", test)
             .json::<SsoTestResult>(),
-            post(
-                "/api/v1/sso/{provider}/sync",
-                TAG,
-                "Updates the accounts of an LDAP provider's users",
-                sync,
-            )
+        post("/api/v1/sso/{provider}/sync", TAG, "Updates the accounts of an LDAP provider's users", sync)
             .takes::<SsoSyncRequest>()
             .json::<SsoSyncResult>(),
-        ])
+    ])
 }
 
 impl Sso {
@@ -155,30 +122,17 @@ impl Sso {
         via: &Via,
     ) -> Result<Json<Issued>> {
         let work = async {
-            self.accounts
-                .issue_for(&self.accounts.link(&person.await?, via).await?, &session, via)
-                .await
+            self.accounts.issue_for(&self.accounts.link(&person.await?, via).await?, &session, via).await
         };
         self.accounts
-            .throttled(
-                &Attempt {
-                    via,
-                    subject: "provider",
-                    is_password: false,
-                },
-                None,
-                work,
-            )
+            .throttled(&Attempt { via, subject: "provider", is_password: false }, None, work)
             .await
             .map(Json)
     }
 }
 
 async fn list(Service(sso): Service<Sso>) -> Result<Json<SsoProviderList>> {
-    Ok(Json(SsoProviderList {
-        providers: sso.providers()?,
-        redirect_uri: sso.redirect_uri(),
-    }))
+    Ok(Json(SsoProviderList { providers: sso.providers()?, redirect_uri: sso.redirect_uri() }))
 }
 
 async fn set<const NEW: bool>(
@@ -188,21 +142,9 @@ async fn set<const NEW: bool>(
     Query(query): Query<TenantQuery>,
     JsonBody(change): JsonBody<SsoProviderChange>,
 ) -> Result<StatusCode> {
-    let tenant = query
-        .tenant
-        .or_else(|| Some(sso.provider(&name).ok()?.tenant))
-        .unwrap_or_else(Tenant::main);
-    sso.put(
-        &caller,
-        &Provider {
-            name,
-            tenant,
-            config: change.config,
-        },
-        change.secret.as_deref(),
-        NEW,
-    )
-    .await?;
+    let tenant = query.tenant.or_else(|| Some(sso.provider(&name).ok()?.tenant)).unwrap_or_else(Tenant::main);
+    sso.put(&caller, &Provider { name, tenant, config: change.config }, change.secret.as_deref(), NEW)
+        .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -213,9 +155,7 @@ async fn remove(Service(sso): Service<Sso>, caller: Caller, Path(name): Path<Str
 async fn test(Service(sso): Service<Sso>, Path(name): Path<String>) -> Result<Json<SsoTestResult>> {
     let result = probe(&sso, sso.provider(&name)?).await;
     result.map_err(|error| {
-        error.next(format!(
-            "check the provider, or correct its settings with `stead sso set {name}`"
-        ))
+        error.next(format!("check the provider, or correct its settings with `stead sso set {name}`"))
     })
 }
 
@@ -226,10 +166,8 @@ async fn sync(
 ) -> Result<Json<SsoSyncResult>> {
     let provider = sso.provider(&name)?;
     if !provider.config.is_ldap() {
-        return Err(
-            ApiError::invalid(format!("{name} is an OIDC provider, which cannot list its users"))
-                .next("when someone leaves, run `stead user offboard NAME`"),
-        );
+        return Err(ApiError::invalid(format!("{name} is an OIDC provider, which cannot list its users"))
+            .next("when someone leaves, run `stead user offboard NAME`"));
     }
     sso.sync(&provider, request.force).await.map(Json)
 }
@@ -258,9 +196,7 @@ async fn probe(sso: &Sso, provider: Provider) -> Result<Json<SsoTestResult>> {
         "the token endpoint does not refuse the client".into(),
     ];
     passed.extend(
-        metadata
-            .endpoint("device_authorization_endpoint")
-            .map(|_| "it offers the device flow".to_owned()),
+        metadata.endpoint("device_authorization_endpoint").map(|_| "it offers the device flow".to_owned()),
     );
     Ok(Json(SsoTestResult { passed }))
 }
@@ -271,9 +207,7 @@ async fn choices(Service(sso): Service<Sso>, Query(query): Query<TenantQuery>) -
         .providers()?
         .into_iter()
         .filter(|provider| provider.tenant == tenant && !provider.config.is_ldap());
-    Ok(Json(SsoChoices {
-        providers: providers.map(|provider| provider.name).collect(),
-    }))
+    Ok(Json(SsoChoices { providers: providers.map(|provider| provider.name).collect() }))
 }
 
 async fn start(Service(sso): Service<Sso>, Path(name): Path<String>) -> Result<Json<SsoRedirect>> {
@@ -281,11 +215,7 @@ async fn start(Service(sso): Service<Sso>, Path(name): Path<String>) -> Result<J
         .redirect_uri()
         .ok_or_else(|| ApiError::invalid("this node has no console").next("set web.url"))?;
     let (url, flow) = sso.start(&sso.provider(&name)?, redirect_uri.clone()).await?;
-    Ok(Json(SsoRedirect {
-        url,
-        redirect_uri,
-        flow,
-    }))
+    Ok(Json(SsoRedirect { url, redirect_uri, flow }))
 }
 
 async fn finish(
@@ -313,10 +243,5 @@ async fn device_token(
     JsonBody(body): JsonBody<DeviceCode>,
 ) -> Result<Json<Issued>> {
     let session = NewCredential::device_session(&format!("command line through {name}"));
-    sso.sign_in(
-        sso.redeem_device(&sso.provider(&name)?, &body.device_code),
-        session,
-        &via,
-    )
-    .await
+    sso.sign_in(sso.redeem_device(&sso.provider(&name)?, &body.device_code), session, &via).await
 }

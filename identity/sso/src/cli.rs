@@ -15,10 +15,7 @@ use stead_module::{Failure, failure};
 #[derive(Subcommand)]
 pub enum Command {
     /// Let users sign in through an external OIDC or LDAP provider
-    #[command(
-        subcommand,
-        after_help = "Examples:\n  stead sso list\n  stead sso test authentik"
-    )]
+    #[command(subcommand, after_help = "Examples:\n  stead sso list\n  stead sso test authentik")]
     Sso(Action),
 }
 
@@ -111,21 +108,14 @@ pub struct Options {
 
 impl Options {
     fn apply(self, old: Config) -> Result<SsoProviderChange, Failure> {
-        let mut roles = if self.map.is_empty() {
-            old.roles
-        } else {
-            Default::default()
-        };
+        let mut roles = if self.map.is_empty() { old.roles } else { Default::default() };
         for mapping in &self.map {
             let (group, role) = mapping
                 .rsplit_once('=')
                 .ok_or_else(|| Failure::usage(format!("--map {mapping} is not GROUP=ROLE")))?;
             roles.entry(group.into()).or_default().insert(role.into());
         }
-        let ca_cert = self
-            .provider_ca
-            .map(|file| stead_module::net::tls::read_pem(&file))
-            .transpose();
+        let ca_cert = self.provider_ca.map(|file| stead_module::net::tls::read_pem(&file)).transpose();
         let or_old = |new: Vec<String>, old| if new.is_empty() { old } else { new };
         let config = Config {
             url: self.url.unwrap_or(old.url),
@@ -154,42 +144,26 @@ impl Options {
 }
 
 fn print_sync(SsoSyncResult { checked, changes }: SsoSyncResult) {
-    output::line(format_args!(
-        "Checked {}.",
-        output::count(checked as u64, "account")
-    ));
-    let rows = changes
-        .into_iter()
-        .map(|own| vec![own.user, own.change, own.reason]);
+    output::line(format_args!("Checked {}.", output::count(checked as u64, "account")));
+    let rows = changes.into_iter().map(|own| vec![own.user, own.change, own.reason]);
     output::table(&["User", "Change", "Reason"], "No account changed.", rows);
 }
 
 pub async fn run(global: &Global, Command::Sso(action): Command) -> Result<u8, Failure> {
     let (client, url) = (find(global, Needs::Node).await?, Url::new("/api/v1/sso"));
-    let method = if matches!(action, Action::Add(_)) {
-        Method::POST
-    } else {
-        Method::PUT
-    };
+    let method = if matches!(action, Action::Add(_)) { Method::POST } else { Method::PUT };
     let list = async || client.get::<SsoProviderList>(url.clone()).await;
     match action {
         Action::List => {}
         Action::Remove { name } => client.call(Method::DELETE, url.clone().segment(&name)).await?,
         Action::Add(options) | Action::Set(options) => {
-            let old = list()
-                .await?
-                .providers
-                .into_iter()
-                .find(|provider| provider.name == options.name);
+            let old = list().await?.providers.into_iter().find(|provider| provider.name == options.name);
             if old.is_some() && !options.map.is_empty() {
                 output::notice(
                     "Changed mappings apply at each user's next sign-in or sync. A role that no group has any more ends now.",
                 );
             }
-            let url = url
-                .clone()
-                .segment(&options.name)
-                .maybe("tenant", options.tenant.as_deref());
+            let url = url.clone().segment(&options.name).maybe("tenant", options.tenant.as_deref());
             client
                 .send(json_request(
                     method,
@@ -200,24 +174,16 @@ pub async fn run(global: &Global, Command::Sso(action): Command) -> Result<u8, F
         }
         Action::Sync { name, force } => {
             let url = url.clone().segment(&name).segment("sync");
-            output::report(
-                global,
-                client.post(url, &json!({ "force": force })).await?,
-                print_sync,
-            );
+            output::report(global, client.post(url, &json!({ "force": force })).await?, print_sync);
             return Ok(failure::OK);
         }
         Action::Test { name } => {
-            let result: SsoTestResult = client
-                .post(url.clone().segment(&name).segment("test"), &json!({}))
-                .await?;
+            let result: SsoTestResult =
+                client.post(url.clone().segment(&name).segment("test"), &json!({})).await?;
             match global.json {
                 true => output::json(&result),
                 false => {
-                    result
-                        .passed
-                        .iter()
-                        .for_each(|check| output::line(format_args!("ok  {check}")));
+                    result.passed.iter().for_each(|check| output::line(format_args!("ok  {check}")));
                     output::line("Only a real sign-in tests the group mappings and an OIDC redirect URI.");
                 }
             }

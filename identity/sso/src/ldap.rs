@@ -21,9 +21,7 @@ impl Sso {
             let (base, attribute) = (&provider.config.base, provider.config.user_attribute());
             match connection.has_match(client::present(attribute)).await? {
                 true => Ok(()),
-                false => Err(format!(
-                    "no visible entry below {base} has the attribute {attribute}"
-                )),
+                false => Err(format!("no visible entry below {base} has the attribute {attribute}")),
             }
         })
         .await
@@ -67,19 +65,11 @@ impl PasswordProvider for Directories {
         via: &Via,
     ) -> Result<Option<Account>> {
         let (sso, mut result) = (&self.0, Ok(None));
-        for provider in sso
-            .providers()?
-            .iter()
-            .filter(|provider| provider.config.is_ldap() && provider.tenant == *tenant)
+        for provider in
+            sso.providers()?.iter().filter(|provider| provider.config.is_ldap() && provider.tenant == *tenant)
         {
             let secret = sso.secret(provider)?;
-            match sso
-                .call(
-                    provider,
-                    sso.find_person(provider, secret.as_deref(), name, password),
-                )
-                .await
-            {
+            match sso.call(provider, sso.find_person(provider, secret.as_deref(), name, password)).await {
                 Ok(Some(person)) => return sso.accounts.link(&person, via).await.map(Some),
                 Ok(None) => {}
                 Err(error) => result = Err(error),

@@ -46,22 +46,19 @@ struct Sso {
 #[async_trait]
 impl Module for SsoModule {
     fn manifest(&self) -> Manifest {
-        resource::declare(Manifest::new(
-            "sso",
-            "Sign-in through external OpenID Connect and LDAP providers",
-        ))
-        .always_on()
-        .needs_keys()
-        .state(Schema::new(1).rows::<Provider>())
-        .settings::<ldap::sync::Settings>()
-        .routes(api::routes())
-        .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Access))
-        .declare(ConsolePage {
-            title: "Single sign-on",
-            icon: "globe",
-            script: include_str!("../console.js"),
-        })
-        .declare(ConsoleNeeds("may_manage_cluster"))
+        resource::declare(Manifest::new("sso", "Sign-in through external OpenID Connect and LDAP providers"))
+            .always_on()
+            .needs_keys()
+            .state(Schema::new(1).rows::<Provider>())
+            .settings::<ldap::sync::Settings>()
+            .routes(api::routes())
+            .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Access))
+            .declare(ConsolePage {
+                title: "Single sign-on",
+                icon: "globe",
+                script: include_str!("../console.js"),
+            })
+            .declare(ConsoleNeeds("may_manage_cluster"))
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
@@ -74,22 +71,14 @@ impl Module for SsoModule {
             sync: Default::default(),
         });
         ldap::sync::start(host, &sso)?;
-        host.provide(Arc::<Box<dyn PasswordProvider>>::new(Box::new(
-            ldap::Directories(sso.clone()),
-        )));
-        host.provide(Arc::<Box<dyn SecurityTokens>>::new(Box::new(sts::TokenService(
-            sso.clone(),
-        ))));
+        host.provide(Arc::<Box<dyn PasswordProvider>>::new(Box::new(ldap::Directories(sso.clone()))));
+        host.provide(Arc::<Box<dyn SecurityTokens>>::new(Box::new(sts::TokenService(sso.clone()))));
         host.provide(sso.clone());
         host.health_check(move || {
             let (now, mut failures) = (sso.accounts.context().clock.instant(), sso.failures.lock());
             failures.retain(|_, (at, _)| now < *at + WARNING_PERIOD);
             let warn = |(name, (_, cause)): (&String, &(_, String))| {
-                health::warn(
-                    "single sign-on",
-                    cause.clone(),
-                    format!("run `stead sso test {name}`"),
-                )
+                health::warn("single sign-on", cause.clone(), format!("run `stead sso test {name}`"))
             };
             failures.iter().map(|failure| (PROVIDER, warn(failure))).collect()
         });
@@ -112,17 +101,11 @@ impl Sso {
         let (name, mut failures) = (&provider.name, self.failures.lock());
         failures.remove(name);
         result.map_err(|cause| {
-            let message = format!(
-                "cannot use provider {name}: {}",
-                String::from_iter(cause.chars().take(400))
-            );
-            failures.insert(
-                name.clone(),
-                (self.accounts.context().clock.instant(), message.clone()),
-            );
-            ApiError::new(StatusCode::BAD_GATEWAY, PROVIDER, message).next(format!(
-                "local accounts still work; an administrator can run `stead sso test {name}`"
-            ))
+            let message =
+                format!("cannot use provider {name}: {}", String::from_iter(cause.chars().take(400)));
+            failures.insert(name.clone(), (self.accounts.context().clock.instant(), message.clone()));
+            ApiError::new(StatusCode::BAD_GATEWAY, PROVIDER, message)
+                .next(format!("local accounts still work; an administrator can run `stead sso test {name}`"))
         })
     }
 
@@ -131,11 +114,7 @@ impl Sso {
         let Some(pem) = &provider.config.ca_cert else {
             return Ok(None);
         };
-        let path = self
-            .accounts
-            .host()
-            .data()
-            .join(format!("sso-{}.pem", provider.name));
+        let path = self.accounts.host().data().join(format!("sso-{}.pem", provider.name));
         if std::fs::read(&path).ok().as_deref() != Some(pem.as_bytes()) {
             stead_module::files::write_private(self.accounts.host().mirror(), &path, pem.as_bytes())
                 .map_err(|error| format!("cannot write {}: {error}", path.display()))?;
@@ -151,8 +130,5 @@ async fn with_timeout<T>(exchange: impl Future<Output = Result<T, String>>) -> R
 
 fn is_loopback(url: &url::Url) -> bool {
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-    host == "localhost"
-        || host
-            .parse::<std::net::IpAddr>()
-            .is_ok_and(|address| address.is_loopback())
+    host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback())
 }

@@ -48,33 +48,23 @@ struct Flow {
 
 impl Metadata {
     pub fn endpoint(&self, name: &str) -> Result<&str, String> {
-        self.document[name]
-            .as_str()
-            .ok_or_else(|| format!("its discovery document has no {name}"))
+        self.document[name].as_str().ok_or_else(|| format!("its discovery document has no {name}"))
     }
 }
 
 fn scope(provider: &Provider) -> String {
-    provider
-        .config
-        .scopes
-        .iter()
-        .fold("openid profile email".to_owned(), |all, scope| all + " " + scope)
+    provider.config.scopes.iter().fold("openid profile email".to_owned(), |all, scope| all + " " + scope)
 }
 
 /// The groups claim, or null.
 pub fn groups<'a>(provider: &Provider, claims: &'a Value) -> &'a Value {
     let name = provider.config.groups_claim.as_deref().unwrap_or("groups");
-    claims
-        .get(name)
-        .unwrap_or_else(|| name.split('.').fold(claims, |value, part| &value[part]))
+    claims.get(name).unwrap_or_else(|| name.split('.').fold(claims, |value, part| &value[part]))
 }
 
 pub fn person(provider: &Provider, claims: &Value) -> Person {
-    let (text, groups) = (
-        |name: &str| claims[name].as_str().unwrap_or_default().to_owned(),
-        texts(groups(provider, claims)),
-    );
+    let (text, groups) =
+        (|name: &str| claims[name].as_str().unwrap_or_default().to_owned(), texts(groups(provider, claims)));
     Person {
         provider: provider.name.clone(),
         tenant: provider.tenant.clone(),
@@ -86,11 +76,7 @@ pub fn person(provider: &Provider, claims: &Value) -> Person {
             .find(|name| !name.is_empty())
             .unwrap_or_default(),
         display_name: text("name"),
-        email: if claims["email_verified"] == true {
-            text("email")
-        } else {
-            String::new()
-        },
+        email: if claims["email_verified"] == true { text("email") } else { String::new() },
         roles: provider.roles(|group| groups.contains(&group)),
         groups: groups.into_iter().map(Into::into).collect(),
     }
@@ -133,30 +119,19 @@ impl Sso {
         // A cache may keep the date of a GET.
         let form_sent = form.is_some();
         if form_sent {
-            request = request
-                .method("POST")
-                .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
+            request = request.method("POST").header(CONTENT_TYPE, "application/x-www-form-urlencoded");
         }
         if let Some(authorization) = authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
-        let request = request
-            .body(form.unwrap_or_default().into())
-            .map_err(|error| failed(&error))?;
+        let request = request.body(form.unwrap_or_default().into()).map_err(|error| failed(&error))?;
         let client: HttpClient =
             HttpClient::new(Endpoint::Tcp(endpoint), self.accounts.host().tasks().clone());
         let response = client.send(request).await.map_err(|error| failed(&error))?;
-        let date = response
-            .headers()
-            .get(DATE)
-            .and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
+        let date =
+            response.headers().get(DATE).and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
         if let Some(theirs) = date.and_then(|date| date.duration_since(std::time::UNIX_EPOCH).ok())
-            && let difference = self
-                .accounts
-                .context()
-                .now()
-                .as_secs()
-                .abs_diff(theirs.as_secs() as i64)
+            && let difference = self.accounts.context().now().as_secs().abs_diff(theirs.as_secs() as i64)
             && difference > MAX_CLOCK_DIFFERENCE_SECONDS
             && form_sent
         {
@@ -164,9 +139,7 @@ impl Sso {
         }
         let (status, body) = (
             response.status(),
-            read_body(response, MAX_RESPONSE_BYTES)
-                .await
-                .map_err(|error| failed(&error))?,
+            read_body(response, MAX_RESPONSE_BYTES).await.map_err(|error| failed(&error))?,
         );
         let json = serde_json::from_slice(&body).ok().filter(|json: &Value| {
             json.is_object()
@@ -179,24 +152,15 @@ impl Sso {
     pub(crate) async fn metadata(&self, provider: &Provider, max_age: Duration) -> Result<Arc<Metadata>> {
         let (issuer, now) = (&provider.config.url, self.accounts.context().clock.instant());
         if provider.config.is_ldap() {
-            return Err(
-                ApiError::invalid(format!("{} is an LDAP provider", provider.name))
-                    .next("sign in with your user name and password"),
-            );
+            return Err(ApiError::invalid(format!("{} is an LDAP provider", provider.name))
+                .next("sign in with your user name and password"));
         }
-        if let Some(cached) = self
-            .metadata
-            .lock()
-            .get(issuer)
-            .filter(|cached| now < cached.loaded + max_age)
+        if let Some(cached) = self.metadata.lock().get(issuer).filter(|cached| now < cached.loaded + max_age)
         {
             return Ok(cached.clone());
         }
         self.call(provider, async {
-            let url = format!(
-                "{}/.well-known/openid-configuration",
-                issuer.trim_end_matches('/')
-            );
+            let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
             let mut metadata = Metadata {
                 document: self.fetch(provider, &url, None, None).await?,
                 keys: Vec::new(),
@@ -208,9 +172,7 @@ impl Sso {
                     metadata.document["issuer"]
                 ));
             }
-            let keys = self
-                .fetch(provider, metadata.endpoint("jwks_uri")?, None, None)
-                .await?;
+            let keys = self.fetch(provider, metadata.endpoint("jwks_uri")?, None, None).await?;
             metadata.keys = keys["keys"]
                 .as_array()
                 .filter(|keys| !keys.is_empty())
@@ -235,12 +197,7 @@ impl Sso {
             metadata = self.metadata(provider, RELOAD_INTERVAL).await?;
         }
         token
-            .verify(
-                &metadata.keys,
-                &provider.config.url,
-                audiences,
-                self.accounts.context().now().as_secs(),
-            )
+            .verify(&metadata.keys, &provider.config.url, audiences, self.accounts.context().now().as_secs())
             .map_err(refused)
     }
 
@@ -251,25 +208,17 @@ impl Sso {
         endpoint: &str,
         fields: &[(&str, &str)],
     ) -> Result<Value> {
-        let (metadata, client) = (
-            self.metadata(provider, METADATA_LIFETIME).await?,
-            &provider.config.client,
-        );
+        let (metadata, client) = (self.metadata(provider, METADATA_LIFETIME).await?, &provider.config.client);
         let form = form_urlencoded::Serializer::new(String::new())
             .append_pair("client_id", client)
             .extend_pairs(fields)
             .finish();
         let encode = |text: &str| String::from_iter(form_urlencoded::byte_serialize(text.as_bytes()));
         let basic = self.secret(provider)?.map(|secret| {
-            format!(
-                "Basic {}",
-                BASE64_STANDARD.encode(format!("{}:{}", encode(client), encode(&secret)))
-            )
+            format!("Basic {}", BASE64_STANDARD.encode(format!("{}:{}", encode(client), encode(&secret))))
         });
         self.call(provider, async {
-            let response = self
-                .fetch(provider, metadata.endpoint(endpoint)?, basic, Some(form))
-                .await?;
+            let response = self.fetch(provider, metadata.endpoint(endpoint)?, basic, Some(form)).await?;
             if response["error"] == "invalid_client" {
                 Err("it refuses the client id or secret".into())
             } else {
@@ -287,10 +236,7 @@ impl Sso {
         nonce: Option<&str>,
     ) -> Result<Person> {
         if let Some(error) = oauth_error(tokens) {
-            return Err(refused(format!(
-                "provider {} refused the sign-in: {error}",
-                provider.name
-            )));
+            return Err(refused(format!("provider {} refused the sign-in: {error}", provider.name)));
         }
         let (token, client) = (
             Token::parse(tokens["id_token"].as_str().unwrap_or_default()).map_err(refused)?,
@@ -307,13 +253,9 @@ impl Sso {
             && let Ok(url) = metadata.endpoint("userinfo_endpoint")
         {
             let bearer = format!("Bearer {}", tokens["access_token"].as_str().unwrap_or_default());
-            let info = self
-                .call(provider, self.fetch(provider, url, Some(bearer), None))
-                .await?;
+            let info = self.call(provider, self.fetch(provider, url, Some(bearer), None)).await?;
             if info["sub"] != claims["sub"] {
-                return Err(refused(
-                    "the provider's user information does not match the token",
-                ));
+                return Err(refused("the provider's user information does not match the token"));
             }
             info.as_object()
                 .into_iter()
@@ -342,19 +284,10 @@ impl Sso {
             ("scope", &scope(provider)),
             ("state", &state),
             ("nonce", &nonce),
-            (
-                "code_challenge",
-                &BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(&verifier)),
-            ),
+            ("code_challenge", &BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(&verifier))),
             ("code_challenge_method", "S256"),
         ]);
-        let flow = Flow {
-            provider: provider.name.clone(),
-            redirect_uri,
-            state,
-            nonce,
-            verifier,
-        };
+        let flow = Flow { provider: provider.name.clone(), redirect_uri, state, nonce, verifier };
         Ok((url.into(), self.accounts.seal_token(FLOW, &flow, FLOW_SECONDS)))
     }
 
@@ -369,10 +302,7 @@ impl Sso {
         let flow = flow.ok_or_else(|| {
             refused("the sign-in has expired, or was started in another tab").next("start again")
         })?;
-        if reply["iss"]
-            .as_str()
-            .is_some_and(|issuer| issuer != provider.config.url)
-        {
+        if reply["iss"].as_str().is_some_and(|issuer| issuer != provider.config.url) {
             return Err(refused("the reply is from another issuer"));
         }
         let Some(code) = reply["code"].as_str() else {
@@ -407,13 +337,8 @@ impl Sso {
             .await?
             .endpoint("device_authorization_endpoint")
             .map_err(unsupported)?;
-        let response = self
-            .post(
-                provider,
-                "device_authorization_endpoint",
-                &[("scope", &scope(provider))],
-            )
-            .await?;
+        let response =
+            self.post(provider, "device_authorization_endpoint", &[("scope", &scope(provider))]).await?;
         let text = |name: &str| response[name].as_str().map(str::to_owned);
         let request = || {
             let seconds = response["expires_in"].as_i64()?.min(FLOW_SECONDS);
@@ -442,18 +367,13 @@ impl Sso {
             .post(
                 provider,
                 "token_endpoint",
-                &[
-                    ("grant_type", "urn:ietf:params:oauth:grant-type:device_code"),
-                    ("device_code", &code),
-                ],
+                &[("grant_type", "urn:ietf:params:oauth:grant-type:device_code"), ("device_code", &code)],
             )
             .await?;
         match tokens["error"].as_str() {
-            Some("authorization_pending" | "slow_down") => Err(ApiError::new(
-                StatusCode::CONFLICT,
-                PENDING,
-                "the code has not been approved",
-            )),
+            Some("authorization_pending" | "slow_down") => {
+                Err(ApiError::new(StatusCode::CONFLICT, PENDING, "the code has not been approved"))
+            }
             _ => self.authenticated(provider, &tokens, None).await,
         }
     }

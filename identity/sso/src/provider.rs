@@ -60,13 +60,7 @@ impl Config {
     }
 
     pub fn user_attribute(&self) -> &str {
-        self.user_attribute
-            .as_deref()
-            .unwrap_or(if self.active_directory {
-                "sAMAccountName"
-            } else {
-                "uid"
-            })
+        self.user_attribute.as_deref().unwrap_or(if self.active_directory { "sAMAccountName" } else { "uid" })
     }
 
     fn validate(&self) -> Result<(), &'static str> {
@@ -115,18 +109,12 @@ impl Sso {
     }
 
     pub(crate) fn provider(&self, name: &str) -> Result<Provider> {
-        self.store
-            .rows()?
-            .get(name)?
-            .ok_or_else(|| not_found("provider", name).next("see `stead sso list`"))
+        self.store.rows()?.get(name)?.ok_or_else(|| not_found("provider", name).next("see `stead sso list`"))
     }
 
     /// The client secret or the password for searches.
     pub(crate) fn secret(&self, provider: &Provider) -> Result<Option<String>> {
-        match self
-            .accounts
-            .secret(&actor("sso", &Default::default()), None, &provider.secret_name())
-        {
+        match self.accounts.secret(&actor("sso", &Default::default()), None, &provider.secret_name()) {
             Err(error) if has_code(&error, NOT_FOUND) => Ok(None),
             secret => secret.map(Some),
         }
@@ -143,41 +131,30 @@ impl Sso {
         let Provider { name, tenant, config } = provider;
         check_name("provider", name)?;
         self.accounts.manage(caller, Some(tenant))?;
-        config
-            .validate()
-            .map_err(|message| ApiError::invalid(message).next("see `stead sso add --help`"))?;
+        config.validate().map_err(|message| ApiError::invalid(message).next("see `stead sso add --help`"))?;
         let roles = provider.roles(|_| true);
-        roles
-            .iter()
-            .try_for_each(|role| self.accounts.require_role(tenant, role))?;
+        roles.iter().try_for_each(|role| self.accounts.require_role(tenant, role))?;
         let check = |all: Vec<Provider>| match all.iter().find(|own| own.name == *name) {
             Some(_) if is_new => Err(exists("provider", name).next("use `stead sso set` to change it")),
-            Some(own) if own.tenant != *tenant => Err(conflict(format!(
-                "provider {name} belongs to tenant {}",
-                own.tenant
-            ))),
+            Some(own) if own.tenant != *tenant => {
+                Err(conflict(format!("provider {name} belongs to tenant {}", own.tenant)))
+            }
             None if !is_new => Err(not_found("provider", name)),
-            None if all.len() >= MAX_PROVIDERS => Err(conflict(format!(
-                "the limit of {MAX_PROVIDERS} providers is reached"
-            ))),
+            None if all.len() >= MAX_PROVIDERS => {
+                Err(conflict(format!("the limit of {MAX_PROVIDERS} providers is reached")))
+            }
             _ => Ok(()),
         };
         check(self.providers()?)?;
         self.accounts.limit_provider(caller, tenant, name, &roles).await?;
         if let Some(secret) = secret {
-            self.accounts
-                .set_secret(caller, None, &provider.secret_name(), secret)
-                .await?;
+            self.accounts.set_secret(caller, None, &provider.secret_name(), secret).await?;
         }
         self.store
             .change(caller, |change| {
                 check(change.rows.list("")?)?;
                 change.put(
-                    if is_new {
-                        "provider.added"
-                    } else {
-                        "provider.changed"
-                    },
+                    if is_new { "provider.added" } else { "provider.changed" },
                     &format!("{name} ({})", config.url),
                     provider,
                 )
@@ -188,21 +165,11 @@ impl Sso {
     /// Removes a provider. Its users keep their accounts, and lose the roles that it granted.
     pub(crate) async fn remove(&self, caller: &Caller, name: &str) -> Result<()> {
         let provider = self.provider(name)?;
-        self.accounts
-            .limit_provider(caller, &provider.tenant, name, &BTreeSet::new())
-            .await?;
-        self.store
-            .change(caller, |change| {
-                change.remove("provider.removed", name, &provider)
-            })
-            .await?;
+        self.accounts.limit_provider(caller, &provider.tenant, name, &BTreeSet::new()).await?;
+        self.store.change(caller, |change| change.remove("provider.removed", name, &provider)).await?;
         self.failures.lock().remove(name);
         self.sync.errors.lock().remove(name);
-        match self
-            .accounts
-            .delete_secret(caller, None, &provider.secret_name())
-            .await
-        {
+        match self.accounts.delete_secret(caller, None, &provider.secret_name()).await {
             Err(error) if has_code(&error, NOT_FOUND) => Ok(()),
             result => result,
         }

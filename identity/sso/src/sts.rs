@@ -26,11 +26,7 @@ pub struct TokenService(pub Arc<Sso>);
 impl SecurityTokens for TokenService {
     async fn call(&self, via: Via, parameters: &[u8]) -> Response<Bytes> {
         let parameters = url::form_urlencoded::parse(parameters).into_owned().collect();
-        let attempt = Attempt {
-            via: &via,
-            subject: "web identity",
-            is_password: false,
-        };
+        let attempt = Attempt { via: &via, subject: "web identity", is_password: false };
         let (status, xml) = match self
             .0
             .accounts
@@ -45,11 +41,7 @@ impl SecurityTokens for TokenService {
             ),
             Err(error) => {
                 let (status, code) = classify(&error);
-                let error = elements([
-                    ("Type", "Sender"),
-                    ("Code", code),
-                    ("Message", &error.body.detail),
-                ]);
+                let error = elements([("Type", "Sender"), ("Code", code), ("Message", &error.body.detail)]);
                 (
                     status,
                     format!(r#"<ErrorResponse xmlns="{NAMESPACE}"><Error>{error}</Error></ErrorResponse>"#),
@@ -58,9 +50,7 @@ impl SecurityTokens for TokenService {
         };
         let mut response = Response::new(xml.into());
         *response.status_mut() = status;
-        response
-            .headers_mut()
-            .insert(CONTENT_TYPE, HeaderValue::from_static("text/xml"));
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/xml"));
         response
     }
 }
@@ -87,9 +77,7 @@ impl Sso {
     async fn assume_role(&self, parameters: &HashMap<String, String>, via: &Via) -> Result<String> {
         let get = |name: &str| parameters.get(name).map(String::as_str);
         if get("Action") != Some(ACTION) {
-            return Err(ApiError::invalid(format!(
-                "the only supported action is {ACTION}"
-            )));
+            return Err(ApiError::invalid(format!("the only supported action is {ACTION}")));
         }
         if parameters.keys().any(|name| name.starts_with("Policy")) {
             return Err(ApiError::invalid(
@@ -115,9 +103,8 @@ impl Sso {
                 .find(|audience| token.is_for(audience))
                 .cloned()
         };
-        let Some((audience, provider)) = providers
-            .iter()
-            .find_map(|provider| Some((audience_of(provider)?, provider)))
+        let Some((audience, provider)) =
+            providers.iter().find_map(|provider| Some((audience_of(provider)?, provider)))
         else {
             return Err(refused(if providers.is_empty() {
                 "the token is from an unknown issuer"
@@ -142,11 +129,7 @@ impl Sso {
             );
             return Err(refused(message).status(StatusCode::FORBIDDEN));
         }
-        let label = format!(
-            "{} through {}",
-            role.as_deref().unwrap_or("all roles"),
-            provider.name
-        );
+        let label = format!("{} through {}", role.as_deref().unwrap_or("all roles"), provider.name);
         let arn = format!(
             "arn:aws:sts::000000000000:assumed-role/{}/{}",
             role.as_deref().unwrap_or("all"),
@@ -160,10 +143,7 @@ impl Sso {
             scope: Default::default(),
         };
         let issued = self.accounts.issue_for(&account, &new, via).await?;
-        let expires = issued
-            .expires
-            .map(|expires| expires.to_string())
-            .unwrap_or_default();
+        let expires = issued.expires.map(|expires| expires.to_string()).unwrap_or_default();
         // The credential is stored, so the session token carries nothing. Clients require one.
         let credentials = elements([
             ("AccessKeyId", &issued.access_key),

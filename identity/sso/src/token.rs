@@ -28,11 +28,8 @@ impl<'a> Token<'a> {
                 .ok()
                 .filter(Value::is_object)
         };
-        let (signed, signature) = text
-            .trim()
-            .rsplit_once('.')
-            .filter(|_| text.len() <= MAX_BYTES)
-            .ok_or(MALFORMED)?;
+        let (signed, signature) =
+            text.trim().rsplit_once('.').filter(|_| text.len() <= MAX_BYTES).ok_or(MALFORMED)?;
         let (header, claims) = signed
             .split_once('.')
             .and_then(|(header, claims)| json(header).zip(json(claims)))
@@ -44,17 +41,9 @@ impl<'a> Token<'a> {
             name if name.starts_with("HS") => {
                 return Err("the token is signed with a shared secret; give the provider a signing key");
             }
-            name => name
-                .parse()
-                .map_err(|_| "the token's signature algorithm is not supported")?,
+            name => name.parse().map_err(|_| "the token's signature algorithm is not supported")?,
         };
-        Ok(Self {
-            claims,
-            algorithm,
-            key_id: header["kid"].clone(),
-            signed,
-            signature,
-        })
+        Ok(Self { claims, algorithm, key_id: header["kid"].clone(), signed, signature })
     }
 
     pub fn is_for(&self, audience: &str) -> bool {
@@ -72,12 +61,10 @@ impl<'a> Token<'a> {
                 && key["use"] != "enc"
                 && (self.key_id.is_null() || key["kid"] == self.key_id)
         });
-        candidates
-            .filter_map(|key| DecodingKey::from_jwk(&Jwk::deserialize(key).ok()?).ok())
-            .any(|key| {
-                jsonwebtoken::crypto::verify(self.signature, self.signed.as_bytes(), &key, self.algorithm)
-                    .unwrap_or(false)
-            })
+        candidates.filter_map(|key| DecodingKey::from_jwk(&Jwk::deserialize(key).ok()?).ok()).any(|key| {
+            jsonwebtoken::crypto::verify(self.signature, self.signed.as_bytes(), &key, self.algorithm)
+                .unwrap_or(false)
+        })
     }
 
     pub fn verify(
@@ -90,36 +77,23 @@ impl<'a> Token<'a> {
         let time = |name: &str| self.claims[name].as_f64().map(|seconds| seconds as i64);
         let checks = [
             (self.claims["iss"] == issuer, "the token is from another issuer"),
-            (
-                self.is_signed_by(keys),
-                "the token's signature does not match the provider's keys",
-            ),
+            (self.is_signed_by(keys), "the token's signature does not match the provider's keys"),
             (
                 audiences.iter().any(|audience| self.is_for(audience)),
                 "the token is meant for another audience",
             ),
             (time("exp").is_some_and(|expires| now < expires), EXPIRED),
             (
-                time("nbf")
-                    .max(time("iat"))
-                    .is_none_or(|start| start <= now + LEEWAY_SECONDS),
+                time("nbf").max(time("iat")).is_none_or(|start| start <= now + LEEWAY_SECONDS),
                 "the token is not valid yet, or a clock is wrong",
             ),
             (
-                self.claims["sub"]
-                    .as_str()
-                    .is_some_and(|subject| !subject.is_empty()),
+                self.claims["sub"].as_str().is_some_and(|subject| !subject.is_empty()),
                 "the token has no subject",
             ),
-            (
-                self.claims["events"].is_null(),
-                "the token reports an event, such as a logout",
-            ),
+            (self.claims["events"].is_null(), "the token reports an event, such as a logout"),
         ];
-        checks
-            .into_iter()
-            .find(|(holds, _)| !holds)
-            .map_or(Ok(self.claims), |(_, message)| Err(message))
+        checks.into_iter().find(|(holds, _)| !holds).map_or(Ok(self.claims), |(_, message)| Err(message))
     }
 }
 

@@ -59,12 +59,8 @@ impl Renewer {
                 ordering: this.backoff.try_lock().is_err(),
             }))
         });
-        let (registry, renewals) = (
-            host.registry().clone(),
-            renewer
-                .clone()
-                .run(host.watch_settings()?, host.watch_settings()?),
-        );
+        let (registry, renewals) =
+            (host.registry().clone(), renewer.clone().run(host.watch_settings()?, host.watch_settings()?));
         host.spawn("acme", async move {
             registry.promoted().await;
             renewals.await;
@@ -100,12 +96,7 @@ impl Renewer {
     }
 
     async fn tick(&self, settings: &AcmeSettings) {
-        let Manager {
-            host,
-            problems,
-            store,
-            ..
-        } = &*self.manager;
+        let Manager { host, problems, store, .. } = &*self.manager;
         let current = self.current();
         let retry_at = {
             let mut backoff = self.backoff.lock().await;
@@ -123,10 +114,7 @@ impl Renewer {
         let peers = self.peers().await;
         let candidates = peers.iter().filter(|(_, status)| status.can_order);
         let Some(elected) = self.election.elect(candidates.map(|(node, _)| node)) else {
-            problems.report(
-                Step::Renew,
-                Err(failed("DNS-01 requires acme.dns_hook on an online node")),
-            );
+            problems.report(Step::Renew, Err(failed("DNS-01 requires acme.dns_hook on an online node")));
             return;
         };
         let responsible = *elected == host.context().node || retry_at.is_some();
@@ -142,10 +130,7 @@ impl Renewer {
 
     async fn peers(&self) -> Vec<(stead_event::NodeId, OrderStatus)> {
         let responses = self.manager.host.request_all(&TlsOrderStatus, RPC_TIMEOUT).await;
-        responses
-            .into_iter()
-            .filter_map(|(node, status)| Some((node, status.ok()?)))
-            .collect()
+        responses.into_iter().filter_map(|(node, status)| Some((node, status.ok()?))).collect()
     }
 
     fn current(&self) -> Option<Certificate> {
@@ -179,9 +164,7 @@ impl Renewer {
         }
         // A separate task removes the challenges even if the client disconnects.
         let (sender, result) = tokio::sync::oneshot::channel();
-        host.spawn("acme order", async move {
-            _ = sender.send(self.attempt(&settings).await)
-        });
+        host.spawn("acme order", async move { _ = sender.send(self.attempt(&settings).await) });
         result.await.map_err(|_| failed("the node is stopping"))?
     }
 
@@ -205,19 +188,13 @@ impl Renewer {
         Certificate::from_pem(&chain, &key)
             .and_then(|certificate| certificate.check_validity(self.manager.now()))
             .map_err(|error| unusable("from the ACME server", error))?;
-        store
-            .put(
-                ACME,
-                store.seal(chain, &key, Some(settings.directory.clone())),
-                None,
-            )
-            .await?;
+        store.put(ACME, store.seal(chain, &key, Some(settings.directory.clone())), None).await?;
         self.manager.reload().await;
         // Counting this as a failure applies the backoff, so that a wrong clock cannot cause a loop of orders.
         match self.is_due(settings) {
-            true => Err(failed(
-                "the new certificate is already due for renewal; check the clock and its names",
-            )),
+            true => {
+                Err(failed("the new certificate is already due for renewal; check the clock and its names"))
+            }
             false => Ok(()),
         }
     }
@@ -235,15 +212,9 @@ impl Renewer {
         let order = |account: String| async move {
             match (settings.challenge, &settings.dns_hook) {
                 (Method::Dns, Some(hook)) => {
-                    directory
-                        .order(&account, names, &DnsHook(hook.clone()), host.tasks())
-                        .await
+                    directory.order(&account, names, &DnsHook(hook.clone()), host.tasks()).await
                 }
-                _ => {
-                    directory
-                        .order(&account, names, &AllNodes(host.clone()), host.tasks())
-                        .await
-                }
+                _ => directory.order(&account, names, &AllNodes(host.clone()), host.tasks()).await,
             }
         };
         let stored = store.read().await?.records.remove(ACCOUNT);
@@ -254,13 +225,7 @@ impl Renewer {
             }
         }
         let account = directory.register(host.tasks()).await.map_err(failed)?;
-        store
-            .put(
-                ACCOUNT,
-                store.seal(String::new(), &account, Some(directory.url.clone())),
-                None,
-            )
-            .await?;
+        store.put(ACCOUNT, store.seal(String::new(), &account, Some(directory.url.clone())), None).await?;
         order(account).await.map_err(failed)
     }
 }

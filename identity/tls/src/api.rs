@@ -42,28 +42,13 @@ pub(crate) struct TlsCertificate {
 
 pub(crate) fn routes() -> [Endpoint; 3] {
     [
-        get(
-            "/api/v1/tls",
-            "tls",
-            "Shows this node's certificates and the cluster CA",
-            status,
-        )
-        .allow_stale()
-        .json::<TlsStatus>(),
-        post(
-            "/api/v1/tls/renew",
-            "tls",
-            "Renews this node's certificate and the ACME certificate",
-            renew,
-        )
-        .json::<TlsStatus>(),
-        delete(
-            "/api/v1/tls/certificates/{id}",
-            "tls",
-            "Stops serving a shared certificate",
-            remove,
-        )
-        .status(204),
+        get("/api/v1/tls", "tls", "Shows this node's certificates and the cluster CA", status)
+            .allow_stale()
+            .json::<TlsStatus>(),
+        post("/api/v1/tls/renew", "tls", "Renews this node's certificate and the ACME certificate", renew)
+            .json::<TlsStatus>(),
+        delete("/api/v1/tls/certificates/{id}", "tls", "Stops serving a shared certificate", remove)
+            .status(204),
     ]
 }
 
@@ -79,24 +64,18 @@ async fn status(api: ApiContext) -> Json<TlsStatus> {
     let Ok(manager) = manager(&api) else {
         return Json(TlsStatus::default());
     };
-    let certificates = manager
-        .served()
-        .into_iter()
-        .map(|(id, certificate)| TlsCertificate {
-            id,
-            names: certificate.names().to_vec(),
-            issuer: certificate.issuer().to_owned(),
-            serial: certificate.serial().to_owned(),
-            expires: health::timestamp(certificate.not_after()),
-        });
+    let certificates = manager.served().into_iter().map(|(id, certificate)| TlsCertificate {
+        id,
+        names: certificate.names().to_vec(),
+        issuer: certificate.issuer().to_owned(),
+        serial: certificate.serial().to_owned(),
+        expires: health::timestamp(certificate.not_after()),
+    });
     Json(TlsStatus {
         enabled: true,
         ca: manager.ca(),
         certificates: certificates.collect(),
-        checks: health::checks(&manager)
-            .into_iter()
-            .map(|(_, check)| check)
-            .collect(),
+        checks: health::checks(&manager).into_iter().map(|(_, check)| check).collect(),
     })
 }
 
@@ -111,13 +90,7 @@ async fn renew(api: ApiContext) -> Result<Json<TlsStatus>, ApiError> {
 
 async fn remove(api: ApiContext, caller: Caller, Path(id): Path<String>) -> Result<StatusCode, ApiError> {
     let manager = manager(&api)?;
-    if !manager
-        .store
-        .read()
-        .await?
-        .certificates()
-        .any(|(stored, _)| *stored == id)
-    {
+    if !manager.store.read().await?.certificates().any(|(stored, _)| *stored == id) {
         return Err(ApiError::new(
             StatusCode::NOT_FOUND,
             CERTIFICATE,

@@ -62,10 +62,7 @@ impl Requirements {
         let mut clocks =
             [clock.now_micros(), clock.system_micros()].map(|micros| (micros / 1_000_000).clamp(0, MAX_TIME));
         clocks.sort_unstable();
-        Self {
-            names: canonical_names(names),
-            clocks,
-        }
+        Self { names: canonical_names(names), clocks }
     }
 
     pub fn are_met_by(&self, certificate: &Certificate) -> bool {
@@ -84,9 +81,8 @@ impl Requirements {
         params.use_authority_key_identifier_extension = true;
         params.not_before = date(self.clocks[0] - CLOCK_MARGIN);
         params.not_after = date(self.clocks[1] + LIFETIME);
-        let issuer = KeyPair::from_pem(ca_key)
-            .and_then(|key| Issuer::from_ca_cert_pem(ca, key))
-            .map_err(failed)?;
+        let issuer =
+            KeyPair::from_pem(ca_key).and_then(|key| Issuer::from_ca_cert_pem(ca, key)).map_err(failed)?;
         let key = KeyPair::generate().map_err(failed)?;
         let certificate = params.signed_by(&key, &issuer).map_err(failed)?;
         Ok(Certificate::from_pem(&certificate.pem(), &key.serialize_pem())
@@ -96,10 +92,7 @@ impl Requirements {
 }
 
 pub(crate) fn failed(error: impl std::fmt::Display) -> Failure {
-    Failure::new(
-        CERTIFICATE,
-        format!("the cluster CA cannot issue a certificate: {error}"),
-    )
+    Failure::new(CERTIFICATE, format!("the cluster CA cannot issue a certificate: {error}"))
 }
 
 #[cfg(test)]
@@ -115,11 +108,7 @@ mod tests {
         };
         let certificate = at([20_000; 2], "::1").issue(&ca, &key).unwrap();
         assert!(at([19_971, 20_059], "::1").are_met_by(&certificate));
-        for changed in [
-            at([20_061; 2], "::1"),
-            at([0, 20_000], "::1"),
-            at([20_000; 2], "a.test"),
-        ] {
+        for changed in [at([20_061; 2], "::1"), at([0, 20_000], "::1"), at([20_000; 2], "a.test")] {
             assert!(!changed.are_met_by(&certificate));
             assert!(changed.are_met_by(&changed.issue(&ca, &key).unwrap()));
         }

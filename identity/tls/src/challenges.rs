@@ -53,9 +53,8 @@ impl Solver for AllNodes {
 
     /// Succeeds if any node listens, because the names may not resolve to the others.
     async fn present(&self, challenges: &[Challenge]) -> Result<(), String> {
-        let responses = challenges
-            .iter()
-            .map(|challenge| (challenge.location.clone(), challenge.value.clone()));
+        let responses =
+            challenges.iter().map(|challenge| (challenge.location.clone(), challenge.value.clone()));
         let request = TlsChallenges(responses.collect());
         let mut outcome = Err("no node responded".to_owned());
         for (node, result) in self.0.request_all(&request, RPC_TIMEOUT).await {
@@ -72,9 +71,7 @@ impl Solver for AllNodes {
     }
 
     async fn cleanup(&self, _: &[Challenge]) {
-        self.0
-            .request_all(&TlsChallenges(BTreeMap::new()), RPC_TIMEOUT)
-            .await;
+        self.0.request_all(&TlsChallenges(BTreeMap::new()), RPC_TIMEOUT).await;
     }
 }
 
@@ -96,10 +93,7 @@ pub(crate) fn serve_peers(host: &Host) {
         let settings = host.settings::<AcmeSettings>();
         let address = settings.map_err(|failure| failure.message)?.http_listen;
         match listen(&host, address, Responses(Arc::new(responses))).await {
-            Err(_)
-                if shared
-                    .iter()
-                    .any(|other| *other.port.lock() == Some(address.port())) => {}
+            Err(_) if shared.iter().any(|other| *other.port.lock() == Some(address.port())) => {}
             result => *server = Some(result?),
         }
         Ok(())
@@ -117,19 +111,10 @@ async fn listen(host: &Host, address: SocketAddr, responses: Responses) -> Resul
     let listener =
         listener.map_err(|error| format!("cannot listen on {address} (acme.http_listen): {error}"))?;
     let tasks = host.tasks().group();
-    let runtime = Runtime {
-        tasks: tasks.clone(),
-        ..host.runtime()
-    };
-    let options = ListenOptions {
-        drain: Duration::ZERO,
-        ..ListenOptions::new("acme")
-    };
-    let server = tasks.spawn(
-        TaskKind::Listener,
-        "acme",
-        listen::serve(listener, responses, options, runtime),
-    );
+    let runtime = Runtime { tasks: tasks.clone(), ..host.runtime() };
+    let options = ListenOptions { drain: Duration::ZERO, ..ListenOptions::new("acme") };
+    let server =
+        tasks.spawn(TaskKind::Listener, "acme", listen::serve(listener, responses, options, runtime));
     let group = tasks.clone();
     host.spawn("acme listener timeout", async move {
         let _ = tokio::time::timeout(LISTENER_LIFETIME, server).await;

@@ -39,21 +39,13 @@ impl TlsArgs {
     pub fn settings(&self) -> String {
         let values = [
             // Certificate files override a shared `off`.
-            (
-                "mode",
-                json!(self.tls.or(self.tls_cert.as_ref().map(|_| Mode::Auto))),
-            ),
-            (
-                "names",
-                json!(Some(&self.tls_name).filter(|names| !names.is_empty())),
-            ),
+            ("mode", json!(self.tls.or(self.tls_cert.as_ref().map(|_| Mode::Auto)))),
+            ("names", json!(Some(&self.tls_name).filter(|names| !names.is_empty()))),
             ("cert_file", json!(self.tls_cert)),
             ("key_file", json!(self.tls_key)),
         ];
         let given = values.iter().filter(|(_, value)| !value.is_null());
-        given
-            .map(|(key, value)| format!("tls.{key} = {value}\n"))
-            .collect()
+        given.map(|(key, value)| format!("tls.{key} = {value}\n")).collect()
     }
 }
 
@@ -102,10 +94,8 @@ pub(crate) async fn run(global: &Global, Command::Tls(command): Command) -> Resu
             TlsStatus { ca: Some(ca), .. } => output::print(&ca),
             TlsStatus { enabled: false, .. } => return Err(disabled().into()),
             _ => {
-                return Err(
-                    Failure::new(CERTIFICATE, "this node does not have the cluster CA yet")
-                        .next("run `stead tls status`"),
-                );
+                return Err(Failure::new(CERTIFICATE, "this node does not have the cluster CA yet")
+                    .next("run `stead tls status`"));
             }
         },
         TlsCommand::Status => print_status(global, client.get(Url::new("/api/v1/tls")).await?),
@@ -116,9 +106,7 @@ pub(crate) async fn run(global: &Global, Command::Tls(command): Command) -> Resu
             print_status(global, status?);
         }
         TlsCommand::Remove { id } => {
-            client
-                .call(Method::DELETE, Url::new("/api/v1/tls/certificates").key(&id))
-                .await?;
+            client.call(Method::DELETE, Url::new("/api/v1/tls/certificates").key(&id)).await?;
             match global.json {
                 true => output::json(&json!({ "removed": id })),
                 false => output::line(format!(

@@ -11,15 +11,7 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::pem::parse_x509_pem;
 
 /// No public site can have a name below these.
-const PRIVATE_DOMAINS: [&str; 7] = [
-    "home",
-    "home.arpa",
-    "internal",
-    "lan",
-    "local",
-    "localhost",
-    "test",
-];
+const PRIVATE_DOMAINS: [&str; 7] = ["home", "home.arpa", "internal", "lan", "local", "localhost", "test"];
 const PRIVATE_NETWORKS: [(&str, u8); 9] = [
     ("10.0.0.0", 8),
     ("100.64.0.0", 10),

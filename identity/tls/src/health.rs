@@ -76,14 +76,7 @@ impl Problems {
 
 pub(crate) fn restart_required() -> (Code, Check) {
     let message = "the cluster uses TLS, but this node still serves plaintext";
-    (
-        DISABLED,
-        health::warn(
-            NAME,
-            message,
-            "restart this node, or set tls.mode = \"off\" on it",
-        ),
-    )
+    (DISABLED, health::warn(NAME, message, "restart this node, or set tls.mode = \"off\" on it"))
 }
 
 pub(crate) fn unused_files() -> (Code, Check) {
@@ -93,10 +86,7 @@ pub(crate) fn unused_files() -> (Code, Check) {
 }
 
 pub(crate) fn register(manager: Arc<Manager>) {
-    let (host, expiry) = (
-        manager.host.clone(),
-        Family::<[(&str, String); 1], Gauge>::default(),
-    );
+    let (host, expiry) = (manager.host.clone(), Family::<[(&str, String); 1], Gauge>::default());
     host.context().metrics.register("tls", |registry| {
         registry.register(
             "certificate_expiry_timestamp_seconds",
@@ -115,33 +105,17 @@ pub(crate) fn register(manager: Arc<Manager>) {
 
 pub(crate) fn checks(manager: &Manager) -> Vec<(Code, Check)> {
     let (served, now) = (manager.served(), manager.now());
-    let expiring = served
-        .iter()
-        .filter_map(|(id, certificate)| check_expiry(id, certificate, now));
+    let expiring = served.iter().filter_map(|(id, certificate)| check_expiry(id, certificate, now));
     let mut checks: Vec<_> = expiring.map(|check| (CERTIFICATE, check)).collect();
     checks.extend(manager.problems.0.lock().iter().map(|(step, error)| match step {
-        Step::Renew => (
-            RENEWAL,
-            health::warn(NAME, format!("certificate renewal failed: {error}"), RETRY),
-        ),
+        Step::Renew => (RENEWAL, health::warn(NAME, format!("certificate renewal failed: {error}"), RETRY)),
         Step::Files => (
             CERTIFICATE,
-            health::warn(
-                NAME,
-                error,
-                "correct the files; the previous certificate stays in use",
-            ),
+            health::warn(NAME, error, "correct the files; the previous certificate stays in use"),
         ),
-        _ => (
-            CERTIFICATE,
-            health::warn(NAME, format!("cannot update TLS certificates: {error}"), INSPECT),
-        ),
+        _ => (CERTIFICATE, health::warn(NAME, format!("cannot update TLS certificates: {error}"), INSPECT)),
     }));
-    let summary = match served
-        .iter()
-        .map(|(_, certificate)| certificate.not_after())
-        .min()
-    {
+    let summary = match served.iter().map(|(_, certificate)| certificate.not_after()).min() {
         None => health::fail(
             NAME,
             "this node has no TLS certificate, so clients cannot connect",
@@ -168,11 +142,7 @@ fn check_expiry(id: &str, certificate: &Certificate, now: i64) -> Option<Check> 
     }
     let expiry = certificate.not_after();
     (expiry - now < EXPIRY_WARNING.min((expiry - certificate.not_before()) / 6)).then(|| {
-        health::warn(
-            NAME,
-            format!("{subject} expires on {}", text::moment(timestamp(expiry))),
-            next,
-        )
+        health::warn(NAME, format!("{subject} expires on {}", text::moment(timestamp(expiry))), next)
     })
 }
 

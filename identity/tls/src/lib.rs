@@ -66,10 +66,8 @@ impl Module for TlsModule {
             return Ok(());
         }
         if let Some(name) = host.registry().endpoints().keys().next() {
-            return Err(
-                Failure::new(codes::START, format!("module {name} would listen without TLS"))
-                    .next("register TlsModule first"),
-            );
+            return Err(Failure::new(codes::START, format!("module {name} would listen without TLS"))
+                .next("register TlsModule first"));
         }
         let manager = Manager::start(host.clone(), store).await?;
         host.provide(Arc::new(manager.tls.clone()));

@@ -86,9 +86,7 @@ impl Manager {
                 .load_files()
                 .map_err(|failure| failure.next("correct the certificate files and start the node again"))?;
         }
-        manager
-            .problems
-            .report(Step::Load, manager.adopt(manager.store.read_cache()));
+        manager.problems.report(Step::Load, manager.adopt(manager.store.read_cache()));
         manager.reload().await;
         let first_certificate = async {
             while manager.ca().is_none() && !manager.problems.report(Step::Share, manager.share().await) {
@@ -131,11 +129,7 @@ impl Manager {
     /// A shared certificate and its record.
     pub fn shared(&self, id: &str) -> Option<(Certificate, Record)> {
         let sources = self.sources.lock();
-        sources
-            .shared
-            .get(id)
-            .cloned()
-            .zip(sources.snapshot.records.get(id).cloned())
+        sources.shared.get(id).cloned().zip(sources.snapshot.records.get(id).cloned())
     }
 
     /// Reads all sources and updates the listeners.
@@ -143,10 +137,8 @@ impl Manager {
         let this = self.clone();
         blocking(move || {
             let _guard = this.reloading.lock();
-            this.problems.report(
-                Step::Load,
-                this.store.read_local().and_then(|snapshot| this.adopt(snapshot)),
-            );
+            this.problems
+                .report(Step::Load, this.store.read_local().and_then(|snapshot| this.adopt(snapshot)));
             this.problems.report(Step::Cache, this.write_cache());
             this.problems.report(Step::Files, this.load_files());
             this.problems.report(Step::Issue, this.issue(false));
@@ -192,17 +184,10 @@ impl Manager {
         let load = || {
             let (chain, key) = (read_pem(&cert_file)?, read_pem(&key_file)?);
             let files = &mut self.sources.lock().files;
-            if !files
-                .as_ref()
-                .is_some_and(|files| files.chain == chain && files.key == key)
-            {
+            if !files.as_ref().is_some_and(|files| files.chain == chain && files.key == key) {
                 let certificate = Certificate::from_pem(&chain, &key)?;
                 certificate.check_validity(self.now())?;
-                *files = Some(Files {
-                    chain,
-                    key,
-                    certificate,
-                });
+                *files = Some(Files { chain, key, certificate });
             }
             Ok(())
         };
@@ -239,8 +224,7 @@ impl Manager {
             let is_permitted = sources.constraints.as_ref().is_none_or(permits);
             sources.snapshot.records.get(CA).filter(|_| is_permitted).cloned()
         };
-        ca.map(|ca| required.issue(&ca.chain, &self.store.unseal(&ca)?))
-            .transpose()
+        ca.map(|ca| required.issue(&ca.chain, &self.store.unseal(&ca)?)).transpose()
     }
 
     pub fn set_app_certificates(&self, certificates: Vec<Certificate>) {
@@ -253,19 +237,11 @@ impl Manager {
         let (sources, now) = (self.sources.lock(), self.now());
         let is_own = |id: &str| id == self.files_id && self.host.is_set("tls.cert_file");
         let mut candidates = sources.shared.clone();
-        candidates.extend(
-            sources
-                .files
-                .iter()
-                .map(|files| (self.files_id.clone(), files.certificate.clone())),
-        );
+        candidates
+            .extend(sources.files.iter().map(|files| (self.files_id.clone(), files.certificate.clone())));
         let mut candidates = Vec::from_iter(candidates);
         candidates.sort_by_key(|(id, certificate)| {
-            (
-                !is_own(id),
-                certificate.check_validity(now).is_err(),
-                Reverse(certificate.not_before()),
-            )
+            (!is_own(id), certificate.check_validity(now).is_err(), Reverse(certificate.not_before()))
         });
         let mut served = Vec::<(String, Certificate)>::new();
         for (id, certificate) in candidates {
@@ -331,9 +307,7 @@ impl Manager {
             return Ok(());
         }
         let key = self.store.unseal(ca)?;
-        let record = self
-            .store
-            .seal(authority::extend(&ca.chain, &key, &wanted)?, &key, None);
+        let record = self.store.seal(authority::extend(&ca.chain, &key, &wanted)?, &key, None);
         self.store.put_ca(record, snapshot.revision).await?;
         let added = Vec::from_iter(required.iter().filter(|name| !current.permits(name)));
         tracing::warn!(
@@ -351,10 +325,7 @@ impl Manager {
             (
                 sources.synced,
                 sources.needs_wider_ca,
-                sources
-                    .files
-                    .clone()
-                    .filter(|files| stored != Some(&files.certificate)),
+                sources.files.clone().filter(|files| stored != Some(&files.certificate)),
             )
         };
         let has_work = changed.is_some() || needs_wider_ca || self.ca().is_none();
@@ -371,11 +342,7 @@ impl Manager {
         if let Some(files) = changed {
             // Only the certificates are stored in the clear: the same file may also contain the key.
             let record = self.store.seal(files.certificate.chain_pem(), &files.key, None);
-            if snapshot
-                .records
-                .get(&self.files_id)
-                .is_none_or(|stored| stored.chain != record.chain)
-            {
+            if snapshot.records.get(&self.files_id).is_none_or(|stored| stored.chain != record.chain) {
                 self.store.put(&self.files_id, record, None).await?;
             }
         }

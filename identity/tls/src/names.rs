@@ -40,21 +40,14 @@ impl Names {
         let (ipv4, ipv6): (Vec<_>, Vec<_>) = interfaces.iter().map(|one| one.ip()).partition(IpAddr::is_ipv4);
         let printed = host.listen_base().map(|base| base.ip()).into_iter();
         let addresses = printed.chain(primary_address()).chain(ipv4);
-        required.extend(
-            addresses
-                .filter(|ip| !ip.is_unspecified())
-                .map(|ip| ip.to_string()),
-        );
+        required.extend(addresses.filter(|ip| !ip.is_unspecified()).map(|ip| ip.to_string()));
         let mut optional = Vec::from_iter(ipv6.iter().map(IpAddr::to_string));
         // As a constraint, a host name such as `cloud` would permit a whole top-level domain.
         match hostname.contains('.') {
             true => required.push(hostname),
             false => optional.push(hostname),
         }
-        Ok(Self {
-            required: canonical_names(&required),
-            optional: canonical_names(&optional),
-        })
+        Ok(Self { required: canonical_names(&required), optional: canonical_names(&optional) })
     }
 
     /// The names of each certificate. The first has the addresses, and is the default.
@@ -69,9 +62,8 @@ impl Names {
         all.retain(|name| constraints.permits(name));
         let private = Constraints::private();
         let is_address = |name: &String| name.parse::<IpAddr>().is_ok();
-        let (default, public): (Vec<_>, Vec<_>) = all
-            .into_iter()
-            .partition(|name| is_address(name) || private.permits(name));
+        let (default, public): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(|name| is_address(name) || private.permits(name));
         let mut by_domain = BTreeMap::<String, Vec<String>>::new();
         for name in public {
             let domain = name.trim_start_matches("*.").to_owned();
@@ -108,17 +100,9 @@ mod tests {
         };
         assert_eq!(names.certificates(None)[0].len(), 9);
         let mut constraints = Constraints::private();
-        assert_eq!(
-            names.certificates(Some(&constraints)),
-            [list("10.0.0.1 fd00::1 stead.local")]
-        );
+        assert_eq!(names.certificates(Some(&constraints)), [list("10.0.0.1 fd00::1 stead.local")]);
         names.required.iter().for_each(|name| constraints.add(name));
-        let expected = [
-            "10.0.0.1 203.0.113.7 fd00::1 stead.local",
-            "stead.local",
-            "*.a.org a.org",
-            "b.org",
-        ];
+        let expected = ["10.0.0.1 203.0.113.7 fd00::1 stead.local", "stead.local", "*.a.org a.org", "b.org"];
         assert_eq!(names.certificates(Some(&constraints)), expected.map(list));
     }
 }

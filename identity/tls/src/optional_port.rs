@@ -31,10 +31,7 @@ impl OptionalPort {
             Ok(listener) => listener,
         };
         let tasks = host.tasks().group();
-        let runtime = Runtime {
-            tasks: tasks.clone(),
-            ..host.runtime()
-        };
+        let runtime = Runtime { tasks: tasks.clone(), ..host.runtime() };
         let name = options.name;
         let server = listen::serve(configure(listener), service, options, runtime);
         tasks.spawn(TaskKind::Listener, name, server);

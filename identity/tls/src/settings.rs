@@ -148,9 +148,7 @@ fn canonical_name(name: &str) -> Option<String> {
     let valid = name.strip_prefix("*.").unwrap_or(name).split('.').all(|label| {
         (1..=63).contains(&label.len())
             && label.trim_matches('-') == label
-            && label
-                .chars()
-                .all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+            && label.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
     });
     (valid && name.len() <= 253).then(|| name.to_ascii_lowercase())
 }

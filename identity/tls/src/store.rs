@@ -97,14 +97,8 @@ pub(crate) struct Store {
 
 impl Store {
     pub fn new(host: Host) -> Self {
-        let via = Via {
-            protocol: "tls".into(),
-            ..Via::default()
-        };
-        Self {
-            host,
-            node: Caller::new(Identity::local(&Principal::node().0), via),
-        }
+        let via = Via { protocol: "tls".into(), ..Via::default() };
+        Self { host, node: Caller::new(Identity::local(&Principal::node().0), via) }
     }
 
     /// Whether this node or its cluster has used TLS.
@@ -124,15 +118,7 @@ impl Store {
 
     /// Stores a record, if the state still has the `expected` revision.
     pub async fn put(&self, id: &str, record: Record, expected: Option<Position>) -> Result<(), Failure> {
-        self.commit(
-            &self.node,
-            Changed {
-                id: id.into(),
-                record: Some(record),
-            },
-            expected,
-        )
-        .await
+        self.commit(&self.node, Changed { id: id.into(), record: Some(record) }, expected).await
     }
 
     /// Stores a CA with name constraints, if the state still has the `expected` revision.
@@ -161,19 +147,11 @@ impl Store {
 
     pub fn seal(&self, chain: String, key: &str, directory: Option<String>) -> Record {
         let context = self.host.context();
-        Record {
-            chain,
-            sealed_key: context.secrets.seal(SEAL_CONTEXT, key, &context.rng),
-            directory,
-        }
+        Record { chain, sealed_key: context.secrets.seal(SEAL_CONTEXT, key, &context.rng), directory }
     }
 
     pub fn unseal(&self, record: &Record) -> Result<String, Failure> {
-        let key = self
-            .host
-            .context()
-            .secrets
-            .unseal(SEAL_CONTEXT, &record.sealed_key);
+        let key = self.host.context().secrets.unseal(SEAL_CONTEXT, &record.sealed_key);
         key.map_err(|_| Failure::new(CERTIFICATE, "secret.key cannot decrypt a stored TLS key"))
     }
 
@@ -187,11 +165,7 @@ impl Store {
     pub fn write_cache(&self, snapshot: &Snapshot) -> Result<(), Failure> {
         let data = self.host.data();
         let write = || {
-            write_private(
-                self.host.mirror(),
-                &data.join(TLS_CACHE),
-                &serde_json::to_vec(snapshot)?,
-            )?;
+            write_private(self.host.mirror(), &data.join(TLS_CACHE), &serde_json::to_vec(snapshot)?)?;
             snapshot.records.get(CA).map_or(Ok(()), |ca| {
                 write_private(self.host.mirror(), &data.join(CA_FILE), ca.chain.as_bytes())
             })

@@ -38,13 +38,7 @@ struct Announcer {
 }
 
 pub fn start(host: &Host, peer: Bitswap, blocks: Arc<PublishedBlocks>, max_blocks: usize) {
-    let announcer = Announcer {
-        peer,
-        blocks,
-        max_blocks,
-        announced: HashMap::new(),
-        status: Arc::default(),
-    };
+    let announcer = Announcer { peer, blocks, max_blocks, announced: HashMap::new(), status: Arc::default() };
     let status = announcer.status.clone();
     host.health_check(move || {
         let check = match &*status.lock() {
@@ -63,18 +57,11 @@ pub fn start(host: &Host, peer: Bitswap, blocks: Arc<PublishedBlocks>, max_block
 /// Every record that should be in the DHT, the most important first.
 fn wanted(blocks: &PublishedBlocks, max_blocks: usize) -> Result<Vec<(Entry, Query)>, ObjectError> {
     let (context, mut all) = (blocks.context(), Vec::new());
-    let provide = |cid: &Cid| {
-        (
-            (cid.hash().to_bytes(), None),
-            Query::Provide(cid.hash().to_bytes()),
-        )
-    };
+    let provide = |cid: &Cid| ((cid.hash().to_bytes(), None), Query::Provide(cid.hash().to_bytes()));
     let published = context.views.published()?;
     for publication in published.active()? {
-        let is_allowed = context
-            .access()
-            .bucket(&publication.bucket)?
-            .is_some_and(|access| !access.blocks_publishing());
+        let is_allowed =
+            context.access().bucket(&publication.bucket)?.is_some_and(|access| !access.blocks_publishing());
         let (Some(root), Some(name)) = (publication.root, ipns::parse_name(&publication.ipns)) else {
             continue;
         };
@@ -86,19 +73,13 @@ fn wanted(blocks: &PublishedBlocks, max_blocks: usize) -> Result<Vec<(Entry, Que
                 context.now(),
             )?;
             let key = [b"/ipns/", &name.hash().to_bytes()[..]].concat();
-            all.extend([
-                provide(&root.cid),
-                ((key.clone(), Some(root.cid)), Query::Put { key, value }),
-            ]);
+            all.extend([provide(&root.cid), ((key.clone(), Some(root.cid)), Query::Put { key, value })]);
         }
     }
     for pin in published.pins()? {
         all.extend(blocks.is_public(&pin.cid)?.then(|| provide(&pin.cid)));
     }
-    let others = context
-        .published()
-        .map(|index| index.list(max_blocks))
-        .transpose()?;
+    let others = context.published().map(|index| index.list(max_blocks)).transpose()?;
     all.extend(others.iter().flatten().map(provide));
     Ok(all)
 }
@@ -120,14 +101,9 @@ impl Announcer {
 
     /// Returns the number of records that it has announced.
     async fn round(&mut self) -> Result<usize, String> {
-        self.blocks
-            .wait_for_policy()
-            .await
-            .map_err(|error| error.to_string())?;
+        self.blocks.wait_for_policy().await.map_err(|error| error.to_string())?;
         let (blocks, max_blocks) = (self.blocks.clone(), self.max_blocks);
-        let all = blocking(move || wanted(&blocks, max_blocks))
-            .await
-            .map_err(|error| error.to_string())?;
+        let all = blocking(move || wanted(&blocks, max_blocks)).await.map_err(|error| error.to_string())?;
         let (earlier, mut due) = (std::mem::take(&mut self.announced), Vec::new());
         for (entry, query) in all {
             match earlier.get(&entry).filter(|at| at.elapsed() < REFRESH) {
@@ -141,17 +117,9 @@ impl Announcer {
             let peer = peer.clone();
             async move { peer.query(query).await.map(|_| (entry, Instant::now())) }
         };
-        let accepted: Vec<_> = stream::iter(due)
-            .map(send)
-            .buffer_unordered(CONCURRENCY)
-            .collect()
-            .await;
+        let accepted: Vec<_> = stream::iter(due).map(send).buffer_unordered(CONCURRENCY).collect().await;
         let failed = accepted.iter().filter(|result| result.is_none()).count();
         self.announced.extend(accepted.into_iter().flatten());
-        if failed == 0 {
-            Ok(count)
-        } else {
-            Err(format!("no peer accepted {failed} of {count} records"))
-        }
+        if failed == 0 { Ok(count) } else { Err(format!("no peer accepted {failed} of {count} records")) }
     }
 }

@@ -67,9 +67,7 @@ impl Queries {
             Query::FindProviders(key) => Ok(kademlia.get_providers(key.into())),
             Query::Provide(key) => {
                 let key = RecordKey::from(key);
-                kademlia
-                    .start_providing(key.clone())
-                    .inspect(|_| kademlia.stop_providing(&key))
+                kademlia.start_providing(key.clone()).inspect(|_| kademlia.stop_providing(&key))
             }
             Query::Put { key, value } => {
                 let key = RecordKey::from(key);
@@ -83,13 +81,7 @@ impl Queries {
 
     /// Completes a query. Returns providers to dial now, while Kademlia still knows their addresses.
     pub fn event(&mut self, event: kad::Event) -> Vec<PeerId> {
-        let kad::Event::OutboundQueryProgressed {
-            id,
-            result,
-            stats,
-            step,
-        } = event
-        else {
+        let kad::Event::OutboundQueryProgressed { id, result, stats, step } = event else {
             return Vec::new();
         };
         let outcome = match result {

@@ -40,9 +40,7 @@ pub async fn resolve(address: Multiaddr) -> io::Result<Vec<Multiaddr>> {
         }
     }
     if !pending.is_empty() {
-        error = Some(format!(
-            "limit exceeded: the address needs more than {MAX_LOOKUPS} DNS lookups"
-        ));
+        error = Some(format!("limit exceeded: the address needs more than {MAX_LOOKUPS} DNS lookups"));
     }
     resolved.truncate(MAX_ADDRESSES);
     match error {
@@ -61,9 +59,7 @@ async fn lookup(address: &Multiaddr) -> io::Result<Vec<Multiaddr>> {
         _ => return Ok(vec![address.clone()]),
     };
     let found = host(name.into_owned()).await?.into_iter().filter(is_wanted);
-    Ok(found
-        .filter_map(|ip| address.replace(0, |_| Some(ip.into())))
-        .collect())
+    Ok(found.filter_map(|ip| address.replace(0, |_| Some(ip.into()))).collect())
 }
 
 async fn host(name: String) -> io::Result<Vec<IpAddr>> {
@@ -83,13 +79,7 @@ async fn dnsaddr(name: &str, suffix: &Multiaddr) -> io::Result<Vec<Multiaddr>> {
     let records = resolver.lookup_txt(format!("_dnsaddr.{name}")).await;
     let records = records.map_err(io::Error::other)?.into_iter();
     Ok(records
-        .filter_map(|record| {
-            record
-                .to_string()
-                .strip_prefix("dnsaddr=")?
-                .parse::<Multiaddr>()
-                .ok()
-        })
+        .filter_map(|record| record.to_string().strip_prefix("dnsaddr=")?.parse::<Multiaddr>().ok())
         .filter(|address| address.ends_with(suffix))
         .collect())
 }

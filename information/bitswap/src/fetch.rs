@@ -84,11 +84,7 @@ pub fn check_listen(text: &str) -> Result<(), FetchError> {
     let parts: Vec<Protocol<'_>> = address.iter().collect();
     match parts.as_slice() {
         [Protocol::Ip4(_) | Protocol::Ip6(_), Protocol::Tcp(_)]
-        | [
-            Protocol::Ip4(_) | Protocol::Ip6(_),
-            Protocol::Udp(_),
-            Protocol::QuicV1,
-        ] => Ok(()),
+        | [Protocol::Ip4(_) | Protocol::Ip6(_), Protocol::Udp(_), Protocol::QuicV1] => Ok(()),
         _ => Err(not()),
     }
 }
@@ -111,12 +107,7 @@ impl Bitswap {
             started.map_err(|_| FetchError::Start("timed out binding the listen addresses".into()))??;
         let running = node.run();
         tasks.spawn(TaskKind::Listener, NAME, running);
-        Ok(Self {
-            shared,
-            id,
-            usual: Arc::default(),
-            provider,
-        })
+        Ok(Self { shared, id, usual: Arc::default(), provider })
     }
 
     /// Asks these peers where nobody names any.
@@ -177,20 +168,13 @@ impl Bitswap {
         {
             return Ok(bytes);
         }
-        let providers = self
-            .query(Query::FindProviders(cid.hash().to_bytes()))
-            .await
-            .ok_or("no provider was found")?;
+        let providers =
+            self.query(Query::FindProviders(cid.hash().to_bytes())).await.ok_or("no provider was found")?;
         let attempts = providers.into_iter().map(|id| {
-            Box::pin(async move {
-                self.fetch_from(cid, id, Vec::new())
-                    .await
-                    .map(|bytes| (id, bytes))
-            })
+            Box::pin(async move { self.fetch_from(cid, id, Vec::new()).await.map(|bytes| (id, bytes)) })
         });
-        let ((id, bytes), _) = futures::future::select_ok(attempts)
-            .await
-            .map_err(|error| error.to_string())?;
+        let ((id, bytes), _) =
+            futures::future::select_ok(attempts).await.map_err(|error| error.to_string())?;
         *latest.lock() = Some(id);
         Ok(bytes)
     }
@@ -253,10 +237,7 @@ impl Peers for Bitswap {
     }
 
     async fn fetch(&self, cid: &Cid, from: &[String]) -> Result<Bytes, IpfsError> {
-        let source = |why: String| IpfsError::Source {
-            cid: Box::new(*cid),
-            why,
-        };
+        let source = |why: String| IpfsError::Source { cid: Box::new(*cid), why };
         let fetched = match &self.provider {
             Some(latest) if from.is_empty() => {
                 Ok(self.fetch_from_providers(cid, latest).await.map_err(source)?)

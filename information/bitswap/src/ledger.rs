@@ -43,8 +43,7 @@ impl Ledger {
         if self.order.len() >= 2 * WANTS_MAX {
             // What was cancelled stays in the order until its turn comes, or until it is half of it.
             let mut seen = HashSet::new();
-            self.order
-                .retain(|cid| self.wants.contains_key(cid) && seen.insert(*cid));
+            self.order.retain(|cid| self.wants.contains_key(cid) && seen.insert(*cid));
         }
         self.order.push_back(entry.cid);
         self.wants.insert(entry.cid, entry);
@@ -79,12 +78,7 @@ pub struct Rate {
 impl Rate {
     /// Full at `now`.
     pub fn new(burst: u32, per_second: u32, now: Instant) -> Self {
-        Self {
-            burst: burst.into(),
-            per_second: per_second.into(),
-            left: burst.into(),
-            at: now,
-        }
+        Self { burst: burst.into(), per_second: per_second.into(), left: burst.into(), at: now }
     }
 
     /// Takes `count`; how long to wait before going on, in seconds.
@@ -130,20 +124,11 @@ mod tests {
     use stead_event::cids;
 
     fn entry(number: usize, want: Want) -> Entry {
-        Entry {
-            cid: cids::raw(&number.to_le_bytes()),
-            priority: 1,
-            cancel: false,
-            want,
-            say_absent: false,
-        }
+        Entry { cid: cids::raw(&number.to_le_bytes()), priority: 1, cancel: false, want, say_absent: false }
     }
 
     fn cancel(number: usize) -> Entry {
-        Entry {
-            cancel: true,
-            ..entry(number, Want::Block)
-        }
+        Entry { cancel: true, ..entry(number, Want::Block) }
     }
 
     #[test]

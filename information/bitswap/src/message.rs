@@ -76,15 +76,7 @@ impl Block {
     /// A block as the answer to a want for `cid`.
     pub fn of(cid: &Cid, data: Bytes) -> Self {
         let hash = cid.hash();
-        Self {
-            prefix: [
-                cid.version().into(),
-                cid.codec(),
-                hash.code(),
-                u64::from(hash.size()),
-            ],
-            data,
-        }
+        Self { prefix: [cid.version().into(), cid.codec(), hash.code(), u64::from(hash.size())], data }
     }
 
     /// The CID (version 1) that the bytes have; `None` for a hash function that is not known.
@@ -122,10 +114,8 @@ impl Message {
             dont_have: !presence.have,
         });
         let message = proto::Message {
-            wantlist: (self.full || !self.wants.is_empty()).then(|| proto::Wantlist {
-                entries: entries.collect(),
-                full: self.full,
-            }),
+            wantlist: (self.full || !self.wants.is_empty())
+                .then(|| proto::Wantlist { entries: entries.collect(), full: self.full }),
             legacy_blocks: Vec::new(),
             blocks: self.blocks.iter().map(encode_block).collect(),
             presences: presences.collect(),
@@ -139,10 +129,7 @@ impl Message {
         let decoded = proto::Message::decode(bytes.clone()).ok()?;
         let wantlist = decoded.wantlist.unwrap_or_default();
         let prefix = [0, cids::DAG_PB, cids::SHA2_256, 32];
-        let legacy = decoded
-            .legacy_blocks
-            .into_iter()
-            .map(|data| Some(Block { prefix, data }));
+        let legacy = decoded.legacy_blocks.into_iter().map(|data| Some(Block { prefix, data }));
         let blocks = legacy.chain(decoded.blocks.into_iter().map(decode_block));
         let message = Self {
             full: wantlist.full,
@@ -159,10 +146,7 @@ impl Message {
 fn check_field_count(bytes: &[u8]) -> Option<()> {
     // Protobuf merges repeated wantlists, so they share one limit.
     let mut remaining = FIELDS_MAX;
-    for wantlist in fields_up_to(bytes, FIELDS_MAX)?
-        .iter()
-        .filter_map(|field| field.bytes(1))
-    {
+    for wantlist in fields_up_to(bytes, FIELDS_MAX)?.iter().filter_map(|field| field.bytes(1)) {
         remaining -= fields_up_to(wantlist, remaining)?.len();
     }
     Some(())
@@ -173,10 +157,7 @@ fn encode_block(block: &Block) -> proto::Block {
     for part in block.prefix {
         encode_varint(part, &mut prefix);
     }
-    proto::Block {
-        prefix: prefix.into(),
-        data: block.data.clone(),
-    }
+    proto::Block { prefix: prefix.into(), data: block.data.clone() }
 }
 
 fn decode_block(mut block: proto::Block) -> Option<Block> {
@@ -184,10 +165,7 @@ fn decode_block(mut block: proto::Block) -> Option<Block> {
     for part in &mut prefix {
         *part = decode_varint(&mut block.prefix).ok()?;
     }
-    block.prefix.is_empty().then_some(Block {
-        prefix,
-        data: block.data,
-    })
+    block.prefix.is_empty().then_some(Block { prefix, data: block.data })
 }
 
 fn decode_entry(entry: &proto::Entry) -> Option<Entry> {
@@ -201,8 +179,5 @@ fn decode_entry(entry: &proto::Entry) -> Option<Entry> {
 }
 
 fn decode_presence(presence: &proto::Presence) -> Option<Presence> {
-    Some(Presence {
-        cid: Cid::try_from(&presence.cid[..]).ok()?,
-        have: !presence.dont_have,
-    })
+    Some(Presence { cid: Cid::try_from(&presence.cid[..]).ok()?, have: !presence.dont_have })
 }

@@ -55,8 +55,7 @@ impl Settings {
             return Err("ipfs.dht requires a bootstrap peer in ipfs.dht_peers".into());
         }
         let announce = self.announce_addresses.iter().map(|text| {
-            text.parse()
-                .map_err(|_| format!("ipfs.announce_addresses: {text:?} is not a multiaddress"))
+            text.parse().map_err(|_| format!("ipfs.announce_addresses: {text:?} is not a multiaddress"))
         });
         Ok(Discovery {
             dht: protocol.map(|protocol| dht::Options { protocol, bootstrap }),
@@ -66,10 +65,7 @@ impl Settings {
 }
 
 fn loopback(port: u16) -> Vec<String> {
-    vec![
-        format!("/ip4/127.0.0.1/tcp/{port}"),
-        format!("/ip4/127.0.0.1/udp/{port}/quic-v1"),
-    ]
+    vec![format!("/ip4/127.0.0.1/tcp/{port}"), format!("/ip4/127.0.0.1/udp/{port}/quic-v1")]
 }
 
 /// Block exchange with IPFS peers.
@@ -90,9 +86,7 @@ impl Module for BitswapModule {
             settings.bitswap_listen = loopback(0);
         }
         let blocks = host.require::<PublishedBlocks>()?;
-        let discovery = settings
-            .discovery()
-            .map_err(|why| Failure::new(codes::SETTINGS, why))?;
+        let discovery = settings.discovery().map_err(|why| Failure::new(codes::SETTINGS, why))?;
         let has_dht = discovery.dht.is_some();
         let peer = Bitswap::start(
             host.node_key(),

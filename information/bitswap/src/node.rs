@@ -80,10 +80,7 @@ impl Shared {
     pub(crate) fn count(&self, message: &Message) {
         let bytes: usize = message.blocks.iter().map(|block| block.data.len()).sum();
         self.runtime.metrics.sent(NAME, bytes as u64);
-        message
-            .blocks
-            .iter()
-            .for_each(|_| self.runtime.metrics.peer_block("served"));
+        message.blocks.iter().for_each(|_| self.runtime.metrics.peer_block("served"));
         let absent = message.presences.iter().filter(|presence| !presence.have);
         absent.for_each(|_| self.runtime.metrics.peer_block("absent"));
     }
@@ -97,9 +94,7 @@ impl Shared {
         peers.insert(id, peer.clone());
         drop(peers);
         let writing = peer.clone().write(self.clone());
-        self.runtime
-            .tasks
-            .spawn(TaskKind::Background, "bitswap-write", writing);
+        self.runtime.tasks.spawn(TaskKind::Background, "bitswap-write", writing);
         peer
     }
 }
@@ -151,19 +146,12 @@ fn swarm(
     let behaviour = Behaviour {
         limits: connection_limits::Behaviour::new(limits),
         identify: identify::Behaviour::new(about),
-        kademlia: dht
-            .map(|options| dht::behaviour(key.public().to_peer_id(), options))
-            .into(),
+        kademlia: dht.map(|options| dht::behaviour(key.public().to_peer_id(), options)).into(),
         streams,
     };
     let config = Config::with_executor(executor).with_idle_connection_timeout(IDLE);
     let transport = transport::new(&key).map_err(failed)?;
-    Ok(Swarm::new(
-        transport,
-        behaviour,
-        key.public().to_peer_id(),
-        config,
-    ))
+    Ok(Swarm::new(transport, behaviour, key.public().to_peer_id(), config))
 }
 
 impl Node {
@@ -210,13 +198,8 @@ impl Node {
         }
         while node.listeners.values().any(|bound| !bound) {
             let event = node.swarm.select_next_some().await;
-            if let SwarmEvent::ListenerClosed {
-                reason, addresses, ..
-            } = &event
-            {
-                return Err(FetchError::Start(format!(
-                    "cannot listen on {addresses:?}: {reason:?}"
-                )));
+            if let SwarmEvent::ListenerClosed { reason, addresses, .. } = &event {
+                return Err(FetchError::Start(format!("cannot listen on {addresses:?}: {reason:?}")));
             }
             node.event(event);
         }
@@ -259,33 +242,25 @@ impl Node {
                 self.swarm.remove_external_address(&address);
                 self.shared.addresses.lock().remove(&address);
             }
-            SwarmEvent::ConnectionEstablished {
-                peer_id,
-                num_established,
-                ..
-            } => {
+            SwarmEvent::ConnectionEstablished { peer_id, num_established, .. } => {
                 if num_established.get() == 1 {
                     self.shared.runtime.metrics.connections(NAME).inc();
                 }
                 self.shared.peer(peer_id);
                 self.connected(peer_id, Ok(()));
             }
-            SwarmEvent::ConnectionClosed {
-                peer_id,
-                num_established: 0,
-                ..
-            } => {
+            SwarmEvent::ConnectionClosed { peer_id, num_established: 0, .. } => {
                 self.shared.runtime.metrics.connections(NAME).dec();
                 let peer = self.shared.peers.lock().remove(&peer_id);
                 if let Some(peer) = peer {
                     peer.leave();
                 }
             }
-            SwarmEvent::OutgoingConnectionError {
-                peer_id: Some(peer),
-                error,
-                ..
-            } if !self.swarm.is_connected(&peer) => self.connected(peer, Err(error.to_string())),
+            SwarmEvent::OutgoingConnectionError { peer_id: Some(peer), error, .. }
+                if !self.swarm.is_connected(&peer) =>
+            {
+                self.connected(peer, Err(error.to_string()))
+            }
             SwarmEvent::IncomingConnectionError { .. } => self.shared.runtime.metrics.refused(NAME),
             _ => {}
         }
@@ -345,10 +320,7 @@ impl Node {
                     reading.await;
                     drop(turn);
                 };
-                self.shared
-                    .runtime
-                    .tasks
-                    .spawn(TaskKind::Background, "bitswap-read", reading);
+                self.shared.runtime.tasks.spawn(TaskKind::Background, "bitswap-read", reading);
             }
             // Dropped: the stream is reset.
             Err(_) => self.shared.runtime.metrics.peer_block("refused"),

@@ -267,10 +267,7 @@ impl Peer {
     /// The next message: all questions, and answers up to its size.
     async fn next(&self, shared: &Shared) -> Message {
         let wants = std::mem::take(&mut self.asked.lock().outgoing);
-        let mut message = Message {
-            wants,
-            ..Message::default()
-        };
+        let mut message = Message { wants, ..Message::default() };
         let mut bytes = 0;
         while bytes < FILL && message.presences.len() + message.blocks.len() < crate::message::ENTRIES_MAX {
             let next = self.ledger.lock().pop();
@@ -282,13 +279,7 @@ impl Peer {
 }
 
 fn want(cid: &Cid, cancel: bool) -> Entry {
-    Entry {
-        cid: *cid,
-        priority: 1,
-        cancel,
-        want: Want::Block,
-        say_absent: !cancel,
-    }
+    Entry { cid: *cid, priority: 1, cancel, want: Want::Block, say_absent: !cancel }
 }
 
 /// Answers one want. What is not public is looked for as what is not there, and answered the same.

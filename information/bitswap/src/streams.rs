@@ -18,10 +18,8 @@ use std::task::{Context, Poll, Waker};
 use tokio::sync::{mpsc, oneshot};
 
 /// What is spoken; the first that both know is taken.
-const PROTOCOLS: [StreamProtocol; 2] = [
-    StreamProtocol::new("/ipfs/bitswap/1.2.0"),
-    StreamProtocol::new("/ipfs/bitswap/1.1.0"),
-];
+const PROTOCOLS: [StreamProtocol; 2] =
+    [StreamProtocol::new("/ipfs/bitswap/1.2.0"), StreamProtocol::new("/ipfs/bitswap/1.1.0")];
 
 /// A stream that somebody waits for. It is dropped where there will be none.
 pub(crate) type Opened = oneshot::Sender<Stream>;
@@ -36,11 +34,7 @@ pub(crate) struct Streams {
 impl Streams {
     /// Hands streams that peers open to `incoming`; where that is full, they are reset.
     pub(crate) fn new(incoming: mpsc::Sender<(PeerId, Stream)>) -> Self {
-        Self {
-            incoming,
-            actions: VecDeque::new(),
-            waker: None,
-        }
+        Self { incoming, actions: VecDeque::new(), waker: None }
     }
 
     /// Opens a stream to a connected peer.
@@ -56,11 +50,7 @@ impl Streams {
     }
 
     fn handler(&self, peer: PeerId) -> Handler {
-        Handler {
-            peer,
-            incoming: self.incoming.clone(),
-            wanted: VecDeque::new(),
-        }
+        Handler { peer, incoming: self.incoming.clone(), wanted: VecDeque::new() }
     }
 }
 

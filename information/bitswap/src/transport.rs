@@ -61,13 +61,9 @@ impl Transport for Resolving {
             let dial = |address| inner.lock().dial(address, options).ok();
             let attempts = Vec::from_iter(dns::resolve(address).await?.into_iter().filter_map(dial));
             if attempts.is_empty() {
-                return Err(io::Error::other(
-                    "the name has no TCP or QUIC address for this peer",
-                ));
+                return Err(io::Error::other("the name has no TCP or QUIC address for this peer"));
             }
-            future::select_ok(attempts)
-                .await
-                .map(|(connection, _)| connection)
+            future::select_ok(attempts).await.map(|(connection, _)| connection)
         };
         Ok(connection.boxed())
     }

@@ -33,11 +33,7 @@ pub(crate) async fn read_length(stream: &mut (impl AsyncRead + Unpin)) -> Result
     for at in 0..4 {
         let mut byte = [0];
         if stream.read(&mut byte).await? == 0 {
-            return if at == 0 {
-                Ok(None)
-            } else {
-                Err(ErrorKind::UnexpectedEof.into())
-            };
+            return if at == 0 { Ok(None) } else { Err(ErrorKind::UnexpectedEof.into()) };
         }
         length |= usize::from(byte[0] & 0x7f) << (7 * at);
         if byte[0] & 0x80 == 0 {

@@ -69,9 +69,7 @@ impl Format {
 
     /// The inverse of [`Self::name`].
     pub fn named(name: &str) -> Option<Self> {
-        [Self::Text, Self::Html, Self::Pdf, Self::Office]
-            .into_iter()
-            .find(|format| format.name() == name)
+        [Self::Text, Self::Html, Self::Pdf, Self::Office].into_iter().find(|format| format.name() == name)
     }
 }
 

@@ -62,9 +62,6 @@ mod tests {
         let page = b"<meta charset=latin1><title>Caf\xe9</title><script>if (a<b) x = '<p>code'</script>\
                      <script src=a /><p>Un<b>bro</b>ken &amp; whole<td>cell<!-- note --><style>p{}</style>";
         let text = extract(page).unwrap();
-        assert_eq!(
-            Vec::from_iter(text.split_whitespace()),
-            ["Café", "Unbroken", "&", "whole", "cell"]
-        );
+        assert_eq!(Vec::from_iter(text.split_whitespace()), ["Café", "Unbroken", "&", "whole", "cell"]);
     }
 }

@@ -44,11 +44,7 @@ impl Reader<'_> {
         if self.depth == MAX_DEPTH {
             return Err("it is nested too deeply".into());
         }
-        for (name, addresses) in [
-            ("From", message.from()),
-            ("To", message.to()),
-            ("Cc", message.cc()),
-        ] {
+        for (name, addresses) in [("From", message.from()), ("To", message.to()), ("Cc", message.cc())] {
             let people = addresses.into_iter().flat_map(|addresses| addresses.iter());
             let words = Vec::from_iter(people.flat_map(|one| one.name().into_iter().chain(one.address())));
             if !words.is_empty() {
@@ -85,9 +81,8 @@ impl Reader<'_> {
 
     fn attachment(&mut self, part: &MessagePart<'_>, text: &mut String) -> Result<(), Gap> {
         let name = part.attachment_name().unwrap_or_default();
-        let (major, minor) = part.content_type().map_or(("", ""), |kind| {
-            (kind.ctype(), kind.subtype().unwrap_or_default())
-        });
+        let (major, minor) =
+            part.content_type().map_or(("", ""), |kind| (kind.ctype(), kind.subtype().unwrap_or_default()));
         let bytes = part.contents();
         let is_logo = major == "image" && part.content_id().is_some() && bytes.len() < MAX_LOGO_BYTES;
         if is_logo || minor.ends_with("-signature") {
@@ -114,9 +109,7 @@ impl Reader<'_> {
 fn parse(bytes: &[u8]) -> Result<Message<'_>, Gap> {
     let message = MessageParser::default().parse(bytes);
     let is_mail = |message: &Message<'_>| message.headers().iter().any(|header| !header.name.is_other());
-    Ok(message
-        .filter(is_mail)
-        .ok_or("it is damaged, or is not a message")?)
+    Ok(message.filter(is_mail).ok_or("it is damaged, or is not a message")?)
 }
 
 #[cfg(test)]
@@ -141,24 +134,14 @@ mod tests {
         for word in ["Kündigung", "Dear tenant", "keys.zip", "forwarded"] {
             assert!(found.text.contains(word), "{word} in {}", found.text);
         }
-        assert!(
-            found
-                .gap
-                .unwrap()
-                .reason
-                .starts_with("an attachment was not read")
-        );
+        assert!(found.gap.unwrap().reason.starts_with("an attachment was not read"));
     }
 
     #[test]
     fn a_mailbox_has_all_messages() {
         let found = mail("From a\nSubject: one\n\nfirst\n\nFrom b\nSubject: two\n\nsecond\n");
         assert!(found.text.contains("first") && found.text.contains("second") && found.gap.is_none());
-        assert!(
-            mail("From a\rSubject: one\r\rfirst\r")
-                .text
-                .contains("Subject: one\n")
-        );
+        assert!(mail("From a\rSubject: one\r\rfirst\r").text.contains("Subject: one\n"));
     }
 
     #[test]

@@ -9,12 +9,8 @@ use stead_sandbox::Program;
 /// The reason for an ordinary photo.
 pub const NO_TEXT_IN_PICTURE: &str = "it is a picture without text";
 
-const POPPLER: Tool = Tool {
-    program: "pdftoppm",
-    title: "Poppler",
-    package: "poppler-utils",
-    need: "it needs OCR",
-};
+const POPPLER: Tool =
+    Tool { program: "pdftoppm", title: "Poppler", package: "poppler-utils", need: "it needs OCR" };
 const HEIF: Tool = Tool {
     program: "heif-thumbnailer",
     title: "libheif",
@@ -76,8 +72,7 @@ pub fn parse(table: &str) -> Vec<Recognized> {
                 page.certain_letters += if confidence >= CERTAIN { letters } else { 0 };
                 // The rating of a long word is that of its worst letter, so it is often too low.
                 if confidence >= NOISE || letters > 5 {
-                    word.chars()
-                        .for_each(|character| crate::text::push_joined(&mut page.text, character));
+                    word.chars().for_each(|character| crate::text::push_joined(&mut page.text, character));
                     page.text.push(' ');
                 }
             }
@@ -169,9 +164,7 @@ impl Reader<'_> {
         let resolution = DOTS_PER_INCH.min(MAX_SIDE_PIXELS * 72.0 / side).ceil();
         let arguments = format!("-f {number} -l {number} -r {resolution} -gray -singlefile -");
         let picture = POPPLER.output(program(path, &arguments), pdf)?;
-        Ok(self
-            .recognize(checked(&picture).ok_or_else(|| POPPLER.refused())?)?
-            .concat())
+        Ok(self.recognize(checked(&picture).ok_or_else(|| POPPLER.refused())?)?.concat())
     }
 }
 
@@ -210,17 +203,8 @@ mod tests {
 
     #[test]
     fn the_table_becomes_pages_without_noise() {
-        let rows = [
-            "level\tconf\ttext",
-            "1",
-            "3",
-            "4",
-            "5\t96\tmain-",
-            "4",
-            "5\t91\ttenance",
-            "5\t3\t~x",
-            "1",
-        ];
+        let rows =
+            ["level\tconf\ttext", "1", "3", "4", "5\t96\tmain-", "4", "5\t91\ttenance", "5\t3\t~x", "1"];
         let pages = parse(&rows.join("\n"));
         assert_eq!(pages.len(), 2);
         assert_eq!(pages[0].text.trim(), "maintenance");

@@ -69,9 +69,8 @@ pub fn extract_if(bytes: &[u8], accepts: fn(&[u8]) -> bool) -> Result<Option<Str
     parts.sort_by(|a, b| (a.0, a.1.len(), &a.1).cmp(&(b.0, b.1.len(), &b.1)));
     let (mut text, mut shared, mut budget) = (String::new(), Vec::new(), MAX_UNPACKED_BYTES);
     for (order, name, place, method) in parts {
-        budget = budget
-            .checked_sub(place.uncompressed_size_hint())
-            .ok_or("it unpacks to more than 256 MiB")?;
+        budget =
+            budget.checked_sub(place.uncompressed_size_hint()).ok_or("it unpacks to more than 256 MiB")?;
         let entry = archive.get_entry(place).map_err(damaged)?;
         let packed: Box<dyn Read> = match method {
             CompressionMethod::STORE => Box::new(entry.data()),
@@ -79,9 +78,7 @@ pub fn extract_if(bytes: &[u8], accepts: fn(&[u8]) -> bool) -> Result<Option<Str
             _ => return Err("it uses an unsupported compression method".to_owned()),
         };
         let mut part = Vec::new();
-        let mut checked = entry
-            .verifying_reader(packed)
-            .take(place.uncompressed_size_hint() + 1);
+        let mut checked = entry.verifying_reader(packed).take(place.uncompressed_size_hint() + 1);
         checked.read_to_end(&mut part).map_err(damaged)?;
         match name.as_str() {
             MANIFEST if String::from_utf8_lossy(&part).contains("encryption-data") => {

@@ -26,10 +26,7 @@ pub fn passages(text: &str, format: Format) -> Vec<Passage> {
         let mut rest = text.as_str();
         while !rest.is_empty() {
             let (passage, next) = rest.split_at(first_length(rest));
-            passages.push(Passage {
-                page: is_paged.then_some(page),
-                text: passage.trim_end().to_owned(),
-            });
+            passages.push(Passage { page: is_paged.then_some(page), text: passage.trim_end().to_owned() });
             rest = next.trim_start();
         }
     }
@@ -66,9 +63,7 @@ fn first_length(text: &str) -> usize {
     let end = text.floor_char_boundary(MAX_BYTES.min(text.len() - MAX_BYTES / 3));
     let start = text.floor_char_boundary(MAX_BYTES / 3);
     let last = |marks: &&[&str]| {
-        let ends = marks
-            .iter()
-            .filter_map(|mark| Some(start + text[start..end].rfind(mark)? + mark.len()));
+        let ends = marks.iter().filter_map(|mark| Some(start + text[start..end].rfind(mark)? + mark.len()));
         ends.max()
     };
     BOUNDARIES.iter().find_map(last).unwrap_or(end)

@@ -141,10 +141,7 @@ mod tests {
         let fields = "<</Subtype/Widget/Parent<</FT/Tx/V<FEFF004D00FC006C006C00650072>>>>>\
                       <</Subtype/Widget/FT/Ch/V[(gas)(water)]>><</Subtype/Widget/FT/Tx/Ff 8192/V(secret)>>";
         let text = page("BT /F 9 Tf (gas) Tj ET", fields).text;
-        assert_eq!(
-            Vec::from_iter(text.split_whitespace()),
-            ["gas", "Müller", "water"]
-        );
+        assert_eq!(Vec::from_iter(text.split_whitespace()), ["gas", "Müller", "water"]);
     }
 
     #[test]
@@ -171,9 +168,6 @@ mod tests {
         assert_eq!(stamped.text.trim(), "Received");
         assert!(stamped.gap.unwrap().reason.contains("OCR"));
         let layer = "recognized ".repeat(9);
-        assert_eq!(
-            page(&format!("{SCAN} BT 3 Tr /F 2 Tf ({layer}) Tj ET"), "").gap,
-            None
-        );
+        assert_eq!(page(&format!("{SCAN} BT 3 Tr /F 2 Tf ({layer}) Tj ET"), "").gap, None);
     }
 }

@@ -10,11 +10,7 @@ use std::process::{Command, ExitCode, Output, Stdio};
 use stead_sandbox::Limits;
 
 const ARGUMENT: &str = "extract-text";
-const LIMITS: Limits = Limits {
-    cpu_seconds: 60,
-    memory_bytes: 512 << 20,
-    file_bytes: 256 << 20,
-};
+const LIMITS: Limits = Limits { cpu_seconds: 60, memory_bytes: 512 << 20, file_bytes: 256 << 20 };
 /// Replaces that limit while the process also feeds and watches other programs, possibly for hours.
 const CPU_SECONDS_WITH_PROGRAMS: u64 = 600;
 const PANICKED: i32 = 101;
@@ -63,10 +59,7 @@ pub fn command(kind: Kind, size: u64, options: &Options) -> Command {
     let variables = VARIABLES.map(|name| Some((name, std::env::var_os(name)?)));
     command.env_clear().envs(variables.into_iter().flatten());
     command.process_group(0);
-    command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null());
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
     command
 }
 
@@ -77,10 +70,9 @@ pub fn outcome(output: Output) -> io::Result<Extraction> {
         (Some(0), _) => return Ok(serde_json::from_slice(&output.stdout)?),
         (Some(PANICKED), _) => "it is damaged".to_owned(),
         (_, Some(Signal::XCPU)) => "it exceeds the limit on CPU time".to_owned(),
-        (_, Some(Signal::ABORT | Signal::SEGV)) => format!(
-            "it needs more than {} MiB of memory, or is nested too deeply",
-            LIMITS.memory_bytes >> 20
-        ),
+        (_, Some(Signal::ABORT | Signal::SEGV)) => {
+            format!("it needs more than {} MiB of memory, or is nested too deeply", LIMITS.memory_bytes >> 20)
+        }
         _ => {
             let message = format!("the extraction ended with {}", output.status);
             return Err(io::Error::other(message));

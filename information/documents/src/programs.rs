@@ -7,11 +7,7 @@ use std::time::{Duration, Instant};
 use stead_sandbox::{self as sandbox, Limits, Program};
 
 /// For each run, which is one page of a PDF file or one other file.
-const LIMITS: Limits = Limits {
-    cpu_seconds: 300,
-    memory_bytes: 1 << 30,
-    file_bytes: 256 << 20,
-};
+const LIMITS: Limits = Limits { cpu_seconds: 300, memory_bytes: 1 << 30, file_bytes: 256 << 20 };
 /// Generous, because the programs have a low priority.
 const TIMEOUT: Duration = Duration::from_secs(1800);
 /// The settings and caches of fonts.
@@ -41,10 +37,7 @@ impl Tool {
     /// The program's real path, or the packages to install.
     pub fn find(&self) -> Result<PathBuf, Gap> {
         let path = sandbox::find(self.program).and_then(|path| path.canonicalize().ok());
-        path.ok_or_else(|| Gap {
-            reason: self.need.to_owned(),
-            package: Some(self.package.to_owned()),
-        })
+        path.ok_or_else(|| Gap { reason: self.need.to_owned(), package: Some(self.package.to_owned()) })
     }
 
     /// The gap for an error that says nothing about the file.
@@ -60,11 +53,7 @@ impl Tool {
     pub(crate) fn run(&self, program: Program<'_>, input: &[u8]) -> Result<(i32, Vec<u8>), Gap> {
         let fonts = FONT_PATHS.map(Path::new);
         let readable = [program.readable, &fonts].concat();
-        let program = Program {
-            limits: LIMITS,
-            readable: &readable,
-            ..program
-        };
+        let program = Program { limits: LIMITS, readable: &readable, ..program };
         #[allow(clippy::disallowed_methods)] // The child process has no runtime, and so no other clock.
         let now = Instant::now;
         let deadline = now() + TIMEOUT;
@@ -96,11 +85,7 @@ impl Tool {
 
 /// A program whose arguments have no spaces.
 pub fn program(path: PathBuf, arguments: &str) -> Program<'static> {
-    Program {
-        path,
-        arguments: arguments.split(' ').map(str::to_owned).collect(),
-        ..Program::default()
-    }
+    Program { path, arguments: arguments.split(' ').map(str::to_owned).collect(), ..Program::default() }
 }
 
 impl Reader<'_> {

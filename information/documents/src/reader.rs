@@ -25,10 +25,7 @@ pub struct Gap {
 
 impl From<String> for Gap {
     fn from(reason: String) -> Self {
-        Self {
-            reason,
-            package: None,
-        }
+        Self { reason, package: None }
     }
 }
 
@@ -61,10 +58,7 @@ pub struct Extraction {
 
 impl From<Gap> for Extraction {
     fn from(gap: Gap) -> Self {
-        Self {
-            gap: Some(gap),
-            ..Self::default()
-        }
+        Self { gap: Some(gap), ..Self::default() }
     }
 }
 
@@ -141,14 +135,8 @@ impl Reader<'_> {
 
 /// Reads a file in this process.
 pub fn read(kind: Kind, bytes: Vec<u8>, options: &Options) -> Extraction {
-    let mut reader = Reader {
-        options,
-        gap: None,
-        needs_programs: false,
-        scanned_pages: 0,
-        ocr_arguments: None,
-        depth: 0,
-    };
+    let mut reader =
+        Reader { options, gap: None, needs_programs: false, scanned_pages: 0, ocr_arguments: None, depth: 0 };
     let text = reader.read(kind, bytes).unwrap_or_else(|gap| {
         reader.gap = Some(gap);
         String::new()
@@ -170,10 +158,7 @@ mod tests {
     fn tables_and_pages_with_office_names_need_no_program() {
         let text = |bytes: &[u8]| crate::extract(Format::Office, bytes.to_vec());
         assert_eq!(text(b"date\tsum\r\n").unwrap(), "date\tsum\r\n");
-        assert_eq!(
-            text(b"\xef\xbb\xbf <table><td>rent</table>").unwrap().trim(),
-            "rent"
-        );
+        assert_eq!(text(b"\xef\xbb\xbf <table><td>rent</table>").unwrap().trim(), "rent");
         assert!(text(b"{\\rtf1 rent}").unwrap_err().contains("LibreOffice"));
     }
 }

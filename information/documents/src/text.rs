@@ -23,13 +23,7 @@ pub fn decode(bytes: &[u8], declared: Option<&'static Encoding>) -> Result<Strin
 
 fn detect(bytes: &[u8], declared: Option<&'static Encoding>) -> &'static Encoding {
     let head = &bytes[..bytes.len().min(SAMPLE_BYTES)];
-    let zeros = |start| {
-        head.iter()
-            .skip(start)
-            .step_by(2)
-            .filter(|byte| **byte == 0)
-            .count()
-    };
+    let zeros = |start| head.iter().skip(start).step_by(2).filter(|byte| **byte == 0).count();
     match (zeros(0), zeros(1)) {
         (0, odd) if odd > head.len() / 4 => return UTF_16LE,
         (even, 0) if even > head.len() / 4 => return UTF_16BE,
@@ -41,20 +35,12 @@ fn detect(bytes: &[u8], declared: Option<&'static Encoding>) -> &'static Encodin
         Err(error) => error.valid_up_to(),
     };
     // A cut or a stray byte does not change the encoding of a UTF-8 file.
-    if bytes[..start]
-        .iter()
-        .filter(|byte| !byte.is_ascii())
-        .nth(8)
-        .is_some()
-    {
+    if bytes[..start].iter().filter(|byte| !byte.is_ascii()).nth(8).is_some() {
         return UTF_8;
     }
     declared.unwrap_or_else(|| {
         let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
-        detector.feed(
-            &bytes[start.saturating_sub(64)..bytes.len().min(start + SAMPLE_BYTES)],
-            false,
-        );
+        detector.feed(&bytes[start.saturating_sub(64)..bytes.len().min(start + SAMPLE_BYTES)], false);
         detector.guess(None, Utf8Detection::Deny)
     })
 }
@@ -100,23 +86,13 @@ mod tests {
             assert_eq!(decode(bytes, None).unwrap(), german);
         }
         let russian = "Договор аренды вступает в силу с первого января.";
-        assert_eq!(
-            decode(&encoding_rs::WINDOWS_1251.encode(russian).0, None).unwrap(),
-            russian
-        );
-        assert!(
-            decode(&russian.as_bytes()[..21], None)
-                .unwrap()
-                .starts_with("Договор")
-        );
+        assert_eq!(decode(&encoding_rs::WINDOWS_1251.encode(russian).0, None).unwrap(), russian);
+        assert!(decode(&russian.as_bytes()[..21], None).unwrap().starts_with("Договор"));
     }
 
     #[test]
     fn escapes_are_replaced_only_in_json() {
-        assert_eq!(
-            unescape_json(r#"{"a":"M\u00fcller\nnext"}"#.into()),
-            "{\"a\":\"Müller\nnext\"}"
-        );
+        assert_eq!(unescape_json(r#"{"a":"M\u00fcller\nnext"}"#.into()), "{\"a\":\"Müller\nnext\"}");
         for text in [r#"[paths] home = "C:\Users""#, r#"print("a\n")"#] {
             assert_eq!(unescape_json(text.into()), text);
         }

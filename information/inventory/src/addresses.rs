@@ -47,14 +47,9 @@ fn local() -> Result<Vec<IpNet>, String> {
 }
 
 pub fn routes() -> [Endpoint; 1] {
-    [get(
-        PATH,
-        "cluster",
-        "Each member's IP addresses and prefix lengths",
-        list,
-    )
-    .access(Access::Monitor)
-    .json::<Vec<NodeAddresses>>()]
+    [get(PATH, "cluster", "Each member's IP addresses and prefix lengths", list)
+        .access(Access::Monitor)
+        .json::<Vec<NodeAddresses>>()]
 }
 
 async fn list(Service(members): Service<Members>) -> Result<Json<Vec<NodeAddresses>>, ApiError> {

@@ -13,15 +13,7 @@ fn literal(text: Option<&String>) -> Value {
 }
 
 fn identifier(text: &str, allowed: &str) -> String {
-    text.chars()
-        .map(|c| {
-            if c.is_alphanumeric() || allowed.contains(c) {
-                c
-            } else {
-                '_'
-            }
-        })
-        .collect()
+    text.chars().map(|c| if c.is_alphanumeric() || allowed.contains(c) { c } else { '_' }).collect()
 }
 
 pub fn inventory(machines: Machines) -> Value {
@@ -31,11 +23,7 @@ pub fn inventory(machines: Machines) -> Value {
         while hosts.contains_key(&name) {
             name = format!("{name}-{}", machine.role);
         }
-        let kind = if matches!(machine.role, "edge" | "vm") {
-            machine.role
-        } else {
-            "member"
-        };
+        let kind = if matches!(machine.role, "edge" | "vm") { machine.role } else { "member" };
         let places = [
             ("site", machine.site.as_deref()),
             ("rack", machine.rack.as_deref()),
@@ -55,23 +43,10 @@ pub fn inventory(machines: Machines) -> Value {
             ("stead_rack", literal(machine.rack.as_ref())),
             ("stead_circuit", literal(machine.circuit.as_ref())),
             ("stead_online", json!(machine.online)),
-            (
-                "stead_node",
-                literal(machine.host.as_ref().map(|host| &host.name)),
-            ),
+            ("stead_node", literal(machine.host.as_ref().map(|host| &host.name))),
         ];
-        hosts.insert(
-            name,
-            variables
-                .into_iter()
-                .filter(|(_, value)| !value.is_null())
-                .collect(),
-        );
+        hosts.insert(name, variables.into_iter().filter(|(_, value)| !value.is_null()).collect());
     }
-    let groups = groups
-        .into_iter()
-        .map(|(group, members)| (group, json!({ "hosts": members })));
-    groups
-        .chain([("_meta".to_owned(), json!({ "hostvars": hosts }))])
-        .collect()
+    let groups = groups.into_iter().map(|(group, members)| (group, json!({ "hosts": members })));
+    groups.chain([("_meta".to_owned(), json!({ "hostvars": hosts }))]).collect()
 }

@@ -36,9 +36,7 @@ pub struct Machines {
 
 fn member(node: wire::ClusterNode) -> Machine {
     let mut addresses = Vec::from_iter(
-        node.addresses
-            .iter()
-            .filter_map(|address| Some(address.parse::<SocketAddr>().ok()?.ip())),
+        node.addresses.iter().filter_map(|address| Some(address.parse::<SocketAddr>().ok()?.ip())),
     );
     addresses.sort_by_key(|address: &IpAddr| (address.is_loopback(), address.is_ipv6(), *address));
     addresses.dedup();
@@ -93,18 +91,13 @@ pub async fn add_networks(client: &Client, machines: &mut [Machine]) {
 
 pub async fn list(client: &Client) -> Result<Machines, Failure> {
     let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
-    let (fleet, vms) = (
-        optional(client, "/api/v1/mirror/fleet").await?,
-        optional(client, "/api/v1/vms").await?,
-    );
+    let (fleet, vms) =
+        (optional(client, "/api/v1/mirror/fleet").await?, optional(client, "/api/v1/vms").await?);
     let mut all = Vec::from_iter(cluster.nodes.into_iter().map(member));
     if let Some(text) = fleet.as_ref().and_then(|file| file["text"].as_str()) {
         let (fleet, _) = stead_mirror_fleet::Fleet::parse(text)
             .map_err(|error| Failure::new(codes::PROTOCOL, format!("invalid fleet file: {error}")))?;
-        let edges = fleet
-            .nodes
-            .into_iter()
-            .filter(|(_, node)| !node.hostname.is_empty());
+        let edges = fleet.nodes.into_iter().filter(|(_, node)| !node.hostname.is_empty());
         all.extend(edges.map(|(name, node)| Machine {
             id: name.clone(),
             name,

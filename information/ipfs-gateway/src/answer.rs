@@ -101,10 +101,7 @@ impl Refusal {
                     ObjectError::Rebuilding | ObjectError::Busy => StatusCode::SERVICE_UNAVAILABLE,
                     _ => StatusCode::INTERNAL_SERVER_ERROR,
                 };
-                (
-                    status,
-                    format!("{}: the node cannot read the requested content\n", error.code()),
-                )
+                (status, format!("{}: the node cannot read the requested content\n", error.code()))
             }
         };
         let mut answer = of(status, Bytes::from(text));
@@ -143,8 +140,7 @@ pub fn not_modified(headers: &HeaderMap, etag: &str) -> Option<Answer> {
     let bare = |tag: &str| tag.trim().trim_start_matches("W/").to_owned();
     let known = headers.get_all(header::IF_NONE_MATCH).iter().any(|value| {
         let tags = value.to_str().unwrap_or_default();
-        tags.split(',')
-            .any(|tag| tag.trim() == "*" || bare(tag) == bare(etag))
+        tags.split(',').any(|tag| tag.trim() == "*" || bare(tag) == bare(etag))
     });
     if !known {
         return None;

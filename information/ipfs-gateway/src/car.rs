@@ -76,9 +76,7 @@ impl Ipfs {
     ) -> Result<Answer, Refusal> {
         let wanted = of(request, parameters)?;
         if found.within > 0 {
-            return Err(Refusal::Bad(
-                "the path points inside a block; request the whole block".into(),
-            ));
+            return Err(Refusal::Bad("the path points inside a block; request the whole block".into()));
         }
         let about = format!("{:?} {} {}", wanted.scope, wanted.dups, request.content_path());
         let hash = hex::encode(&Sha256::digest(about.as_bytes())[..8]);
@@ -90,9 +88,7 @@ impl Ipfs {
             BlockBody::unsized_empty().into()
         } else {
             let pieces = CarPieces::new(self.blocks().clone(), found, wanted.scope, wanted.dups);
-            BlockBody::stream(Box::new(pieces), None, self.context())
-                .await?
-                .into()
+            BlockBody::stream(Box::new(pieces), None, self.context()).await?.into()
         };
         let dups = if wanted.dups { 'y' } else { 'n' };
         let media = format!("application/vnd.ipld.car; version=1; order=dfs; dups={dups}");

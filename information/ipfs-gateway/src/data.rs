@@ -26,11 +26,7 @@ impl Ipfs {
             (_, ipld::JSON) => (own, "application/json", "json"),
             _ => (own, "application/cbor", "cbor"),
         };
-        let etag = format!(
-            "\"{}.{}\"",
-            found.cid,
-            media.rsplit('.').next().unwrap_or(extension)
-        );
+        let etag = format!("\"{}.{}\"", found.cid, media.rsplit('.').next().unwrap_or(extension));
         if let Some(answer) = answer::not_modified(&request.headers, &etag) {
             return Ok(answer);
         }
@@ -50,24 +46,10 @@ impl Ipfs {
         set(&mut answer, header::CONTENT_TYPE, media);
         set(&mut answer, header::ETAG, &etag);
         set(&mut answer, header::X_CONTENT_TYPE_OPTIONS, "nosniff");
-        set(
-            &mut answer,
-            header::CACHE_CONTROL,
-            &self.cache(request, IMMUTABLE),
-        );
-        let kind = if extension == "json" {
-            "inline"
-        } else {
-            "attachment"
-        };
-        let name = request
-            .parameter("filename")
-            .unwrap_or_else(|| format!("{}.{extension}", found.cid));
-        set(
-            &mut answer,
-            header::CONTENT_DISPOSITION,
-            &crate::path::disposition(kind, &name),
-        );
+        set(&mut answer, header::CACHE_CONTROL, &self.cache(request, IMMUTABLE));
+        let kind = if extension == "json" { "inline" } else { "attachment" };
+        let name = request.parameter("filename").unwrap_or_else(|| format!("{}.{extension}", found.cid));
+        set(&mut answer, header::CONTENT_DISPOSITION, &crate::path::disposition(kind, &name));
         Ok(answer)
     }
 }

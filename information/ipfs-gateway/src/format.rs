@@ -40,11 +40,7 @@ const KNOWN: &[(&str, &str, Format)] = &[
     ("raw", "application/vnd.ipld.raw", Format::Raw),
     ("car", "application/vnd.ipld.car", Format::Car),
     ("tar", "application/x-tar", Format::Tar),
-    (
-        "ipns-record",
-        "application/vnd.ipfs.ipns-record",
-        Format::IpnsRecord,
-    ),
+    ("ipns-record", "application/vnd.ipfs.ipns-record", Format::IpnsRecord),
     ("dag-json", "application/vnd.ipld.dag-json", Format::DagJson),
     ("dag-cbor", "application/vnd.ipld.dag-cbor", Format::DagCbor),
     ("json", "application/json", Format::Json),

@@ -144,9 +144,7 @@ impl Ipfs {
         if format == Format::IpnsRecord {
             return match request.namespace {
                 Namespace::Ipns if request.path.is_empty() => self.record(&request),
-                _ => Err(Refusal::Bad(
-                    "an IPNS record requires the path /ipns/<name>".into(),
-                )),
+                _ => Err(Refusal::Bad("an IPNS record requires the path /ipns/<name>".into())),
             };
         }
         let root = self.root(&request)?;
@@ -232,11 +230,7 @@ pub struct IpfsGateway {
 impl IpfsGateway {
     /// Serves within these limits.
     pub fn new(ipfs: Ipfs, runtime: Runtime, options: ListenOptions) -> Self {
-        Self {
-            ipfs,
-            runtime,
-            options,
-        }
+        Self { ipfs, runtime, options }
     }
 }
 
@@ -251,12 +245,6 @@ impl Gateway for IpfsGateway {
     }
 
     async fn serve(self: Arc<Self>, listener: Listener) {
-        listen::serve(
-            listener,
-            self.ipfs.clone(),
-            self.options.clone(),
-            self.runtime.clone(),
-        )
-        .await;
+        listen::serve(listener, self.ipfs.clone(), self.options.clone(), self.runtime.clone()).await;
     }
 }

@@ -69,11 +69,7 @@ mod tests {
     #[test]
     fn names_cannot_leave_their_place() {
         let name = "\"><script>alert(1)</script>'&?#%41/javascript:x";
-        let entries = [ListedEntry {
-            name: name.to_owned(),
-            cid: cids::raw(b""),
-            total_size: 2048,
-        }];
+        let entries = [ListedEntry { name: name.to_owned(), cid: cids::raw(b""), total_size: 2048 }];
         let page = page("/ipfs/<b>", "bafy", true, &entries, false);
         assert!(!page.contains("<script") && !page.contains("<b>"), "{page}");
         assert!(page.contains("%3Cscript%3E") && page.contains("%2541") && page.contains("2.0 KiB"));

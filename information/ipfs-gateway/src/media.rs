@@ -1,13 +1,8 @@
 //! What kind of thing a file is: by its name, or by its first bytes where they can mean no harm.
 
 /// Files that a browser would run or draw with scripts in them.
-const ACTIVE: &[&str] = &[
-    "text/html",
-    "application/xhtml+xml",
-    "image/svg+xml",
-    "text/xml",
-    "application/xml",
-];
+const ACTIVE: &[&str] =
+    &["text/html", "application/xhtml+xml", "image/svg+xml", "text/xml", "application/xml"];
 
 /// The media type of a file.
 pub fn of(name: Option<&str>, begin: &[u8]) -> String {
@@ -69,10 +64,7 @@ mod tests {
         assert_eq!(of(Some("a.html"), b""), "text/html; charset=utf-8");
         assert_eq!(of(Some("a.png"), b"text"), "image/png");
         assert_eq!(of(None, b"<html><script>"), "text/plain; charset=utf-8");
-        assert_eq!(
-            of(None, "ü".as_bytes().split_last().unwrap().1),
-            "text/plain; charset=utf-8"
-        );
+        assert_eq!(of(None, "ü".as_bytes().split_last().unwrap().1), "text/plain; charset=utf-8");
         assert_eq!(of(None, &[0, 1, 2]), "application/octet-stream");
         assert_eq!(of(Some("x"), b"\xff\xd8\xff\xe0"), "image/jpeg");
         assert!(is_active("text/html; charset=utf-8") && !is_active("text/plain"));

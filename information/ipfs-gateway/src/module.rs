@@ -12,9 +12,7 @@ pub struct IpfsGatewayModule;
 #[async_trait]
 impl Module for IpfsGatewayModule {
     fn manifest(&self) -> Manifest {
-        Manifest::new("ipfs", "IPFS HTTP gateway")
-            .always_on()
-            .listen("http", 7303)
+        Manifest::new("ipfs", "IPFS HTTP gateway").always_on().listen("http", 7303)
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {

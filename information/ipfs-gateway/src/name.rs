@@ -16,17 +16,9 @@ impl Ipfs {
         let Some(cid) = ipns::parse_name(name) else {
             return Err(not_a_name(name));
         };
-        let published = self
-            .context()
-            .views
-            .published()
-            .map_err(stead_objects::ObjectError::from)?;
-        let found = published
-            .named(&ipns::name_text(&cid))
-            .map_err(stead_objects::ObjectError::from)?;
-        let found = found
-            .filter(|publication| publication.active)
-            .ok_or(Refusal::Absent)?;
+        let published = self.context().views.published().map_err(stead_objects::ObjectError::from)?;
+        let found = published.named(&ipns::name_text(&cid)).map_err(stead_objects::ObjectError::from)?;
+        let found = found.filter(|publication| publication.active).ok_or(Refusal::Absent)?;
         let access = self.context().access().bucket(&found.bucket)?;
         if access.is_none_or(|access| access.blocks_publishing()) {
             return Err(Refusal::Absent);
@@ -49,22 +41,13 @@ impl Ipfs {
         let record = self.signed(&publication, &root)?;
         let etag = format!("\"{}.ipns-record\"", hex::encode(&Sha256::digest(&record)[..16]));
         let mut answer = answer::of(StatusCode::OK, record);
-        set(
-            &mut answer,
-            header::CONTENT_TYPE,
-            "application/vnd.ipfs.ipns-record",
-        );
+        set(&mut answer, header::CONTENT_TYPE, "application/vnd.ipfs.ipns-record");
         set(&mut answer, header::ETAG, &etag);
         set(&mut answer, header::X_CONTENT_TYPE_OPTIONS, "nosniff");
         set(&mut answer, header::CACHE_CONTROL, &cache());
-        let name = request
-            .parameter("filename")
-            .unwrap_or_else(|| format!("{}.ipns-record", publication.ipns));
-        set(
-            &mut answer,
-            header::CONTENT_DISPOSITION,
-            &crate::path::disposition("attachment", &name),
-        );
+        let name =
+            request.parameter("filename").unwrap_or_else(|| format!("{}.ipns-record", publication.ipns));
+        set(&mut answer, header::CONTENT_DISPOSITION, &crate::path::disposition("attachment", &name));
         Ok(answer)
     }
 }

@@ -44,16 +44,12 @@ impl Ipfs {
                 let mut answer = answer::of(StatusCode::OK, target.clone());
                 set(&mut answer, header::CONTENT_TYPE, "inode/symlink");
                 set(&mut answer, header::ETAG, &format!("\"{}\"", found.cid));
-                set(
-                    &mut answer,
-                    header::CACHE_CONTROL,
-                    &self.cache(request, IMMUTABLE),
-                );
+                set(&mut answer, header::CACHE_CONTROL, &self.cache(request, IMMUTABLE));
                 Ok(answer)
             }
-            Node::Data | Node::Other => Err(Refusal::NotAcceptable(
-                "this block is not a file: request it with ?format=raw".into(),
-            )),
+            Node::Data | Node::Other => {
+                Err(Refusal::NotAcceptable("this block is not a file: request it with ?format=raw".into()))
+            }
         }
     }
 
@@ -99,11 +95,7 @@ impl Ipfs {
         }
         set(&mut answer, header::ACCEPT_RANGES, "bytes");
         set(&mut answer, header::ETAG, &etag);
-        set(
-            &mut answer,
-            header::CACHE_CONTROL,
-            &self.cache(request, IMMUTABLE),
-        );
+        set(&mut answer, header::CACHE_CONTROL, &self.cache(request, IMMUTABLE));
         set(&mut answer, header::CONTENT_TYPE, &kind);
         set(&mut answer, header::X_CONTENT_TYPE_OPTIONS, "nosniff");
         // A host of its own is an origin of its own.
@@ -114,11 +106,7 @@ impl Ipfs {
         if download || asked.is_some() {
             let kind = if download { "attachment" } else { "inline" };
             let name = name.unwrap_or_else(|| cid.to_string());
-            set(
-                &mut answer,
-                header::CONTENT_DISPOSITION,
-                &disposition(kind, &name),
-            );
+            set(&mut answer, header::CONTENT_DISPOSITION, &disposition(kind, &name));
         }
         Ok(answer)
     }
@@ -135,11 +123,7 @@ impl Ipfs {
 
     async fn directory(&self, request: &Request, found: Found) -> Result<Answer, Refusal> {
         if !request.slash {
-            let query = request
-                .query
-                .as_ref()
-                .map(|query| format!("?{query}"))
-                .unwrap_or_default();
+            let query = request.query.as_ref().map(|query| format!("?{query}")).unwrap_or_default();
             let to = format!("{}/{query}", collapsed(&request.below_host()));
             return Ok(answer::redirect(StatusCode::MOVED_PERMANENTLY, &to));
         }
@@ -147,9 +131,7 @@ impl Ipfs {
         if let Walked::Found(index) = self.blocks().walk(found.cid, &index).await?
             && let Node::File(size) = index.node
         {
-            return self
-                .file(request, &index.cid, size, Some("index.html".into()))
-                .await;
+            return self.file(request, &index.cid, size, Some("index.html".into())).await;
         }
         let etag = format!("\"DirIndex-{LISTING_LOOK}_CID-{}\"", found.cid);
         if let Some(answer) = answer::not_modified(&request.headers, &etag) {
@@ -157,23 +139,13 @@ impl Ipfs {
         }
         let (entries, more) = self.blocks().entries(&found.node, LISTING_MAX).await?;
         let title = request.content_path();
-        let page = listing::page(
-            &title,
-            &found.cid.to_string(),
-            !request.path.is_empty(),
-            &entries,
-            more,
-        );
+        let page = listing::page(&title, &found.cid.to_string(), !request.path.is_empty(), &entries, more);
         let mut answer = answer::of(StatusCode::OK, Bytes::from(page));
         set(&mut answer, header::CONTENT_TYPE, "text/html; charset=utf-8");
         set(&mut answer, header::CONTENT_SECURITY_POLICY, listing::POLICY);
         set(&mut answer, header::X_CONTENT_TYPE_OPTIONS, "nosniff");
         set(&mut answer, header::ETAG, &etag);
-        set(
-            &mut answer,
-            header::CACHE_CONTROL,
-            &self.cache(request, LISTING_CACHE),
-        );
+        set(&mut answer, header::CACHE_CONTROL, &self.cache(request, LISTING_CACHE));
         Ok(answer)
     }
 }
@@ -184,10 +156,7 @@ fn collapsed(path: &str) -> String {
 }
 
 fn out_of_range(size: u64) -> Answer {
-    let refusal = Refusal::Status(
-        StatusCode::RANGE_NOT_SATISFIABLE,
-        format!("the file has {size} bytes"),
-    );
+    let refusal = Refusal::Status(StatusCode::RANGE_NOT_SATISFIABLE, format!("the file has {size} bytes"));
     let mut answer = refusal.answer();
     set(&mut answer, header::CONTENT_RANGE, &format!("bytes */{size}"));
     answer

@@ -27,9 +27,7 @@ impl Ipfs {
     /// The block at the end of a path.
     pub(crate) fn raw(&self, request: &Request, found: &Found) -> Result<Answer, Refusal> {
         if found.within > 0 {
-            return Err(Refusal::Bad(
-                "the path points inside a block; request the whole block".into(),
-            ));
+            return Err(Refusal::Bad("the path points inside a block; request the whole block".into()));
         }
         let etag = format!("\"{}.raw\"", found.cid);
         if let Some(answer) = answer::not_modified(&request.headers, &etag) {
@@ -45,13 +43,7 @@ fn headers(request: &Request, cid: &Cid, etag: &str, mut answer: Answer) -> Answ
     set(&mut answer, header::ETAG, etag);
     set(&mut answer, header::X_CONTENT_TYPE_OPTIONS, "nosniff");
     set(&mut answer, header::CACHE_CONTROL, IMMUTABLE);
-    let name = request
-        .parameter("filename")
-        .unwrap_or_else(|| format!("{cid}.bin"));
-    set(
-        &mut answer,
-        header::CONTENT_DISPOSITION,
-        &crate::path::disposition("attachment", &name),
-    );
+    let name = request.parameter("filename").unwrap_or_else(|| format!("{cid}.bin"));
+    set(&mut answer, header::CONTENT_DISPOSITION, &crate::path::disposition("attachment", &name));
     answer
 }

@@ -15,13 +15,7 @@ pub const NAME: &str = "_redirects";
 /// The placeholder that takes up what is left of a path.
 const SPLAT: &str = "splat";
 /// What could end a value, or begin something else, in whatever part of a URL it is put.
-const VALUE: &AsciiSet = &crate::request::PATH
-    .add(b'/')
-    .add(b'=')
-    .add(b'+')
-    .add(b';')
-    .add(b':')
-    .add(b'@');
+const VALUE: &AsciiSet = &crate::request::PATH.add(b'/').add(b'=').add(b'+').add(b';').add(b':').add(b'@');
 
 /// One rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,13 +60,9 @@ fn rule(line: &str) -> Result<Rule, String> {
     let from = pattern(from)?;
     let path = to.starts_with('/') && !to.starts_with("//");
     let url = ["http://", "https://", "ipfs://", "ipns://"];
-    let elsewhere = url
-        .iter()
-        .any(|scheme| to.len() > scheme.len() && to.starts_with(scheme));
+    let elsewhere = url.iter().any(|scheme| to.len() > scheme.len() && to.starts_with(scheme));
     if !path && !elsewhere {
-        return Err(format!(
-            "{to:?} is neither a path that begins with one slash nor a URL"
-        ));
+        return Err(format!("{to:?} is neither a path that begins with one slash nor a URL"));
     }
     if elsewhere && !status.is_redirection() {
         return Err("only a redirect can lead to another site".into());
@@ -94,9 +84,7 @@ fn status(code: &str) -> Result<StatusCode, String> {
 }
 
 fn pattern(from: &str) -> Result<Vec<Part>, String> {
-    let path = from
-        .strip_prefix('/')
-        .ok_or_else(|| format!("{from:?} does not begin with a slash"))?;
+    let path = from.strip_prefix('/').ok_or_else(|| format!("{from:?} does not begin with a slash"))?;
     let mut names = HashSet::new();
     let mut parts = Vec::new();
     let mut segments = path.split('/').filter(|segment| !segment.is_empty()).peekable();
@@ -183,9 +171,7 @@ pub fn with_query(target: &str, query: Option<&str>) -> String {
     let Some(query) = query.filter(|query| !query.is_empty()) else {
         return target.to_owned();
     };
-    let (target, fragment) = target
-        .split_once('#')
-        .map_or((target, None), |(to, end)| (to, Some(end)));
+    let (target, fragment) = target.split_once('#').map_or((target, None), |(to, end)| (to, Some(end)));
     let (path, own) = target.split_once('?').unwrap_or((target, ""));
     let name = |pair: &str| decoded(pair.split_once('=').map_or(pair, |(name, _)| name));
     let said: HashSet<String> = query.split('&').map(name).collect();
@@ -203,9 +189,7 @@ mod tests {
     fn target(rules: &str, path: &str) -> Option<(u16, String)> {
         let segments: Vec<String> = path.split('/').filter(|s| !s.is_empty()).map(decoded).collect();
         let rules = parse(rules).unwrap();
-        rules
-            .iter()
-            .find_map(|rule| Some((rule.status.as_u16(), rule.target(&segments)?)))
+        rules.iter().find_map(|rule| Some((rule.status.as_u16(), rule.target(&segments)?)))
     }
 
     #[test]
@@ -227,14 +211,8 @@ mod tests {
 
     #[test]
     fn nothing_in_a_path_becomes_a_host() {
-        assert_eq!(
-            target("/* /:splat", "/%2Fevil.example/x"),
-            Some((301, "/%2Fevil.example/x".into()))
-        );
-        assert_eq!(
-            target("/:a/:b /:a/:b", "/%5C/evil"),
-            Some((301, "/%5C/evil".into()))
-        );
+        assert_eq!(target("/* /:splat", "/%2Fevil.example/x"), Some((301, "/%2Fevil.example/x".into())));
+        assert_eq!(target("/:a/:b /:a/:b", "/%5C/evil"), Some((301, "/%5C/evil".into())));
         assert_eq!(target("/s/* /:splat/x", "/s"), Some((301, "/x".into())));
         assert_eq!(
             target("/s/* /:splat", "/s/%0D%0Aset-cookie:a"),

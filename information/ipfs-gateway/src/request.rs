@@ -98,11 +98,7 @@ impl Request {
 
     /// The same request for another path below its root. A directory is meant as with a slash.
     pub fn with_path(&self, path: Vec<String>) -> Self {
-        Self {
-            path,
-            slash: true,
-            ..self.clone()
-        }
+        Self { path, slash: true, ..self.clone() }
     }
 
     /// A parameter of the query, decoded.
@@ -125,19 +121,14 @@ impl Request {
 
     /// Whether a service worker would get the whole of a root without its slash, and so other roots.
     pub fn is_too_wide_a_worker(&self) -> bool {
-        let script = self
-            .headers
-            .get("service-worker")
-            .is_some_and(|kind| kind == "script");
+        let script = self.headers.get("service-worker").is_some_and(|kind| kind == "script");
         script && !self.by_host && self.path.is_empty() && !self.slash
     }
 
     /// Whether only what is here already is wanted.
     pub fn only_if_cached(&self) -> bool {
         let asked = self.header(&http::header::CACHE_CONTROL).unwrap_or_default();
-        asked
-            .split(',')
-            .any(|directive| directive.trim() == "only-if-cached")
+        asked.split(',').any(|directive| directive.trim() == "only-if-cached")
     }
 
     /// The address of just this form, where a header chose it, so that caches can tell it from others.
@@ -145,11 +136,7 @@ impl Request {
         if self.parameter("format").is_some() {
             return None;
         }
-        let query = self
-            .query
-            .as_ref()
-            .map(|query| format!("{query}&"))
-            .unwrap_or_default();
+        let query = self.query.as_ref().map(|query| format!("{query}&")).unwrap_or_default();
         Some(format!("{}?{query}format={}", self.below_host(), format.name()?))
     }
 
@@ -163,11 +150,8 @@ impl Request {
 pub fn parameter(query: &str, name: &str) -> Option<String> {
     query.split('&').find_map(|pair| {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
-        let decoded = |text: &str| {
-            percent_decode_str(&text.replace('+', " "))
-                .decode_utf8_lossy()
-                .into_owned()
-        };
+        let decoded =
+            |text: &str| percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned();
         (decoded(key) == name).then(|| decoded(value))
     })
 }
@@ -188,8 +172,5 @@ fn decode(text: &str) -> Result<String, Refusal> {
 
 /// A path's segments, decoded.
 pub fn segments(path: &str) -> Result<Vec<String>, Refusal> {
-    path.split('/')
-        .filter(|segment| !segment.is_empty())
-        .map(decode)
-        .collect()
+    path.split('/').filter(|segment| !segment.is_empty()).map(decode).collect()
 }

@@ -25,9 +25,7 @@ impl Ipfs {
             return Err(Refusal::Absent);
         }
         let rules = self.rules(root).await?;
-        let found = rules
-            .iter()
-            .find_map(|rule| Some((rule, rule.target(&request.path)?)));
+        let found = rules.iter().find_map(|rule| Some((rule, rule.target(&request.path)?)));
         let Some((rule, target)) = found else {
             return Err(Refusal::Absent);
         };
@@ -37,11 +35,7 @@ impl Ipfs {
         let to = redirects::with_query(&target, request.query.as_deref());
         let mut answer = answer::redirect(rule.status, &to);
         set(&mut answer, X_IPFS_PATH, &request.content_path());
-        set(
-            &mut answer,
-            header::CACHE_CONTROL,
-            &self.cache(request, IMMUTABLE),
-        );
+        set(&mut answer, header::CACHE_CONTROL, &self.cache(request, IMMUTABLE));
         Ok(answer)
     }
 

@@ -25,10 +25,7 @@ impl Ipfs {
     fn providers(&self, parts: &Parts, cid: &str) -> Result<Answer, Refusal> {
         let cid = Cid::try_from(cid).map_err(|_| Refusal::Bad("invalid CID".into()))?;
         let known = self.blocks().is_public(&cid)?;
-        let place = parts
-            .headers
-            .get(header::HOST)
-            .and_then(|host| host.to_str().ok());
+        let place = parts.headers.get(header::HOST).and_then(|host| host.to_str().ok());
         let mut providers = match place.and_then(multiaddr) {
             Some(address) if known => vec![json!({
                 "Schema": "peer",
@@ -40,11 +37,8 @@ impl Ipfs {
         };
         providers.extend(self.context().peers().map(|peer| {
             let (id, addresses) = (peer.peer_id(), peer.addresses());
-            let addresses = Vec::from_iter(
-                addresses
-                    .iter()
-                    .filter_map(|address| address.split("/p2p/").next()),
-            );
+            let addresses =
+                Vec::from_iter(addresses.iter().filter_map(|address| address.split("/p2p/").next()));
             json!({ "Schema": "peer", "ID": id, "Addrs": addresses, "Protocols": ["transport-bitswap"] })
         }));
         let text = json!({ "Providers": providers }).to_string();
@@ -59,11 +53,7 @@ impl Ipfs {
         let (publication, root) = self.named(name)?;
         let record = self.signed(&publication, &root)?;
         let mut answer = answer::of(StatusCode::OK, record);
-        set(
-            &mut answer,
-            header::CONTENT_TYPE,
-            "application/vnd.ipfs.ipns-record",
-        );
+        set(&mut answer, header::CONTENT_TYPE, "application/vnd.ipfs.ipns-record");
         set(&mut answer, header::CACHE_CONTROL, &crate::name::cache());
         Ok(answer)
     }
@@ -92,10 +82,7 @@ mod tests {
 
     #[test]
     fn hosts_become_multiaddrs() {
-        assert_eq!(
-            multiaddr("127.0.0.1:7303").unwrap(),
-            "/ip4/127.0.0.1/tcp/7303/http"
-        );
+        assert_eq!(multiaddr("127.0.0.1:7303").unwrap(), "/ip4/127.0.0.1/tcp/7303/http");
         assert_eq!(multiaddr("[::1]:80").unwrap(), "/ip6/::1/tcp/80/http");
         assert_eq!(multiaddr("stead.home").unwrap(), "/dns/stead.home/tcp/80/http");
         assert_eq!(multiaddr("a/b:1"), None);

@@ -75,26 +75,15 @@ pub fn redirect(parts: &Parts, request: &Request) -> Option<Result<Answer, Refus
     };
     let place = parts.headers.get(header::HOST)?.to_str().ok()?;
     let prefix = format!("/{}/", request.namespace.name());
-    let below = request
-        .sent
-        .strip_prefix(&prefix)?
-        .split_once('/')
-        .map_or("", |(_, below)| below);
-    let query = request
-        .query
-        .as_ref()
-        .map(|query| format!("?{query}"))
-        .unwrap_or_default();
+    let below = request.sent.strip_prefix(&prefix)?.split_once('/').map_or("", |(_, below)| below);
+    let query = request.query.as_ref().map(|query| format!("?{query}")).unwrap_or_default();
     // The gateway specification honors this header from anybody: it only affects the sender's own redirect.
     let forwarded = parts.headers.get("x-forwarded-proto");
     let scheme = match forwarded.is_some_and(|scheme| scheme.as_bytes() == b"https") {
         true => "https",
         false => stead_net::listen::scheme(&parts.headers),
     };
-    let to = format!(
-        "{scheme}://{label}.{}.{place}/{below}{query}",
-        request.namespace.name()
-    );
+    let to = format!("{scheme}://{label}.{}.{place}/{below}{query}", request.namespace.name());
     Some(Ok(answer::redirect(StatusCode::MOVED_PERMANENTLY, &to)))
 }
 
@@ -102,10 +91,6 @@ pub fn redirect(parts: &Parts, request: &Request) -> Option<Result<Answer, Refus
 fn cid_label(cid: &Cid) -> Option<String> {
     let cid = Cid::new_v1(cid.codec(), *cid.hash());
     let text = cid.to_string();
-    let text = if text.len() > LABEL {
-        ipns::name_text(&cid)
-    } else {
-        text
-    };
+    let text = if text.len() > LABEL { ipns::name_text(&cid) } else { text };
     (text.len() <= LABEL).then_some(text)
 }

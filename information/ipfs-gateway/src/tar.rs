@@ -25,12 +25,7 @@ impl Ipfs {
         } else {
             self.blocks().tar(found, name).await.map_err(refused)?.into()
         };
-        Ok(self.archive(
-            request,
-            body,
-            ("application/x-tar", &etag),
-            &format!("{}.tar", found.cid),
-        ))
+        Ok(self.archive(request, body, ("application/x-tar", &etag), &format!("{}.tar", found.cid)))
     }
 
     /// An archive as a download under a name, unless the request gives it another.
@@ -49,10 +44,7 @@ impl Ipfs {
             (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
             (header::ACCEPT_RANGES, "none"),
             (header::CACHE_CONTROL, &*self.cache(request, IMMUTABLE)),
-            (
-                header::CONTENT_DISPOSITION,
-                &crate::path::disposition("attachment", &name),
-            ),
+            (header::CONTENT_DISPOSITION, &crate::path::disposition("attachment", &name)),
         ] {
             set(&mut answer, header, value);
         }

@@ -26,12 +26,8 @@ fn content_path(uri: &str) -> Option<String> {
     if !matches!(scheme, "ipfs" | "ipns") {
         return None;
     }
-    let (rest, query) = rest
-        .split_once('?')
-        .map_or((rest, None), |(rest, query)| (rest, Some(query)));
-    let (root, below) = rest
-        .split_once('/')
-        .map_or((rest, None), |(root, below)| (root, Some(below)));
+    let (rest, query) = rest.split_once('?').map_or((rest, None), |(rest, query)| (rest, Some(query)));
+    let (root, below) = rest.split_once('/').map_or((rest, None), |(root, below)| (root, Some(below)));
     if root.is_empty() {
         return None;
     }
@@ -56,22 +52,9 @@ mod tests {
     fn addresses_become_paths_of_this_host() {
         let path = |uri| content_path(uri);
         assert_eq!(path("ipfs://bafy").as_deref(), Some("/ipfs/bafy"));
-        assert_eq!(
-            path("ipns://k51/a/b c?x=1").as_deref(),
-            Some("/ipns/k51/a/b%20c?x=1")
-        );
-        assert_eq!(
-            path("ipfs://bafy//evil.example").as_deref(),
-            Some("/ipfs/bafy//evil.example")
-        );
-        for uri in [
-            "https://evil.example",
-            "ipfs://",
-            "ipfs:bafy",
-            "//evil.example",
-            "",
-            "ipfs:///x",
-        ] {
+        assert_eq!(path("ipns://k51/a/b c?x=1").as_deref(), Some("/ipns/k51/a/b%20c?x=1"));
+        assert_eq!(path("ipfs://bafy//evil.example").as_deref(), Some("/ipfs/bafy//evil.example"));
+        for uri in ["https://evil.example", "ipfs://", "ipfs:bafy", "//evil.example", "", "ipfs:///x"] {
             assert_eq!(path(uri), None, "{uri}");
         }
     }

@@ -27,49 +27,27 @@ const UNBLOCK: &str =
 pub fn routes() -> Vec<Endpoint> {
     let routes = [
         get("/api/v1/ipfs", "ipfs", "Lists publications and pins", list).json::<wire::Ipfs>(),
-        post(
-            "/api/v1/ipfs/publish",
-            "ipfs",
-            "Publishes a bucket or prefix to IPFS",
-            publish,
-        )
-        .takes::<wire::IpfsPlace>()
-        .json::<wire::IpfsPublication>(),
-        post(
-            "/api/v1/ipfs/unpublish",
-            "ipfs",
-            "Stops publishing a bucket or prefix",
-            unpublish,
-        )
-        .takes::<wire::IpfsPlace>()
-        .json::<wire::IpfsUnpublished>(),
+        post("/api/v1/ipfs/publish", "ipfs", "Publishes a bucket or prefix to IPFS", publish)
+            .takes::<wire::IpfsPlace>()
+            .json::<wire::IpfsPublication>(),
+        post("/api/v1/ipfs/unpublish", "ipfs", "Stops publishing a bucket or prefix", unpublish)
+            .takes::<wire::IpfsPlace>()
+            .json::<wire::IpfsUnpublished>(),
         post("/api/v1/ipfs/import", "ipfs", "Imports a CAR file", import)
             .query::<Import>()
             .takes_bytes()
             .json::<wire::IpfsImported>(),
-        post(
-            "/api/v1/ipfs/pin",
-            "ipfs",
-            "Fetches a DAG from gateways and pins it",
-            pin,
-        )
-        .takes::<wire::IpfsFetch>()
-        .steps::<wire::IpfsImported>(),
+        post("/api/v1/ipfs/pin", "ipfs", "Fetches a DAG from gateways and pins it", pin)
+            .takes::<wire::IpfsFetch>()
+            .steps::<wire::IpfsImported>(),
         post("/api/v1/ipfs/unpin", "ipfs", "Unpins a DAG", unpin)
             .takes::<wire::IpfsUnpin>()
             .json::<wire::IpfsUnpublished>(),
-        get(
-            "/api/v1/ipfs/export",
-            "ipfs",
-            "Exports a DAG as a CAR file",
-            export,
-        )
-        .query::<Export>()
-        .bytes("application/vnd.ipld.car"),
+        get("/api/v1/ipfs/export", "ipfs", "Exports a DAG as a CAR file", export)
+            .query::<Export>()
+            .bytes("application/vnd.ipld.car"),
     ];
-    routes
-        .map(|route| route.access(Access::Authenticated).label("Ipfs"))
-        .into()
+    routes.map(|route| route.access(Access::Authenticated).label("Ipfs")).into()
 }
 
 fn service(api: &ApiContext) -> Result<crate::IpfsService, ApiError> {
@@ -84,9 +62,7 @@ fn describe(context: &ReadContext, publication: &Publication) -> wire::IpfsPubli
         .map(stead_view::published::Index::seen)
         .or(publication.root.map(|root| root.position))
         .unwrap_or_default();
-    let directory = context
-        .published()
-        .and_then(|index| index.directory(publication.id, "").ok().flatten());
+    let directory = context.published().and_then(|index| index.directory(publication.id, "").ok().flatten());
     let access = context.access().bucket(&publication.bucket).ok().flatten();
     wire::IpfsPublication {
         bucket: publication.bucket.clone(),
@@ -113,9 +89,7 @@ async fn list(api: ApiContext, Extension(may): Extension<Authorizer>) -> Result<
     let published = published.iter().filter(|publication| mine(&publication.bucket));
     let pins = view.pins()?.into_iter().filter(|pin| mine(&pin.bucket));
     Ok(Json(wire::Ipfs {
-        published: published
-            .map(|publication| describe(context, publication))
-            .collect(),
+        published: published.map(|publication| describe(context, publication)).collect(),
         pins: pins
             .map(|pin| wire::IpfsPin {
                 bucket: pin.bucket,
@@ -147,15 +121,10 @@ async fn publish(
         ObjectError::Denied { .. } if blocked => ApiError::from(error).next(UNBLOCK),
         error => error.into(),
     })?;
-    objects
-        .published_at(api.read().views.position(&api.read().tenant), WAIT)
-        .await;
+    objects.published_at(api.read().views.position(&api.read().tenant), WAIT).await;
     let prefix = &done.publication.prefix;
     let now = api.read().views.published()?.find(&place.bucket, prefix)?;
-    Ok(Json(describe(
-        api.read(),
-        now.as_ref().unwrap_or(&done.publication),
-    )))
+    Ok(Json(describe(api.read(), now.as_ref().unwrap_or(&done.publication))))
 }
 
 /// `POST /api/v1/ipfs/unpublish`: answered when nothing of it is given any more.
@@ -215,12 +184,7 @@ async fn import(
     body: Body,
 ) -> Result<Json<wire::IpfsImported>, ApiError> {
     fills(&may, &query.bucket, &query.key)?;
-    let request = ImportRequest {
-        bucket: query.bucket,
-        key: query.key,
-        partial: query.partial,
-        caller,
-    };
+    let request = ImportRequest { bucket: query.bucket, key: query.key, partial: query.partial, caller };
     let objects = service(&api)?;
     let mut sent = Box::pin(body::stream(body));
     let done = match objects.import_car(request, sent.as_mut()).await {
@@ -251,12 +215,7 @@ async fn pin(
         may.denied_content(&root)?;
     }
     let objects = service(&api)?;
-    let request = ImportRequest {
-        bucket: wanted.bucket,
-        key: wanted.key,
-        partial: false,
-        caller,
-    };
+    let request = ImportRequest { bucket: wanted.bucket, key: wanted.key, partial: false, caller };
     Ok(steps::respond(move |progress| async move {
         let told = |done| progress(wire::Progress { done, total: 0 });
         let done = objects.pin_from(request, root, &wanted.from, told).await?;
@@ -329,9 +288,7 @@ async fn export_path(
     let prefix = crate::prefix_of(key)?;
     let publication = || context.views.published()?.find(bucket, &prefix);
     if publication()?.is_some_and(|found| found.active) {
-        objects
-            .published_at(context.views.position(&context.tenant), WAIT)
-            .await;
+        objects.published_at(context.views.position(&context.tenant), WAIT).await;
     }
     if let Some(root) = publication()?.and_then(|found| found.root) {
         if context.access().existing(bucket)?.blocks_publishing() {
@@ -339,9 +296,7 @@ async fn export_path(
             let error = ObjectError::from(IpfsError::NotPublished { bucket, prefix });
             return Err(ApiError::from(error).next(UNBLOCK));
         }
-        return Ok(Body::from_stream(
-            objects.export(root.cid, !caller.identity.is_local()).await?,
-        ));
+        return Ok(Body::from_stream(objects.export(root.cid, !caller.identity.is_local()).await?));
     }
     may.object(Action::GetObject, bucket, key, None)?;
     let request = stead_objects::GetRequest {
@@ -355,9 +310,5 @@ async fn export_path(
     let record = objects.head(&request)?;
     let damaged = || ObjectError::Damaged("an object without a CID".into());
     let car = objects.export(record.cid.ok_or_else(damaged)?, false).await?;
-    Ok(Body::new(Guarded::new(
-        context,
-        car,
-        may.read_check(&request, record),
-    )))
+    Ok(Body::new(Guarded::new(context, car, may.read_check(&request, record))))
 }

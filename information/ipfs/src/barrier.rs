@@ -34,11 +34,7 @@ pub(super) fn reconfigured_bucket(body: &Body) -> Option<&str> {
     let Body::BucketConfigured(change) = body else {
         return None;
     };
-    matches!(
-        change.name.as_str(),
-        document::POLICY | document::PUBLIC_ACCESS_BLOCK
-    )
-    .then_some(&change.bucket)
+    matches!(change.name.as_str(), document::POLICY | document::PUBLIC_ACCESS_BLOCK).then_some(&change.bucket)
 }
 
 impl Barrier {
@@ -63,9 +59,7 @@ impl Barrier {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
-        tokio::time::timeout(TIMEOUT, reached)
-            .await
-            .map_err(|_| ObjectError::Busy)
+        tokio::time::timeout(TIMEOUT, reached).await.map_err(|_| ObjectError::Busy)
     }
 }
 
@@ -100,9 +94,7 @@ impl Scan {
                 return Ok(head);
             }
             for line in lines.iter().take_while(|line| line.seq <= head) {
-                let event = line
-                    .event()
-                    .map_err(|error| ObjectError::State(error.to_string()))?;
+                let event = line.event().map_err(|error| ObjectError::State(error.to_string()))?;
                 // A rename can move objects below a prefix that the policy denies.
                 let rename = DirectoryRename::of(&event.body);
                 let bucket = match &event.body {

@@ -28,22 +28,12 @@ pub struct PublishedBlocks {
 impl PublishedBlocks {
     /// Over a context and the index of what is public.
     pub fn new(context: ReadContext, index: Index) -> Self {
-        Self {
-            context,
-            index: Some(index),
-            denied: Arc::default(),
-            barrier: Barrier::default(),
-        }
+        Self { context, index: Some(index), denied: Arc::default(), barrier: Barrier::default() }
     }
 
     /// Every stored block except `denied`, for an authorized caller.
     pub(crate) fn all(context: ReadContext, denied: HashSet<Cid>) -> Self {
-        Self {
-            context,
-            index: None,
-            denied: Arc::new(denied),
-            barrier: Barrier::default(),
-        }
+        Self { context, index: None, denied: Arc::new(denied), barrier: Barrier::default() }
     }
 
     /// Waits until recent policy, Block Public Access and tag changes are in effect. Call it once per request.

@@ -57,10 +57,7 @@ impl Slice {
 /// The header of a CAR.
 pub fn header(roots: &[Cid]) -> Bytes {
     let header = Ipld::Map(BTreeMap::from([
-        (
-            "roots".to_owned(),
-            Ipld::List(roots.iter().map(|root| Ipld::Link(*root)).collect()),
-        ),
+        ("roots".to_owned(), Ipld::List(roots.iter().map(|root| Ipld::Link(*root)).collect())),
         ("version".to_owned(), Ipld::Integer(1)),
     ]));
     // A map of links and a number always encodes.
@@ -151,9 +148,7 @@ impl CarPieces {
             Scope::Block => Vec::new(),
             Scope::All => all_below(cid, bytes),
             Scope::Entity(slice) => {
-                let Some(node) = (cid.codec() == cids::DAG_PB)
-                    .then(|| PbNode::decode(bytes))
-                    .flatten()
+                let Some(node) = (cid.codec() == cids::DAG_PB).then(|| PbNode::decode(bytes)).flatten()
                 else {
                     return Vec::new();
                 };

@@ -44,19 +44,11 @@ fn wrong(why: impl Into<String>) -> ObjectError {
 impl<'a> CarReader<'a> {
     /// Reads the header.
     pub async fn open(body: Incoming<'a>) -> Result<Self, ObjectError> {
-        let mut car = Self {
-            body,
-            buffer: BytesMut::new(),
-            left: None,
-            roots: Vec::new(),
-        };
+        let mut car = Self { body, buffer: BytesMut::new(), left: None, roots: Vec::new() };
         if car.fill(V2.len()).await? && car.buffer[..V2.len()] == V2 {
             car.skip_to_data().await?;
         }
-        let length = car
-            .section_length(HEADER_MAX)
-            .await?
-            .ok_or_else(|| wrong("it is empty"))?;
+        let length = car.section_length(HEADER_MAX).await?.ok_or_else(|| wrong("it is empty"))?;
         car.roots = roots(&car.read_exact(length).await?)?;
         Ok(car)
     }
@@ -122,9 +114,8 @@ impl<'a> CarReader<'a> {
     /// Takes bytes off the buffer, which has them.
     fn take(&mut self, bytes: u64) -> Result<Bytes, ObjectError> {
         if let Some(left) = &mut self.left {
-            *left = left
-                .checked_sub(bytes)
-                .ok_or_else(|| wrong("a section extends past the data payload"))?;
+            *left =
+                left.checked_sub(bytes).ok_or_else(|| wrong("a section extends past the data payload"))?;
         }
         // A section has at most a few mebibytes, which was checked.
         Ok(self.buffer.split_to(bytes as usize).freeze())
@@ -184,10 +175,7 @@ fn block(section: Bytes) -> Result<(Cid, Bytes), ObjectError> {
 
 /// That a block is its CID's, and of a kind that is understood.
 pub fn check(cid: &Cid, bytes: &[u8]) -> Result<(), IpfsError> {
-    let unsupported = |why| IpfsError::Unsupported {
-        cid: Box::new(*cid),
-        why,
-    };
+    let unsupported = |why| IpfsError::Unsupported { cid: Box::new(*cid), why };
     if !ipld::is_known(cid.codec()) {
         return Err(unsupported("unsupported codec"));
     }

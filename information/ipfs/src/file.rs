@@ -30,15 +30,9 @@ impl FileNode {
 
 /// Takes a block apart as a file's node.
 pub fn file_node(cid: &Cid, bytes: Bytes) -> Result<FileNode, IpfsError> {
-    let not = |why| IpfsError::Unsupported {
-        cid: Box::new(*cid),
-        why,
-    };
+    let not = |why| IpfsError::Unsupported { cid: Box::new(*cid), why };
     if cid.codec() != cids::DAG_PB {
-        return Ok(FileNode {
-            inline: bytes,
-            children: Vec::new(),
-        });
+        return Ok(FileNode { inline: bytes, children: Vec::new() });
     }
     let node = PbNode::decode(&bytes).ok_or_else(|| not("it is not a dag-pb node"))?;
     let unixfs = node.unixfs().ok_or_else(|| not("it has no UnixFS data"))?;
@@ -52,10 +46,7 @@ pub fn node_of(node: PbNode, unixfs: UnixFs) -> Option<FileNode> {
         return None;
     }
     let children = node.links.iter().map(|link| link.cid).zip(unixfs.block_sizes);
-    Some(FileNode {
-        inline: unixfs.data,
-        children: children.collect(),
-    })
+    Some(FileNode { inline: unixfs.data, children: children.collect() })
 }
 
 /// What is still to be visited of a file.
@@ -77,18 +68,8 @@ pub struct FilePieces {
 impl FilePieces {
     /// The bytes of `range` of a file of `size` bytes. Whoever asks has seen to it that its root may be read.
     pub fn new(store: BlockStore, root: Cid, size: u64, range: Range<u64>) -> Self {
-        let ahead = vec![Ahead {
-            cid: root,
-            offset: 0,
-            size,
-            depth: 0,
-        }];
-        Self {
-            store,
-            range,
-            ahead,
-            inline: None,
-        }
+        let ahead = vec![Ahead { cid: root, offset: 0, size, depth: 0 }];
+        Self { store, range, ahead, inline: None }
     }
 
     /// What of bytes at `offset` lies in the range.
@@ -116,22 +97,13 @@ impl FilePieces {
         let node = file_node(&at.cid, bytes)?;
         if node.size() != at.size {
             let why = "its size differs from the size in its parent";
-            return Err(IpfsError::Unsupported {
-                cid: Box::new(at.cid),
-                why,
-            }
-            .into());
+            return Err(IpfsError::Unsupported { cid: Box::new(at.cid), why }.into());
         }
         let mut offset = at.offset + at.size;
         for (cid, size) in node.children.iter().rev() {
             offset -= size;
             if *size > 0 && offset < self.range.end && offset + size > self.range.start {
-                self.ahead.push(Ahead {
-                    cid: *cid,
-                    offset,
-                    size: *size,
-                    depth: at.depth + 1,
-                });
+                self.ahead.push(Ahead { cid: *cid, offset, size: *size, depth: at.depth + 1 });
             }
         }
         Ok(self.cut(&node.inline, at.offset))

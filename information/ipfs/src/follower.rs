@@ -132,11 +132,7 @@ impl Follower {
         let (context, index, seen) = (self.context.clone(), self.index.clone(), self.seen);
         let started = self.context.clock.instant();
         let is_due = self.retry_at.is_some_and(|at| at <= started);
-        let retry = if is_due {
-            self.omitted.clone()
-        } else {
-            KeysById::new()
-        };
+        let retry = if is_due { self.omitted.clone() } else { KeysById::new() };
         let mut originals = std::mem::take(&mut self.originals);
         if is_due {
             originals.retain(|_, original| original.state != State::Unreadable);
@@ -170,11 +166,7 @@ impl Follower {
         if has_retried {
             (self.omitted, self.retry_at) = (KeysById::new(), None);
         }
-        if self
-            .originals
-            .values()
-            .any(|original| original.state == State::Unreadable)
-        {
+        if self.originals.values().any(|original| original.state == State::Unreadable) {
             self.retry_at.get_or_insert(self.context.clock.instant() + RETRY);
         }
         for (id, keys) in omitted.into_iter().filter(|(_, keys)| !keys.is_empty()) {
@@ -210,13 +202,8 @@ impl Follower {
         }
         let store = self.context.store.clone();
         blocking(move || store.sync()).await?;
-        let append = Append {
-            node: None,
-            tenant: Tenant::main(),
-            require: Vec::new(),
-            events,
-            blocks: Vec::new(),
-        };
+        let append =
+            Append { node: None, tenant: Tenant::main(), require: Vec::new(), events, blocks: Vec::new() };
         let appended = self.context.log().append(append).await?;
         self.context.metrics.appended(appended.last + 1 - appended.first);
         Ok(())
@@ -255,10 +242,7 @@ fn write(
     durably: bool,
 ) -> Result<(), ObjectError> {
     let moved = round.made.into_iter().map(|made| {
-        let applied = Applied {
-            position: round.seen,
-            root: made.root,
-        };
+        let applied = Applied { position: round.seen, root: made.root };
         (made.publication.id, (applied, made.directories))
     });
     let update = Update {
@@ -290,9 +274,7 @@ fn plan(
     let names = views.names()?;
     let published = views.published()?;
     let (active, applied) = (published.active()?, index.applied()?);
-    let rules = active
-        .iter()
-        .map(|p| context.access().publish_rules(&names, &p.bucket));
+    let rules = active.iter().map(|p| context.access().publish_rules(&names, &p.bucket));
     let rules = rules.collect::<Result<Vec<_>, _>>()?;
     let mut round = Round {
         seen: names.position()?,
@@ -317,16 +299,11 @@ fn plan(
     // An index from before the local log cannot be brought up to date, so it is built again.
     let archived = stead_log::archive::archived(&context.tail, &context.tenant);
     let is_current = |applied: &Applied| applied.position.max(seen) >= archived;
-    let outdated = applied
-        .iter()
-        .filter(|(id, applied)| ids.contains(id) && !is_current(applied));
+    let outdated = applied.iter().filter(|(id, applied)| ids.contains(id) && !is_current(applied));
     round.gone.extend(outdated.map(|(id, _)| *id));
     let known =
         |publication: &Publication| applied.get(&publication.id).filter(|applied| is_current(applied));
-    let from = active
-        .iter()
-        .filter_map(|p| Some(known(p)?.position.max(seen)))
-        .min();
+    let from = active.iter().filter_map(|p| Some(known(p)?.position.max(seen))).min();
     let mut dirty = match from {
         Some(from) => dirty(&active, &names, &context.tail, from, &mut round.seen)?,
         None => Changes::default(),
@@ -346,12 +323,7 @@ fn plan(
     }
     let mut blocks = Blocks::new(store);
     for (publication, rules) in active.iter().zip(&rules) {
-        let keys = Keys {
-            names: &names,
-            store,
-            bucket: &publication.bucket,
-            prefix: &publication.prefix,
-        };
+        let keys = Keys { names: &names, store, bucket: &publication.bucket, prefix: &publication.prefix };
         let changed = dirty.keys.get(&publication.id);
         let mut base = known(publication);
         let stale = base.take_if(|base| {
@@ -370,9 +342,7 @@ fn plan(
                 && record.encryption.is_none()
                 && record.cid.is_some_and(|root| extents::is_tree(&root))
             {
-                let below = key
-                    .strip_prefix(&publication.prefix)
-                    .filter(|key| !key.is_empty());
+                let below = key.strip_prefix(&publication.prefix).filter(|key| !key.is_empty());
                 converted.borrow_mut().extend(below.map(str::to_owned));
             }
             is_allowed
@@ -382,9 +352,7 @@ fn plan(
             blocks.store()?;
             let stored = |prefix: &str| base.and_then(|_| index.directory(publication.id, prefix).ok()?);
             let find = |prefix: &str| directories.get(prefix).copied().unwrap_or_else(|| stored(prefix));
-            round
-                .omitted
-                .insert(publication.id, omitted(store, &find, &converted.borrow()));
+            round.omitted.insert(publication.id, omitted(store, &find, &converted.borrow()));
         }
         round.made.extend(made.map(|(directories, root)| Made {
             publication: publication.clone(),
@@ -413,10 +381,7 @@ fn make(
         match tree::update(keys, include, &find, changed, &mut |block| blocks.push(block)) {
             Ok(directories) => {
                 let root = directories.get("").copied().flatten();
-                return Ok(Some((
-                    directories,
-                    root.map_or(known.root, |root: Directory| root.cid),
-                )));
+                return Ok(Some((directories, root.map_or(known.root, |root: Directory| root.cid))));
             }
             Err(error) => {
                 let (bucket, prefix) = (&publication.bucket, &publication.prefix);
@@ -486,9 +451,7 @@ fn dirty(
         }
         for line in lines {
             at = line.seq;
-            let event = line
-                .event()
-                .map_err(|error| ObjectError::State(error.to_string()))?;
+            let event = line.event().map_err(|error| ObjectError::State(error.to_string()))?;
             if let Some(bucket) = reconfigured_bucket(&event.body) {
                 found.rules.insert(bucket.to_owned(), at);
             }
@@ -503,10 +466,7 @@ fn dirty(
             if affected.peek().is_some() {
                 match renames::changed_keys(names, &rename, at, KEYS.saturating_sub(count))? {
                     Some(keys) => {
-                        count += keys
-                            .iter()
-                            .map(|key| found.add(active, &rename.bucket, key))
-                            .sum::<usize>()
+                        count += keys.iter().map(|key| found.add(active, &rename.bucket, key)).sum::<usize>()
                     }
                     None => found.unlisted.extend(affected.map(|p| (p.id, at))),
                 }
@@ -537,12 +497,7 @@ struct Blocks<'a> {
 
 impl<'a> Blocks<'a> {
     fn new(store: &'a BlockStore) -> Self {
-        Self {
-            store,
-            waiting: Vec::new(),
-            bytes: 0,
-            pins: Vec::new(),
-        }
+        Self { store, waiting: Vec::new(), bytes: 0, pins: Vec::new() }
     }
 
     fn push(&mut self, block: Block) -> Result<(), DirError> {

@@ -127,8 +127,7 @@ impl<'a> Taken<'a> {
     pub(super) async fn flush(&mut self) -> Result<(), ObjectError> {
         self.size = 0;
         let (store, blocks) = (self.store.clone(), std::mem::take(&mut self.waiting));
-        self.pins
-            .push(blocking(move || store.append_unsynced(&blocks)).await?);
+        self.pins.push(blocking(move || store.append_unsynced(&blocks)).await?);
         Ok(())
     }
 }
@@ -165,10 +164,8 @@ impl IpfsService {
 
     /// A pin changes what the bucket can publish, and stores objects.
     fn authorize_pin(&self, who: &Identity, bucket: &str, key: &str) -> Result<(), ObjectError> {
-        self.context()
-            .authorize_bucket(who, Action::PutBucketWebsite, bucket)?;
-        self.context()
-            .authorize_object(who, Action::PutObject, bucket, key, None)
+        self.context().authorize_bucket(who, Action::PutBucketWebsite, bucket)?;
+        self.context().authorize_object(who, Action::PutObject, bucket, key, None)
     }
 
     pub(super) fn may_import(&self, request: &ImportRequest) -> Result<(), ObjectError> {
@@ -216,17 +213,12 @@ impl IpfsService {
             Ok(planned)
         })
         .await?;
-        let mut done = ImportDone {
-            roots,
-            blocks: taken.blocks,
-            bytes: taken.bytes,
-            ..ImportDone::default()
-        };
+        let mut done =
+            ImportDone { roots, blocks: taken.blocks, bytes: taken.bytes, ..ImportDone::default() };
         // Check all keys first, so that a denied key leaves no partial import.
         let who = &request.caller.identity;
         for file in &planned {
-            self.context()
-                .authorize_object(who, Action::PutObject, &request.bucket, &file.key, None)?;
+            self.context().authorize_object(who, Action::PutObject, &request.bucket, &file.key, None)?;
         }
         for file in planned {
             self.put_file(&request, file).await?;
@@ -269,10 +261,7 @@ impl IpfsService {
             expect: None,
             caller: request.caller.clone(),
         };
-        let verify = Verify {
-            content_length: Some(file.size),
-            ..Verify::default()
-        };
+        let verify = Verify { content_length: Some(file.size), ..Verify::default() };
         self.put(put, body, verify).await.map(drop)
     }
 
@@ -287,18 +276,11 @@ impl IpfsService {
         let Caller { identity, via } = caller;
         self.authorize_pin(&identity, bucket, key)?;
         let pins = self.context().views.published()?.pins()?;
-        let known = pins
-            .iter()
-            .any(|pin| pin.bucket == bucket && pin.key == key && pin.cid == cid);
+        let known = pins.iter().any(|pin| pin.bucket == bucket && pin.key == key && pin.cid == cid);
         if !known {
             return Err(IpfsError::Missing(Box::new(cid)).into());
         }
-        let gone = IpfsUnpinned {
-            bucket: bucket.to_owned(),
-            cid,
-            key: key.to_owned(),
-            via,
-        };
+        let gone = IpfsUnpinned { bucket: bucket.to_owned(), cid, key: key.to_owned(), via };
         let require = vec![Precondition::BucketExists(bucket.to_owned())];
         Ok(self.append_one(&identity, require, gone).await?.first)
     }
@@ -328,11 +310,7 @@ fn whole(
     while let Some(cid) = ahead.pop() {
         if !ipld::is_known(cid.codec()) {
             let why = "unsupported codec";
-            return Err(IpfsError::Unsupported {
-                cid: Box::new(cid),
-                why,
-            }
-            .into());
+            return Err(IpfsError::Unsupported { cid: Box::new(cid), why }.into());
         }
         let bytes = match ipld::inline(&cid) {
             Some(bytes) => bytes,
@@ -354,10 +332,7 @@ fn whole(
 }
 
 fn malformed(cid: &Cid) -> IpfsError {
-    IpfsError::Unsupported {
-        cid: Box::new(*cid),
-        why: "the data does not match the codec of its CID",
-    }
+    IpfsError::Unsupported { cid: Box::new(*cid), why: "the data does not match the codec of its CID" }
 }
 
 fn load(store: &BlockStore, cid: &Cid) -> Result<Bytes, ObjectError> {
@@ -383,7 +358,7 @@ pub(super) fn plan(
         opened += 1;
         if opened > OPENED_MAX || planned.len() > OBJECTS_MAX {
             return Err(
-                IpfsError::Limit(format!("the DAG would create more than {OBJECTS_MAX} objects")).into(),
+                IpfsError::Limit(format!("the DAG would create more than {OBJECTS_MAX} objects")).into()
             );
         }
         if depth > NESTED_MAX {
@@ -391,11 +366,7 @@ pub(super) fn plan(
         }
         let mut file = |size| {
             rules::key(&key)?;
-            planned.push(Planned {
-                key: key.clone(),
-                cid,
-                size,
-            });
+            planned.push(Planned { key: key.clone(), cid, size });
             Ok::<_, ObjectError>(())
         };
         if cid.codec() != cids::DAG_PB {
@@ -423,11 +394,7 @@ pub(super) fn plan(
             Kind::Shard => {
                 for link in node.links {
                     let (_, name) = hamt::split(&link.name).ok_or_else(|| malformed(&cid))?;
-                    let below = if name.is_empty() {
-                        key.clone()
-                    } else {
-                        below(&key, name, &cid)?
-                    };
+                    let below = if name.is_empty() { key.clone() } else { below(&key, name, &cid)? };
                     ahead.push((link.cid, below, depth + 1));
                 }
             }
@@ -451,11 +418,7 @@ fn below(key: &str, name: &str, cid: &Cid) -> Result<String, IpfsError> {
 /// The key of a path in the directory at `key`.
 pub(super) fn join(key: &str, path: &str) -> String {
     let key = key.trim_end_matches('/');
-    if key.is_empty() {
-        path.to_owned()
-    } else {
-        format!("{key}/{path}")
-    }
+    if key.is_empty() { path.to_owned() } else { format!("{key}/{path}") }
 }
 
 /// The key of one root of an archive that has several.

@@ -39,24 +39,18 @@ pub fn name_cid(public: &[u8; 32]) -> Cid {
 
 /// A name as text: `k51…`.
 pub fn name_text(cid: &Cid) -> String {
-    cid.to_string_of_base(cid::multibase::Base::Base36Lower)
-        .unwrap_or_else(|_| cid.to_string())
+    cid.to_string_of_base(cid::multibase::Base::Base36Lower).unwrap_or_else(|_| cid.to_string())
 }
 
 /// A key's peer id, as libp2p writes it: `12D3Koo…`.
 pub fn peer_id(public: &[u8; 32]) -> String {
-    let text = cid::multibase::encode(
-        cid::multibase::Base::Base58Btc,
-        name_cid(public).hash().to_bytes(),
-    );
+    let text = cid::multibase::encode(cid::multibase::Base::Base58Btc, name_cid(public).hash().to_bytes());
     text[1..].to_owned()
 }
 
 /// The name of a seed's key.
 pub fn name_of_seed(seed: &[u8; 32]) -> String {
-    name_text(&name_cid(
-        &SigningKey::from_bytes(seed).verifying_key().to_bytes(),
-    ))
+    name_text(&name_cid(&SigningKey::from_bytes(seed).verifying_key().to_bytes()))
 }
 
 /// The key in a name; `None` where it is no Ed25519 key.
@@ -157,16 +151,10 @@ fn verify_signature(
             Signature::from_slice(signature).map_err(|_| IpfsError::Record("its signature is malformed"))?;
         key.verify(data, &signature).is_ok()
     } else {
-        let key = embedded
-            .and_then(rsa_key)
-            .ok_or(IpfsError::Record("it has no Ed25519 or RSA key"))?;
-        UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA256, key)
-            .verify(data, signature)
-            .is_ok()
+        let key = embedded.and_then(rsa_key).ok_or(IpfsError::Record("it has no Ed25519 or RSA key"))?;
+        UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA256, key).verify(data, signature).is_ok()
     };
-    is_valid
-        .then_some(())
-        .ok_or(IpfsError::Record("signature verification failed"))
+    is_valid.then_some(()).ok_or(IpfsError::Record("signature verification failed"))
 }
 
 /// Reads a record and checks it against its name: size, the second signature, and that the older fields, where
@@ -211,12 +199,9 @@ fn read_data(data: &[u8]) -> Result<Record, IpfsError> {
     };
     let until = text("Validity").and_then(|text| text.parse().ok());
     match (text("Value"), until, number("Sequence"), number("ValidityType")) {
-        (Some(value), Some(until), Some(sequence), Some(0)) => Ok(Record {
-            value,
-            until,
-            sequence,
-            ttl_nanos: number("TTL").unwrap_or(0),
-        }),
+        (Some(value), Some(until), Some(sequence), Some(0)) => {
+            Ok(Record { value, until, sequence, ttl_nanos: number("TTL").unwrap_or(0) })
+        }
         _ => Err(malformed),
     }
 }
@@ -251,23 +236,14 @@ mod tests {
         let name = parse_name("QmbfUJvXfA3hB3wwL3TqNEct7NjLwRKtfBrAMVG8m3o8gZ").unwrap();
         let record = std::fs::read("tests/kubo-rsa.ipns-record").unwrap();
         let valid = verify(&name, &record).unwrap();
-        assert_eq!(
-            valid.value,
-            "/ipfs/bafkreid4bk2qm34gl5yglpxlxnxpdpho73zhwzsjucbpxik46ul5cxoggi"
-        );
-        for other in [
-            "QmNnooDu7bfjPFoTZYxMNLWUQJyrVwtbZg5gBMjTezGAJN",
-            &name_of_seed(&[8; 32]),
-        ] {
+        assert_eq!(valid.value, "/ipfs/bafkreid4bk2qm34gl5yglpxlxnxpdpho73zhwzsjucbpxik46ul5cxoggi");
+        for other in ["QmNnooDu7bfjPFoTZYxMNLWUQJyrVwtbZg5gBMjTezGAJN", &name_of_seed(&[8; 32])] {
             assert!(verify(&parse_name(other).unwrap(), &record).is_err(), "{other}");
         }
         let fields = pb_message::fields(&record).unwrap();
         for number in [7, 8, 9] {
             let field = fields.iter().find_map(|field| field.bytes(number)).unwrap();
-            let start = record
-                .windows(field.len())
-                .position(|part| part == field)
-                .unwrap();
+            let start = record.windows(field.len()).position(|part| part == field).unwrap();
             let mut changed = record.clone();
             changed[start + field.len() / 2] ^= 1;
             assert!(verify(&name, &changed).is_err(), "field {number}");
@@ -285,8 +261,7 @@ mod tests {
             let fields = pb_message::fields(&record).unwrap();
             let field = |number| fields.iter().find_map(|field| field.bytes(number)).unwrap();
             let signature = Signature::from_slice(field(2)).unwrap();
-            key.verify(&v1_signed_data(field(1), field(4)), &signature)
-                .unwrap();
+            key.verify(&v1_signed_data(field(1), field(4)), &signature).unwrap();
         }
     }
 

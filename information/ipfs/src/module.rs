@@ -30,11 +30,7 @@ impl Module for IpfsModule {
         context.set_published(index.clone());
         let blocks = PublishedBlocks::new(context.read_only().clone(), index.clone());
         host.provide(Arc::new(blocks));
-        host.tasks().spawn(
-            TaskKind::Background,
-            "ipfs-follower",
-            follow(context.clone(), index),
-        );
+        host.tasks().spawn(TaskKind::Background, "ipfs-follower", follow(context.clone(), index));
         Ok(())
     }
 }

@@ -43,11 +43,7 @@ struct File {
 
 impl Original {
     pub(super) fn new(pin: Pinned) -> Self {
-        Self {
-            pin,
-            files: None,
-            state: State::Unchecked,
-        }
+        Self { pin, files: None, state: State::Unchecked }
     }
 
     /// Updates the state. An error withholds only this pin, so that other deletions still take effect. Blocking.
@@ -131,14 +127,7 @@ fn list_files(store: &BlockStore, root: &Cid) -> Result<BTreeMap<String, File>, 
     let mut files = BTreeMap::new();
     for Planned { key, cid, size } in planned {
         let path = key[PLACEHOLDER.len()..].to_owned();
-        files.insert(
-            path,
-            File {
-                cid,
-                size,
-                compared: None,
-            },
-        );
+        files.insert(path, File { cid, size, compared: None });
     }
     Ok(files)
 }

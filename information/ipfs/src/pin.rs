@@ -91,11 +91,7 @@ impl IpfsService {
             if !new && extents::is_node(&cid, &bytes) {
                 // A pin would publish bytes that the file no longer has, in a form that IPFS clients cannot read.
                 let why = "it is a file with extents; run `stead ipfs export`, and import the CAR";
-                return Err(IpfsError::Unsupported {
-                    cid: Box::new(cid),
-                    why,
-                }
-                .into());
+                return Err(IpfsError::Unsupported { cid: Box::new(cid), why }.into());
             }
             for link in links(&cid, &bytes)? {
                 if seen.insert(link) {
@@ -133,10 +129,7 @@ fn links(cid: &Cid, bytes: &Bytes) -> Result<Vec<Cid>, ObjectError> {
 fn sources(from: &[String], peers: Option<&Arc<dyn Peers>>) -> Result<Vec<Source>, ObjectError> {
     let usual = peers.map(|peers| peers.usual()).unwrap_or_default();
     let dht = peers.filter(|peers| from.is_empty() && peers.finds_providers());
-    let dht = dht.map(|peers| Source {
-        place: Place::Providers(peers.clone()),
-        lied: Mutex::new(None),
-    });
+    let dht = dht.map(|peers| Source { place: Place::Providers(peers.clone()), lied: Mutex::new(None) });
     let from = if from.is_empty() { &usual } else { from };
     if (from.is_empty() && dht.is_none()) || from.len() > SOURCES_MAX {
         let why = format!(
@@ -152,17 +145,11 @@ fn sources(from: &[String], peers: Option<&Arc<dyn Peers>>) -> Result<Vec<Source
                     format!("{url} is a peer address, but Bitswap is disabled: set ipfs.bitswap = true");
                 ObjectError::Invalid(why)
             })?;
-            return Ok(Source {
-                place: Place::Peer(url.clone(), peers.clone()),
-                lied: Mutex::new(None),
-            });
+            return Ok(Source { place: Place::Peer(url.clone(), peers.clone()), lied: Mutex::new(None) });
         }
         let server = TcpEndpoint::from_url(url)
             .map_err(|error| ObjectError::Invalid(format!("invalid gateway address {url:?}: {error}")))?;
-        Ok(Source {
-            place: Place::Gateway(server),
-            lied: Mutex::new(None),
-        })
+        Ok(Source { place: Place::Gateway(server), lied: Mutex::new(None) })
     });
     each.chain(dht.map(Ok)).collect()
 }
@@ -203,11 +190,7 @@ async fn block(
             Err(error) => why = format!("{}: {error}", source.place.name()),
         }
     }
-    Err(IpfsError::Source {
-        cid: Box::new(cid),
-        why,
-    }
-    .into())
+    Err(IpfsError::Source { cid: Box::new(cid), why }.into())
 }
 
 type Why = Box<dyn std::error::Error + Send + Sync>;

@@ -57,10 +57,7 @@ impl IpfsService {
         }
         let before = context.views.published()?.find(bucket, &prefix)?;
         if let Some(publication) = before.as_ref().filter(|known| known.active) {
-            return Ok(PublishDone {
-                publication: publication.clone(),
-                new: false,
-            });
+            return Ok(PublishDone { publication: publication.clone(), new: false });
         }
         let (ipns, sealed_seed) = match before {
             Some(known) => (known.ipns, known.sealed_seed),
@@ -71,21 +68,13 @@ impl IpfsService {
                 (ipns, sealed)
             }
         };
-        let published = IpfsPublished {
-            bucket: bucket.to_owned(),
-            ipns,
-            prefix: prefix.clone(),
-            sealed_seed,
-            via,
-        };
+        let published =
+            IpfsPublished { bucket: bucket.to_owned(), ipns, prefix: prefix.clone(), sealed_seed, via };
         let require = vec![Precondition::BucketExists(bucket.to_owned())];
         self.append_one(&identity, require, published).await?;
         let found = context.views.published()?.find(bucket, &prefix)?;
         let publication = found.ok_or_else(|| not_published(bucket, &prefix))?;
-        Ok(PublishDone {
-            publication,
-            new: true,
-        })
+        Ok(PublishDone { publication, new: true })
     }
 
     /// Takes it back. Answers where the log has it.
@@ -102,19 +91,14 @@ impl IpfsService {
         if !known.is_some_and(|known| known.active) {
             return Err(not_published(bucket, &prefix));
         }
-        let gone = IpfsUnpublished {
-            bucket: bucket.to_owned(),
-            prefix,
-            via,
-        };
+        let gone = IpfsUnpublished { bucket: bucket.to_owned(), prefix, via };
         let require = vec![Precondition::BucketExists(bucket.to_owned())];
         Ok(self.append_one(&identity, require, gone).await?.first)
     }
 
     /// Making public is a grant to everybody: it takes the right to grant, not only that to write.
     pub(crate) fn may_publish(&self, who: &Identity, bucket: &str) -> Result<(), ObjectError> {
-        self.context()
-            .authorize_bucket(who, Action::PutBucketWebsite, bucket)?;
+        self.context().authorize_bucket(who, Action::PutBucketWebsite, bucket)?;
         self.context().authorize_bucket(who, Action::PutBucketAcl, bucket)
     }
 
@@ -135,9 +119,5 @@ impl IpfsService {
 }
 
 fn not_published(bucket: &str, prefix: &str) -> ObjectError {
-    IpfsError::NotPublished {
-        bucket: bucket.to_owned(),
-        prefix: prefix.to_owned(),
-    }
-    .into()
+    IpfsError::NotPublished { bucket: bucket.to_owned(), prefix: prefix.to_owned() }.into()
 }

@@ -26,18 +26,11 @@ pub(super) fn changed_keys(
         return Ok(None);
     }
     let mut keys = Vec::new();
-    let mut query = ListQuery {
-        prefix: rename.to.clone(),
-        max: PAGE,
-        ..ListQuery::default()
-    };
+    let mut query = ListQuery { prefix: rename.to.clone(), max: PAGE, ..ListQuery::default() };
     while keys.len() <= max {
         let page = names.list_at(&rename.bucket, &query, position)?;
         for (key, _) in page.objects {
-            keys.extend(
-                key.strip_prefix(&rename.to)
-                    .map(|rest| format!("{}{rest}", rename.from)),
-            );
+            keys.extend(key.strip_prefix(&rename.to).map(|rest| format!("{}{rest}", rename.from)));
             keys.push(key);
         }
         query.after = page.next;

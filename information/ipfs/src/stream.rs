@@ -21,18 +21,12 @@ pub struct BlockBody {
 impl BlockBody {
     /// Bytes that are there.
     pub fn of(bytes: Bytes) -> Self {
-        Self {
-            download: Download::of(bytes),
-            budgeted: false,
-        }
+        Self { download: Download::of(bytes), budgeted: false }
     }
 
     /// Nothing, of a length that is not told.
     pub fn unsized_empty() -> Self {
-        Self {
-            download: Download::default(),
-            budgeted: true,
-        }
+        Self { download: Download::default(), budgeted: true }
     }
 
     /// Streams `pieces` within the node's budget. An error in the first piece is returned here.
@@ -67,17 +61,10 @@ impl BlockBody {
         context: &ReadContext,
     ) -> Result<Self, ObjectError> {
         let budget = context.transfers();
-        let source = Source {
-            pieces,
-            strict,
-            budget: budget.clone(),
-        };
+        let source = Source { pieces, strict, budget: budget.clone() };
         let batches = stream::try_unfold(source, Source::next).boxed();
         let download = Download::start(batches, length, budget, &context.tasks).await?;
-        Ok(Self {
-            download,
-            budgeted: true,
-        })
+        Ok(Self { download, budgeted: true })
     }
 
     /// The first bytes, where they are there already.
@@ -156,9 +143,6 @@ impl http_body::Body for BlockBody {
     }
 
     fn size_hint(&self) -> http_body::SizeHint {
-        self.download
-            .remaining()
-            .map(http_body::SizeHint::with_exact)
-            .unwrap_or_default()
+        self.download.remaining().map(http_body::SizeHint::with_exact).unwrap_or_default()
     }
 }

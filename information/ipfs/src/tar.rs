@@ -53,11 +53,7 @@ struct TarPieces {
 }
 
 fn unsupported(cid: &Cid, why: &'static str) -> ObjectError {
-    IpfsError::Unsupported {
-        cid: Box::new(*cid),
-        why,
-    }
-    .into()
+    IpfsError::Unsupported { cid: Box::new(*cid), why }.into()
 }
 
 fn limit(what: &str) -> ObjectError {
@@ -66,10 +62,7 @@ fn limit(what: &str) -> ObjectError {
 
 /// The path of a name in a directory; `None` where it is none below the first segment of the directory's.
 fn join(directory: &str, name: &str) -> Option<String> {
-    let mut path: Vec<&str> = directory
-        .split('/')
-        .filter(|segment| !segment.is_empty())
-        .collect();
+    let mut path: Vec<&str> = directory.split('/').filter(|segment| !segment.is_empty()).collect();
     let root = path.len().min(1);
     for segment in name.split('/') {
         match segment {
@@ -153,9 +146,7 @@ impl TarPieces {
                 self.shard(&path.into(), node, 0);
             }
             Node::Symlink(target) => {
-                let target = std::str::from_utf8(&target)
-                    .ok()
-                    .filter(|text| !text.contains('\0'));
+                let target = std::str::from_utf8(&target).ok().filter(|text| !text.contains('\0'));
                 let target = target.ok_or_else(|| unsupported(cid, "its link target is not a valid path"))?;
                 if target.len() > PATH_MAX || self.links.len() >= LINKS_MAX {
                     return Err(limit("symbolic links"));
@@ -172,9 +163,7 @@ impl TarPieces {
         for link in node.links.into_iter().rev() {
             match hamt::split(&link.name) {
                 Some((_, "")) => self.todo.push(Todo::Shard(path.clone(), link.cid, depth + 1)),
-                Some((_, name)) => self
-                    .todo
-                    .push(Todo::Member(path.clone(), name.to_owned(), link.cid)),
+                Some((_, name)) => self.todo.push(Todo::Member(path.clone(), name.to_owned(), link.cid)),
                 None => {}
             }
         }
@@ -196,10 +185,7 @@ impl TarPieces {
                 self.open = Some(open);
                 Ok(Some(piece))
             }
-            None if open.left > 0 => Err(unsupported(
-                &open.cid,
-                "the file does not match its declared size",
-            )),
+            None if open.left > 0 => Err(unsupported(&open.cid, "the file does not match its declared size")),
             None if open.padding > 0 => Ok(Some(Bytes::from_static(&[0; BLOCK]).slice(..open.padding))),
             None => Ok(None),
         }
@@ -262,10 +248,7 @@ mod tests {
         assert_eq!(join("", "root").as_deref(), Some("root"));
         assert_eq!(join("root", "a").as_deref(), Some("root/a"));
         assert_eq!(join("root/a/b", "../file").as_deref(), Some("root/a/file"));
-        assert_eq!(
-            join("root/a", "/etc//passwd").as_deref(),
-            Some("root/a/etc/passwd")
-        );
+        assert_eq!(join("root/a", "/etc//passwd").as_deref(), Some("root/a/etc/passwd"));
         for (directory, name) in [
             ("root", "../foo"),
             ("root", ".."),

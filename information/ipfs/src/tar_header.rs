@@ -72,9 +72,7 @@ fn name_field(name: &str) -> [u8; NAME] {
 /// Encodes a pax extended header, or nothing if there are no records.
 fn pax_header<'a>(records: impl IntoIterator<Item = (&'a str, &'a [u8])>) -> Vec<u8> {
     let mut builder = Builder::new(Vec::new());
-    builder
-        .append_pax_extensions(records)
-        .expect("writing to memory cannot fail");
+    builder.append_pax_extensions(records).expect("writing to memory cannot fail");
     // `into_inner` would append the end-of-archive marker.
     std::mem::take(builder.get_mut())
 }
@@ -88,13 +86,7 @@ mod tests {
         for value in [0, 1, 88, 89, 90, 91, 985, 986, 987, 988, 5000] {
             let mut out = pax_header([("path", "x".repeat(value).as_bytes())]).split_off(BLOCK);
             out.retain(|byte| *byte != 0);
-            let said: usize = std::str::from_utf8(&out)
-                .unwrap()
-                .split(' ')
-                .next()
-                .unwrap()
-                .parse()
-                .unwrap();
+            let said: usize = std::str::from_utf8(&out).unwrap().split(' ').next().unwrap().parse().unwrap();
             assert_eq!(said, out.len(), "{value}");
         }
     }
@@ -105,13 +97,7 @@ mod tests {
         assert_eq!(header(&"ü".repeat(10), Member::Directory).len(), 3 * BLOCK);
         assert_eq!(header(&"a".repeat(101), Member::Symlink("x")).len(), 3 * BLOCK);
         let large = header("a", Member::File(SIZE_MAX + 1));
-        assert!(
-            large.windows(16).any(|part| part == b"size=8589934592\n"),
-            "{large:?}"
-        );
-        assert_eq!(
-            [padding(0), padding(1), padding(512), padding(513)],
-            [0, 511, 0, 511]
-        );
+        assert!(large.windows(16).any(|part| part == b"size=8589934592\n"), "{large:?}");
+        assert_eq!([padding(0), padding(1), padding(512), padding(513)], [0, 511, 0, 511]);
     }
 }

@@ -219,11 +219,7 @@ impl PublishedBlocks {
 }
 
 fn entry(name: &str, cid: Cid, total_size: u64) -> ListedEntry {
-    ListedEntry {
-        name: name.to_owned(),
-        cid,
-        total_size,
-    }
+    ListedEntry { name: name.to_owned(), cid, total_size }
 }
 
 /// Where a segment leads within data.

@@ -56,20 +56,8 @@ fn if_unchanged(mut request: Request<Body>, etag: Option<&String>) -> Result<Req
 
 impl Session {
     fn has_keys(&self, bucket: &str, prefix: &str) -> Result<bool, ApiError> {
-        let query = ListQuery {
-            prefix: prefix.to_owned(),
-            after: None,
-            delimiter: None,
-            max: 1,
-        };
-        Ok(!self
-            .context
-            .read()
-            .views
-            .names()?
-            .list(bucket, &query)?
-            .objects
-            .is_empty())
+        let query = ListQuery { prefix: prefix.to_owned(), after: None, delimiter: None, max: 1 };
+        Ok(!self.context.read().views.names()?.list(bucket, &query)?.objects.is_empty())
     }
 
     /// Object keys allow a file and a folder of one name, but file protocols would hide the file.
@@ -77,9 +65,7 @@ impl Session {
         let mut has_conflict = self.has_keys(bucket, &format!("{key}/"))?;
         let names = self.context.read().views.names()?;
         for (end, _) in key.match_indices('/') {
-            has_conflict |= names
-                .object(bucket, &key[..end])?
-                .is_some_and(|record| !record.marker);
+            has_conflict |= names.object(bucket, &key[..end])?.is_some_and(|record| !record.marker);
         }
         match has_conflict {
             true => {
@@ -147,22 +133,13 @@ impl Call for Write {
                 Failure::new(codes::INVALID, message).next("write a text file, such as one ending in .md")
             );
         }
-        check_unchanged(
-            &self.path,
-            session.check_undo(bucket, key)?.as_ref(),
-            self.etag.as_ref(),
-        )?;
+        check_unchanged(&self.path, session.check_undo(bucket, key)?.as_ref(), self.etag.as_ref())?;
         let mut request = request(Method::PUT, &url, bytes_body(self.text.into()))?;
         let content_type = HeaderValue::from_static("text/plain; charset=utf-8");
         request.headers_mut().insert(CONTENT_TYPE, content_type);
         let request = if_unchanged(request, self.etag.as_ref())?;
         let stored: wire::Stored = read(session.api.send(request).await?).await?;
-        Ok(changed(
-            &self.path,
-            stored.position,
-            self.etag.is_some(),
-            Some(stored.etag),
-        ))
+        Ok(changed(&self.path, stored.position, self.etag.is_some(), Some(stored.etag)))
     }
 }
 
@@ -199,10 +176,7 @@ impl Call for Move {
             session.api.send(request(Method::PUT, &url, empty())?).await?;
         }
         let wanted = json!({ "bucket": bucket, "from": from, "to": to });
-        session
-            .api
-            .post::<Value>(&Url::new("/api/v1/move"), &wanted)
-            .await?;
+        session.api.post::<Value>(&Url::new("/api/v1/move"), &wanted).await?;
         Ok(json!({ "undo": undo::<Self>(json!({ "from": self.to, "to": self.from })) }))
     }
 }
@@ -228,12 +202,7 @@ impl Call for Delete {
         check_unchanged(&self.path, Some(&current), self.etag.as_ref().or(Some(&current)))?;
         let request = if_unchanged(request(Method::DELETE, &url, empty())?, Some(&current))?;
         let deleted: wire::Deleted = read(session.api.send(request).await?).await?;
-        Ok(changed(
-            &self.path,
-            deleted.position.ok_or_else(missing)?,
-            true,
-            None,
-        ))
+        Ok(changed(&self.path, deleted.position.ok_or_else(missing)?, true, None))
     }
 }
 
@@ -254,11 +223,7 @@ impl Call for Restore {
 
     async fn run(self, session: &Session) -> Outcome {
         let (bucket, key) = session.grant.check(&self.path)?;
-        check_unchanged(
-            &self.path,
-            session.check_undo(bucket, key)?.as_ref(),
-            self.etag.as_ref(),
-        )?;
+        check_unchanged(&self.path, session.check_undo(bucket, key)?.as_ref(), self.etag.as_ref())?;
         if session.may.at(bucket, Some(self.position)).is_err() {
             let message = format!("{} did not exist at that position", self.path);
             return Err(Failure::new(codes::INVALID, message).next("take one from `history`"));
@@ -274,11 +239,6 @@ impl Call for Restore {
         let request = json_request(Method::POST, &Url::new("/api/v1/copy"), &copy)?;
         let request = if_unchanged(request, self.etag.as_ref())?;
         let stored: wire::Stored = read(session.api.send(request).await?).await?;
-        Ok(changed(
-            &self.path,
-            stored.position,
-            self.etag.is_some(),
-            Some(stored.etag),
-        ))
+        Ok(changed(&self.path, stored.position, self.etag.is_some(), Some(stored.etag)))
     }
 }

@@ -24,10 +24,8 @@ const INTERNAL_ERROR: i32 = -32603;
 #[derive(Subcommand)]
 pub enum Command {
     /// Serve an assistant with the Model Context Protocol, on standard input
-    #[command(
-        after_help = "Examples:\n  stead mcp --context home\n  stead mcp --write home/ana/Notes/\n\n\
-        An assistant runs this command, and acts with its credentials. The node needs\n`stead module enable mcp`."
-    )]
+    #[command(after_help = "Examples:\n  stead mcp --context home\n  stead mcp --write home/ana/Notes/\n\n\
+        An assistant runs this command, and acts with its credentials. The node needs\n`stead module enable mcp`.")]
     Mcp {
         /// Allow changes to the files in this folder; repeatable
         #[arg(long, value_name = "BUCKET[/FOLDER]")]
@@ -51,16 +49,9 @@ impl Relay {
     async fn exchange(&self, message: &Value) -> Result<Option<Value>, Failure> {
         let mut request = client::json_request(Method::POST, self.url.clone(), message)?;
         let own = &message["params"]["_meta"]["io.modelcontextprotocol/protocolVersion"];
-        let version = if own.is_null() {
-            self.version.borrow().clone()
-        } else {
-            own.clone()
-        };
+        let version = if own.is_null() { self.version.borrow().clone() } else { own.clone() };
         let headers = request.headers_mut();
-        headers.insert(
-            ACCEPT,
-            HeaderValue::from_static("application/json, text/event-stream"),
-        );
+        headers.insert(ACCEPT, HeaderValue::from_static("application/json, text/event-stream"));
         // Over HTTP, the protocol repeats these parts of a message in headers.
         let repeated = [
             ("mcp-protocol-version", &version),
@@ -75,8 +66,7 @@ impl Relay {
         let bytes = client::read_bytes(self.client.send(request).await?).await?;
         let response: Option<Value> = serde_json::from_slice(&bytes).ok();
         if let Some(response) = response.as_ref().filter(|_| message["method"] == "initialize") {
-            self.version
-                .replace(response["result"]["protocolVersion"].clone());
+            self.version.replace(response["result"]["protocolVersion"].clone());
         }
         Ok(response)
     }
@@ -106,10 +96,7 @@ impl Relay {
 
 async fn next_line(mut input: BufReader<Stdin>) -> Result<Option<(Vec<u8>, BufReader<Stdin>)>, Failure> {
     let mut line = Vec::new();
-    let read = (&mut input)
-        .take(MAX_LINE_BYTES as u64 + 1)
-        .read_until(b'\n', &mut line)
-        .await;
+    let read = (&mut input).take(MAX_LINE_BYTES as u64 + 1).read_until(b'\n', &mut line).await;
     match read.map_err(|error| Failure::io("cannot read standard input", &error))? {
         0 => Ok(None),
         length if length > MAX_LINE_BYTES => Err(Failure::usage("a message exceeds 64 MiB").next("")),
@@ -118,17 +105,10 @@ async fn next_line(mut input: BufReader<Stdin>) -> Result<Option<(Vec<u8>, BufRe
 }
 
 pub async fn run(global: &Global, Command::Mcp { write }: Command) -> Result<u8, Failure> {
-    let grant = Grant::new(
-        write
-            .iter()
-            .map(|folder| path::strip_scheme(folder).unwrap_or(folder)),
-    )?;
+    let grant = Grant::new(write.iter().map(|folder| path::strip_scheme(folder).unwrap_or(folder)))?;
     let relay = &Relay {
         client: find(global, Needs::Node).await?,
-        url: grant
-            .0
-            .iter()
-            .fold(Url::new(PATH), |url, folder| url.with(WRITE, folder)),
+        url: grant.0.iter().fold(Url::new(PATH), |url, folder| url.with(WRITE, folder)),
         version: RefCell::default(),
     };
     if confirm::is_interactive() {

@@ -48,12 +48,9 @@ impl Module for McpModule {
         .label("Mcp")
         .takes::<Value>()
         .any_json();
-        Manifest::new(
-            "mcp",
-            "Lets assistants use files and databases through the Model Context Protocol",
-        )
-        .routes([route])
-        .declare(Commands::new(cli::run).group(Group::Data))
+        Manifest::new("mcp", "Lets assistants use files and databases through the Model Context Protocol")
+            .routes([route])
+            .declare(Commands::new(cli::run).group(Group::Data))
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
@@ -61,10 +58,7 @@ impl Module for McpModule {
         host.context().metrics.register(host.name(), |registry| {
             registry.register("calls", "Calls of tools, by tool and result", calls.clone());
         });
-        host.provide(Arc::new(Mcp {
-            host: host.clone(),
-            calls,
-        }));
+        host.provide(Arc::new(Mcp { host: host.clone(), calls }));
         Ok(())
     }
 }
@@ -95,9 +89,7 @@ async fn serve(
     head.headers.remove(AUTHORIZATION);
     // Every request has credentials that no browser sends by itself, so DNS rebinding gains nothing, and any host
     // name will do. rmcp still requires one.
-    head.headers
-        .entry(HOST)
-        .or_insert(http::HeaderValue::from_static("localhost"));
+    head.headers.entry(HOST).or_insert(http::HeaderValue::from_static("localhost"));
     let config = StreamableHttpServerConfig::default()
         .disable_allowed_hosts()
         .with_legacy_session_mode(false)
@@ -110,12 +102,7 @@ async fn serve(
     );
     let mut response = Box::pin(service.handle(Request::from_parts(head, Full::new(content)))).await;
     // `stead mcp` must pass on the errors of the protocol, and its client drops the body of a refusal.
-    if is_relayed
-        && response
-            .headers()
-            .get(CONTENT_TYPE)
-            .is_some_and(|kind| kind == "application/json")
-    {
+    if is_relayed && response.headers().get(CONTENT_TYPE).is_some_and(|kind| kind == "application/json") {
         *response.status_mut() = http::StatusCode::OK;
     }
     Ok(response.map(Body::new))

@@ -42,18 +42,12 @@ impl Grant {
         let path = path.trim_start_matches('/');
         if !is_plain(path) {
             return Err(
-                Failure::new(codes::INVALID, format!("{path:?} is not a plain path")).next("use BUCKET/KEY"),
+                Failure::new(codes::INVALID, format!("{path:?} is not a plain path")).next("use BUCKET/KEY")
             );
         }
-        if !self
-            .0
-            .iter()
-            .any(|folder| path.len() > folder.len() && path.starts_with(folder))
-        {
-            let message = format!(
-                "the user has allowed changes only to what is inside {}",
-                self.0.join(", ")
-            );
+        if !self.0.iter().any(|folder| path.len() > folder.len() && path.starts_with(folder)) {
+            let message =
+                format!("the user has allowed changes only to what is inside {}", self.0.join(", "));
             return Err(Failure::new(codes::ACCESS_DENIED, message).next("ask the user"));
         }
         Ok(split(path))
@@ -67,19 +61,11 @@ mod tests {
     #[test]
     fn a_grant_covers_only_what_is_within_its_folders() {
         let grant = Grant::new(["home/ana/Notes", "/scratch/"].iter()).unwrap();
-        assert_eq!(
-            grant.check("/home/ana/Notes/a/b.md").unwrap(),
-            ("home", "ana/Notes/a/b.md")
-        );
+        assert_eq!(grant.check("/home/ana/Notes/a/b.md").unwrap(), ("home", "ana/Notes/a/b.md"));
         assert!(grant.check("scratch/folder/").is_ok());
-        for path in [
-            "home/ana/Notes2/a",
-            "home/ana/Notes/",
-            "home/ana/Notes/../a",
-            "scratch//a",
-            "scratch",
-            "",
-        ] {
+        for path in
+            ["home/ana/Notes2/a", "home/ana/Notes/", "home/ana/Notes/../a", "scratch//a", "scratch", ""]
+        {
             assert!(grant.check(path).is_err(), "{path}");
         }
         assert!(Grant::default().check("scratch/a").is_err());

@@ -56,9 +56,7 @@ impl Call for Search {
         let limit = self.limit.map(|limit| limit.to_string());
         let folder = self.path.map(|path| format!("{}/", path.trim_end_matches('/')));
         let url = Url::new("/api/v1/search").with("q", &self.query);
-        let url = url
-            .maybe("in", folder.as_deref())
-            .maybe("limit", limit.as_deref());
+        let url = url.maybe("in", folder.as_deref()).maybe("limit", limit.as_deref());
         let found: Value = session.api.get(&url).await?;
         let hits = items(&found["hits"])
             .map(|hit| json!({ "path": path_of(hit), "page": hit["page"], "text": hit["text"] }));
@@ -87,11 +85,7 @@ impl Call for List {
         if bucket.is_empty() {
             let page: Value = session.api.get(&paged(Url::new("/api/v1/buckets"))).await?;
             let folders = Vec::from_iter(items(&page["items"]).map(|one| format!("{}/", text(&one["name"]))));
-            let databases = match session
-                .api
-                .get(&Url::new("/api/v1/databases"))
-                .await
-                .map_err(Failure::from)
+            let databases = match session.api.get(&Url::new("/api/v1/databases")).await.map_err(Failure::from)
             {
                 Err(failure) if failure.is(codes::ACCESS_DENIED) => Value::Null,
                 databases => databases?,
@@ -99,15 +93,8 @@ impl Call for List {
             let databases = Vec::from_iter(items(&databases).map(|one| &one["name"]));
             return Ok(json!({ "folders": folders, "databases": databases, "next": page["next"] }));
         }
-        let prefix = if folder.is_empty() {
-            String::new()
-        } else {
-            format!("{folder}/")
-        };
-        let url = Url::new("/api/v1/objects")
-            .segment(bucket)
-            .with("prefix", &prefix)
-            .with("delimiter", "/");
+        let prefix = if folder.is_empty() { String::new() } else { format!("{folder}/") };
+        let url = Url::new("/api/v1/objects").segment(bucket).with("prefix", &prefix).with("delimiter", "/");
         let page: Value = session.api.get(&paged(url)).await?;
         let folders = Vec::from_iter(items(&page["prefixes"]).map(|one| format!("{bucket}/{}", text(one))));
         let files = items(&page["items"]).filter(|one| one["key"] != prefix);
@@ -137,10 +124,7 @@ impl Call for Read {
     async fn run(self, session: &Session) -> Outcome {
         let [offset, at] = [self.offset, self.position].map(|number| number.map(|number| number.to_string()));
         let url = file_url("/api/v1/text", &self.path)?;
-        Ok(session
-            .api
-            .get(&url.maybe("offset", offset.as_deref()).maybe("at", at.as_deref()))
-            .await?)
+        Ok(session.api.get(&url.maybe("offset", offset.as_deref()).maybe("at", at.as_deref())).await?)
     }
 }
 
@@ -187,9 +171,7 @@ impl Call for Sql {
     const DESCRIPTION: &'static str = "Runs a read-only SQL query, and returns up to 200 rows.";
 
     async fn run(self, session: &Session) -> Outcome {
-        let url = Url::new("/api/v1/databases")
-            .segment(&self.database)
-            .segment("sql");
+        let url = Url::new("/api/v1/databases").segment(&self.database).segment("sql");
         let request = json!({
             "sql": self.sql, "parameters": self.parameters, "read_only": true, "timeout_secs": SQL_TIMEOUT_SECS,
         });

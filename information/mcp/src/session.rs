@@ -28,20 +28,9 @@ impl Transport for InProcess {
     ) -> BoxFuture<'_, Result<Response<ResponseBody>, stead_client::Error>> {
         Box::pin(async move {
             let mut request = request.map(Body::new);
-            request.extensions_mut().insert(Via {
-                protocol: PROTOCOL.to_owned(),
-                ..Via::default()
-            });
-            let remote = self
-                .caller
-                .via
-                .remote
-                .as_ref()
-                .and_then(|remote| remote.parse().ok());
-            let response = self
-                .api
-                .call(self.caller.identity.clone(), Peer { remote }, request)
-                .await;
+            request.extensions_mut().insert(Via { protocol: PROTOCOL.to_owned(), ..Via::default() });
+            let remote = self.caller.via.remote.as_ref().and_then(|remote| remote.parse().ok());
+            let response = self.api.call(self.caller.identity.clone(), Peer { remote }, request).await;
             Ok(response.map(|body| body.map_err(BodyError::from).boxed_unsync()))
         })
     }

@@ -47,10 +47,7 @@ const fn entry<T: Call + Send>() -> Entry {
             Box::pin(async move {
                 let invalid =
                     |error| Failure::new(codes::INVALID, format!("invalid arguments: {error}")).next("");
-                serde_json::from_value::<T>(arguments)
-                    .map_err(invalid)?
-                    .run(session)
-                    .await
+                serde_json::from_value::<T>(arguments).map_err(invalid)?.run(session).await
             })
         },
     }
@@ -121,11 +118,7 @@ impl ServerHandler for Server {
         };
         let outcome = (entry.run)(&self.0, request.arguments.unwrap_or_default().into()).await;
         let result = if outcome.is_ok() { "ok" } else { "error" };
-        self.0
-            .mcp
-            .calls
-            .get_or_create(&[("tool", entry.name), ("result", result)])
-            .inc();
+        self.0.mcp.calls.get_or_create(&[("tool", entry.name), ("result", result)]).inc();
         // A model can correct its call only if the failure is a result, and not an error of the protocol.
         let result = outcome.map_or_else(
             |failure| CallToolResult::error(vec![ContentBlock::text(failure.to_string())]),

@@ -82,10 +82,7 @@ impl Step {
     }
 
     fn asserts(&self) -> bool {
-        !matches!(
-            self,
-            Self::Put { rejected: None, .. } | Self::Append { rejected: None, .. }
-        )
+        !matches!(self, Self::Put { rejected: None, .. } | Self::Append { rejected: None, .. })
     }
 }
 

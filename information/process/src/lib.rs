@@ -83,34 +83,20 @@ async fn run_all(global: &Global, scratch: &Scratch, process: &Process) -> Resul
             None => output::line(format_args!("ok      {}", own.name)),
             Some(error) => output::line(format_args!("FAILED  {}: {error}", own.name)),
         }
-        outcomes.push(Outcome {
-            name: own.name.clone(),
-            passed: error.is_none(),
-            error,
-        });
+        outcomes.push(Outcome { name: own.name.clone(), passed: error.is_none(), error });
     }
     Ok(outcomes)
 }
 
 async fn run(
     global: &Global,
-    Command::Process(Action::Test {
-        file,
-        only,
-        worker,
-        keep,
-    }): Command,
+    Command::Process(Action::Test { file, only, worker, keep }): Command,
 ) -> Result<u8, Failure> {
     let mut process = Process::load(&file)?;
     process.worker = worker.or(process.worker);
-    process
-        .scenarios
-        .retain(|own| own.name.contains(only.as_deref().unwrap_or_default()));
+    process.scenarios.retain(|own| own.name.contains(only.as_deref().unwrap_or_default()));
     if process.scenarios.is_empty() {
-        return Err(Failure::usage(format!(
-            "{} has no matching scenario",
-            file.display()
-        )));
+        return Err(Failure::usage(format!("{} has no matching scenario", file.display())));
     }
     let mut signals = StopSignals::listen()?;
     let scratch = Scratch::create(global, process.timeout()).await?;
@@ -127,21 +113,12 @@ async fn run(
     }
     let outcomes = result?;
     let failed = outcomes.iter().filter(|own| !own.passed).count();
-    let summary = format!(
-        "{} of {} scenarios passed",
-        outcomes.len() - failed,
-        outcomes.len()
-    );
-    output::report(
-        global,
-        serde_json::json!({ "tenant": scratch.tenant, "scenarios": outcomes }),
-        |_| output::line(&summary),
-    );
+    let summary = format!("{} of {} scenarios passed", outcomes.len() - failed, outcomes.len());
+    output::report(global, serde_json::json!({ "tenant": scratch.tenant, "scenarios": outcomes }), |_| {
+        output::line(&summary)
+    });
     match failed {
         0 => deleted.map(|()| failure::OK),
-        _ => Err(Failure::new(
-            FAILED,
-            format!("{} failed", output::count(failed as u64, "scenario")),
-        )),
+        _ => Err(Failure::new(FAILED, format!("{} failed", output::count(failed as u64, "scenario")))),
     }
 }

@@ -27,18 +27,9 @@ pub async fn run(
     scenario: &Scenario,
     number: usize,
 ) -> Result<(), String> {
-    let mut run = Run {
-        client,
-        process,
-        after: None,
-        written: Vec::new(),
-    };
+    let mut run = Run { client, process, after: None, written: Vec::new() };
     let mut earlier = None;
-    for (section, steps) in [
-        ("given", &scenario.given),
-        ("when", &scenario.when),
-        ("then", &scenario.then),
-    ] {
+    for (section, steps) in [("given", &scenario.given), ("when", &scenario.when), ("then", &scenario.then)] {
         match section {
             "when" => earlier = run.after.take(),
             _ => run.after = run.after.or(earlier),
@@ -58,15 +49,12 @@ fn failed(message: String) -> Failure {
 /// Whether `actual` has every member of `expected`. Lists must have the same length.
 fn contains(actual: &Value, expected: &Value) -> bool {
     match (actual, expected) {
-        (Value::Object(actual), Value::Object(expected)) => expected
-            .iter()
-            .all(|(key, value)| actual.get(key).is_some_and(|own| contains(own, value))),
+        (Value::Object(actual), Value::Object(expected)) => {
+            expected.iter().all(|(key, value)| actual.get(key).is_some_and(|own| contains(own, value)))
+        }
         (Value::Array(actual), Value::Array(expected)) => {
             actual.len() == expected.len()
-                && actual
-                    .iter()
-                    .zip(expected)
-                    .all(|(own, value)| contains(own, value))
+                && actual.iter().zip(expected).all(|(own, value)| contains(own, value))
         }
         _ => {
             actual == expected
@@ -82,10 +70,7 @@ fn object_url(route: &str, path: &str) -> Url {
 
 impl Run<'_> {
     async fn get(&self, url: Url) -> Result<Value, Failure> {
-        retry(self.process.timeout(), async || {
-            self.client.get(url.clone()).await
-        })
-        .await
+        retry(self.process.timeout(), async || self.client.get(url.clone()).await).await
     }
 
     /// Replaces each `{$link: BUCKET/KEY}` with a link to that object.
@@ -121,29 +106,13 @@ impl Run<'_> {
                 )
                 .await
             }
-            Step::Append {
-                stream,
-                r#type,
-                data,
-                rejected,
-            } => {
+            Step::Append { stream, r#type, data, rejected } => {
                 let body = json!({ "events": [{ "type": r#type, "data": self.resolve(data).await? }], "idempotency_key": key });
-                self.write(
-                    Method::POST,
-                    object_url("/api/v1/streams", stream),
-                    body,
-                    rejected.as_deref(),
-                )
-                .await
-            }
-            Step::Event {
-                stream,
-                r#type,
-                data,
-                caused_by,
-            } => {
-                self.expect_event(stream, r#type, data.as_ref(), caused_by.as_deref())
+                self.write(Method::POST, object_url("/api/v1/streams", stream), body, rejected.as_deref())
                     .await
+            }
+            Step::Event { stream, r#type, data, caused_by } => {
+                self.expect_event(stream, r#type, data.as_ref(), caused_by.as_deref()).await
             }
             Step::NoEvent { stream, r#type } => {
                 self.check_type(stream, r#type.as_deref()).await?;
@@ -174,9 +143,7 @@ impl Run<'_> {
     ) -> Result<(), Failure> {
         let send = async || {
             client::read::<Value>(
-                self.client
-                    .send(client::json_request(method.clone(), url.clone(), &body)?)
-                    .await?,
+                self.client.send(client::json_request(method.clone(), url.clone(), &body)?).await?,
             )
             .await
         };
@@ -195,10 +162,7 @@ impl Run<'_> {
     /// The node refuses an event type that the stream's type lacks.
     async fn check_type(&self, source: &str, wanted: Option<&str>) -> Result<(), Failure> {
         self.get(
-            Url::new("/api/v1/stream-events")
-                .with("source", source)
-                .maybe("type", wanted)
-                .with("limit", "1"),
+            Url::new("/api/v1/stream-events").with("source", source).maybe("type", wanted).with("limit", "1"),
         )
         .await
         .map(drop)
@@ -208,11 +172,7 @@ impl Run<'_> {
         let (mut all, mut after) = (Vec::new(), self.after.unwrap_or(0).to_string());
         loop {
             let page = self
-                .get(
-                    Url::new("/api/v1/stream-events")
-                        .with("source", source)
-                        .with("after", &after),
-                )
+                .get(Url::new("/api/v1/stream-events").with("source", source).with("after", &after))
                 .await?;
             all.extend(
                 page["events"]
@@ -280,10 +240,7 @@ impl Run<'_> {
             sleep(POLL).await;
         }
         match data {
-            Some(_) => {
-                self.compare(&self.get(object_url("/api/v1/objects", path)).await?, data)
-                    .await
-            }
+            Some(_) => self.compare(&self.get(object_url("/api/v1/objects", path)).await?, data).await,
             None => Ok(()),
         }
     }

@@ -27,14 +27,9 @@ pub async fn retry<T>(
         match request().await {
             Err(failure)
                 if started.elapsed() < timeout
-                    && [
-                        codes::UNAVAILABLE,
-                        codes::NO_LEADER,
-                        codes::BUSY,
-                        codes::NOT_RUNNING,
-                    ]
-                    .iter()
-                    .any(|code| failure.is(*code)) =>
+                    && [codes::UNAVAILABLE, codes::NO_LEADER, codes::BUSY, codes::NOT_RUNNING]
+                        .iter()
+                        .any(|code| failure.is(*code)) =>
             {
                 sleep(Duration::from_millis(250)).await
             }
@@ -59,10 +54,7 @@ impl Worker {
         let Some((child, _)) = &mut self.0 else {
             return std::future::pending().await;
         };
-        let status = child
-            .wait()
-            .await
-            .map_or_else(|error| error.to_string(), |status| status.to_string());
+        let status = child.wait().await.map_or_else(|error| error.to_string(), |status| status.to_string());
         Failure::new(FAILED, format!("the worker ended ({status})"))
             .next("see its output above; it must run until the test ends")
     }
@@ -94,23 +86,14 @@ impl Scratch {
         let (server, ca_cert) = match (given_directory(global), &global.server) {
             (Ok(_), _) => {
                 let status: Value = administrator.get(Url::new("/api/v1/status")).await?;
-                (
-                    status["endpoints"]["api"].as_str().unwrap_or_default().to_owned(),
-                    global.ca_cert.clone(),
-                )
+                (status["endpoints"]["api"].as_str().unwrap_or_default().to_owned(), global.ca_cert.clone())
             }
             (_, Some(server)) => (server.clone(), global.ca_cert.clone()),
             _ => Context::load(&global.context.clone().map_or_else(context::current, Ok)?)
                 .map(|own| (own.server, own.ca_cert))?,
         };
         let tenant = format!("test-{}", hex::encode(stead_runtime::Rng::system().bytes::<4>()));
-        administrator
-            .send(client::json_request(
-                Method::POST,
-                tenant_url(&tenant),
-                &json!({}),
-            )?)
-            .await?;
+        administrator.send(client::json_request(Method::POST, tenant_url(&tenant), &json!({}))?).await?;
         Ok(Self {
             tenant,
             administrator,
@@ -122,14 +105,10 @@ impl Scratch {
 
     /// Creates the schemas, buckets and bindings, and starts the worker. Returns a client of the tenant.
     pub async fn prepare(&self, process: &Process) -> Result<(Client, Worker), Failure> {
-        let (url, name) = (
-            Url::new("/api/v1/keys").with("tenant", &self.tenant),
-            json!({ "name": "root", "scope": {} }),
-        );
-        let key: Value = retry(self.timeout, async || {
-            self.administrator.post(url.clone(), &name).await
-        })
-        .await?;
+        let (url, name) =
+            (Url::new("/api/v1/keys").with("tenant", &self.tenant), json!({ "name": "root", "scope": {} }));
+        let key: Value =
+            retry(self.timeout, async || self.administrator.post(url.clone(), &name).await).await?;
         let [access_key, secret_key] =
             ["access_key", "secret_key"].map(|field| key[field].as_str().unwrap_or_default());
         let client = Context::for_session(&self.server, self.ca_cert.clone(), access_key, secret_key)
@@ -137,21 +116,13 @@ impl Scratch {
             .await?;
         for (name, file) in &process.schemas {
             let source = read_text(&process.directory.join(file), stead_schema::MAX_SOURCE_BYTES)?;
-            let new = NewSchema {
-                source,
-                migration: Vec::new(),
-                dry_run: false,
-            };
-            retry(self.timeout, async || {
-                client.put(Url::new("/api/v1/schemas").segment(name), &new).await
-            })
-            .await?;
+            let new = NewSchema { source, migration: Vec::new(), dry_run: false };
+            retry(self.timeout, async || client.put(Url::new("/api/v1/schemas").segment(name), &new).await)
+                .await?;
         }
         for name in process.buckets.keys() {
             match retry(self.timeout, async || {
-                client
-                    .call(Method::PUT, Url::new("/api/v1/buckets").segment(name))
-                    .await
+                client.call(Method::PUT, Url::new("/api/v1/buckets").segment(name)).await
             })
             .await
             {
@@ -159,25 +130,13 @@ impl Scratch {
                 result => result?,
             }
         }
-        let buckets = process
-            .buckets
-            .iter()
-            .filter_map(|(name, own)| Some((BindingKind::Bucket, name, own.as_ref()?)));
-        for (kind, name, own) in buckets.chain(
-            process
-                .streams
-                .iter()
-                .map(|(name, own)| (BindingKind::Stream, name, own)),
-        ) {
-            let binding = Binding {
-                kind,
-                name: name.clone(),
-                r#type: Some(own.clone()),
-            };
-            retry(self.timeout, async || {
-                client.put(Url::new("/api/v1/bindings"), &binding).await
-            })
-            .await?;
+        let buckets =
+            process.buckets.iter().filter_map(|(name, own)| Some((BindingKind::Bucket, name, own.as_ref()?)));
+        for (kind, name, own) in
+            buckets.chain(process.streams.iter().map(|(name, own)| (BindingKind::Stream, name, own)))
+        {
+            let binding = Binding { kind, name: name.clone(), r#type: Some(own.clone()) };
+            retry(self.timeout, async || client.put(Url::new("/api/v1/bindings"), &binding).await).await?;
         }
         let Some(script) = &process.worker else {
             return Ok((client, Worker(None)));
@@ -195,9 +154,7 @@ impl Scratch {
             ("STEAD_SECRET_KEY", secret_key),
         ]);
         command.envs(
-            self.ca_cert
-                .iter()
-                .flat_map(|file| [("STEAD_CA_CERT", file), ("NODE_EXTRA_CA_CERTS", file)]),
+            self.ca_cert.iter().flat_map(|file| [("STEAD_CA_CERT", file), ("NODE_EXTRA_CA_CERTS", file)]),
         );
         let child = command
             .env_remove("STEAD_DATA")
@@ -210,9 +167,7 @@ impl Scratch {
 
     pub async fn delete(&self) -> Result<(), Failure> {
         retry(self.timeout, async || {
-            self.administrator
-                .call(Method::DELETE, tenant_url(&self.tenant).with("with_data", "true"))
-                .await
+            self.administrator.call(Method::DELETE, tenant_url(&self.tenant).with("with_data", "true")).await
         })
         .await
     }

@@ -8,20 +8,13 @@ use std::collections::BTreeSet;
 const MAX_DEPTH: usize = 100;
 
 pub fn check(old: &Schema, new: &Schema) -> Result<()> {
-    let mut comparison = Comparison {
-        old,
-        new,
-        assumed: BTreeSet::new(),
-        depth: 0,
-    };
-    old.types
-        .iter()
-        .try_for_each(|(name, own)| match new.types.get(name) {
-            Some(successor) => comparison
-                .types(own, successor)
-                .or_else(|error| fail(format!("type {name}: {error}"))),
-            None => fail(format!("type {name} was removed, but stored values may have it")),
-        })
+    let mut comparison = Comparison { old, new, assumed: BTreeSet::new(), depth: 0 };
+    old.types.iter().try_for_each(|(name, own)| match new.types.get(name) {
+        Some(successor) => {
+            comparison.types(own, successor).or_else(|error| fail(format!("type {name}: {error}")))
+        }
+        None => fail(format!("type {name} was removed, but stored values may have it")),
+    })
 }
 
 struct Comparison<'a> {
@@ -40,9 +33,7 @@ impl<'a> Comparison<'a> {
             return Ok(());
         }
         if self.depth == MAX_DEPTH {
-            return fail(format!(
-                "limit exceeded: at most {MAX_DEPTH} levels of renamed types"
-            ));
+            return fail(format!("limit exceeded: at most {MAX_DEPTH} levels of renamed types"));
         }
         self.depth += 1;
         let result = self.definitions(self.old.resolve(old), self.new.resolve(new));
@@ -64,11 +55,7 @@ impl<'a> Comparison<'a> {
             (Type::List(old), Type::List(new)) => self.items(old, new),
             (
                 Type::Map { key, value, pairs },
-                Type::Map {
-                    key: new_key,
-                    value: new_value,
-                    pairs: new_pairs,
-                },
+                Type::Map { key: new_key, value: new_value, pairs: new_pairs },
             ) if pairs == new_pairs && (key == new_key || new_key == "String") => {
                 self.items(value, new_value)
             }
@@ -78,10 +65,7 @@ impl<'a> Comparison<'a> {
             (Type::Enum(members), _) => members.iter().try_for_each(|member| {
                 let valid = self.new.validate_as(new, &member.value);
                 valid.map(drop).or_else(|_| {
-                    fail(format!(
-                        "the value {} was removed; declare a replace step",
-                        show(&member.value)
-                    ))
+                    fail(format!("the value {} was removed; declare a replace step", show(&member.value)))
                 })
             }),
             (Type::Union(old, tagging), Type::Union(new, new_tagging)) if tagging == new_tagging => {
@@ -94,8 +78,7 @@ impl<'a> Comparison<'a> {
     fn items(&mut self, old: &'a Item, new: &'a Item) -> Result<()> {
         match &old.of {
             Type::Filled(origins) => origins.iter().try_for_each(|(origin, item)| {
-                self.items(item, new)
-                    .or_else(|error| fail(format!("{origin}: {error}")))
+                self.items(item, new).or_else(|error| fail(format!("{origin}: {error}")))
             }),
             Type::Constant(crate::Ipld::Null) if new.nullable => Ok(()),
             _ if old.nullable && !new.nullable && *self.new.resolve(&new.of) != Type::Any => {
@@ -123,10 +106,7 @@ impl<'a> Comparison<'a> {
             };
             result.or_else(|error| fail(format!("field {}: {error}", field.key)))?;
         }
-        match new
-            .iter()
-            .find(|own| own.is_required() && keys(old).all(|key| *key != own.key))
-        {
+        match new.iter().find(|own| own.is_required() && keys(old).all(|key| *key != own.key)) {
             Some(own) => fail(format!(
                 "field {} is new and required; make it optional, or declare an add or fill step",
                 own.key
@@ -145,12 +125,11 @@ impl<'a> Comparison<'a> {
         if *tagging == Tagging::Prefix && old.iter().zip(new).any(|(old, new)| old.0 != new.0) {
             return fail("new prefixes must follow the existing ones");
         }
-        old.iter()
-            .try_for_each(|(tag, member)| match new.iter().find(|(own, _)| own == tag) {
-                Some((_, successor)) => self
-                    .types(member, successor)
-                    .or_else(|error| fail(format!("member {tag}: {error}"))),
-                None => fail(format!("member {tag} was removed")),
-            })
+        old.iter().try_for_each(|(tag, member)| match new.iter().find(|(own, _)| own == tag) {
+            Some((_, successor)) => {
+                self.types(member, successor).or_else(|error| fail(format!("member {tag}: {error}")))
+            }
+            None => fail(format!("member {tag} was removed")),
+        })
     }
 }

@@ -36,9 +36,7 @@ impl Fill {
                 return fail(format!("field {name} is already required"));
             }
             if old.implicit.is_some() && (self.from.is_some() || old.implicit.as_ref() != Some(&constant)) {
-                return fail(format!(
-                    "field {name} has an implicit value; fill it with that value"
-                ));
+                return fail(format!("field {name} has an implicit value; fill it with that value"));
             }
             origins.push(("its stored values".to_owned(), old.item.of.clone()));
         }
@@ -55,10 +53,7 @@ impl Fill {
         }
         let item = |(origin, of)| (origin, Item { of, nullable: false });
         fields.retain(|field| field.key != *name);
-        fields.push(Field::required(
-            name,
-            Type::Filled(origins.into_iter().map(item).collect()),
-        ));
+        fields.push(Field::required(name, Type::Filled(origins.into_iter().map(item).collect())));
         Ok(())
     }
 

@@ -15,9 +15,7 @@ fn is_word(c: char) -> bool {
 impl<'a> Tokens<'a> {
     pub fn new(source: &'a str) -> Result<Self> {
         let mut all = Vec::new();
-        let lines = stead_text::strip_bom(source)
-            .lines()
-            .flat_map(|line| line.split('\r'));
+        let lines = stead_text::strip_bom(source).lines().flat_map(|line| line.split('\r'));
         for (mut rest, line) in lines.map(str::trim_start).zip(1..) {
             while let Some(first) = rest.chars().next() {
                 let length = match first {
@@ -60,11 +58,7 @@ impl<'a> Tokens<'a> {
     }
 
     pub fn expect(&mut self, token: &str) -> Result<()> {
-        if self.accept(token) {
-            Ok(())
-        } else {
-            self.expected(&format!("`{token}`"))
-        }
+        if self.accept(token) { Ok(()) } else { self.expected(&format!("`{token}`")) }
     }
 
     pub fn name(&mut self, what: &str) -> Result<String> {
@@ -92,11 +86,7 @@ impl<'a> Tokens<'a> {
     }
 
     pub fn error<T>(&self, message: &str) -> Result<T> {
-        let line = self
-            .all
-            .get(self.next)
-            .or(self.all.last())
-            .map_or(1, |(_, line)| *line);
+        let line = self.all.get(self.next).or(self.all.last()).map_or(1, |(_, line)| *line);
         fail(format!("line {line}: {message}"))
     }
 }

@@ -63,10 +63,7 @@ pub fn fuzz(input: &str) {
     };
     let value = decode(document.as_bytes());
     for name in schema.names() {
-        let from_tree = value
-            .as_ref()
-            .map_err(Error::clone)
-            .and_then(|value| schema.validate(name, value));
+        let from_tree = value.as_ref().map_err(Error::clone).and_then(|value| schema.validate(name, value));
         let streamed = schema.validate_json(name, document.as_bytes());
         assert_eq!(streamed.map(sorted), from_tree.map(sorted));
     }

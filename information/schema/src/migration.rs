@@ -15,27 +15,15 @@ const MAX_STEPS: usize = 100;
 #[allow(missing_docs)]
 pub enum MigrationStep {
     /// Renames a field of a struct.
-    Rename {
-        r#type: String,
-        field: String,
-        to: String,
-    },
+    Rename { r#type: String, field: String, to: String },
     /// Adds a field with a constant value.
-    Add {
-        r#type: String,
-        field: String,
-        value: Value,
-    },
+    Add { r#type: String, field: String, value: Value },
     /// Sets a field wherever it is missing or null.
     Fill(Fill),
     /// Drops a field.
     Remove { r#type: String, field: String },
     /// Replaces a value of an enum.
-    Replace {
-        r#type: String,
-        value: Value,
-        with: Value,
-    },
+    Replace { r#type: String, value: Value, with: Value },
 }
 
 pub fn ipld(value: &Value) -> Result<Ipld> {
@@ -133,15 +121,9 @@ impl Schema {
 
     /// Whether `outer` uses the type `name` where its values have no path of their own.
     fn embeds(&self, outer: &Type, name: &str) -> bool {
-        let is_target = |own: &Type| {
-            self.types
-                .get(name)
-                .is_some_and(|target| std::ptr::eq(target, self.resolve(own)))
-        };
-        let is_text = matches!(
-            outer,
-            Type::Struct(_, Layout::Join(_)) | Type::Union(_, Tagging::Prefix)
-        );
+        let is_target =
+            |own: &Type| self.types.get(name).is_some_and(|target| std::ptr::eq(target, self.resolve(own)));
+        let is_text = matches!(outer, Type::Struct(_, Layout::Join(_)) | Type::Union(_, Tagging::Prefix));
         matches!(outer, Type::Map { key, .. } if is_target(&Type::Named(key.clone())))
             || outer
                 .children()

@@ -95,31 +95,15 @@ pub enum Tagging {
 }
 
 static BUILT_IN: LazyLock<BTreeMap<String, Type>> = LazyLock::new(|| {
-    let any = || {
-        Box::new(Item {
-            of: Type::Any,
-            nullable: true,
-        })
-    };
+    let any = || Box::new(Item { of: Type::Any, nullable: true });
     let others = [
         ("Any", Type::Any),
         ("Link", Type::Link(None)),
         ("List", Type::List(any())),
-        (
-            "Map",
-            Type::Map {
-                key: "String".into(),
-                value: any(),
-                pairs: false,
-            },
-        ),
+        ("Map", Type::Map { key: "String".into(), value: any(), pairs: false }),
     ];
     let scalars = SCALARS.map(|kind| (kind[..1].to_uppercase() + &kind[1..], Type::Scalar(kind)));
-    others
-        .map(|(name, own)| (name.to_owned(), own))
-        .into_iter()
-        .chain(scalars)
-        .collect()
+    others.map(|(name, own)| (name.to_owned(), own)).into_iter().chain(scalars).collect()
 });
 
 impl Type {
@@ -226,9 +210,7 @@ impl Schema {
         {
             return fail(format!("type {name} is not defined"));
         }
-        own.children()
-            .into_iter()
-            .try_for_each(|child| self.check_type(child))?;
+        own.children().into_iter().try_for_each(|child| self.check_type(child))?;
         match own {
             Type::Named(name) if matches!(self.resolve(own), Type::Named(_)) => {
                 fail(format!("{name} is a copy of itself"))
@@ -243,9 +225,7 @@ impl Schema {
             }
             Type::Union(members, tagging) => {
                 unique(members.iter().map(|(tag, _)| tag.clone()))?;
-                members
-                    .iter()
-                    .try_for_each(|(tag, member)| self.check_member(tag, member, tagging))
+                members.iter().try_for_each(|(tag, member)| self.check_member(tag, member, tagging))
             }
             _ => Ok(()),
         }
@@ -257,14 +237,10 @@ impl Schema {
         for field in fields {
             let name = &field.name;
             if *layout != Layout::Map && (!field.is_required() || field.key != *name) {
-                return fail(format!(
-                    "{name}: optional, implicit and rename require the map representation"
-                ));
+                return fail(format!("{name}: optional, implicit and rename require the map representation"));
             }
             if matches!(layout, Layout::Join(_)) && !self.has_kind(&field.item.of, "string") {
-                return fail(format!(
-                    "{name} must be a string, because the representation is stringjoin"
-                ));
+                return fail(format!("{name} must be a string, because the representation is stringjoin"));
             }
             if let Some(value) = &field.implicit {
                 self.validate_as(&field.item.of, value)
@@ -303,9 +279,9 @@ impl Schema {
             | Type::Map { pairs: true, .. }
             | Type::Struct(_, Layout::Pairs | Layout::Tuple) => "list",
             Type::Struct(_, Layout::Join(_)) | Type::Union(_, Tagging::Prefix) => "string",
-            Type::Enum(members) => members
-                .first()
-                .map_or("string", |member| crate::validate::kind(&member.value)),
+            Type::Enum(members) => {
+                members.first().map_or("string", |member| crate::validate::kind(&member.value))
+            }
             Type::Any
             | Type::Named(_)
             | Type::Constant(_)
@@ -318,7 +294,5 @@ impl Schema {
 
 fn unique(mut names: impl Iterator<Item = String>) -> Result<()> {
     let mut seen = BTreeSet::new();
-    names
-        .find(|name| !seen.insert(name.clone()))
-        .map_or(Ok(()), |name| fail(format!("{name} appears twice")))
+    names.find(|name| !seen.insert(name.clone())).map_or(Ok(()), |name| fail(format!("{name} appears twice")))
 }

@@ -20,14 +20,10 @@ impl Schema {
         while types.is_empty() || !parser.0.peek().is_empty() {
             parser.0.expect("type")?;
             if types.contains_key(parser.0.peek()) {
-                return parser
-                    .0
-                    .error(&format!("type {} is defined twice", parser.0.peek()));
+                return parser.0.error(&format!("type {} is defined twice", parser.0.peek()));
             }
             if types.len() == MAX_TYPES {
-                return parser
-                    .0
-                    .error(&format!("limit exceeded: at most {MAX_TYPES} types"));
+                return parser.0.error(&format!("limit exceeded: at most {MAX_TYPES} types"));
             }
             types.insert(parser.0.name("a type name")?, parser.definition()?);
         }
@@ -57,17 +53,13 @@ impl Parser<'_> {
             _ if self.0.accept("struct") => self.structure(),
             _ if self.0.accept("enum") => self.enumeration(),
             _ if self.0.accept("union") => self.union(),
-            _ => self
-                .0
-                .expected("struct, enum, union, a list, a map, a link, a scalar kind or `=`"),
+            _ => self.0.expected("struct, enum, union, a list, a map, a link, a scalar kind or `=`"),
         }
     }
 
     fn reference(&mut self, depth: usize) -> Result<Type> {
         if depth > MAX_NESTING {
-            return self.0.error(&format!(
-                "limit exceeded: at most {MAX_NESTING} levels of nesting"
-            ));
+            return self.0.error(&format!("limit exceeded: at most {MAX_NESTING} levels of nesting"));
         }
         if self.0.accept("&") {
             Ok(Type::Link(Some(self.0.name("a type name")?)))
@@ -78,21 +70,14 @@ impl Parser<'_> {
             let key = self.0.name("a type name")?;
             self.0.expect(":")?;
             let value = Box::new(self.item(depth + 1)?);
-            self.0.expect("}").map(|()| Type::Map {
-                key,
-                value,
-                pairs: false,
-            })
+            self.0.expect("}").map(|()| Type::Map { key, value, pairs: false })
         } else {
             self.0.name("a type name").map(Type::Named)
         }
     }
 
     fn item(&mut self, depth: usize) -> Result<Item> {
-        Ok(Item {
-            nullable: self.0.accept("nullable"),
-            of: self.reference(depth)?,
-        })
+        Ok(Item { nullable: self.0.accept("nullable"), of: self.reference(depth)? })
     }
 
     /// Parses the entries between braces.
@@ -101,9 +86,7 @@ impl Parser<'_> {
         self.0.expect("{")?;
         while !self.0.accept("}") {
             if entries.len() == MAX_MEMBERS {
-                return self.0.error(&format!(
-                    "limit exceeded: at most {MAX_MEMBERS} fields or members"
-                ));
+                return self.0.error(&format!("limit exceeded: at most {MAX_MEMBERS} fields or members"));
             }
             entries.push(entry(self)?);
         }
@@ -117,31 +100,20 @@ impl Parser<'_> {
         }
         match supported.iter().find(|name| self.0.accept(name)) {
             Some(name) => Ok(name),
-            None => self
-                .0
-                .expected(&format!("a supported representation ({})", supported.join(", "))),
+            None => self.0.expected(&format!("a supported representation ({})", supported.join(", "))),
         }
     }
 
     /// Parses `{ NAME "value" .. }` with exactly these names, in any order.
     fn parameters<const N: usize>(&mut self, names: [&str; N]) -> Result<[String; N]> {
         let given = self.block(|parser| Ok((parser.0.name("a parameter")?, parser.0.string()?)))?;
-        let values = names.map(|name| {
-            given
-                .iter()
-                .find(|(own, _)| own == name)
-                .map(|(_, value)| value.clone())
-        });
+        let values =
+            names.map(|name| given.iter().find(|(own, _)| own == name).map(|(_, value)| value.clone()));
         match given.len() == N
-            && values
-                .iter()
-                .all(|value| value.as_ref().is_some_and(|value| !value.is_empty()))
+            && values.iter().all(|value| value.as_ref().is_some_and(|value| !value.is_empty()))
         {
             true => Ok(values.map(Option::unwrap_or_default)),
-            false => self.0.error(&format!(
-                "the representation requires exactly {}",
-                names.join(" and ")
-            )),
+            false => self.0.error(&format!("the representation requires exactly {}", names.join(" and "))),
         }
     }
 
@@ -150,13 +122,7 @@ impl Parser<'_> {
         let (nullable, optional) = (self.0.accept("nullable"), self.0.accept("optional"));
         let mut item = self.item(0)?;
         item.nullable |= nullable;
-        let mut field = Field {
-            key: name.clone(),
-            name,
-            item,
-            optional,
-            implicit: None,
-        };
+        let mut field = Field { key: name.clone(), name, item, optional, implicit: None };
         while self.0.accept("(") {
             while !self.0.accept(")") {
                 if self.0.accept("rename") {
@@ -191,9 +157,7 @@ impl Parser<'_> {
             _ => Layout::Map,
         };
         if layout == Layout::Tuple && self.0.accept("{") {
-            ["fieldOrder", "["]
-                .into_iter()
-                .try_for_each(|token| self.0.expect(token))?;
+            ["fieldOrder", "["].into_iter().try_for_each(|token| self.0.expect(token))?;
             for place in 0..fields.len() {
                 let name = self.0.string()?;
                 let Some(found) = fields[place..].iter().position(|field| field.name == name) else {
@@ -202,9 +166,7 @@ impl Parser<'_> {
                 fields.swap(place, place + found);
                 self.0.accept(",");
             }
-            ["]", "}"]
-                .into_iter()
-                .try_for_each(|token| self.0.expect(token))?;
+            ["]", "}"].into_iter().try_for_each(|token| self.0.expect(token))?;
         }
         Ok(Type::Struct(fields, layout))
     }
@@ -221,17 +183,9 @@ impl Parser<'_> {
         })?;
         let integers = self.representation(&["string", "int"])? == "int";
         let members = members.into_iter().map(|(name, text)| match text.parse::<i64>() {
-            _ if !integers => Ok(Member {
-                name,
-                value: Ipld::String(text),
-            }),
-            Ok(number) => Ok(Member {
-                name,
-                value: number.into(),
-            }),
-            Err(_) => self
-                .0
-                .error(&format!("member {name} needs an integer value, such as (\"1\")")),
+            _ if !integers => Ok(Member { name, value: Ipld::String(text) }),
+            Ok(number) => Ok(Member { name, value: number.into() }),
+            Err(_) => self.0.error(&format!("member {name} needs an integer value, such as (\"1\")")),
         });
         members.collect::<Result<_>>().map(Type::Enum)
     }
@@ -249,9 +203,7 @@ impl Parser<'_> {
         let tagging = match self.representation(&["keyed", "kinded", "inline", "envelope", "stringprefix"])? {
             "keyed" => Tagging::Keyed,
             "kinded" => Tagging::Kinded,
-            "inline" => self
-                .parameters(["discriminantKey"])
-                .map(|[tag]| Tagging::Inline { tag })?,
+            "inline" => self.parameters(["discriminantKey"]).map(|[tag]| Tagging::Inline { tag })?,
             "envelope" => self
                 .parameters(["discriminantKey", "contentKey"])
                 .map(|[tag, content]| Tagging::Envelope { tag, content })?,

@@ -67,9 +67,7 @@ fn tree(own: &Type) -> Value {
 
 fn structure(fields: &[Field], layout: &Layout) -> Value {
     let by_name = |describe: fn(&Field) -> Value| {
-        let all = fields
-            .iter()
-            .map(|field| (field.name.clone(), sparse(describe(field))));
+        let all = fields.iter().map(|field| (field.name.clone(), sparse(describe(field))));
         Map::from_iter(all.filter(|(_, value)| *value != json!({})))
     };
     let types = by_name(
@@ -92,12 +90,8 @@ fn structure(fields: &[Field], layout: &Layout) -> Value {
 }
 
 fn enumeration(members: &[Member]) -> Value {
-    let renamed = members
-        .iter()
-        .filter(|member| member.value != Ipld::String(member.name.clone()));
+    let renamed = members.iter().filter(|member| member.value != Ipld::String(member.name.clone()));
     let values = Map::from_iter(renamed.map(|member| (member.name.clone(), scalar(&member.value))));
-    let kind = members
-        .first()
-        .map_or("string", |member| crate::validate::kind(&member.value));
+    let kind = members.first().map_or("string", |member| crate::validate::kind(&member.value));
     json!({ "enum": { "members": Vec::from_iter(members.iter().map(|member| &member.name)), "representation": { kind: values } } })
 }

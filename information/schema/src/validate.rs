@@ -36,19 +36,11 @@ pub struct Path<'a> {
     pub depth: usize,
 }
 
-pub const ROOT: Path<'static> = Path {
-    parent: None,
-    segment: Segment::Member,
-    depth: 0,
-};
+pub const ROOT: Path<'static> = Path { parent: None, segment: Segment::Member, depth: 0 };
 
 impl<'a> Path<'a> {
     pub fn join(&'a self, segment: Segment<'a>) -> Self {
-        Self {
-            parent: Some(self),
-            segment,
-            depth: self.depth + 1,
-        }
+        Self { parent: Some(self), segment, depth: self.depth + 1 }
     }
 
     /// Keys and list indexes, as [`Ipld::get`] takes them.
@@ -129,8 +121,7 @@ impl Schema {
     ) -> Result<Vec<Site<'a>>> {
         self.require(name)?;
         let mut walk = Walk::new(self, wanted);
-        walk.value(&Type::Named(name.to_owned()), value, &ROOT)
-            .map(|()| walk.sites)
+        walk.value(&Type::Named(name.to_owned()), value, &ROOT).map(|()| walk.sites)
     }
 }
 
@@ -143,12 +134,7 @@ pub struct Walk<'a> {
 
 impl<'a> Walk<'a> {
     pub fn new(schema: &'a Schema, wanted: &'a [&'a str]) -> Self {
-        Self {
-            schema,
-            wanted,
-            links: Vec::new(),
-            sites: Vec::new(),
-        }
+        Self { schema, wanted, links: Vec::new(), sites: Vec::new() }
     }
 
     fn item(&mut self, item: &Item, value: &Ipld, path: &Path<'_>) -> Result<()> {
@@ -173,14 +159,7 @@ impl<'a> Walk<'a> {
                     self.item(item, value, &path.join(Segment::Index(index)))?;
                 }
             }
-            (
-                Type::Map {
-                    key,
-                    value: item,
-                    pairs,
-                },
-                _,
-            ) => {
+            (Type::Map { key, value: item, pairs }, _) => {
                 let Some(entries) = Entries::of(value, *pairs) else {
                     return mismatch();
                 };
@@ -192,9 +171,9 @@ impl<'a> Walk<'a> {
                     self.entry(item, (name, index), value, path)?;
                 }
             }
-            (Type::Struct(fields, layout), _) => self
-                .structure(fields, layout, value, path)
-                .unwrap_or_else(mismatch)?,
+            (Type::Struct(fields, layout), _) => {
+                self.structure(fields, layout, value, path).unwrap_or_else(mismatch)?
+            }
             (Type::Enum(members), _) if members.iter().any(|member| member.value == *value) => {}
             (Type::Enum(members), _) => {
                 let values = Vec::from_iter(members.iter().map(|member| show(&member.value))).join(", ");
@@ -208,27 +187,16 @@ impl<'a> Walk<'a> {
     }
 
     fn record(&mut self, definition: &Type, path: &Path<'_>) {
-        let is_own = |name: &&&str| {
-            self.schema
-                .lookup(name)
-                .is_some_and(|own| std::ptr::eq(own, definition))
-        };
-        self.sites
-            .extend(self.wanted.iter().find(is_own).map(|name| (*name, path.steps())));
+        let is_own = |name: &&&str| self.schema.lookup(name).is_some_and(|own| std::ptr::eq(own, definition));
+        self.sites.extend(self.wanted.iter().find(is_own).map(|name| (*name, path.steps())));
     }
 
     fn link(&mut self, target: Option<&str>, cid: Cid, path: &Path<'_>) -> Result<()> {
         if self.links.len() == MAX_LINKS {
             return fail(format!("limit exceeded: at most {MAX_LINKS} links"));
         }
-        let expected = target
-            .filter(|target| self.schema.types.contains_key(*target))
-            .map(str::to_owned);
-        self.links.push(Link {
-            field: format!("{:.200}", path.to_string()),
-            cid,
-            expected,
-        });
+        let expected = target.filter(|target| self.schema.types.contains_key(*target)).map(str::to_owned);
+        self.links.push(Link { field: format!("{:.200}", path.to_string()), cid, expected });
         Ok(())
     }
 
@@ -242,11 +210,7 @@ impl<'a> Walk<'a> {
     ) -> Result<()> {
         match index {
             None => self.item(item, value, &path.join(Segment::Key(key))),
-            Some(index) => self.item(
-                item,
-                value,
-                &path.join(Segment::Index(index)).join(Segment::Index(1)),
-            ),
+            Some(index) => self.item(item, value, &path.join(Segment::Index(index)).join(Segment::Index(1))),
         }
     }
 
@@ -262,10 +226,7 @@ impl<'a> Walk<'a> {
         let values = match (layout, value) {
             (Layout::Tuple, Ipld::List(values)) => values,
             (Layout::Join(join), Ipld::String(text)) => {
-                parts = text
-                    .splitn(fields.len() + 1, join.as_str())
-                    .map(Ipld::from)
-                    .collect();
+                parts = text.splitn(fields.len() + 1, join.as_str()).map(Ipld::from).collect();
                 &parts
             }
             (Layout::Map | Layout::Pairs, _) => {
@@ -313,14 +274,9 @@ impl<'a> Walk<'a> {
             return Ok(());
         }
         let is_unknown = |key: &&str| Some(*key) != tag && fields.iter().all(|field| field.key != *key);
-        let unknown = entries
-            .all()
-            .map(|(key, _)| key)
-            .find(is_unknown)
-            .unwrap_or_default();
+        let unknown = entries.all().map(|(key, _)| key).find(is_unknown).unwrap_or_default();
         let keys = Vec::from_iter(fields.iter().map(|field| field.key.as_str())).join(", ");
-        path.join(Segment::Key(unknown))
-            .error(format_args!("unknown field; the fields are {keys:.300}"))
+        path.join(Segment::Key(unknown)).error(format_args!("unknown field; the fields are {keys:.300}"))
     }
 
     fn union(
@@ -331,9 +287,7 @@ impl<'a> Walk<'a> {
         path: &Path<'_>,
     ) -> Result<()> {
         let find = |tag: Option<&Ipld>| {
-            members
-                .iter()
-                .find(|(own, _)| matches!(tag, Some(Ipld::String(tag)) if tag == own))
+            members.iter().find(|(own, _)| matches!(tag, Some(Ipld::String(tag)) if tag == own))
         };
         let named = |tag: &str| members.iter().find(|(own, _)| own == tag);
         let same = path.join(Segment::Member);

@@ -22,24 +22,15 @@ fn steps(json: Value) -> Vec<MigrationStep> {
 fn errors_name_the_field_and_the_expected_type() {
     let schema = Schema::parse(TREE).unwrap();
     for (child, message) in [
-        (
-            json!({ "name": 1 }),
-            "field children[0].name: expected String, found int",
-        ),
-        (
-            json!({ "name": "" }),
-            "field children[0].state: expected State, but it is missing",
-        ),
+        (json!({ "name": 1 }), "field children[0].name: expected String, found int"),
+        (json!({ "name": "" }), "field children[0].state: expected State, but it is missing"),
         (
             json!({ "name": "", "state": "x" }),
             r#"field children[0].state: expected State, one of "new", "open""#,
         ),
     ] {
         let document = value(&json!({ "name": "", "state": "new", "children": [child] }));
-        assert_eq!(
-            schema.validate("Node", &document).unwrap_err().to_string(),
-            message
-        );
+        assert_eq!(schema.validate("Node", &document).unwrap_err().to_string(), message);
     }
     assert!(decode(br#"{"a": 1, "a": 2}"#).is_err());
 }
@@ -48,23 +39,11 @@ fn errors_name_the_field_and_the_expected_type() {
 fn recursion_and_size_are_limited() {
     for (source, message) in [
         ("type A = B  type B = A".to_owned(), "copy of itself"),
-        (
-            format!("type A {}Int{}", "[".repeat(9000), "]".repeat(9000)),
-            "levels of nesting",
-        ),
-        (
-            (0..501).map(|number| format!("type A{number} int\n")).collect(),
-            "at most 500 types",
-        ),
+        (format!("type A {}Int{}", "[".repeat(9000), "]".repeat(9000)), "levels of nesting"),
+        ((0..501).map(|number| format!("type A{number} int\n")).collect(), "at most 500 types"),
         (" ".repeat(70_000), "64 KiB"),
-        (
-            "type A struct {\r\n a Missing }".to_owned(),
-            "type Missing is not defined",
-        ),
-        (
-            "\u{feff}type A struct {\r\n a Int, }".to_owned(),
-            "line 2: expected a field name",
-        ),
+        ("type A struct {\r\n a Missing }".to_owned(), "type Missing is not defined"),
+        ("\u{feff}type A struct {\r\n a Int, }".to_owned(), "line 2: expected a field name"),
     ] {
         let error = Schema::parse(&source).unwrap_err().to_string();
         assert!(error.contains(message), "{error}");
@@ -77,13 +56,7 @@ fn recursion_and_size_are_limited() {
     }
     assert!(schema.validate("A", &nested(60).unwrap()).is_ok());
     assert!(schema.validate("A", &nested(70).unwrap()).is_err() && nested(100_000).is_err());
-    assert!(
-        schema
-            .validate("B", &"text".into())
-            .unwrap_err()
-            .to_string()
-            .contains("nesting")
-    );
+    assert!(schema.validate("B", &"text".into()).unwrap_err().to_string().contains("nesting"));
 }
 
 #[test]
@@ -102,11 +75,7 @@ fn only_widening_changes_are_compatible() {
         ("[Node]", "[State]", false),
     ] {
         let new = Schema::parse(&TREE.replace(from, to)).unwrap();
-        assert_eq!(
-            old.check_migration(&[], &new).is_ok(),
-            compatible,
-            "{from} -> {to}"
-        );
+        assert_eq!(old.check_migration(&[], &new).is_ok(), compatible, "{from} -> {to}");
     }
 }
 
@@ -119,10 +88,7 @@ fn fill(mut step: Value, (from, to): (&str, &str)) -> Result<(Vec<MigrationStep>
     step["type"] = json!("Contact");
     let steps: Vec<MigrationStep> = serde_json::from_value(json!([{ "fill": step }])).unwrap();
     let stored = serde_json::to_string(&steps).unwrap();
-    assert_eq!(
-        serde_json::from_str::<Vec<MigrationStep>>(&stored).unwrap(),
-        steps
-    );
+    assert_eq!(serde_json::from_str::<Vec<MigrationStep>>(&stored).unwrap(), steps);
     let new = Schema::parse(&CONTACT.replace(from, to)).unwrap();
     let checked = Schema::parse(CONTACT).unwrap().check_migration(&steps, &new);
     checked.map(|()| (steps, new)).map_err(|error| error.to_string())
@@ -132,72 +98,38 @@ fn fill(mut step: Value, (from, to): (&str, &str)) -> Result<(Vec<MigrationStep>
 fn a_fill_sets_only_missing_and_null_fields() {
     let contact = |name: &str, more: Value| {
         let mut own = json!({ "name": name, "age": 1 });
-        own.as_object_mut()
-            .unwrap()
-            .extend(more.as_object().unwrap().clone());
+        own.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
         own
     };
-    let friends = [
-        contact("b", json!({ "nick": null, "mail": "m" })),
-        contact("c", json!({ "nick": "own" })),
-    ];
+    let friends =
+        [contact("b", json!({ "nick": null, "mail": "m" })), contact("c", json!({ "nick": "own" }))];
     let old = contact("a", json!({ "friends": friends }));
     let required = ("nick optional nullable", "nick");
     for (step, change, filled) in [
-        (
-            json!({ "field": "nick", "value": "x" }),
-            required,
-            json!(["x", "x", "own"]),
-        ),
-        (
-            json!({ "field": "nick", "from": "name" }),
-            required,
-            json!(["a", "b", "own"]),
-        ),
-        (
-            json!({ "field": "nick", "from": "mail", "value": "x" }),
-            required,
-            json!(["x", "m", "own"]),
-        ),
-        (
-            json!({ "field": "nick", "value": null }),
-            ("nick optional", "nick"),
-            json!([null, null, "own"]),
-        ),
+        (json!({ "field": "nick", "value": "x" }), required, json!(["x", "x", "own"])),
+        (json!({ "field": "nick", "from": "name" }), required, json!(["a", "b", "own"])),
+        (json!({ "field": "nick", "from": "mail", "value": "x" }), required, json!(["x", "m", "own"])),
+        (json!({ "field": "nick", "value": null }), ("nick optional", "nick"), json!([null, null, "own"])),
         (
             json!({ "field": "title", "from": "name" }),
             ("age Int", "age Int  title String"),
             json!(["a", "b", "c"]),
         ),
-        (
-            json!({ "field": "vip", "value": false }),
-            ("(implicit false)", ""),
-            json!([false, false, false]),
-        ),
+        (json!({ "field": "vip", "value": false }), ("(implicit false)", ""), json!([false, false, false])),
     ] {
         let ((steps, new), mut document) = (fill(step.clone(), change).unwrap(), value(&old));
-        Schema::parse(CONTACT)
-            .unwrap()
-            .apply_migration(&steps, "Contact", &mut document)
-            .unwrap();
+        Schema::parse(CONTACT).unwrap().apply_migration(&steps, "Contact", &mut document).unwrap();
         new.validate("Contact", &document).unwrap();
         let root: Value = serde_json::from_slice(&stead_schema::encode(&document).unwrap()).unwrap();
         let all = [&root, &root["friends"][0], &root["friends"][1]];
-        assert_eq!(
-            json!(all.map(|own| &own[step["field"].as_str().unwrap()])),
-            filled,
-            "{step}"
-        );
+        assert_eq!(json!(all.map(|own| &own[step["field"].as_str().unwrap()])), filled, "{step}");
     }
 }
 
 #[test]
 fn a_fill_that_does_not_fit_is_refused() {
     for (step, message) in [
-        (
-            json!({ "field": "nick", "value": 7 }),
-            "field nick: the fill value: expected string, found int",
-        ),
+        (json!({ "field": "nick", "value": 7 }), "field nick: the fill value: expected string, found int"),
         (
             json!({ "field": "nick", "value": null }),
             "field nick: the fill value: expected string, found null",
@@ -211,39 +143,18 @@ fn a_fill_that_does_not_fit_is_refused() {
             "mail can be missing or null, and the fill has no `value`",
         ),
         (json!({ "field": "nick", "from": "nick" }), "is the field to fill"),
-        (
-            json!({ "field": "nick", "from": "vip" }),
-            "field vip has an implicit value",
-        ),
+        (json!({ "field": "nick", "from": "vip" }), "field vip has an implicit value"),
         (json!({ "field": "nick", "from": "nmae" }), "it has no field nmae"),
-        (
-            json!({ "field": "nick" }),
-            "the fill value: expected string, found null",
-        ),
-        (
-            json!({ "field": "name", "value": "x" }),
-            "field name is already required",
-        ),
-        (
-            json!({ "field": "vip", "value": true }),
-            "field vip has an implicit value",
-        ),
-        (
-            json!({ "field": "mail", "value": "x" }),
-            "field nick: it became required; declare a fill step",
-        ),
-        (
-            json!({ "field": "nick", "from": "friends", "value": [] }),
-            "contains the type itself",
-        ),
+        (json!({ "field": "nick" }), "the fill value: expected string, found null"),
+        (json!({ "field": "name", "value": "x" }), "field name is already required"),
+        (json!({ "field": "vip", "value": true }), "field vip has an implicit value"),
+        (json!({ "field": "mail", "value": "x" }), "field nick: it became required; declare a fill step"),
+        (json!({ "field": "nick", "from": "friends", "value": [] }), "contains the type itself"),
     ] {
         let error = fill(step, ("nick optional nullable", "nick")).unwrap_err();
         assert!(error.contains(message), "{error}");
     }
-    let retyped = fill(
-        json!({ "field": "mail", "value": 7 }),
-        ("mail optional String", "mail Int"),
-    );
+    let retyped = fill(json!({ "field": "mail", "value": 7 }), ("mail optional String", "mail Int"));
     assert!(retyped.unwrap_err().contains("its stored values"));
 }
 
@@ -251,9 +162,8 @@ fn nodes() -> impl Strategy<Value = Value> {
     let node = |children: BoxedStrategy<Vec<Value>>| {
         ("[a-z]{0,3}", any::<bool>(), children).prop_map(|(name, new, children)| json!({ "name": name, "state": if new { "new" } else { "open" }, "note": "", "children": children }))
     };
-    node(Just(Vec::new()).boxed()).prop_recursive(3, 12, 3, move |inner| {
-        node(prop::collection::vec(inner, 0..3).boxed())
-    })
+    node(Just(Vec::new()).boxed())
+        .prop_recursive(3, 12, 3, move |inner| node(prop::collection::vec(inner, 0..3).boxed()))
 }
 
 fn expected(node: &Value) -> Value {

@@ -27,24 +27,14 @@ pub fn routes() -> [Endpoint; 7] {
     // These name the objects of any bucket, or can send their text to an external model.
     let reserved = |route: Endpoint| route.reserved().for_tenants();
     [
-        open(get(
-            "/api/v1/search",
-            "search",
-            "Searches the documents that the caller may read",
-            find,
-        ))
-        .label("Search")
-        .query::<SearchQuery>()
-        .json::<SearchResults>(),
-        open(get(
-            "/api/v1/text/{bucket}/{*key}",
-            "search",
-            "Reads the text of a document",
-            text,
-        ))
-        .label("Text")
-        .query::<TextQuery>()
-        .json::<DocumentText>(),
+        open(get("/api/v1/search", "search", "Searches the documents that the caller may read", find))
+            .label("Search")
+            .query::<SearchQuery>()
+            .json::<SearchResults>(),
+        open(get("/api/v1/text/{bucket}/{*key}", "search", "Reads the text of a document", text))
+            .label("Text")
+            .query::<TextQuery>()
+            .json::<DocumentText>(),
         open(post(
             "/api/v1/ask",
             "search",
@@ -61,21 +51,11 @@ pub fn routes() -> [Endpoint; 7] {
             list,
         ))
         .json::<IndexList>(),
-        reserved(put(
-            INDEX,
-            "search",
-            "Indexes a bucket, and retries its skipped documents",
-            add,
-        ))
-        .takes::<IndexConfig>()
-        .status(204),
-        reserved(delete(
-            INDEX,
-            "search",
-            "Stops indexing a bucket, and erases its index",
-            remove,
-        ))
-        .status(204),
+        reserved(put(INDEX, "search", "Indexes a bucket, and retries its skipped documents", add))
+            .takes::<IndexConfig>()
+            .status(204),
+        reserved(delete(INDEX, "search", "Stops indexing a bucket, and erases its index", remove))
+            .status(204),
         reserved(get(
             "/api/v1/indexes/{bucket}/skipped",
             "search",
@@ -93,16 +73,7 @@ async fn find(
     Query(query): Query<SearchQuery>,
 ) -> Result<Json<SearchResults>, ApiError> {
     let viewer = Viewer::new(search.host.context(), may, query.scope.as_deref());
-    Ok(Json(
-        search
-            .find(
-                &viewer,
-                &query.q,
-                Unit::Object,
-                query.limit.unwrap_or(DEFAULT_HITS),
-            )
-            .await?,
-    ))
+    Ok(Json(search.find(&viewer, &query.q, Unit::Object, query.limit.unwrap_or(DEFAULT_HITS)).await?))
 }
 
 async fn ask(
@@ -138,9 +109,7 @@ async fn add(
     let context = search.host.context();
     config.check(context.is_main())?;
     let names = context.views.names()?;
-    names
-        .bucket(&bucket)?
-        .ok_or_else(|| ObjectError::NoSuchBucket(bucket.clone()))?;
+    names.bucket(&bucket)?.ok_or_else(|| ObjectError::NoSuchBucket(bucket.clone()))?;
     let is_encrypted = !context.is_main() || names.config(&bucket, ENCRYPTION)?.is_some();
     drop(names);
     if is_encrypted && !config.encrypted {
@@ -151,13 +120,7 @@ async fn add(
     if let Some(model) = &config.model {
         search.model(model, Purpose::Embedding).await?;
     }
-    configure(
-        &search,
-        caller,
-        &bucket,
-        Some(serde_json::json!(config).to_string()),
-    )
-    .await
+    configure(&search, caller, &bucket, Some(serde_json::json!(config).to_string())).await
 }
 
 async fn remove(
@@ -176,9 +139,7 @@ async fn configure(
     text: Option<String>,
 ) -> Result<StatusCode, ApiError> {
     let objects = Objects::new(search.host.context().clone());
-    objects
-        .configure_bucket(bucket, config::DOCUMENT, text, caller)
-        .await?;
+    objects.configure_bucket(bucket, config::DOCUMENT, text, caller).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -189,26 +150,15 @@ async fn skipped(
 ) -> Result<Json<SkippedPage>, ApiError> {
     require_indexed(&search, &bucket)?;
     let (index, after) = (search.index().await?, cursor.unwrap_or_default());
-    let items = index
-        .read(move |db| Ok(documents::skipped(db, &bucket, all, &after, SKIPPED_PAGE)?))
-        .await?;
+    let items = index.read(move |db| Ok(documents::skipped(db, &bucket, all, &after, SKIPPED_PAGE)?)).await?;
     let next = items.get(SKIPPED_PAGE - 1).map(|last| last.key.clone());
     Ok(Json(SkippedPage { items, next }))
 }
 
 fn require_indexed(search: &Search, bucket: &str) -> Result<(), ApiError> {
-    let document = search
-        .host
-        .context()
-        .views
-        .names()?
-        .config(bucket, config::DOCUMENT)?;
+    let document = search.host.context().views.names()?.config(bucket, config::DOCUMENT)?;
     let missing = || {
-        ApiError::new(
-            StatusCode::NOT_FOUND,
-            crate::NOT_INDEXED,
-            format!("bucket {bucket} is not indexed"),
-        )
+        ApiError::new(StatusCode::NOT_FOUND, crate::NOT_INDEXED, format!("bucket {bucket} is not indexed"))
     };
     document.map(drop).ok_or_else(missing)
 }

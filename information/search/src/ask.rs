@@ -30,22 +30,13 @@ impl Search {
             None => self.only_chat_model().await?,
         };
         let (inference, model) = (self.inference()?, self.model(&name, Purpose::Chat).await?);
-        let found = self
-            .find(viewer, &question.question, Unit::Passage, MAX_SOURCES)
-            .await?;
-        let mut answer = Answer {
-            answer: None,
-            model: name,
-            sources: found.hits,
-            warnings: found.warnings,
-        };
+        let found = self.find(viewer, &question.question, Unit::Passage, MAX_SOURCES).await?;
+        let mut answer = Answer { answer: None, model: name, sources: found.hits, warnings: found.warnings };
         if answer.sources.is_empty() {
             return Ok(answer);
         }
         let reply_tokens = MAX_REPLY_TOKENS.min(model.context_tokens / 4);
-        let budget = model
-            .context_tokens
-            .saturating_sub(reply_tokens + OVERHEAD_TOKENS) as usize;
+        let budget = model.context_tokens.saturating_sub(reply_tokens + OVERHEAD_TOKENS) as usize;
         while answer.sources.len() > 1
             && estimate_tokens(&prompt(&answer.sources, &question.question)) > budget
         {
@@ -65,10 +56,7 @@ impl Search {
         let names = self.host.context().views.names()?;
         for source in &answer.sources {
             if viewer.object(&names, &source.bucket, &source.key)?.is_none() {
-                return Err(conflict(
-                    "a source was deleted or denied while the model answered",
-                    "ask again",
-                ));
+                return Err(conflict("a source was deleted or denied while the model answered", "ask again"));
             }
         }
         self.metrics.questions.inc();
@@ -93,18 +81,14 @@ impl Search {
 }
 
 fn prompt(sources: &[SearchHit], question: &str) -> String {
-    let numbered = (1..)
-        .zip(sources)
-        .map(|(number, source)| format!("[{number}] {}\n{}\n\n", source.key, source.text));
+    let numbered =
+        (1..).zip(sources).map(|(number, source)| format!("[{number}] {}\n{}\n\n", source.key, source.text));
     format!("{}Question: {question}", String::from_iter(numbered))
 }
 
 /// Errs on the high side. Many tokenizers spend a token on each digit or sign, and on each byte of a rare
 /// script.
 fn estimate_tokens(text: &str) -> usize {
-    let plain = text
-        .bytes()
-        .filter(|byte| byte.is_ascii_alphabetic() || *byte == b' ')
-        .count();
+    let plain = text.bytes().filter(|byte| byte.is_ascii_alphabetic() || *byte == b' ').count();
     plain / 3 + (text.len() - plain)
 }

@@ -19,16 +19,11 @@ const STALLED_POLLS: u32 = 60;
 #[derive(Subcommand)]
 pub enum Command {
     /// Make the documents in buckets searchable
-    #[command(
-        subcommand,
-        after_help = "Examples:\n  stead index add documents --wait\n  stead index list"
-    )]
+    #[command(subcommand, after_help = "Examples:\n  stead index add documents --wait\n  stead index list")]
     Index(Action),
     /// Search the names and the text of the files that you may read
-    #[command(
-        after_help = "Examples:\n  stead find boiler warranty\n  stead find 'refriger*'\n  \
-                            stead find '\"notice period\"' --in documents/contracts/"
-    )]
+    #[command(after_help = "Examples:\n  stead find boiler warranty\n  stead find 'refriger*'\n  \
+                            stead find '\"notice period\"' --in documents/contracts/")]
     Find {
         /// Words, a question, prefixes with a final *, and exact phrases in double quotes
         #[arg(required = true)]
@@ -116,16 +111,8 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
                 .maybe("in", unmarked(scope).as_deref());
             output::report(global, client.get(url).await?, print_results);
         }
-        Command::Ask {
-            question,
-            scope,
-            model,
-        } => {
-            let question = Question {
-                question: question.join(" "),
-                scope: unmarked(scope),
-                model,
-            };
+        Command::Ask { question, scope, model } => {
+            let question = Question { question: question.join(" "), scope: unmarked(scope), model };
             let spinner = progress::spinner("Answering", global.json);
             spinner.enable_steady_tick(POLL_INTERVAL);
             let answer = client.post(Url::new("/api/v1/ask"), &question).await;
@@ -182,14 +169,7 @@ fn indexes() -> Url {
 
 async fn index(global: &Global, client: &Client, action: Action) -> Result<(), Failure> {
     let list = match action {
-        Action::Add {
-            bucket,
-            model,
-            no_model,
-            encrypted,
-            no_encrypted,
-            wait,
-        } => {
+        Action::Add { bucket, model, no_model, encrypted, no_encrypted, wait } => {
             let mut known = client.get::<IndexList>(indexes()).await?.indexes.into_iter();
             let old = known.find(|index| index.bucket == bucket).unwrap_or_default();
             let config = IndexConfig {
@@ -209,25 +189,14 @@ async fn index(global: &Global, client: &Client, action: Action) -> Result<(), F
         }
         Action::Skipped { bucket, all } => {
             let url = indexes().segment(&bucket).segment("skipped");
-            let page = client
-                .all::<SkippedDocument>(url.maybe("all", all.then_some("true")))
-                .await?;
+            let page = client.all::<SkippedDocument>(url.maybe("all", all.then_some("true"))).await?;
             output::report(global, page, |page| {
                 let row = |one: SkippedDocument| {
                     let reason = one.reason + if one.retrying { " (retrying)" } else { "" };
-                    vec![
-                        one.key,
-                        extent(one.partial),
-                        reason,
-                        one.package.unwrap_or_default(),
-                    ]
+                    vec![one.key, extent(one.partial), reason, one.package.unwrap_or_default()]
                 };
                 let rows = page.items.into_iter().map(row);
-                output::table(
-                    &["Object", "Read", "Reason", "Package"],
-                    "No document was skipped.",
-                    rows,
-                );
+                output::table(&["Object", "Read", "Reason", "Package"], "No document was skipped.", rows);
             });
             return Ok(());
         }
@@ -246,26 +215,16 @@ async fn status(
     let mut stalled = 0;
     loop {
         let mut list = client.get::<IndexList>(indexes()).await?;
-        list.indexes
-            .retain(|index| bucket.is_none_or(|bucket| bucket == index.bucket));
+        list.indexes.retain(|index| bucket.is_none_or(|bucket| bucket == index.bucket));
         if !wait || list.indexes.iter().all(|index| index.current) {
             bar.finish_and_clear();
             return Ok(list);
         }
         let sum = |count: fn(&IndexStatus) -> u64| list.indexes.iter().map(count).sum::<u64>();
         let done = sum(|index| index.indexed + index.skipped + index.other + index.embedded);
-        let left = sum(|index| {
-            index.pending
-                + index
-                    .model
-                    .as_ref()
-                    .map_or(0, |_| index.passages - index.embedded)
-        });
-        stalled = if done == bar.position() && !list.problems.is_empty() {
-            stalled + 1
-        } else {
-            0
-        };
+        let left =
+            sum(|index| index.pending + index.model.as_ref().map_or(0, |_| index.passages - index.embedded));
+        stalled = if done == bar.position() && !list.problems.is_empty() { stalled + 1 } else { 0 };
         if stalled == 1 && !global.json {
             bar.suspend(|| warn(&list.problems));
         }
@@ -282,10 +241,7 @@ async fn status(
 fn print_indexes(list: IndexList) {
     let row = |index: &IndexStatus| {
         let state = if index.current { "current" } else { "indexing" };
-        let model = index
-            .model
-            .as_ref()
-            .map(|name| format!("{name} ({} embedded)", index.embedded));
+        let model = index.model.as_ref().map(|name| format!("{name} ({} embedded)", index.embedded));
         let counts =
             [index.indexed, index.pending, index.skipped, index.passages].map(|count| count.to_string());
         let encrypted = if index.encrypted { "included" } else { "skipped" };
@@ -293,16 +249,7 @@ fn print_indexes(list: IndexList) {
         [&start[..], &counts, &[model.unwrap_or_else(|| "none".to_owned())]].concat()
     };
     output::table(
-        &[
-            "Bucket",
-            "State",
-            "Encrypted",
-            "Indexed",
-            "Pending",
-            "Skipped",
-            "Passages",
-            "Model",
-        ],
+        &["Bucket", "State", "Encrypted", "Indexed", "Pending", "Skipped", "Passages", "Model"],
         "No bucket is indexed. Run `stead index add BUCKET`.",
         list.indexes.iter().map(row),
     );
@@ -322,26 +269,13 @@ fn print_unread(index: &IndexStatus) {
     output::line(format!("\nFiles in {bucket} that were not read completely:"));
     let row = |group: &UnreadFiles| {
         let package = group.package.clone().unwrap_or_default();
-        vec![
-            group.files.to_string(),
-            extent(group.partial),
-            group.reason.clone(),
-            package,
-        ]
+        vec![group.files.to_string(), extent(group.partial), group.reason.clone(), package]
     };
-    output::table(
-        &["Files", "Read", "Reason", "Package"],
-        "",
-        index.unread.iter().map(row),
-    );
+    output::table(&["Files", "Read", "Reason", "Package"], "", index.unread.iter().map(row));
     if index.skipped + index.partial > 0 {
-        output::notice(format!(
-            "To list the documents, run `stead index skipped {bucket}`."
-        ));
+        output::notice(format!("To list the documents, run `stead index skipped {bucket}`."));
     }
     if index.unread.iter().any(|group| group.package.is_some()) {
-        output::notice(format!(
-            "After you install a package on each node, run `stead index add {bucket}`."
-        ));
+        output::notice(format!("After you install a package on each node, run `stead index add {bucket}`."));
     }
 }

@@ -41,9 +41,7 @@ pub fn read(names: &Names) -> Result<Configs, ViewError> {
 
 pub fn kind() -> Kind {
     let check = |scope: &Scope, change: &Change, _: &Plan| {
-        change
-            .wanted::<IndexConfig>()?
-            .check(scope.host.context().is_main())
+        change.wanted::<IndexConfig>()?.check(scope.host.context().is_main())
     };
     let document = BucketDocument::new(DOCUMENT, resources::normalize::<IndexConfig>).check(check);
     Kind::new("bucket.index", Stage::Consumer, document).for_tenants()
@@ -69,9 +67,7 @@ impl Content {
 /// Whether the key is a folder, or a file that a program keeps beside the user's.
 fn is_hidden(key: &str) -> bool {
     let name = key.rsplit('/').next().unwrap_or(key);
-    let is_companion = ["~$", "._", ".~lock.", ".fuse_hidden"]
-        .iter()
-        .any(|start| name.starts_with(start));
+    let is_companion = ["~$", "._", ".~lock.", ".fuse_hidden"].iter().any(|start| name.starts_with(start));
     is_companion || ["", ".DS_Store", "Thumbs.db", "desktop.ini"].contains(&name)
 }
 
@@ -85,10 +81,7 @@ impl IndexConfig {
 
     /// For a caller who may read the object, or after the bucket's own configuration has admitted it.
     pub fn unrestricted() -> Self {
-        Self {
-            encrypted: true,
-            model: None,
-        }
+        Self { encrypted: true, model: None }
     }
 
     /// Returns `None` unless the object is a user's file.
@@ -114,10 +107,6 @@ impl IndexConfig {
             Ok(kind) => format!("{} {} {}", kind.name(), record.size, record.cid?),
             Err(reason) => reason.clone(),
         };
-        Some(Content {
-            identity,
-            kind,
-            position: record.seq,
-        })
+        Some(Content { identity, kind, position: record.seq })
     }
 }

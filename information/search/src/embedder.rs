@@ -116,13 +116,8 @@ async fn step(search: &Search, index: &Arc<Index>, name: &str) -> Result<Progres
     if !search.host.context().space.admits(FREE_BYTES) {
         return Err(ApiError::internal("the disk is nearly full"));
     }
-    let describe = |one: &Missing| {
-        (
-            one.identity.clone(),
-            one.number as u16,
-            crc_fast::crc32_iscsi(one.text.as_bytes()),
-        )
-    };
+    let describe =
+        |one: &Missing| (one.identity.clone(), one.number as u16, crc_fast::crc32_iscsi(one.text.as_bytes()));
     let request = SearchVectors {
         model: model.name.clone(),
         fingerprint: model.fingerprint.clone(),
@@ -151,9 +146,7 @@ async fn step(search: &Search, index: &Arc<Index>, name: &str) -> Result<Progres
             Ok(vectors) => store(index, name, part, vectors.into_iter().map(Some).collect()).await?,
             Err(error) => {
                 part.dedup_by_key(|one| one.content);
-                index
-                    .update(move |db| Ok(vectors::record_failure(db, &model.name, &part)?))
-                    .await?;
+                index.update(move |db| Ok(vectors::record_failure(db, &model.name, &part)?)).await?;
                 return Err(error);
             }
         };
@@ -181,13 +174,9 @@ pub async fn embed(
     }
     let name = model.name.clone();
     let stored = index.read(move |db| Ok(vectors::dimensions(db, &name)?)).await?;
-    let dimensions = stored
-        .or(embedded.first().map(Vec::len))
-        .filter(|count| *count > 0);
+    let dimensions = stored.or(embedded.first().map(Vec::len)).filter(|count| *count > 0);
     if embedded.len() != texts.len() || embedded.iter().any(|one| Some(one.len()) != dimensions) {
-        return Err(fail(
-            "has changed the length of its vectors; add the new model under another name",
-        ));
+        return Err(fail("has changed the length of its vectors; add the new model under another name"));
     }
     Ok(embedded.iter().map(|one| vectors::quantize(one)).collect())
 }

@@ -65,16 +65,8 @@ pub async fn upgrade(search: &Search, index: &Arc<Index>) -> Result<(), ApiError
 pub async fn run(search: &Search, index: &Arc<Index>, worker: Worker) -> Result<(), ApiError> {
     let context = search.host.context();
     let (mut changes, mut retry_at) = (search.changes.subscribe(), context.clock.instant());
-    let limit = if worker == Worker::PlainText {
-        BATCH_DOCUMENTS
-    } else {
-        1
-    };
-    let timeout = if worker == Worker::Programs {
-        PROGRAMS_TIMEOUT
-    } else {
-        TIMEOUT
-    };
+    let limit = if worker == Worker::PlainText { BATCH_DOCUMENTS } else { 1 };
+    let timeout = if worker == Worker::Programs { PROGRAMS_TIMEOUT } else { TIMEOUT };
     loop {
         let next = index.update(move |db| {
             let mut batch = Vec::new();
@@ -93,10 +85,7 @@ pub async fn run(search: &Search, index: &Arc<Index>, worker: Worker) -> Result<
             continue;
         }
         let failure = failure.filter(|(failures, _)| *failures >= REPORTED_FAILURES);
-        search.report(
-            worker,
-            failure.map(|(_, cause)| format!("cannot index a document: {cause}")),
-        );
+        search.report(worker, failure.map(|(_, cause)| format!("cannot index a document: {cause}")));
         let (has_backlog, is_due) = (!batch.is_empty(), context.clock.instant() >= retry_at);
         batch.retain(|pending| pending.failures == 0 || is_due);
         batch.truncate(limit as usize);
@@ -124,10 +113,7 @@ pub async fn run(search: &Search, index: &Arc<Index>, worker: Worker) -> Result<
             match &outcome {
                 Outcome::Read(passages, _) if passages.is_empty() => _ = search.metrics.skipped.inc(),
                 Outcome::Read(passages, _) => {
-                    bytes += passages
-                        .iter()
-                        .map(|(passage, _)| passage.text.len())
-                        .sum::<usize>();
+                    bytes += passages.iter().map(|(passage, _)| passage.text.len()).sum::<usize>();
                     search.metrics.indexed.inc();
                 }
                 Outcome::Deferred(_) | Outcome::NoDocument(_) => {}
@@ -144,9 +130,7 @@ pub async fn run(search: &Search, index: &Arc<Index>, worker: Worker) -> Result<
                 break;
             }
         }
-        index
-            .update(move |db| Ok(passages::store(db, &outcomes)?))
-            .await?;
+        index.update(move |db| Ok(passages::store(db, &outcomes)?)).await?;
         search.changes.send_replace(());
     }
 }
@@ -154,10 +138,7 @@ pub async fn run(search: &Search, index: &Arc<Index>, worker: Worker) -> Result<
 async fn until_deleted(index: &Arc<Index>, content: i64) -> Result<(), ApiError> {
     loop {
         tokio::time::sleep(DELETION_INTERVAL).await;
-        if !index
-            .read(move |db| Ok(passages::has_content(db, content)?))
-            .await?
-        {
+        if !index.read(move |db| Ok(passages::has_content(db, content)?)).await? {
             return Ok(());
         }
     }
@@ -172,24 +153,14 @@ async fn extract(
     let context = search.host.context().read_only();
     let record = context.views.names()?.object(&pending.bucket, &pending.key)?;
     let (kind, record) = record
-        .and_then(|record| {
-            Some((
-                IndexConfig::unrestricted().content(&pending.key, &record)?,
-                record,
-            ))
-        })
+        .and_then(|record| Some((IndexConfig::unrestricted().content(&pending.key, &record)?, record)))
         .filter(|(content, _)| content.identity == pending.identity)
         .and_then(|(content, record)| Some((content.kind.ok()?, record)))
         .ok_or("the object has changed")?;
-    let settings = search
-        .host
-        .settings::<Settings>()
-        .map_err(|failure| failure.message)?;
+    let settings = search.host.settings::<Settings>().map_err(|failure| failure.message)?;
     // These checks spare a photo library from being read in vain.
     if kind == Kind::Picture && !settings.ocr_pictures {
-        return Ok(Outcome::NoDocument(
-            "it is a picture, and search.ocr_pictures is off".to_owned(),
-        ));
+        return Ok(Outcome::NoDocument("it is a picture, and search.ocr_pictures is off".to_owned()));
     }
     if let Some(Err(gap)) = (kind == Kind::Picture).then(|| TESSERACT.find()) {
         return Ok(Outcome::Read(Vec::new(), Some(gap)));
@@ -221,10 +192,7 @@ fn outcome(extraction: Extraction, usual: &[Language]) -> Outcome {
     if passages.len() > MAX_PASSAGES {
         return Outcome::Read(Vec::new(), Some("it has too many pages".into()));
     }
-    let languages = language::detect(
-        &Vec::from_iter(passages.iter().map(|one| one.text.as_str())),
-        usual,
-    );
+    let languages = language::detect(&Vec::from_iter(passages.iter().map(|one| one.text.as_str())), usual);
     let passages = Vec::from_iter(passages.into_iter().zip(languages));
     match extraction.gap {
         _ if extraction.needs_programs => Outcome::Deferred(passages),

@@ -49,13 +49,8 @@ pub async fn run(search: &Search, index: &Arc<Index>) -> Result<(), ApiError> {
         if has_changed {
             search.set_busy(Worker::Follower, true);
             let buckets = Vec::from_iter(configs.keys().cloned());
-            index
-                .update(move |db| Ok(documents::retain_buckets(db, &buckets)?))
-                .await?;
-            for (bucket, own) in configs
-                .iter()
-                .filter(|(bucket, own)| known.get(*bucket) != Some(own))
-            {
+            index.update(move |db| Ok(documents::retain_buckets(db, &buckets)?)).await?;
+            for (bucket, own) in configs.iter().filter(|(bucket, own)| known.get(*bucket) != Some(own)) {
                 compare(search, index, bucket, "", &own.1).await?;
             }
         }
@@ -92,15 +87,9 @@ fn read_changes(
     head: Position,
 ) -> Result<Changes, ApiError> {
     let count = BATCH.min((head - after) as usize);
-    let lines = context
-        .tail
-        .read(&context.tenant, after + 1, count)
-        .map_err(ApiError::log_damaged)?;
+    let lines = context.tail.read(&context.tenant, after + 1, count).map_err(ApiError::log_damaged)?;
     let mut changes = Changes {
-        last: lines
-            .last()
-            .ok_or_else(|| ApiError::log_damaged("it ends before its view"))?
-            .seq,
+        last: lines.last().ok_or_else(|| ApiError::log_damaged("it ends before its view"))?.seq,
         ..Changes::default()
     };
     for line in lines {
@@ -118,9 +107,7 @@ fn read_changes(
         }
     }
     changes.keys.retain(|(bucket, _)| configs.contains_key(bucket));
-    changes
-        .prefixes
-        .retain(|(bucket, _)| configs.contains_key(bucket));
+    changes.prefixes.retain(|(bucket, _)| configs.contains_key(bucket));
     Ok(changes)
 }
 
@@ -142,9 +129,7 @@ async fn apply(
         let names = views.names()?;
         for (bucket, key) in &changes.keys {
             let (_, config) = &configs[bucket];
-            let content = names
-                .object(bucket, key)?
-                .and_then(|record| config.content(key, &record));
+            let content = names.object(bucket, key)?.and_then(|record| config.content(key, &record));
             documents::set(db, bucket, key, content.as_ref(), config)?;
         }
         for bucket in &changes.retried {
@@ -165,17 +150,9 @@ async fn compare(
 ) -> Result<(), ApiError> {
     let mut after = None;
     loop {
-        let (views, bucket, config) = (
-            search.host.context().views.clone(),
-            bucket.to_owned(),
-            config.clone(),
-        );
-        let query = ListQuery {
-            prefix: prefix.to_owned(),
-            after,
-            delimiter: None,
-            max: BATCH,
-        };
+        let (views, bucket, config) =
+            (search.host.context().views.clone(), bucket.to_owned(), config.clone());
+        let query = ListQuery { prefix: prefix.to_owned(), after, delimiter: None, max: BATCH };
         let update = index.update(move |db| {
             let page = views.names()?.list(&bucket, &query)?;
             let keys = Vec::from_iter(page.objects.iter().map(|(key, _)| key.as_str()));

@@ -53,10 +53,7 @@ pub fn find(filter: &mut Filter<'_>, query: &Query<'_>, unit: Unit, limit: usize
     best.sort_unstable_by(|a, b| b.1.share.total_cmp(&a.1.share).then(a.0.cmp(b.0)));
     let ranked = HashSet::<_>::from_iter(candidates.iter().map(|one| one.source.name));
     let wanted = candidates.len() + limit;
-    for (name, _) in best
-        .into_iter()
-        .filter(|(name, _)| !ranked.contains(&Some(**name)))
-    {
+    for (name, _) in best.into_iter().filter(|(name, _)| !ranked.contains(&Some(**name))) {
         if candidates.len() == wanted {
             break;
         }
@@ -69,12 +66,8 @@ pub fn find(filter: &mut Filter<'_>, query: &Query<'_>, unit: Unit, limit: usize
     }
 
     // The square keeps one word of a long question from mattering in a name.
-    let share = |one: &Candidate| {
-        one.source
-            .name
-            .and_then(|name| names.get(&name))
-            .map_or(0.0, |found| found.share)
-    };
+    let share =
+        |one: &Candidate| one.source.name.and_then(|name| names.get(&name)).map_or(0.0, |found| found.share);
     let score = |one: &Candidate| one.relevance + NAME_WEIGHT * share(one).powi(2);
     candidates.sort_by(|a, b| score(b).total_cmp(&score(a)));
     let mut seen = HashSet::new();

@@ -45,10 +45,7 @@ impl Language {
     pub const ENGLISH: Self = Self(1);
 
     fn row(self) -> (Option<Algorithm>, &'static [Lang]) {
-        LANGUAGES
-            .get(usize::from(self.0))
-            .copied()
-            .unwrap_or(LANGUAGES[0])
+        LANGUAGES.get(usize::from(self.0)).copied().unwrap_or(LANGUAGES[0])
     }
 
     fn of(detected: Lang) -> Self {
@@ -102,19 +99,12 @@ fn of_document(text: &str, usual: &[Language]) -> Language {
     let Some(guess) = whatlang::detect(text) else {
         return Language::WITHOUT_STEMMER;
     };
-    let likely = usual
-        .iter()
-        .chain([&Language::ENGLISH])
-        .flat_map(|language| language.row().1);
+    let likely = usual.iter().chain([&Language::ENGLISH]).flat_map(|language| language.row().1);
     let likely = Vec::from_iter(likely.copied().filter(|one| guess.script().langs().contains(one)));
     if guess.confidence() >= MIN_CONFIDENCE || likely.is_empty() {
         return Language::of(guess.lang());
     }
-    Language::of(
-        Detector::with_allowlist(likely)
-            .detect_lang(text)
-            .unwrap_or(guess.lang()),
-    )
+    Language::of(Detector::with_allowlist(likely).detect_lang(text).unwrap_or(guess.lang()))
 }
 
 /// The language of each passage of one document. A manual may have several.

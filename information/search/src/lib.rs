@@ -74,11 +74,7 @@ impl Module for SearchModule {
             .resource(config::kind())
             .routes(api::routes())
             .declare(Commands::new(cli::run).group(Group::Data))
-            .declare(ConsolePage {
-                title: "Search",
-                icon: "search",
-                script: include_str!("../console.js"),
-            });
+            .declare(ConsolePage { title: "Search", icon: "search", script: include_str!("../console.js") });
         ERRORS.into_iter().fold(manifest, Manifest::error_page)
     }
 

@@ -104,10 +104,7 @@ impl<'a> Matcher<'a> {
                     for (language, expression) in this.languages.iter().zip(&expressions) {
                         found.extend(words::with_stems(db, *language, expression, limit - found.len())?);
                     }
-                    let frequency = Frequency {
-                        count: found.len(),
-                        is_common: found.len() == limit,
-                    };
+                    let frequency = Frequency { count: found.len(), is_common: found.len() == limit };
                     match found.len() <= STAGE_PASSAGES {
                         true => this.add_parts(term, &found, total)?,
                         false => frequencies.set(&expressions, frequency, total),
@@ -136,23 +133,13 @@ impl<'a> Matcher<'a> {
         }
         if is_plain {
             let stems = self.languages.iter().map(|language| language.stem(word));
-            starts.extend(
-                stems
-                    .chain([form.clone()])
-                    .filter_map(|form| language::ending(&form)),
-            );
+            starts.extend(stems.chain([form.clone()]).filter_map(|form| language::ending(&form)));
         }
         // The word itself is found even if its accents change its stem.
-        let expressions = starts
-            .iter()
-            .map(|start| quoted(start) + "*")
-            .chain([quoted(&form)]);
+        let expressions = starts.iter().map(|start| quoted(start) + "*").chain([quoted(&form)]);
         let mut found = HashSet::<i64>::new();
         if is_plain || term.is_prefix {
-            found.extend(words::with_forms(
-                self.db,
-                &Vec::from_iter(expressions).join(" OR "),
-            )?);
+            found.extend(words::with_forms(self.db, &Vec::from_iter(expressions).join(" OR "))?);
         }
         for passage in whole {
             found.remove(passage);
@@ -191,10 +178,9 @@ impl<'a> Matcher<'a> {
             let expressions = match (any(&rare), any(&self.terms)) {
                 (rare, _) if rare.is_empty() => vec![],
                 (rare, others) if others.is_empty() => vec![rare],
-                (rare, others) => vec![
-                    format!("({rare}) AND ({others})"),
-                    format!("({rare}) NOT ({others})"),
-                ],
+                (rare, others) => {
+                    vec![format!("({rare}) AND ({others})"), format!("({rare}) NOT ({others})")]
+                }
             };
             for expression in expressions {
                 for (passage, score) in words::scored_by_stems(self.db, *language, &expression)? {
@@ -249,10 +235,7 @@ pub fn with_phrases(db: &Connection, query: &Terms, frequencies: &Frequencies) -
     }
     // The words may be anywhere in the document.
     let mut best = HashMap::<i64, f64>::new();
-    for (passage, score) in Matcher::new(db, query, frequencies)?
-        .next_stage(true)?
-        .unwrap_or_default()
-    {
+    for (passage, score) in Matcher::new(db, query, frequencies)?.next_stage(true)?.unwrap_or_default() {
         let known = best.entry(content_of(passage)).or_default();
         *known = known.max(score);
     }

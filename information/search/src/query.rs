@@ -30,14 +30,10 @@ impl Search {
         limit: usize,
     ) -> Result<SearchResults, ApiError> {
         if query.len() > MAX_QUERY_BYTES {
-            return Err(ApiError::invalid(format!(
-                "the query is longer than {MAX_QUERY_BYTES} bytes"
-            )));
+            return Err(ApiError::invalid(format!("the query is longer than {MAX_QUERY_BYTES} bytes")));
         }
         if !(1..=MAX_HITS).contains(&limit) {
-            return Err(ApiError::invalid(format!(
-                "the limit must be from 1 to {MAX_HITS}"
-            )));
+            return Err(ApiError::invalid(format!("the limit must be from 1 to {MAX_HITS}")));
         }
         let terms = Terms::parse(query);
         if terms.is_empty() {
@@ -52,27 +48,18 @@ impl Search {
             return Ok(results);
         }
         // A hit's path starts with its bucket, which is not a part of its key.
-        let path = query
-            .split_once('/')
-            .filter(|(bucket, _)| configs.contains_key(*bucket));
-        let terms = path
-            .map(|(_, key)| Terms::parse(key))
-            .filter(|key| !key.is_empty())
-            .unwrap_or(terms);
+        let path = query.split_once('/').filter(|(bucket, _)| configs.contains_key(*bucket));
+        let terms = path.map(|(_, key)| Terms::parse(key)).filter(|key| !key.is_empty()).unwrap_or(terms);
         let (index, mut embeddings) = (self.index().await?, Vec::new());
         let models = BTreeSet::from_iter(configs.into_values().filter_map(|(_, config)| config.model));
         for model in models.into_iter().filter(|_| terms.phrases.is_empty()) {
             match self.embed_query(&index, viewer, &model, query).await {
                 Ok(vector) => embeddings.extend(vector.map(|vector| (model, vector))),
-                Err(error) => results
-                    .warnings
-                    .push(format!("searched by words only: {}", error.body.detail)),
+                Err(error) => results.warnings.push(format!("searched by words only: {}", error.body.detail)),
             }
         }
         if self.is_behind() {
-            results
-                .warnings
-                .push("some documents are not indexed yet".to_owned());
+            results.warnings.push("some documents are not indexed yet".to_owned());
         }
         // The thread owns the permit, because it continues if the client disconnects.
         let (permit, viewer) = (self.queries.clone().acquire_owned().await, viewer.clone());
@@ -83,25 +70,11 @@ impl Search {
         let search = index.read(move |db| {
             let _permit = permit;
             let mut filter = Filter::new(db, &viewer, limit)?;
-            let query = Query {
-                terms: &terms,
-                embeddings: &embeddings,
-                frequencies: &frequencies,
-            };
+            let query = Query { terms: &terms, embeddings: &embeddings, frequencies: &frequencies };
             results.hits = hits::find(&mut filter, &query, unit, limit)?;
             if let Some(loose) = loose.filter(|_| results.hits.is_empty()) {
-                results.hits = hits::find(
-                    &mut filter,
-                    &Query {
-                        terms: &loose,
-                        ..query
-                    },
-                    unit,
-                    limit,
-                )?;
-                results
-                    .warnings
-                    .push("no document has the exact phrase".to_owned());
+                results.hits = hits::find(&mut filter, &Query { terms: &loose, ..query }, unit, limit)?;
+                results.warnings.push("no document has the exact phrase".to_owned());
             }
             Ok(results)
         });
@@ -129,8 +102,6 @@ impl Search {
             return Ok(None);
         }
         let text = format!("{}{query}", Prefixes::of(&model).query);
-        Ok(embed(self, index, &model, &[text], EMBEDDING_TIMEOUT)
-            .await?
-            .pop())
+        Ok(embed(self, index, &model, &[text], EMBEDDING_TIMEOUT).await?.pop())
     }
 }

@@ -50,13 +50,7 @@ struct Shortlist {
 
 impl Shortlist {
     fn new(depth: usize, per_content: usize, contents: usize) -> Self {
-        Self {
-            passages: Vec::new(),
-            counts: HashMap::new(),
-            depth,
-            per_content,
-            contents,
-        }
+        Self { passages: Vec::new(), counts: HashMap::new(), depth, per_content, contents }
     }
 
     /// Appends passages with their scores, which must descend.
@@ -89,10 +83,7 @@ fn best_first(scores: impl IntoIterator<Item = (i64, f64)>) -> Vec<(i64, f64)> {
 fn by_words(filter: &mut Filter<'_>, query: &Query<'_>, contents: usize) -> Result<Vec<(i64, f64)>> {
     let mut list = Shortlist::new(DEPTH, PASSAGES_PER_CONTENT, contents);
     if !query.terms.phrases.is_empty() {
-        list.extend(
-            filter,
-            best_first(matching::with_phrases(filter.db, query.terms, query.frequencies)?),
-        )?;
+        list.extend(filter, best_first(matching::with_phrases(filter.db, query.terms, query.frequencies)?))?;
         return Ok(list.passages);
     }
     let mut matcher = Matcher::new(filter.db, query.terms, query.frequencies)?;

@@ -55,26 +55,10 @@ impl Metrics {
         let this = Self::default();
         host.context().metrics.register(host.name(), |registry| {
             registry.register("indexed", "Documents that were indexed", this.indexed.clone());
-            registry.register(
-                "skipped",
-                "Documents that could not be read",
-                this.skipped.clone(),
-            );
-            registry.register(
-                "embedded",
-                "Passages that this node sent to a model",
-                this.embedded.clone(),
-            );
-            registry.register(
-                "queries",
-                "Searches, including those for questions",
-                this.queries.clone(),
-            );
-            registry.register(
-                "questions",
-                "Questions that a model answered",
-                this.questions.clone(),
-            );
+            registry.register("skipped", "Documents that could not be read", this.skipped.clone());
+            registry.register("embedded", "Passages that this node sent to a model", this.embedded.clone());
+            registry.register("queries", "Searches, including those for questions", this.queries.clone());
+            registry.register("questions", "Questions that a model answered", this.questions.clone());
         });
         this
     }
@@ -123,14 +107,9 @@ impl Search {
             self.current.send_replace(None);
             self.position.send_replace(0);
             self.busy.lock().clear();
-            let problem = result
-                .and(index.close().await)
-                .err()
-                .map(|error| error.body.detail);
+            let problem = result.and(index.close().await).err().map(|error| error.body.detail);
             let has_failed = problem.is_some();
-            self.problems
-                .lock()
-                .retain(|worker, _| *worker == Worker::Follower);
+            self.problems.lock().retain(|worker, _| *worker == Worker::Follower);
             self.report(Worker::Follower, problem);
             if has_failed {
                 tokio::time::sleep(RETRY_INTERVAL).await;
@@ -185,22 +164,12 @@ impl Search {
 
     pub fn inference(&self) -> Result<Arc<Inference>, ApiError> {
         self.host.registry().service().ok_or_else(|| {
-            ApiError::new(
-                StatusCode::CONFLICT,
-                crate::NO_MODEL,
-                "this node does not run language models",
-            )
+            ApiError::new(StatusCode::CONFLICT, crate::NO_MODEL, "this node does not run language models")
         })
     }
 
     pub async fn model(&self, name: &str, purpose: Purpose) -> Result<Model, ApiError> {
-        let message = match self
-            .inference()?
-            .list()
-            .await?
-            .into_iter()
-            .find(|model| model.name == name)
-        {
+        let message = match self.inference()?.list().await?.into_iter().find(|model| model.name == name) {
             Some(model) if model.purpose == purpose => return Ok(model),
             Some(_) if purpose == Purpose::Chat => format!("{name} is not a chat model"),
             Some(_) => format!("{name} is not an embedding model"),
@@ -291,9 +260,6 @@ impl Search {
                 status.current = has_reached && !is_upgrading && status.pending == 0 && is_embedded;
             }
         }
-        Ok(IndexList {
-            indexes,
-            problems: self.problems(),
-        })
+        Ok(IndexList { indexes, problems: self.problems() })
     }
 }

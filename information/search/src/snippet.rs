@@ -16,9 +16,7 @@ pub fn snippet(query: &Terms, text: &str) -> String {
     let wanted = Vec::from_iter(stems.chain(phrases));
     let boundary = |at: usize| match at == 0 || at >= characters.len() {
         true => at.min(characters.len()),
-        false => (at.saturating_sub(20)..=at)
-            .rfind(|at| characters[*at] == ' ')
-            .unwrap_or(at),
+        false => (at.saturating_sub(20)..=at).rfind(|at| characters[*at] == ' ').unwrap_or(at),
     };
     let starts = (0..characters.len().saturating_sub(CHARACTERS / 2).max(1)).step_by(CHARACTERS / 2);
     let windows = starts.map(|start| boundary(start)..boundary(start + CHARACTERS));
@@ -32,10 +30,7 @@ pub fn snippet(query: &Terms, text: &str) -> String {
     let [before, after] =
         [range.start > 0, range.end < characters.len()].map(|cut| if cut { "…" } else { "" });
     let part = String::from_iter(&characters[range]);
-    format!(
-        "{before}{}{after}",
-        Vec::from_iter(part.split_whitespace()).join(" ")
-    )
+    format!("{before}{}{after}", Vec::from_iter(part.split_whitespace()).join(" "))
 }
 
 #[cfg(test)]
@@ -44,16 +39,9 @@ mod tests {
 
     #[test]
     fn a_snippet_shows_the_match() {
-        let text = format!(
-            "{} the boiler\nwas serviced {}",
-            "filler ".repeat(90),
-            "end ".repeat(90)
-        );
+        let text = format!("{} the boiler\nwas serviced {}", "filler ".repeat(90), "end ".repeat(90));
         let snippet = snippet(&Terms::parse("boilers service"), &text);
-        assert!(
-            snippet.starts_with("…filler") && snippet.ends_with("end…"),
-            "{snippet}"
-        );
+        assert!(snippet.starts_with("…filler") && snippet.ends_with("end…"), "{snippet}");
         assert!(snippet.contains("boiler was serviced"));
     }
 }

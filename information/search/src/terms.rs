@@ -38,11 +38,7 @@ impl Phrase {
     /// In FTS5 syntax. In an unspaced script, the text may continue after the phrase.
     pub fn expression(&self) -> String {
         let mut words = tokens::exact(&self.0);
-        let tail = words
-            .iter()
-            .rev()
-            .take_while(|word| tokens::is_short_gram(word))
-            .count();
+        let tail = words.iter().rev().take_while(|word| tokens::is_short_gram(word)).count();
         if tail == 2 && words[words.len() - 2].ends_with(&words[words.len() - 1]) {
             words.pop();
         }
@@ -53,16 +49,10 @@ impl Phrase {
     pub fn halves(&self) -> impl Iterator<Item = (Self, Self)> {
         let is_boundary =
             |(_, next): &(usize, char)| !tokens::is_word_character(*next) || tokens::gram_length(*next) > 0;
-        let halves = self
-            .0
-            .char_indices()
-            .filter(is_boundary)
-            .map(|(at, _)| self.0.split_at(at));
+        let halves = self.0.char_indices().filter(is_boundary).map(|(at, _)| self.0.split_at(at));
         let has_words = |text: &str| text.contains(char::is_alphanumeric);
         let useful = halves.filter(move |(start, end)| has_words(start) && has_words(end));
-        useful
-            .take(MAX_TERMS)
-            .map(|(start, end)| (Self(start.to_owned()), Self(end.to_owned())))
+        useful.take(MAX_TERMS).map(|(start, end)| (Self(start.to_owned()), Self(end.to_owned())))
     }
 
     pub fn is_end_of(&self, text: &str) -> bool {
@@ -140,10 +130,7 @@ impl Terms {
 pub fn fuzz_query(text: &str) {
     let query = Terms::parse(text);
     for phrase in &query.phrases {
-        let halves = phrase
-            .halves()
-            .flat_map(<[Phrase; 2]>::from)
-            .map(|half| half.expression());
+        let halves = phrase.halves().flat_map(<[Phrase; 2]>::from).map(|half| half.expression());
         for expression in halves.chain([phrase.expression()]) {
             assert_eq!(expression.matches('"').count(), 2, "{expression}");
         }
@@ -164,10 +151,7 @@ mod tests {
 
     #[test]
     fn a_query_has_words_and_prefixes_but_no_other_operators() {
-        assert_eq!(
-            terms("INV-17 NOT Ann's ﬁl* a*"),
-            ["inv", "17", "inv 17", "not", "ann", "fil*", "a"]
-        );
+        assert_eq!(terms("INV-17 NOT Ann's ﬁl* a*"), ["inv", "17", "inv 17", "not", "ann", "fil*", "a"]);
         assert_eq!(terms("東京都 税"), ["東京", "京都", "税*"]);
         assert_eq!(terms("27\" screen"), ["27", "screen"]);
     }

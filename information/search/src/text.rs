@@ -23,10 +23,7 @@ fn joined(passages: impl IntoIterator<Item = passages::PageAndText>) -> String {
     let mut parts = Vec::new();
     let mut last_page = None;
     for (page, text) in passages {
-        parts.extend(
-            page.filter(|_| page != last_page)
-                .map(|page| format!("[Page {page}]")),
-        );
+        parts.extend(page.filter(|_| page != last_page).map(|page| format!("[Page {page}]")));
         parts.push(text);
         last_page = page;
     }
@@ -42,26 +39,15 @@ impl Search {
     ) -> Result<DocumentText, ApiError> {
         let limit = query.limit.unwrap_or(DEFAULT_CHARACTERS);
         if !(1..=MAX_CHARACTERS).contains(&limit) {
-            return Err(ApiError::invalid(format!(
-                "the limit must be from 1 to {MAX_CHARACTERS}"
-            )));
+            return Err(ApiError::invalid(format!("the limit must be from 1 to {MAX_CHARACTERS}")));
         }
         let context = self.host.context();
-        if query
-            .at
-            .is_some_and(|at| at > context.views.position(&context.tenant))
-        {
+        if query.at.is_some_and(|at| at > context.views.position(&context.tenant)) {
             return Err(ApiError::invalid("the log has not reached that position"));
         }
         let reader = Reader::new(context.read_only().clone());
-        let request = GetRequest {
-            who: &caller.identity,
-            bucket,
-            key,
-            version: None,
-            at: query.at,
-            range: None,
-        };
+        let request =
+            GetRequest { who: &caller.identity, bucket, key, version: None, at: query.at, range: None };
         may.at(bucket, query.at)?;
         let record = may.find(&reader, &request)?;
         let read = tokio::time::timeout(TIMEOUT, self.whole_text(&reader, key, &record)).await;
@@ -78,9 +64,7 @@ impl Search {
         });
         if let Some(problem) = problem.as_ref().filter(|_| text.is_empty()) {
             let error = ApiError::invalid(format!("cannot read {bucket}/{key}: {problem}"));
-            return Err(error
-                .status(StatusCode::UNPROCESSABLE_ENTITY)
-                .next("download the file instead"));
+            return Err(error.status(StatusCode::UNPROCESSABLE_ENTITY).next("download the file instead"));
         }
         let characters = text.chars().count();
         Ok(DocumentText {
@@ -101,10 +85,7 @@ impl Search {
     ) -> Result<(String, Option<Gap>), ApiError> {
         let content = IndexConfig::unrestricted().content(key, record);
         let Some(content) = content.filter(|_| record.size > 0) else {
-            return Ok((
-                String::new(),
-                (record.size > 0).then(|| "it is not a document".into()),
-            ));
+            return Ok((String::new(), (record.size > 0).then(|| "it is not a document".into())));
         };
         let kind = match content.kind {
             Ok(kind) => kind,

@@ -34,10 +34,7 @@ pub fn is_word_character(character: char) -> bool {
 pub fn words(text: &str) -> Vec<String> {
     if text.is_ascii() {
         let parts = text.split(|character: char| !character.is_ascii_alphanumeric());
-        return parts
-            .filter(|part| !part.is_empty())
-            .map(str::to_ascii_lowercase)
-            .collect();
+        return parts.filter(|part| !part.is_empty()).map(str::to_ascii_lowercase).collect();
     }
     let mut words = Vec::new();
     let mut run = Vec::<char>::new();
@@ -53,9 +50,7 @@ pub fn words(text: &str) -> Vec<String> {
         run.clear();
     };
     // The lower case of the Turkish İ would otherwise have two characters.
-    let lower = text
-        .nfkc()
-        .filter_map(|character| character.to_lowercase().next());
+    let lower = text.nfkc().filter_map(|character| character.to_lowercase().next());
     for character in lower {
         let current = run.first().map(|first| gram_length(*first));
         if !is_word_character(character) {

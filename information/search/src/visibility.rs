@@ -134,23 +134,11 @@ impl<'a> Filter<'a> {
         let Some((_, config)) = self.configs.get(&bucket).filter(|_| key.starts_with(prefix)) else {
             return Ok(None);
         };
-        let record = self
-            .viewer
-            .object(&self.names, &bucket, &key)
-            .map_err(Error::Other)?;
+        let record = self.viewer.object(&self.names, &bucket, &key).map_err(Error::Other)?;
         Ok(record.and_then(|record| {
             let identity = config.content(&key, &record)?.identity;
             let model = config.model.clone();
-            Some((
-                Source {
-                    bucket,
-                    key,
-                    record,
-                    model,
-                    name,
-                },
-                identity,
-            ))
+            Some((Source { bucket, key, record, model, name }, identity))
         }))
     }
 
@@ -161,9 +149,7 @@ impl<'a> Filter<'a> {
         let mut sources = Vec::new();
         for row in statement.query_map([content], |row| row.try_into())? {
             let (bucket, key, name, identity): (_, _, _, String) = row?;
-            let current = self
-                .source(bucket, key, name)?
-                .filter(|(_, now)| *now == identity);
+            let current = self.source(bucket, key, name)?.filter(|(_, now)| *now == identity);
             sources.extend(current.map(|(source, _)| source));
             if sources.len() == self.limit {
                 break;
@@ -183,15 +169,10 @@ impl<'a> Filter<'a> {
 
     /// Whether the caller can find any document that uses a model.
     pub fn sees_model(&mut self, model: &str) -> Result<bool> {
-        let mut statement = self
-            .db
-            .prepare("SELECT content FROM embeddings WHERE model = ? AND passages > 0")?;
+        let mut statement =
+            self.db.prepare("SELECT content FROM embeddings WHERE model = ? AND passages > 0")?;
         for content in statement.query_map([model], |row| row.get(0))? {
-            if self
-                .sources(content?)?
-                .iter()
-                .any(|source| source.model.as_deref() == Some(model))
-            {
+            if self.sources(content?)?.iter().any(|source| source.model.as_deref() == Some(model)) {
                 return Ok(true);
             }
         }

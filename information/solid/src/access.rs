@@ -18,12 +18,8 @@ pub const READ: Modes = 1;
 pub const APPEND: Modes = 2;
 pub const WRITE: Modes = 4 | APPEND;
 const CONTROL: Modes = 8;
-const NAMES: [(&str, Modes); 4] = [
-    ("Read", READ),
-    ("Write", WRITE),
-    ("Append", APPEND),
-    ("Control", CONTROL),
-];
+const NAMES: [(&str, Modes); 4] =
+    [("Read", READ), ("Write", WRITE), ("Append", APPEND), ("Control", CONTROL)];
 
 /// The modes of the requesting agent, and of everyone.
 #[derive(Clone, Copy, Default)]
@@ -37,10 +33,7 @@ impl Granted {
     pub fn require(self, modes: Modes) -> Result<(), ApiError> {
         match (self.user & modes == modes, self.is_authenticated) {
             (true, _) => Ok(()),
-            (false, true) => Err(refuse(
-                StatusCode::FORBIDDEN,
-                "the resource's ACL does not allow this",
-            )),
+            (false, true) => Err(refuse(StatusCode::FORBIDDEN, "the resource's ACL does not allow this")),
             (false, false) => Err(refuse(StatusCode::UNAUTHORIZED, "sign in with a WebID")),
         }
     }
@@ -49,10 +42,7 @@ impl Granted {
     pub fn header(self) -> String {
         let names = |modes: Modes| {
             Vec::from_iter(
-                NAMES
-                    .iter()
-                    .filter(|(_, own)| modes & own == *own)
-                    .map(|(name, _)| name.to_lowercase()),
+                NAMES.iter().filter(|(_, own)| modes & own == *own).map(|(name, _)| name.to_lowercase()),
             )
             .join(" ")
         };
@@ -64,13 +54,7 @@ fn iris<'a>(graph: &'a Graph, rule: NamedOrBlankNodeRef<'a>, property: &str) -> 
     let property = format!("{VOCABULARY}{property}");
     let objects = graph.objects_for_subject_predicate(rule, NamedNodeRef::new_unchecked(&property));
     objects
-        .filter_map(|object| {
-            if let TermRef::NamedNode(node) = object {
-                Some(node.as_str())
-            } else {
-                None
-            }
-        })
+        .filter_map(|object| if let TermRef::NamedNode(node) = object { Some(node.as_str()) } else { None })
         .collect()
 }
 
@@ -102,11 +86,8 @@ impl Store {
 
     /// Groups must be in this pod.
     async fn is_member(&self, group: &str, agent: &str) -> Result<bool, ApiError> {
-        let Some(key) = group
-            .split('#')
-            .next()
-            .and_then(|url| self.key_of(url))
-            .filter(|key| !key.is_empty())
+        let Some(key) =
+            group.split('#').next().and_then(|url| self.key_of(url)).filter(|key| !key.is_empty())
         else {
             return Ok(false);
         };
@@ -118,23 +99,15 @@ impl Store {
             HAS_MEMBER,
             NamedNodeRef::new_unchecked(agent),
         );
-        Ok(self
-            .graph(&key, &record)
-            .await
-            .is_ok_and(|graph| graph.contains(triple)))
+        Ok(self.graph(&key, &record).await.is_ok_and(|graph| graph.contains(triple)))
     }
 
     /// Access to an ACL requires control of its resource.
     pub async fn granted(&self, key: &str, agent: Option<&str>) -> Result<Granted, ApiError> {
         let resource = key.strip_suffix(ACL).unwrap_or(key);
         let (holder, graph) = self.effective_acl(resource).await?;
-        let (mut granted, mut groups) = (
-            Granted {
-                is_authenticated: agent.is_some(),
-                ..Granted::default()
-            },
-            Vec::new(),
-        );
+        let (mut granted, mut groups) =
+            (Granted { is_authenticated: agent.is_some(), ..Granted::default() }, Vec::new());
         let [rule_type, authenticated] =
             ["Authorization", "AuthenticatedAgent"].map(|name| format!("{VOCABULARY}{name}"));
         for rule in graph.subjects_for_predicate_object(TYPE, NamedNodeRef::new_unchecked(&rule_type)) {
@@ -149,32 +122,20 @@ impl Store {
                     )
                     .is_some()
             });
-            if is_restricted
-                || !targets
-                    .iter()
-                    .any(|url| self.key_of(url).as_deref() == Some(holder))
-            {
+            if is_restricted || !targets.iter().any(|url| self.key_of(url).as_deref() == Some(holder)) {
                 continue;
             }
             let (named, classes) = (values("mode"), values("agentClass"));
             let modes = NAMES
                 .iter()
-                .filter(|(name, _)| {
-                    named
-                        .iter()
-                        .any(|mode| mode.strip_prefix(VOCABULARY) == Some(name))
-                })
+                .filter(|(name, _)| named.iter().any(|mode| mode.strip_prefix(VOCABULARY) == Some(name)))
                 .fold(0, |all, (_, own)| all | own);
             let is_listed = agent.is_some_and(|agent| {
                 classes.contains(&authenticated.as_str()) || values("agent").contains(&agent)
             });
             granted.public |= if classes.contains(&EVERYONE) { modes } else { 0 };
             granted.user |= if is_listed { modes } else { granted.public };
-            groups.extend(
-                values("agentGroup")
-                    .into_iter()
-                    .map(|group| (group.to_owned(), modes)),
-            );
+            groups.extend(values("agentGroup").into_iter().map(|group| (group.to_owned(), modes)));
         }
         groups.sort();
         for (group, modes) in groups.into_iter().take(MAX_GROUPS) {

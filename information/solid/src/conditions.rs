@@ -11,19 +11,12 @@ const JSON_LD_SUFFIX: &str = ".jsonld";
 
 /// The unquoted ETag of a representation that is generated from a stored document or a listing.
 pub fn variant(version: &str, media_type: &str) -> String {
-    let suffix = if media_type == rdf::TURTLE {
-        TURTLE_SUFFIX
-    } else {
-        JSON_LD_SUFFIX
-    };
+    let suffix = if media_type == rdf::TURTLE { TURTLE_SUFFIX } else { JSON_LD_SUFFIX };
     format!("{version}{suffix}")
 }
 
 fn failed() -> ApiError {
-    refuse(
-        StatusCode::PRECONDITION_FAILED,
-        "the resource does not match If-Match or If-None-Match",
-    )
+    refuse(StatusCode::PRECONDITION_FAILED, "the resource does not match If-Match or If-None-Match")
 }
 
 impl Call {
@@ -45,9 +38,7 @@ impl Call {
             return Err(failed());
         }
         // Only this header uses the weak comparison.
-        Ok(self
-            .tags("if-none-match")
-            .any(|tag| matches(tag.trim_start_matches("W/"))))
+        Ok(self.tags("if-none-match").any(|tag| matches(tag.trim_start_matches("W/"))))
     }
 
     /// Checks the conditions of a write, which accepts the ETag of any representation.
@@ -61,11 +52,7 @@ impl Call {
 
     /// Checks the conditions of a write to a container that exists.
     pub async fn check_container(&self) -> Result<(), ApiError> {
-        if self
-            .tags("if-match")
-            .chain(self.tags("if-none-match"))
-            .all(|tag| tag == "*")
-        {
+        if self.tags("if-match").chain(self.tags("if-none-match")).all(|tag| tag == "*") {
             return self.check_write(Some(""));
         }
         // Otherwise a sender could test guesses about an inbox's members.

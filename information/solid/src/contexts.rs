@@ -32,10 +32,7 @@ const ACTIVITY_TERMS: &Terms = &[
          object oneOf origin outbox partOf prev preview provideClientKey proxyUrl relationship replies \
          result sharedInbox shares signClientKey streams subject tag target to uploadMedia url",
     ),
-    (
-        "xsd:dateTime",
-        "closed deleted endTime published startTime updated",
-    ),
+    ("xsd:dateTime", "closed deleted endTime published startTime updated"),
     ("xsd:duration", "duration"),
     ("xsd:float", "accuracy altitude latitude longitude radius"),
     ("xsd:nonNegativeInteger", "height startIndex totalItems width"),

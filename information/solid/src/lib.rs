@@ -52,10 +52,7 @@ impl Solid {
 
     /// The origin of all resource URLs. It never comes from a request, because proofs and ACLs depend on it.
     fn origin(&self) -> Result<String, Failure> {
-        let url = self
-            .settings()?
-            .url
-            .or_else(|| self.host.registry().cluster_url(NAME));
+        let url = self.settings()?.url.or_else(|| self.host.registry().cluster_url(NAME));
         Ok(url
             .and_then(|url| url::Url::parse(&url).ok())
             .map(|url| url.origin().ascii_serialization())
@@ -95,21 +92,13 @@ impl Module for SolidModule {
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
-        let solid = Arc::new(Solid {
-            host: host.clone(),
-            verifier: Default::default(),
-        });
+        let solid = Arc::new(Solid { host: host.clone(), verifier: Default::default() });
         let this = solid.clone();
         host.health_check(move || this.checks());
         host.provide(solid.clone());
         host.serve(
             NAME,
-            net::serve(
-                host.listener()?,
-                server::Server(solid),
-                host.listen_options(),
-                host.runtime(),
-            ),
+            net::serve(host.listener()?, server::Server(solid), host.listen_options(), host.runtime()),
         );
         Ok(())
     }

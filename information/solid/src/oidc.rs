@@ -40,11 +40,7 @@ pub struct Verifier {
 
 impl Default for Verifier {
     fn default() -> Self {
-        Self {
-            documents: Mutex::default(),
-            proofs: Mutex::default(),
-            fetches: Semaphore::new(16),
-        }
+        Self { documents: Mutex::default(), proofs: Mutex::default(), fetches: Semaphore::new(16) }
     }
 }
 
@@ -60,20 +56,12 @@ impl<'a> Jwt<'a> {
         let decode = |part: &str| serde_json::from_slice(&BASE64.decode(part).ok()?).ok();
         let (message, signature) = text.rsplit_once('.')?;
         let (header, claims) = message.split_once('.')?;
-        Some(Self {
-            header: decode(header)?,
-            claims: decode(claims)?,
-            message,
-            signature,
-        })
+        Some(Self { header: decode(header)?, claims: decode(claims)?, message, signature })
     }
 
     fn is_signed_by(&self, jwk: &Value) -> bool {
         let text = |name: &str| jwk[name].as_str().unwrap_or_default();
-        let key = match (
-            self.header["alg"].as_str().and_then(|name| name.parse().ok()),
-            text("kty"),
-        ) {
+        let key = match (self.header["alg"].as_str().and_then(|name| name.parse().ok()), text("kty")) {
             (Some(algorithm @ (Algorithm::ES256 | Algorithm::ES384)), "EC") => {
                 DecodingKey::from_ec_components(text("x"), text("y")).map(|key| (key, algorithm))
             }
@@ -95,11 +83,7 @@ fn hash(text: &str) -> String {
 
 /// RFC 7638.
 fn thumbprint(jwk: &Value) -> String {
-    let members: &[&str] = if jwk["kty"] == "EC" {
-        &["crv", "kty", "x", "y"]
-    } else {
-        &["e", "kty", "n"]
-    };
+    let members: &[&str] = if jwk["kty"] == "EC" { &["crv", "kty", "x", "y"] } else { &["e", "kty", "n"] };
     hash(&format!(
         "{{{}}}",
         Vec::from_iter(members.iter().map(|name| format!("\"{name}\":{}", jwk[name]))).join(",")
@@ -118,12 +102,7 @@ impl Solid {
         request: &Parts,
         origin: &str,
     ) -> Result<Option<String>, String> {
-        let header = |name| {
-            request
-                .headers
-                .get(name)
-                .map(|value| value.to_str().unwrap_or_default())
-        };
+        let header = |name| request.headers.get(name).map(|value| value.to_str().unwrap_or_default());
         let Some(authorization) = header("authorization") else {
             return Ok(None);
         };
@@ -150,9 +129,7 @@ impl Solid {
             &format!("the proof is for another request; this server's address is {origin}"),
         )?;
         require(
-            proof.claims["iat"]
-                .as_i64()
-                .is_some_and(|issued| issued.abs_diff(now) <= SKEW_SECS as u64),
+            proof.claims["iat"].as_i64().is_some_and(|issued| issued.abs_diff(now) <= SKEW_SECS as u64),
             "the proof is too old or too new; check the clocks",
         )?;
         require(
@@ -162,37 +139,27 @@ impl Solid {
         )?;
         require(
             claims["exp"].as_i64().is_some_and(|expiry| now < expiry)
-                && claims["nbf"]
-                    .as_i64()
-                    .is_none_or(|start| start <= now + SKEW_SECS),
+                && claims["nbf"].as_i64().is_none_or(|start| start <= now + SKEW_SECS),
             "the token has expired, or is not valid yet",
         )?;
         require(
             claims["aud"] == "solid"
-                || claims["aud"]
-                    .as_array()
-                    .is_some_and(|all| all.contains(&json!("solid"))),
+                || claims["aud"].as_array().is_some_and(|all| all.contains(&json!("solid"))),
             "the token's audience is not solid",
         )?;
-        let (issuer, web_id) = claims["iss"]
-            .as_str()
-            .zip(claims["webid"].as_str())
-            .ok_or("the token lacks iss or webid")?;
+        let (issuer, web_id) =
+            claims["iss"].as_str().zip(claims["webid"].as_str()).ok_or("the token lacks iss or webid")?;
         self.check_issuer(issuer, &token).await?;
         self.check_profile(peer, web_id, issuer, origin).await?;
 
-        let (id, mut proofs) = (
-            proof.claims["jti"].as_str().ok_or("the proof lacks jti")?,
-            self.verifier.proofs.lock(),
-        );
+        let (id, mut proofs) =
+            (proof.claims["jti"].as_str().ok_or("the proof lacks jti")?, self.verifier.proofs.lock());
         if proofs.len() == proofs.capacity() || proofs.len() == MAX_PROOFS {
             proofs.retain(|_, expiry| *expiry >= now);
         }
         require(proofs.len() < MAX_PROOFS, "too many requests; try again")?;
         require(
-            proofs
-                .insert(Sha256::digest(id).into(), now + 2 * SKEW_SECS)
-                .is_none(),
+            proofs.insert(Sha256::digest(id).into(), now + 2 * SKEW_SECS).is_none(),
             "the proof was already used",
         )?;
         Ok(Some(web_id.to_owned()))
@@ -203,23 +170,12 @@ impl Solid {
             serde_json::from_slice::<Value>(&self.fetch(url, "application/json").await?.1)
                 .map_err(|_| "the issuer did not return JSON".to_owned())
         };
-        let configuration = json(&format!(
-            "{}/.well-known/openid-configuration",
-            issuer.trim_end_matches('/')
-        ))
-        .await?;
-        require(
-            configuration["issuer"] == issuer,
-            "the issuer's configuration names another issuer",
-        )?;
+        let configuration =
+            json(&format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'))).await?;
+        require(configuration["issuer"] == issuer, "the issuer's configuration names another issuer")?;
         let keys = json(configuration["jwks_uri"].as_str().unwrap_or_default()).await?;
         require(
-            keys["keys"]
-                .as_array()
-                .into_iter()
-                .flatten()
-                .take(16)
-                .any(|key| token.is_signed_by(key)),
+            keys["keys"].as_array().into_iter().flatten().take(16).any(|key| token.is_signed_by(key)),
             "the token's signature is invalid",
         )
     }
@@ -245,9 +201,7 @@ impl Solid {
         let is_issuer = |own: TermRef<'_>| matches!(own, TermRef::NamedNode(own) if own.as_str().trim_end_matches('/') == issuer.trim_end_matches('/'));
         require(
             graph.is_some_and(|graph| {
-                graph
-                    .objects_for_subject_predicate(subject, OIDC_ISSUER)
-                    .any(is_issuer)
+                graph.objects_for_subject_predicate(subject, OIDC_ISSUER).any(is_issuer)
             }),
             "the WebID's profile does not name the token's issuer",
         )
@@ -269,13 +223,7 @@ impl Solid {
     async fn fetch(&self, url: &str, accept: &str) -> Result<Document, String> {
         let now = self.host.context().system_now().as_secs();
         let is_fresh = |at: &i64| (0..CACHE_SECS).contains(&(now - at));
-        if let Some((_, document)) = self
-            .verifier
-            .documents
-            .lock()
-            .get(url)
-            .filter(|(at, _)| is_fresh(at))
-        {
+        if let Some((_, document)) = self.verifier.documents.lock().get(url).filter(|(at, _)| is_fresh(at)) {
             return Ok(document.clone());
         }
         let download = timeout(FETCH_TIMEOUT, self.download(url, accept))
@@ -301,9 +249,7 @@ impl Solid {
     ) -> Result<Document, Box<dyn std::error::Error + Send + Sync>> {
         let (_permit, allow_private) = (
             self.verifier.fetches.acquire().await?,
-            self.settings()
-                .map_err(|failure| failure.message)?
-                .allow_private_issuers,
+            self.settings().map_err(|failure| failure.message)?.allow_private_issuers,
         );
         let mut url = Url::parse(url)?;
         for _ in 0..4 {
@@ -329,10 +275,7 @@ impl Solid {
             match response.status() {
                 status if status.is_redirection() => url = url.join(&header("location"))?,
                 status if status.is_success() => {
-                    return Ok((
-                        header("content-type"),
-                        read_body(response, MAX_DOCUMENT_BYTES).await?,
-                    ));
+                    return Ok((header("content-type"), read_body(response, MAX_DOCUMENT_BYTES).await?));
                 }
                 status => return Err(status.to_string().into()),
             }

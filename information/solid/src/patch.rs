@@ -31,12 +31,7 @@ fn unprocessable(message: &str) -> ApiError {
 }
 
 fn quads(text: &str, base: &str) -> Result<Vec<N3Quad>, ApiError> {
-    rdf::collect(
-        N3Parser::new()
-            .with_base_iri(base)
-            .map_err(rdf::malformed)?
-            .for_slice(text.as_bytes()),
-    )
+    rdf::collect(N3Parser::new().with_base_iri(base).map_err(rdf::malformed)?.for_slice(text.as_bytes()))
 }
 
 pub fn parse(text: &str, media_type: &str, base: &str) -> Result<Vec<Operation>, ApiError> {
@@ -51,18 +46,8 @@ pub fn parse(text: &str, media_type: &str, base: &str) -> Result<Vec<Operation>,
             ));
         }
     };
-    for Operation {
-        conditions,
-        deletes,
-        inserts,
-    } in &operations
-    {
-        if conditions
-            .iter()
-            .chain(deletes)
-            .flatten()
-            .any(|term| matches!(term, N3Term::BlankNode(_)))
-        {
+    for Operation { conditions, deletes, inserts } in &operations {
+        if conditions.iter().chain(deletes).flatten().any(|term| matches!(term, N3Term::BlankNode(_))) {
             return Err(unprocessable("only insertions may contain blank nodes"));
         }
         let is_unbound = |term: &N3Term| {
@@ -82,9 +67,7 @@ fn parse_n3(text: &str, base: &str) -> Result<Operation, ApiError> {
     let is = |term: &N3Term, name: &str| matches!(term, N3Term::NamedNode(node) if node.as_str().strip_prefix(SOLID) == Some(name));
     let top = || all.iter().filter(|quad| quad.graph_name.is_default_graph());
     let [patch] = Vec::from_iter(top().filter(|quad| is(&quad.object, "InsertDeletePatch")))[..] else {
-        return Err(unprocessable(
-            "the document must describe exactly one solid:InsertDeletePatch",
-        ));
+        return Err(unprocessable("the document must describe exactly one solid:InsertDeletePatch"));
     };
     let formula = |name: &str| match Vec::from_iter(
         top()
@@ -94,9 +77,7 @@ fn parse_n3(text: &str, base: &str) -> Result<Operation, ApiError> {
     {
         [] => Ok(Vec::new()),
         [N3Term::BlankNode(node)] => Ok(patterns(&all, &node.clone().into())),
-        _ => Err(unprocessable(
-            "solid:where, solid:deletes and solid:inserts each take one formula",
-        )),
+        _ => Err(unprocessable("solid:where, solid:deletes and solid:inserts each take one formula")),
     };
     Ok(Operation {
         conditions: formula("where")?,
@@ -155,45 +136,26 @@ fn parse_sparql(mut text: &str, base: &str) -> Result<Vec<Operation>, ApiError> 
             .ok_or_else(unsupported)?
             .0
             .trim_end();
-        let (declarations, verb) = head
-            .split_at_checked(head.len().saturating_sub(6))
-            .ok_or_else(unsupported)?;
+        let (declarations, verb) =
+            head.split_at_checked(head.len().saturating_sub(6)).ok_or_else(unsupported)?;
         prologue += declarations;
         // SPARQL's declarations and triples are also N3, in which a formula's last full stop is optional too.
-        let all = quads(
-            &format!("{prologue}\n<urn:patch> <urn:data> {{{body}\n}} ."),
-            base,
-        )?;
+        let all = quads(&format!("{prologue}\n<urn:patch> <urn:data> {{{body}\n}} ."), base)?;
         let Some(N3Term::BlankNode(formula)) = all.last().map(|quad| &quad.object) else {
             return Err(unsupported());
         };
         let triples = patterns(&all, &formula.clone().into());
         operations.push(match verb.to_ascii_lowercase().as_str() {
-            "insert" => Operation {
-                inserts: triples,
-                ..Operation::default()
-            },
-            "delete" => Operation {
-                deletes: triples,
-                ..Operation::default()
-            },
+            "insert" => Operation { inserts: triples, ..Operation::default() },
+            "delete" => Operation { deletes: triples, ..Operation::default() },
             _ => return Err(unsupported()),
         });
-        if operations
-            .iter()
-            .map(|own| own.inserts.len() + own.deletes.len())
-            .sum::<usize>()
-            > 20_000
-        {
+        if operations.iter().map(|own| own.inserts.len() + own.deletes.len()).sum::<usize>() > 20_000 {
             return Err(rdf::too_large());
         }
         text = rest.trim_start().trim_start_matches(';');
     }
-    if text.trim().is_empty() {
-        Ok(operations)
-    } else {
-        Err(unsupported())
-    }
+    if text.trim().is_empty() { Ok(operations) } else { Err(unsupported()) }
 }
 
 /// Adds up to two ways to match `conditions` to `found`.
@@ -223,11 +185,8 @@ fn solve(
         });
         if matches && found.len() < 2 {
             *budget = budget.saturating_sub(10 * bindings.len());
-            let extended = bindings
-                .iter()
-                .chain(added)
-                .map(|(name, term)| (name.clone(), term.clone()))
-                .collect();
+            let extended =
+                bindings.iter().chain(added).map(|(name, term)| (name.clone(), term.clone())).collect();
             solve(rest, triples, &extended, found, budget)?;
         }
     }
@@ -243,14 +202,9 @@ impl Operation {
                 .map(|own| [own.subject.into(), own.predicate.into(), own.object.into()]),
         );
         let mut found = Vec::new();
-        solve(&self.conditions, &triples, &Bindings::new(), &mut found, &mut {
-            MAX_COMPARISONS
-        })?;
+        solve(&self.conditions, &triples, &Bindings::new(), &mut found, &mut { MAX_COMPARISONS })?;
         let [bindings] = &found[..] else {
-            return Err(refuse(
-                StatusCode::CONFLICT,
-                "solid:where must match exactly once",
-            ));
+            return Err(refuse(StatusCode::CONFLICT, "solid:where must match exactly once"));
         };
         // A patch's blank nodes are new, whatever their labels.
         let mut fresh = HashMap::<BlankNode, BlankNode>::new();
@@ -270,11 +224,7 @@ impl Operation {
                 object,
             ))
         };
-        let deletes = self
-            .deletes
-            .iter()
-            .map(&mut ground)
-            .collect::<Result<Vec<_>, _>>()?;
+        let deletes = self.deletes.iter().map(&mut ground).collect::<Result<Vec<_>, _>>()?;
         if let Some(missing) = deletes.iter().find(|triple| !graph.contains(*triple)) {
             return Err(refuse(
                 StatusCode::CONFLICT,
@@ -300,15 +250,9 @@ fn to_term(term: &N3Term) -> Option<Term> {
 /// Applies a patch to an empty document, and panics unless the result can be read back.
 pub fn fuzz(text: &str) {
     const BASE: &str = "https://pod.example/a/b";
-    for operations in [N3, SPARQL]
-        .into_iter()
-        .filter_map(|media_type| parse(text, media_type, BASE).ok())
-    {
+    for operations in [N3, SPARQL].into_iter().filter_map(|media_type| parse(text, media_type, BASE).ok()) {
         let mut graph = Graph::new();
-        if operations
-            .iter()
-            .all(|operation| operation.apply(&mut graph).is_ok())
-        {
+        if operations.iter().all(|operation| operation.apply(&mut graph).is_ok()) {
             let stored = rdf::write(&graph, rdf::TURTLE, Some(BASE))
                 .and_then(|bytes| rdf::parse(&bytes, rdf::TURTLE, BASE));
             assert_eq!(stored.ok().map(|read| read.len()), Some(graph.len()));

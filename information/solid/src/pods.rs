@@ -55,20 +55,11 @@ struct PodInfo {
 
 impl Solid {
     fn tables(&self) -> Result<Reader, ApiError> {
-        Ok(self
-            .host
-            .state()
-            .read_local(&Caller::new(Identity::local(NAME), Default::default()))?)
+        Ok(self.host.state().read_local(&Caller::new(Identity::local(NAME), Default::default()))?)
     }
 
     fn bucket_id(&self, bucket: &str) -> Result<Option<u64>, ApiError> {
-        Ok(self
-            .host
-            .context()
-            .views
-            .names()?
-            .bucket(bucket)?
-            .map(|record| record.id))
+        Ok(self.host.context().views.names()?.bucket(bucket)?.map(|record| record.id))
     }
 
     pub(crate) fn pod(&self, bucket: &str) -> Result<Pod, ApiError> {
@@ -86,9 +77,7 @@ impl Solid {
 
     fn pods(&self) -> Result<Vec<PodInfo>, ApiError> {
         let (origin, rows) = (self.origin()?, self.tables()?.scan(&PODS, b"", None, usize::MAX)?);
-        let buckets = rows
-            .into_iter()
-            .map(|(bucket, _)| String::from_utf8_lossy(&bucket).into_owned());
+        let buckets = rows.into_iter().map(|(bucket, _)| String::from_utf8_lossy(&bucket).into_owned());
         Ok(buckets
             .filter_map(|bucket| {
                 self.pod(&bucket).ok().map(|pod| PodInfo {
@@ -128,10 +117,7 @@ pub fn routes() -> [Endpoint; 3] {
     let one = "/api/v1/pods/{bucket}";
     [
         get("/api/v1/pods", NAME, "Lists the Solid pods", list).json::<Vec<PodInfo>>(),
-        put(one, NAME, "Serves a bucket as a pod", create)
-            .reserved()
-            .takes::<NewPod>()
-            .json::<PodInfo>(),
+        put(one, NAME, "Serves a bucket as a pod", create).reserved().takes::<NewPod>().json::<PodInfo>(),
         delete(one, NAME, "Stops serving a pod; its bucket remains", remove).status(204),
     ]
 }
@@ -146,9 +132,7 @@ async fn create(
     Path(bucket): Path<String>,
     JsonBody(new): JsonBody<NewPod>,
 ) -> Result<Json<PodInfo>, ApiError> {
-    let bucket_id = solid
-        .bucket_id(&bucket)?
-        .ok_or_else(|| ObjectError::NoSuchBucket(bucket.clone()))?;
+    let bucket_id = solid.bucket_id(&bucket)?.ok_or_else(|| ObjectError::NoSuchBucket(bucket.clone()))?;
     if !new.owner.starts_with("http")
         || new.owner.len() > 1000
         || oxrdf::NamedNodeRef::new(&new.owner).is_err()
@@ -156,11 +140,8 @@ async fn create(
         return Err(ApiError::invalid("the owner must be a WebID")
             .next("give a URL such as https://id.example.org/ana#me"));
     }
-    let (owner, access_key) = (
-        new.owner,
-        new.access_key
-            .unwrap_or_else(|| solid.host.root_access_key().to_owned()),
-    );
+    let (owner, access_key) =
+        (new.owner, new.access_key.unwrap_or_else(|| solid.host.root_access_key().to_owned()));
     // The error must not repeat the text, which could be a secret key.
     let identity = solid.identity(&access_key).ok_or_else(|| {
         ApiError::invalid("the access key does not exist or was revoked")
@@ -168,22 +149,9 @@ async fn create(
     })?;
     identity.check_read(&bucket)?;
     solid
-        .set(
-            &caller,
-            &bucket,
-            Some(Pod {
-                owner: owner.clone(),
-                access_key: access_key.clone(),
-                bucket_id,
-            }),
-        )
+        .set(&caller, &bucket, Some(Pod { owner: owner.clone(), access_key: access_key.clone(), bucket_id }))
         .await?;
-    Ok(Json(PodInfo {
-        url: format!("{}/{bucket}/", solid.origin()?),
-        bucket,
-        owner,
-        access_key,
-    }))
+    Ok(Json(PodInfo { url: format!("{}/{bucket}/", solid.origin()?), bucket, owner, access_key }))
 }
 
 async fn remove(
@@ -192,10 +160,7 @@ async fn remove(
     Path(bucket): Path<String>,
 ) -> Result<StatusCode, ApiError> {
     solid.pod(&bucket)?;
-    solid
-        .set(&caller, &bucket, None)
-        .await
-        .map(|()| StatusCode::NO_CONTENT)
+    solid.set(&caller, &bucket, None).await.map(|()| StatusCode::NO_CONTENT)
 }
 
 #[derive(Subcommand)]
@@ -240,23 +205,17 @@ pub async fn run(global: &Global, Command::Pod(action): Command) -> Result<u8, F
             let request = client::json_request(
                 http::Method::PUT,
                 url.segment(&bucket),
-                &NewPod {
-                    owner,
-                    access_key: key,
-                },
+                &NewPod { owner, access_key: key },
             )?;
-            report(
-                global,
-                client::read(client.send(request).await?).await?,
-                |pod: PodInfo| output::line(format_args!("serving pod {}", pod.url)),
-            );
+            report(global, client::read(client.send(request).await?).await?, |pod: PodInfo| {
+                output::line(format_args!("serving pod {}", pod.url))
+            });
         }
         Action::List => report(global, client.get(url).await?, |all: Vec<PodInfo>| {
             table(
                 &["Pod", "Owner", "Access key"],
                 "no pods",
-                all.into_iter()
-                    .map(|pod| vec![pod.url, pod.owner, pod.access_key]),
+                all.into_iter().map(|pod| vec![pod.url, pod.owner, pod.access_key]),
             );
         }),
         Action::Delete { bucket } => {

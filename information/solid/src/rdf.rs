@@ -22,12 +22,7 @@ const MAX_CONTEXTS: usize = 256;
 
 /// A `Content-Type` without its parameters.
 pub fn essence(media_type: &str) -> String {
-    media_type
-        .split(';')
-        .next()
-        .unwrap_or_default()
-        .trim()
-        .to_ascii_lowercase()
+    media_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
 }
 
 pub fn is_json(media_type: &str) -> bool {
@@ -42,17 +37,10 @@ pub fn is_rdf(media_type: &str) -> bool {
 /// Nothing is converted to ActivityStreams.
 pub fn negotiate(accept: &str, stored: &str) -> &'static str {
     let quality = |range: &str| {
-        range
-            .split(';')
-            .find_map(|part| part.trim().strip_prefix("q=")?.parse().ok())
-            .unwrap_or(1.0)
+        range.split(';').find_map(|part| part.trim().strip_prefix("q=")?.parse().ok()).unwrap_or(1.0)
     };
     let rank = |wanted: &str| {
-        accept
-            .split(',')
-            .filter(|range| essence(range) == wanted)
-            .map(quality)
-            .fold(0.0, f32::max)
+        accept.split(',').filter(|range| essence(range) == wanted).map(quality).fold(0.0, f32::max)
     };
     let (turtle, json) = (rank(TURTLE), rank(JSON_LD));
     if essence(stored) == ACTIVITY_JSON && rank(ACTIVITY_JSON) >= turtle.max(json) {
@@ -65,10 +53,7 @@ pub fn negotiate(accept: &str, stored: &str) -> &'static str {
 }
 
 pub fn malformed(error: impl std::fmt::Display) -> ApiError {
-    refuse(
-        StatusCode::BAD_REQUEST,
-        format!("invalid RDF: {:.500}", error.to_string()),
-    )
+    refuse(StatusCode::BAD_REQUEST, format!("invalid RDF: {:.500}", error.to_string()))
 }
 
 pub fn too_large() -> ApiError {
@@ -86,11 +71,7 @@ pub fn collect<T: std::fmt::Debug, E: std::fmt::Display>(
     let checked = statements.map(|statement| {
         let statement = statement.map_err(malformed)?;
         bytes += format!("{statement:?}").len();
-        if bytes > MAX_EXPANDED_BYTES {
-            Err(too_large())
-        } else {
-            Ok(statement)
-        }
+        if bytes > MAX_EXPANDED_BYTES { Err(too_large()) } else { Ok(statement) }
     });
     checked.collect()
 }
@@ -99,9 +80,7 @@ fn count_contexts(value: &Value) -> usize {
     match value {
         Value::Array(items) => items.iter().map(count_contexts).sum(),
         Value::Object(object) => {
-            let own = object
-                .get("@context")
-                .map_or(0, |own| own.as_array().map_or(1, Vec::len));
+            let own = object.get("@context").map_or(0, |own| own.as_array().map_or(1, Vec::len));
             own + object.values().map(count_contexts).sum::<usize>()
         }
         _ => 0,
@@ -149,10 +128,7 @@ pub fn parse(bytes: &[u8], media_type: &str, base: &str) -> Result<Graph, ApiErr
             .map_err(malformed)?
             .for_slice(&*bytes)
             .with_load_document_callback(|url, _| {
-                Ok(JsonLdRemoteDocument {
-                    document: contexts::load(url)?,
-                    document_url: url.into(),
-                })
+                Ok(JsonLdRemoteDocument { document: contexts::load(url)?, document_url: url.into() })
             }),
     )?;
     match quads.iter().all(|quad| quad.graph_name.is_default_graph()) {
@@ -172,20 +148,15 @@ pub fn write(graph: &Graph, media_type: &str, base: Option<&str>) -> Result<Vec<
             .try_for_each(|triple| writer.serialize_quad(triple.in_graph(GraphNameRef::DefaultGraph)))
             .and_then(|()| writer.finish())
     } else {
-        let serializer = base.map_or(Ok(TurtleSerializer::new()), |base| {
-            TurtleSerializer::new().with_base_iri(base)
-        });
+        let serializer =
+            base.map_or(Ok(TurtleSerializer::new()), |base| TurtleSerializer::new().with_base_iri(base));
         let mut writer = serializer.map_err(malformed)?.for_writer(Vec::new());
         let text = triples
             .into_iter()
             .try_for_each(|triple| writer.serialize_triple(triple))
             .and_then(|()| writer.finish());
         let declaration = format!("@base <{}> .\n", base.unwrap_or_default());
-        text.map(|text| {
-            text.strip_prefix(declaration.as_bytes())
-                .unwrap_or(&text)
-                .to_vec()
-        })
+        text.map(|text| text.strip_prefix(declaration.as_bytes()).unwrap_or(&text).to_vec())
     };
     written.map_err(|error| ApiError::internal(error.to_string()))
 }

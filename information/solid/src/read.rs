@@ -34,11 +34,7 @@ impl Call {
             }
             let (wanted, state) = (rdf::negotiate(accept, rdf::TURTLE), store.listing(key).await?);
             let body = listing(store.clone(), key.clone(), state.first, wanted == rdf::JSON_LD);
-            return self
-                .respond(variant(&state.version, wanted), async {
-                    Ok(response(wanted, body))
-                })
-                .await;
+            return self.respond(variant(&state.version, wanted), async { Ok(response(wanted, body)) }).await;
         }
         let Some(record) = store.head(key)? else {
             let wanted = rdf::negotiate(accept, rdf::TURTLE);
@@ -52,14 +48,8 @@ impl Call {
         let converted = Some(rdf::negotiate(accept, &stored))
             .filter(|wanted| rdf::is_rdf(&stored) && *wanted != rdf::essence(&stored));
         let etag = converted.map_or_else(|| record.etag.clone(), |wanted| variant(&record.etag, wanted));
-        let mut response = self
-            .respond(etag, self.content(&record, stored, converted))
-            .await?;
-        add(
-            response.headers_mut(),
-            "last-modified",
-            &httpdate::fmt_http_date(record.at.into()),
-        );
+        let mut response = self.respond(etag, self.content(&record, stored, converted)).await?;
+        add(response.headers_mut(), "last-modified", &httpdate::fmt_http_date(record.at.into()));
         Ok(response)
     }
 
@@ -91,10 +81,9 @@ impl Call {
                 let json = blocking(move || rdf::explicit_json_ld(&bytes, &stored).map(Vec::from));
                 response(rdf::JSON_LD, json.await?)
             }
-            Some(wanted) => response(
-                wanted,
-                rdf::write(&store.graph(&self.key, record).await?, wanted, None)?,
-            ),
+            Some(wanted) => {
+                response(wanted, rdf::write(&store.graph(&self.key, record).await?, wanted, None)?)
+            }
             None => {
                 let (context, who) = (store.objects.context().clone(), store.caller.identity.clone());
                 let body = Guarded::new(
@@ -111,20 +100,12 @@ impl Call {
 /// Streams a container's triples, a page at a time. URLs are percent-encoded, so they need no escaping.
 fn listing(store: Store, container: String, first: Page, json: bool) -> Body {
     let mut types = Vec::from(["BasicContainer", "Container", "Resource"].map(|name| format!("{LDP}{name}")));
-    types.extend(
-        container
-            .is_empty()
-            .then(|| "http://www.w3.org/ns/pim/space#Storage".to_owned()),
-    );
+    types.extend(container.is_empty().then(|| "http://www.w3.org/ns/pim/space#Storage".to_owned()));
     let url = store.url(&container);
     let (start, end) = match json {
-        true => (
-            format!(
-                r#"[{{"@id":"{url}","@type":["{}"],"{LDP}contains":["#,
-                types.join(r#"",""#)
-            ),
-            "]}]\n",
-        ),
+        true => {
+            (format!(r#"[{{"@id":"{url}","@type":["{}"],"{LDP}contains":["#, types.join(r#"",""#)), "]}]\n")
+        }
         false => (format!("<{url}> a <{}>", types.join(">, <")), " .\n"),
     };
     let (mut first, mut next, mut separator) = (Some(first), None, "");
@@ -136,11 +117,9 @@ fn listing(store: Store, container: String, first: Page, json: bool) -> Body {
         let page = page.map(|(members, after)| {
             next = after;
             let member = |key: String| match json {
-                true => format!(
-                    r#"{}{{"@id":"{}"}}"#,
-                    std::mem::replace(&mut separator, ","),
-                    store.url(&key)
-                ),
+                true => {
+                    format!(r#"{}{{"@id":"{}"}}"#, std::mem::replace(&mut separator, ","), store.url(&key))
+                }
                 false => format!(" ;\n  <{LDP}contains> <{}>", store.url(&key)),
             };
             members.into_iter().map(member).collect()
@@ -148,8 +127,6 @@ fn listing(store: Store, container: String, first: Page, json: bool) -> Body {
         Some(page)
     });
     Body::from_stream(
-        stream::iter([Ok(start)])
-            .chain(stream::iter(pages))
-            .chain(stream::iter([Ok(end.to_owned())])),
+        stream::iter([Ok(start)]).chain(stream::iter(pages)).chain(stream::iter([Ok(end.to_owned())])),
     )
 }

@@ -113,23 +113,13 @@ impl Store {
     }
 
     pub fn url(&self, key: &str) -> String {
-        format!(
-            "{}/{}/{}",
-            self.origin,
-            self.bucket,
-            utf8_percent_encode(key, ESCAPED)
-        )
+        format!("{}/{}/{}", self.origin, self.bucket, utf8_percent_encode(key, ESCAPED))
     }
 
     /// The key that a URL of this pod names.
     pub fn key_of(&self, url: &str) -> Option<String> {
-        let path = url
-            .strip_prefix(&self.origin)
-            .filter(|path| path.starts_with('/'))?;
-        locate(path)
-            .ok()
-            .filter(|(bucket, _)| *bucket == self.bucket)
-            .map(|(_, key)| key)
+        let path = url.strip_prefix(&self.origin).filter(|path| path.starts_with('/'))?;
+        locate(path).ok().filter(|(bucket, _)| *bucket == self.bucket).map(|(_, key)| key)
     }
 
     pub fn head(&self, key: &str) -> Result<Option<ObjectRecord>, ApiError> {
@@ -147,12 +137,7 @@ impl Store {
     }
 
     pub fn members(&self, container: &str, after: Option<String>) -> Result<Page, ApiError> {
-        let query = ListQuery {
-            prefix: container.into(),
-            after,
-            delimiter: Some("/".into()),
-            max: 1000,
-        };
+        let query = ListQuery { prefix: container.into(), after, delimiter: Some("/".into()), max: 1000 };
         let (page, _) = self.objects.list(&self.caller.identity, &self.bucket, &query)?;
         let documents = page
             .objects
@@ -166,10 +151,8 @@ impl Store {
         let (store, container) = (self.clone(), container.to_owned());
         blocking(move || {
             let (mut hash, first) = (Sha256::new(), store.members(&container, None)?);
-            let mut add = |keys: &[String]| {
-                keys.iter()
-                    .for_each(|key| hash.update(format!("{}:{key}", key.len())))
-            };
+            let mut add =
+                |keys: &[String]| keys.iter().for_each(|key| hash.update(format!("{}:{key}", key.len())));
             add(&[store.url(&container)]);
             add(&first.0);
             let mut next = first.1.clone();
@@ -178,10 +161,7 @@ impl Store {
                 add(&members);
                 next = after;
             }
-            Ok(Listing {
-                version: hex::encode(&hash.finalize()[..16]),
-                first,
-            })
+            Ok(Listing { version: hex::encode(&hash.finalize()[..16]), first })
         })
         .await
     }
@@ -190,18 +170,9 @@ impl Store {
         if !is_container(key) {
             return Ok(self.head(key)?.is_some());
         }
-        let query = ListQuery {
-            prefix: key.into(),
-            max: 1,
-            ..ListQuery::default()
-        };
+        let query = ListQuery { prefix: key.into(), max: 1, ..ListQuery::default() };
         Ok(key.is_empty()
-            || !self
-                .objects
-                .list(&self.caller.identity, &self.bucket, &query)?
-                .0
-                .objects
-                .is_empty())
+            || !self.objects.list(&self.caller.identity, &self.bucket, &query)?.0.objects.is_empty())
     }
 
     /// The bytes of an RDF document.
@@ -209,21 +180,12 @@ impl Store {
         if record.size > rdf::MAX_BYTES as u64 {
             return Err(rdf::too_large());
         }
-        Ok(self
-            .objects
-            .body(record, None, None)
-            .await?
-            .body
-            .into_bytes()
-            .await?)
+        Ok(self.objects.body(record, None, None).await?.body.into_bytes().await?)
     }
 
     pub async fn graph(&self, key: &str, record: &ObjectRecord) -> Result<Graph, ApiError> {
-        let (bytes, media_type, base) = (
-            self.document(record).await?,
-            media_type(key, record),
-            self.url(key),
-        );
+        let (bytes, media_type, base) =
+            (self.document(record).await?, media_type(key, record), self.url(key));
         blocking(move || rdf::parse(&bytes, &media_type, &base)).await
     }
 }

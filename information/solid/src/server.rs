@@ -26,10 +26,7 @@ pub struct Call {
 
 impl Call {
     pub fn header(&self, name: &str) -> Option<&str> {
-        self.request
-            .headers
-            .get(name)
-            .map(|value| value.to_str().unwrap_or_default())
+        self.request.headers.get(name).map(|value| value.to_str().unwrap_or_default())
     }
 }
 
@@ -51,20 +48,11 @@ impl Service for Server {
             ("access-control-allow-headers", "access-control-request-headers"),
             ("access-control-allow-methods", "access-control-request-method"),
         ] {
-            request
-                .headers()
-                .get(source)
-                .map(|value| headers.insert(name, value.clone()));
+            request.headers().get(source).map(|value| headers.insert(name, value.clone()));
         }
-        let mut response = Box::pin(self.handle(peer, request, &mut headers))
-            .await
-            .into_response();
+        let mut response = Box::pin(self.handle(peer, request, &mut headers)).await.into_response();
         if response.status() == StatusCode::UNAUTHORIZED {
-            add(
-                &mut headers,
-                "www-authenticate",
-                r#"DPoP realm="Stead", algs="ES256 ES384 RS256 PS256""#,
-            );
+            add(&mut headers, "www-authenticate", r#"DPoP realm="Stead", algs="ES256 ES384 RS256 PS256""#);
         }
         for (name, value) in [
             ("access-control-allow-credentials", "true"),
@@ -110,24 +98,14 @@ impl Server {
             .map_err(|problem| refuse(StatusCode::UNAUTHORIZED, problem))?;
         let granted = store.granted(&key, agent.as_deref()).await?;
         add(headers, "wac-allow", &granted.header());
-        let (method, call, body) = (
-            request.method.clone(),
-            Call {
-                store,
-                key,
-                agent,
-                granted,
-                request,
-            },
-            Body::new(body),
-        );
+        let (method, call, body) =
+            (request.method.clone(), Call { store, key, agent, granted, request }, Body::new(body));
         let who = call.store.caller.identity.clone();
         let response = async {
             match method.as_str() {
-                other if !methods.split(", ").any(|own| own == other) => Err(refuse(
-                    StatusCode::METHOD_NOT_ALLOWED,
-                    format!("this resource allows {methods}"),
-                )),
+                other if !methods.split(", ").any(|own| own == other) => {
+                    Err(refuse(StatusCode::METHOD_NOT_ALLOWED, format!("this resource allows {methods}")))
+                }
                 "GET" | "HEAD" => call.get().await,
                 "PUT" => call.put(body).await,
                 "POST" => call.post(body).await,
@@ -136,11 +114,7 @@ impl Server {
                 _ => Ok(StatusCode::NO_CONTENT.into_response()),
             }
         };
-        self.0
-            .host
-            .context()
-            .until_revoked(&who, Box::pin(response))
-            .await?
+        self.0.host.context().until_revoked(&who, Box::pin(response)).await?
     }
 }
 
@@ -148,14 +122,10 @@ impl Server {
 fn describe(store: &Store, key: &str, headers: &mut HeaderMap) -> &'static str {
     const LDP: &str = "http://www.w3.org/ns/ldp#";
     let (methods, types): (_, &[&str]) = match key {
-        "" => (
-            "GET, HEAD, OPTIONS, POST",
-            &["Resource", "Container", "BasicContainer"],
-        ),
-        _ if is_container(key) => (
-            "GET, HEAD, OPTIONS, POST, PUT, DELETE",
-            &["Resource", "Container", "BasicContainer"],
-        ),
+        "" => ("GET, HEAD, OPTIONS, POST", &["Resource", "Container", "BasicContainer"]),
+        _ if is_container(key) => {
+            ("GET, HEAD, OPTIONS, POST, PUT, DELETE", &["Resource", "Container", "BasicContainer"])
+        }
         _ => ("GET, HEAD, OPTIONS, PUT, PATCH, DELETE", &["Resource"]),
     };
     let mut links = Vec::from_iter(types.iter().map(|name| format!(r#"<{LDP}{name}>; rel="type""#)));
@@ -164,17 +134,12 @@ fn describe(store: &Store, key: &str, headers: &mut HeaderMap) -> &'static str {
     add(headers, "link", &links.join(", "));
     add(headers, "allow", methods);
     match is_container(key) {
-        true => add(
-            headers,
-            "accept-post",
-            "application/ld+json, application/activity+json, text/turtle, */*",
-        ),
-        false => [
-            ("accept-put", "*/*"),
-            ("accept-patch", &format!("{}, {}", patch::N3, patch::SPARQL)),
-        ]
-        .into_iter()
-        .for_each(|(name, value)| add(headers, name, value)),
+        true => {
+            add(headers, "accept-post", "application/ld+json, application/activity+json, text/turtle, */*")
+        }
+        false => [("accept-put", "*/*"), ("accept-patch", &format!("{}, {}", patch::N3, patch::SPARQL))]
+            .into_iter()
+            .for_each(|(name, value)| add(headers, name, value)),
     }
     methods
 }

@@ -21,11 +21,7 @@ fn conflict(message: &str) -> ApiError {
 }
 
 async fn small(body: Body) -> Result<Bytes, ApiError> {
-    Ok(Limited::new(body, rdf::MAX_BYTES)
-        .collect()
-        .await
-        .map_err(|_| rdf::too_large())?
-        .to_bytes())
+    Ok(Limited::new(body, rdf::MAX_BYTES).collect().await.map_err(|_| rdf::too_large())?.to_bytes())
 }
 
 fn unchanged(record: Option<&ObjectRecord>) -> Expect {
@@ -33,12 +29,7 @@ fn unchanged(record: Option<&ObjectRecord>) -> Expect {
 }
 
 fn status(created: bool) -> Response<Body> {
-    if created {
-        StatusCode::CREATED
-    } else {
-        StatusCode::NO_CONTENT
-    }
-    .into_response()
+    if created { StatusCode::CREATED } else { StatusCode::NO_CONTENT }.into_response()
 }
 
 impl Call {
@@ -65,11 +56,7 @@ impl Call {
             bucket: self.store.bucket.clone(),
             key: key.into(),
             headers: [("content-type".to_owned(), media_type.to_owned())].into(),
-            metadata: self
-                .agent
-                .iter()
-                .map(|agent| ("solid-agent".to_owned(), agent.clone()))
-                .collect(),
+            metadata: self.agent.iter().map(|agent| ("solid-agent".to_owned(), agent.clone())).collect(),
             tags: Default::default(),
             lock: Default::default(),
             acl: Default::default(),
@@ -77,12 +64,7 @@ impl Call {
             expect,
             caller: self.store.caller.clone(),
         };
-        Ok(self
-            .store
-            .objects
-            .put(request, body::stream(content), Verify::default())
-            .await
-            .map(drop)?)
+        Ok(self.store.objects.put(request, body::stream(content), Verify::default()).await.map(drop)?)
     }
 
     /// Checks that a resource may be created, and returns the containers that it lacks.
@@ -96,20 +78,14 @@ impl Call {
         }
         let mut missing = Vec::new();
         for container in Vec::from_iter(ancestors(key)) {
-            self.store
-                .granted(container, self.agent.as_deref())
-                .await?
-                .require(APPEND)?;
+            self.store.granted(container, self.agent.as_deref()).await?.require(APPEND)?;
             if self.store.exists(container)? {
                 break;
             }
             missing.push(container);
         }
         for own in missing.iter().chain([&key]) {
-            if self.store.exists(
-                &own.strip_suffix('/')
-                    .map_or_else(|| format!("{own}/"), str::to_owned),
-            )? {
+            if self.store.exists(&own.strip_suffix('/').map_or_else(|| format!("{own}/"), str::to_owned))? {
                 return Err(conflict("a document and a container cannot have the same name"));
             }
         }
@@ -141,14 +117,9 @@ impl Call {
         let media_type = self.content_type()?;
         if rdf::is_rdf(media_type) {
             let (bytes, own, base) = (small(body).await?, media_type.to_owned(), self.store.url(key));
-            body = blocking(move || rdf::parse(&bytes, &own, &base).map(|_| bytes))
-                .await?
-                .into();
+            body = blocking(move || rdf::parse(&bytes, &own, &base).map(|_| bytes)).await?.into();
         } else if key.ends_with(ACL) {
-            return Err(refuse(
-                StatusCode::UNSUPPORTED_MEDIA_TYPE,
-                "an ACL must be Turtle or JSON-LD",
-            ));
+            return Err(refuse(StatusCode::UNSUPPORTED_MEDIA_TYPE, "an ACL must be Turtle or JSON-LD"));
         }
         self.store(key, media_type, body, expect).await
     }
@@ -161,11 +132,7 @@ impl Call {
             return Err(conflict("the container exists"));
         }
         let expect = Some(self.precondition(record.as_ref())?).filter(|_| self.is_conditional());
-        let missing = if exists {
-            Vec::new()
-        } else {
-            self.admit(&self.key).await?
-        };
+        let missing = if exists { Vec::new() } else { self.admit(&self.key).await? };
         self.upload(&self.key, body, expect).await?;
         self.keep(missing).await.map(|()| status(!exists))
     }
@@ -182,10 +149,8 @@ impl Call {
             .get_all("link")
             .iter()
             .any(|link| link.to_str().is_ok_and(|text| text.contains("Container>")));
-        let slug = self
-            .header("slug")
-            .map(|slug| slug.trim_end_matches('/'))
-            .filter(|slug| !slug.contains('/'));
+        let slug =
+            self.header("slug").map(|slug| slug.trim_end_matches('/')).filter(|slug| !slug.contains('/'));
         let named = slug
             .and_then(|slug| locate(&format!("/pod/{slug}")).ok())
             .filter(|(_, name)| !name.is_empty() && !name.ends_with(ACL));
@@ -195,13 +160,8 @@ impl Call {
         {
             key = None;
         }
-        let random = || {
-            format!(
-                "{}{}",
-                self.key,
-                hex::encode(self.store.objects.context().rng.bytes::<12>())
-            )
-        };
+        let random =
+            || format!("{}{}", self.key, hex::encode(self.store.objects.context().rng.bytes::<12>()));
         let key = key.unwrap_or_else(random) + if is_container { "/" } else { "" };
         locate(&self.store.url(&key)[self.store.origin.len()..])?;
         self.upload(&key, body, Some(Expect::Absent)).await?;
@@ -213,11 +173,8 @@ impl Call {
     pub async fn patch(&self, body: Body) -> Result<Response<Body>, ApiError> {
         self.granted.require(APPEND)?;
         let (store, key) = (&self.store, &self.key);
-        let (language, bytes, base) = (
-            rdf::essence(self.content_type()?),
-            small(body).await?,
-            store.url(key),
-        );
+        let (language, bytes, base) =
+            (rdf::essence(self.content_type()?), small(body).await?, store.url(key));
         let operations = Arc::new(
             blocking(move || patch::parse(str::from_utf8(&bytes).map_err(rdf::malformed)?, &language, &base))
                 .await?,
@@ -225,20 +182,14 @@ impl Call {
         for operation in operations.iter() {
             self.granted.require(
                 if operation.conditions.is_empty() { 0 } else { READ }
-                    | if operation.deletes.is_empty() {
-                        0
-                    } else {
-                        READ | WRITE
-                    },
+                    | if operation.deletes.is_empty() { 0 } else { READ | WRITE },
             )?;
         }
         for _ in 0..MAX_PATCH_ATTEMPTS {
             let record = store.head(key)?;
             let (expect, stored) = (
                 self.precondition(record.as_ref())?,
-                record
-                    .as_ref()
-                    .map_or(rdf::TURTLE.into(), |record| media_type(key, record)),
+                record.as_ref().map_or(rdf::TURTLE.into(), |record| media_type(key, record)),
             );
             let (mut graph, missing) = match &record {
                 Some(_) if !rdf::is_rdf(&stored) => {
@@ -258,16 +209,10 @@ impl Call {
                 None => (Default::default(), self.admit(key).await?),
             };
             // The result is expanded JSON-LD, which is not valid ActivityStreams.
-            let stored = if rdf::is_json(&stored) {
-                rdf::JSON_LD.into()
-            } else {
-                stored
-            };
+            let stored = if rdf::is_json(&stored) { rdf::JSON_LD.into() } else { stored };
             let (operations, own, base) = (operations.clone(), stored.clone(), store.url(key));
             let patched = blocking(move || {
-                operations
-                    .iter()
-                    .try_for_each(|operation| operation.apply(&mut graph))?;
+                operations.iter().try_for_each(|operation| operation.apply(&mut graph))?;
                 let bytes = rdf::write(&graph, &own, Some(&base))?;
                 // The result must stay readable.
                 if bytes.len() > rdf::MAX_BYTES {
@@ -276,10 +221,7 @@ impl Call {
                     rdf::parse(&bytes, &own, &base).map(|_| bytes)
                 }
             });
-            match self
-                .store(key, &stored, patched.await?.into(), Some(expect))
-                .await
-            {
+            match self.store(key, &stored, patched.await?.into(), Some(expect)).await {
                 // Another write came first.
                 Err(error) if matches!(error.status.as_u16(), 404 | 412) => {}
                 Err(error) => return Err(error),
@@ -294,18 +236,12 @@ impl Call {
         let (store, key, acl) = (&self.store, &self.key, format!("{}{ACL}", self.key));
         let parent = ancestors(key).next().filter(|_| !key.ends_with(ACL));
         if let Some(parent) = parent {
-            store
-                .granted(parent, self.agent.as_deref())
-                .await?
-                .require(WRITE)?;
+            store.granted(parent, self.agent.as_deref()).await?.require(WRITE)?;
         }
         if !store.exists(key)? {
             return Err(not_found());
         }
-        let (record, mut batch) = (
-            store.head(key)?,
-            store.objects.batch(&store.bucket, &store.caller),
-        );
+        let (record, mut batch) = (store.head(key)?, store.objects.batch(&store.bucket, &store.caller));
         if is_container(key) {
             self.check_container().await?;
             if !matches!(store.members(key, None)?, (members, None) if members.is_empty()) {

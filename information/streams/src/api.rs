@@ -126,10 +126,7 @@ async fn list(
             }
         }
         if after.is_none() || found.len() == PAGE {
-            return Ok(Json(StreamPage {
-                streams: found,
-                next: after,
-            }));
+            return Ok(Json(StreamPage { streams: found, next: after }));
         }
     }
 }
@@ -140,9 +137,7 @@ async fn read(
     Path(stream): Path<String>,
     Query(query): Query<ReadQuery>,
 ) -> Reply<EventPage> {
-    blocking(move || streams.read_stream(&caller, &stream, &query))
-        .await
-        .map(Json)
+    blocking(move || streams.read_stream(&caller, &stream, &query)).await.map(Json)
 }
 
 async fn append(
@@ -179,38 +174,24 @@ async fn select(
     caller: Caller,
     Query(query): Query<SelectQuery>,
 ) -> Reply<EventPage> {
-    let selection = Selection {
-        source: query.source.unwrap_or("*".into()),
-        types: Vec::from_iter(query.r#type),
-    };
+    let selection =
+        Selection { source: query.source.unwrap_or("*".into()), types: Vec::from_iter(query.r#type) };
     streams.check_selection(&caller, &selection)?;
     if query.after > streams.log_head() {
-        return Err(
-            ApiError::invalid(format!("the log ends before position {}", query.after))
-                .next("if a backup was restored, read again from an earlier position"),
-        );
+        return Err(ApiError::invalid(format!("the log ends before position {}", query.after))
+            .next("if a backup was restored, read again from an earlier position"));
     }
     let context = streams.host.context();
-    let (deadline, mut after) = (
-        context.clock.instant() + Duration::from_secs(query.wait.min(30)),
-        query.after,
-    );
+    let (deadline, mut after) =
+        (context.clock.instant() + Duration::from_secs(query.wait.min(30)), query.after);
     loop {
         let head = streams.log_head();
         let page = streams
-            .select(
-                &caller,
-                &selection,
-                query.correlation_id.clone(),
-                after,
-                page_limit(query.limit),
-            )
+            .select(&caller, &selection, query.correlation_id.clone(), after, page_limit(query.limit))
             .await?;
         if !page.events.is_empty()
             || page.more
-            || !streams
-                .wait_past(head, deadline.saturating_duration_since(context.clock.instant()))
-                .await
+            || !streams.wait_past(head, deadline.saturating_duration_since(context.clock.instant())).await
         {
             let local_start = streams.gap_before(&caller, &selection.source, query.after)?;
             return Ok(Json(EventPage { local_start, ..page }));
@@ -224,9 +205,7 @@ async fn causes(
     caller: Caller,
     Query(subject): Query<Subject>,
 ) -> Reply<Causes> {
-    blocking(move || streams.causes(&caller, &subject.of))
-        .await
-        .map(Json)
+    blocking(move || streams.causes(&caller, &subject.of)).await.map(Json)
 }
 
 async fn links(

@@ -21,9 +21,7 @@ const MAX_DEPTH: usize = 64;
 pub fn check_label(what: &str, text: &str) -> Result<(), ApiError> {
     match (1..=200).contains(&text.len()) && !text.contains(char::is_control) {
         true => Ok(()),
-        false => Err(invalid(format!(
-            "{what} must be 1 to 200 bytes, without control characters"
-        ))),
+        false => Err(invalid(format!("{what} must be 1 to 200 bytes, without control characters"))),
     }
 }
 
@@ -39,14 +37,8 @@ fn check(request: &AppendRequest) -> Result<(), ApiError> {
     if !(1..=MAX_EVENTS).contains(&request.events.len()) {
         return Err(invalid(format!("an append must have 1 to {MAX_EVENTS} events")));
     }
-    request
-        .idempotency_key
-        .iter()
-        .try_for_each(|key| check_label("the idempotency key", key))?;
-    request
-        .correlation_id
-        .iter()
-        .try_for_each(|id| check_label("the correlation id", id))?;
+    request.idempotency_key.iter().try_for_each(|key| check_label("the idempotency key", key))?;
+    request.correlation_id.iter().try_for_each(|id| check_label("the correlation id", id))?;
     for NewEvent { r#type, data } in &request.events {
         check_label("an event's type", r#type)?;
         if data.get().len() > MAX_DATA_BYTES {
@@ -78,9 +70,7 @@ impl Streams {
         stream: &str,
         request: AppendRequest,
     ) -> Result<AppendResult, ApiError> {
-        self.host
-            .context()
-            .authorize_granted(caller, Operation::write(WRITE, stream))?;
+        self.host.context().authorize_granted(caller, Operation::write(WRITE, stream))?;
         check_stream_name(stream, false)?;
         check(&request)?;
         loop {
@@ -136,16 +126,10 @@ impl Streams {
         request: &AppendRequest,
     ) -> Result<Vec<Appended>, ApiError> {
         let (context, binding) = (self.host.context(), self.types.of_stream(stream)?);
-        let cause = request
-            .causation_id
-            .as_deref()
-            .map(|name| self.find(caller, name))
-            .transpose()?;
+        let cause = request.causation_id.as_deref().map(|name| self.find(caller, name)).transpose()?;
         let prepare = |(event, index): (&NewEvent, u64)| {
             let data = text(event);
-            let checked = binding
-                .as_ref()
-                .map(|tag| self.types.check_event(tag, &event.r#type, &data));
+            let checked = binding.as_ref().map(|tag| self.types.check_event(tag, &event.r#type, &data));
             let (tag, links) = checked.transpose()?.unzip();
             Ok(Appended {
                 r#type: event.r#type.clone(),

@@ -41,20 +41,14 @@ impl Streams {
                     return Ok(None);
                 };
                 kind = DIRECTORY_RENAMED;
-                (
-                    json!({ "bucket": rename.bucket, "from": rename.from, "to": rename.to }),
-                    None,
-                )
+                (json!({ "bucket": rename.bucket, "from": rename.from, "to": rename.to }), None)
             }
         };
         if !Authorizer::for_caller(self.host.context().read_only(), caller).sees_event(&event)? {
             return Ok(None);
         }
         let text = |name: &str| {
-            metadata?
-                .get(name)
-                .filter(|text| crate::append::check_label(name, text).is_ok())
-                .cloned()
+            metadata?.get(name).filter(|text| crate::append::check_label(name, text).is_ok()).cloned()
         };
         // Causes precede their effects, so chains cannot loop.
         let causation_id =
@@ -79,27 +73,21 @@ impl Streams {
         let context = self.host.context();
         let line =
             log_archive::line(&context.tail, &context.tenant, position).map_err(ApiError::log_damaged)?;
-        line.map(|line| line.event().map_err(ApiError::log_damaged))
-            .transpose()
+        line.map(|line| line.event().map_err(ApiError::log_damaged)).transpose()
     }
 
     fn logged(&self, caller: &Caller, position: Position) -> Result<Option<StreamEvent>, ApiError> {
-        self.in_log(position)?
-            .map_or(Ok(None), |event| self.object_event(caller, event))
+        self.in_log(position)?.map_or(Ok(None), |event| self.object_event(caller, event))
     }
 
     /// The event at a position, if the caller may read it.
     pub fn event_at(&self, caller: &Caller, position: Position) -> Result<Option<StreamEvent>, ApiError> {
         if let Some(stored) = live_event(&self.tables()?, position)? {
-            return self
-                .may_read(caller, &stored.stream)
-                .then(|| self.present(stored, false))
-                .transpose();
+            return self.may_read(caller, &stored.stream).then(|| self.present(stored, false)).transpose();
         }
-        Ok(self.logged(caller, position)?.filter(|event| {
-            self.authorize_source(caller, &event.stream)
-                .is_ok_and(|start| position > start)
-        }))
+        Ok(self
+            .logged(caller, position)?
+            .filter(|event| self.authorize_source(caller, &event.stream).is_ok_and(|start| position > start)))
     }
 
     /// The position of an event that has been removed from its stream, if the log has a line with this id.
@@ -119,9 +107,8 @@ impl Streams {
 
     /// The position and CID of an object that the caller may read.
     pub fn head(&self, caller: &Caller, path: &str) -> Result<(Position, String), ObjectError> {
-        let (bucket, key) = path
-            .split_once('/')
-            .ok_or_else(|| ObjectError::Invalid("expected BUCKET/KEY".into()))?;
+        let (bucket, key) =
+            path.split_once('/').ok_or_else(|| ObjectError::Invalid("expected BUCKET/KEY".into()))?;
         let reader = stead_objects::Reader::new(self.host.context().read_only().clone());
         let record = reader.head(&GetRequest {
             who: &caller.identity,
@@ -131,10 +118,7 @@ impl Streams {
             at: None,
             range: None,
         })?;
-        Ok((
-            record.seq,
-            record.cid.map(|cid| cid.to_string()).unwrap_or_default(),
-        ))
+        Ok((record.seq, record.cid.map(|cid| cid.to_string()).unwrap_or_default()))
     }
 
     /// Finds an event by its id, or the put of an object by `BUCKET/KEY`.
@@ -157,16 +141,10 @@ impl Streams {
                 Ok(cause) if chain.len() < MAX_CAUSES => chain.push(cause),
                 Err(error) if error.status != StatusCode::NOT_FOUND => return Err(error),
                 _ => {
-                    return Ok(Causes {
-                        chain,
-                        complete: false,
-                    });
+                    return Ok(Causes { chain, complete: false });
                 }
             }
         }
-        Ok(Causes {
-            chain,
-            complete: true,
-        })
+        Ok(Causes { chain, complete: true })
     }
 }

@@ -30,15 +30,10 @@ pub fn next_entry(
     name: &str,
     after: Position,
 ) -> Result<Option<(Position, u64)>, StateError> {
-    let Some((key, value)) = tables
-        .scan(index, &prefix(name), Some(&numbered(name, after)), 1)?
-        .pop()
-    else {
+    let Some((key, value)) = tables.scan(index, &prefix(name), Some(&numbered(name, after)), 1)?.pop() else {
         return Ok(None);
     };
-    let position = key
-        .last_chunk()
-        .ok_or_else(|| StateError::invalid("an index key has no position"))?;
+    let position = key.last_chunk().ok_or_else(|| StateError::invalid("an index key has no position"))?;
     Ok(Some((Position::from_be_bytes(*position), value)))
 }
 

@@ -147,11 +147,7 @@ impl Module for StreamsModule {
             .needs_keys()
             .settings::<Settings>()
             .state(state::schema())
-            .declare(stead_module::log_archive::RoutineKinds(&[
-                "acknowledged",
-                "appended",
-                "trimmed",
-            ]))
+            .declare(stead_module::log_archive::RoutineKinds(&["acknowledged", "appended", "trimmed"]))
             .routes(api::routes())
             .declare(PolicyActions(&[READ, WRITE, DELETE]))
             .declare(stead_module::FollowsKeys::new(|context, bucket| {
@@ -159,27 +155,17 @@ impl Module for StreamsModule {
                 let tables = context.views.module(NAME, &context.tenant);
                 let all = tables.and_then(|tables| tables.scan(&state::SUBSCRIPTIONS, b"", None, usize::MAX));
                 let all = all.map_err(|error| stead_objects::ObjectError::State(error.to_string()))?;
-                Ok(all
-                    .iter()
-                    .any(|(_, subscription)| subscription.definition.source == source))
+                Ok(all.iter().any(|(_, subscription)| subscription.definition.source == source))
             }))
             .declare(subscriptions::log_readers())
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))
-            .declare(ConsolePage {
-                title: "Streams",
-                icon: "log",
-                script: include_str!("../console.js"),
-            });
+            .declare(ConsolePage { title: "Streams", icon: "log", script: include_str!("../console.js") });
         PAGES.into_iter().fold(manifest, Manifest::error_page)
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
         // All tenants add to the same counters.
-        let main = host
-            .registry()
-            .of_main()
-            .service::<Streams>()
-            .filter(|_| !host.context().is_main());
+        let main = host.registry().of_main().service::<Streams>().filter(|_| !host.context().is_main());
         let counters = main.map(|main| main.counters.clone()).unwrap_or_default();
         host.context().metrics.register(host.name(), |registry| {
             registry.register(
@@ -192,11 +178,7 @@ impl Module for StreamsModule {
                 "Events that webhooks accepted",
                 counters.delivered.clone(),
             );
-            registry.register(
-                "delivery_failures",
-                "Failed webhook requests",
-                counters.failures.clone(),
-            );
+            registry.register("delivery_failures", "Failed webhook requests", counters.failures.clone());
         });
         let system = Caller::new(Identity::local(host.name()), Default::default());
         let streams = Arc::new(Streams {

@@ -123,8 +123,7 @@ impl Streams {
         let Some(tag) = event.schema.as_ref().filter(|_| !event.links.is_empty()) else {
             return Ok(Vec::new());
         };
-        self.types
-            .event_links(&tag.parse()?, &event.r#type, &self.data(stored)?, stored.position)
+        self.types.event_links(&tag.parse()?, &event.r#type, &self.data(stored)?, stored.position)
     }
 
     /// The links of `BUCKET/KEY`, of a document or of an event.
@@ -201,11 +200,7 @@ impl Streams {
                 if !self.may_read(caller, &stored.stream) || is_deleted(&tables, stored)? {
                     continue;
                 }
-                for link in self
-                    .event_links(stored)?
-                    .into_iter()
-                    .filter(|link| link.cid == cid)
-                {
+                for link in self.event_links(stored)?.into_iter().filter(|link| link.cid == cid) {
                     let event = Some(event_id(stored.position, stored.at));
                     let related = self.backlink(query, path, &stored.stream, link)?;
                     found.extend(related.map(|related| Related { event, ..related }));

@@ -38,9 +38,7 @@ impl Selection {
 
 /// Whether a source includes a stream.
 pub fn has_stream(source: &str, stream: &str) -> bool {
-    source
-        .strip_suffix('*')
-        .map_or(source == stream, |prefix| stream.starts_with(prefix))
+    source.strip_suffix('*').map_or(source == stream, |prefix| stream.starts_with(prefix))
 }
 
 /// Whether a filter admits an event type. An empty filter admits all.
@@ -50,31 +48,18 @@ pub fn has_type(types: &[String], event_type: &str) -> bool {
 
 impl EventPage {
     fn after(next: u64) -> Self {
-        Self {
-            events: Vec::new(),
-            next,
-            more: true,
-            local_start: None,
-        }
+        Self { events: Vec::new(), next, more: true, local_start: None }
     }
 
     fn is_full(&self, limit: usize) -> bool {
         self.events.len() >= limit
-            || self
-                .events
-                .iter()
-                .map(|event| event.data.get().len())
-                .sum::<usize>()
-                > PAGE_BYTES
+            || self.events.iter().map(|event| event.data.get().len()).sum::<usize>() > PAGE_BYTES
     }
 }
 
 impl Streams {
     pub fn may_read(&self, caller: &Caller, stream: &str) -> bool {
-        self.host
-            .context()
-            .authorize_granted(caller, Operation::read(READ, stream))
-            .is_ok()
+        self.host.context().authorize_granted(caller, Operation::read(READ, stream)).is_ok()
     }
 
     /// Authorizes reading a source, and returns the position after which the caller may see it.
@@ -91,60 +76,40 @@ impl Streams {
         ))?;
         let record = context.views.names()?.bucket(bucket)?;
         let record = record.ok_or_else(|| stead_module::auth::ObjectError::NoSuchBucket(bucket.into()))?;
-        Ok(record
-            .id
-            .max(context.history_start(&caller.identity)?.saturating_sub(1)))
+        Ok(record.id.max(context.history_start(&caller.identity)?.saturating_sub(1)))
     }
 
     /// Authorizes a selection, and refuses event types that cannot occur in it.
     pub fn check_selection(&self, caller: &Caller, selection: &Selection) -> Result<(), ApiError> {
         self.authorize_source(caller, &selection.source)?;
-        selection
-            .types
-            .iter()
-            .try_for_each(|own| match selection.bucket() {
-                None => self.types.check_event_type(&selection.source, own),
-                Some(_)
-                    if ["object.put", "object.deleted", crate::causes::DIRECTORY_RENAMED]
-                        .contains(&own.as_str()) =>
-                {
-                    Ok(())
-                }
-                Some(_) => Err(crate::invalid(
-                    "the event types of a bucket are object.put, object.deleted and directory.renamed",
-                )),
-            })
+        selection.types.iter().try_for_each(|own| match selection.bucket() {
+            None => self.types.check_event_type(&selection.source, own),
+            Some(_)
+                if ["object.put", "object.deleted", crate::causes::DIRECTORY_RENAMED]
+                    .contains(&own.as_str()) =>
+            {
+                Ok(())
+            }
+            Some(_) => Err(crate::invalid(
+                "the event types of a bucket are object.put, object.deleted and directory.renamed",
+            )),
+        })
     }
 
     pub fn data(&self, stored: &Stored) -> Result<String, ApiError> {
         let context = self.host.context();
         match context.is_main() {
             true => Ok(stored.event.data.clone()),
-            false => context
-                .secrets
-                .unseal(&stored.stream, &stored.event.data)
-                .map_err(|_| {
-                    stead_module::auth::ObjectError::Behind(
-                        "this node lacks the event's encryption key".into(),
-                    )
+            false => context.secrets.unseal(&stored.stream, &stored.event.data).map_err(|_| {
+                stead_module::auth::ObjectError::Behind("this node lacks the event's encryption key".into())
                     .into()
-                }),
+            }),
         }
     }
 
     /// The event as clients see it. Unless `raw`, its data is converted to the latest version of its type.
     pub fn present(&self, stored: Stored, raw: bool) -> Result<StreamEvent, ApiError> {
-        let (
-            data,
-            Stored {
-                stream,
-                version,
-                position,
-                at,
-                actor,
-                event,
-            },
-        ) = (self.data(&stored)?, stored);
+        let (data, Stored { stream, version, position, at, actor, event }) = (self.data(&stored)?, stored);
         let upcast = event
             .schema
             .as_ref()
@@ -176,9 +141,7 @@ impl Streams {
 
     /// The events of one stream that follow a version in the direction of the read.
     pub fn read_stream(&self, caller: &Caller, name: &str, query: &ReadQuery) -> Result<EventPage, ApiError> {
-        self.host
-            .context()
-            .authorize_granted(caller, Operation::read(READ, name))?;
+        self.host.context().authorize_granted(caller, Operation::read(READ, name))?;
         let tables = self.tables()?;
         let stream = existing_stream(&tables, name)?;
         let mut page = EventPage::after(query.after);
@@ -273,8 +236,7 @@ impl Streams {
                     break;
                 }
             }
-            page.events
-                .retain(|event| correlation.as_ref().is_none_or(|id| *id == event.correlation_id));
+            page.events.retain(|event| correlation.as_ref().is_none_or(|id| *id == event.correlation_id));
             Ok(page)
         })
         .await
@@ -295,9 +257,7 @@ impl Streams {
             Some(id) => {
                 // The first event of a chain has its own id, and is not in the index.
                 let first = position_of(id).filter(|position| *position > page.next);
-                let first = first
-                    .map(|position| tables.get(&EVENTS, position.to_be_bytes()))
-                    .transpose()?;
+                let first = first.map(|position| tables.get(&EVENTS, position.to_be_bytes())).transpose()?;
                 let others = index::events(&tables, &CORRELATED, id, page.next, BATCH)?;
                 Vec::from_iter(first.flatten().into_iter().chain(others))
             }
@@ -332,13 +292,8 @@ impl Streams {
         page: &mut EventPage,
     ) -> Result<bool, ApiError> {
         let (context, needle) = (self.host.context(), format!("\"stream\":\"bucket/{bucket}\""));
-        let lines = read_kept(
-            &context.tail,
-            &context.tenant,
-            page.next.saturating_add(1),
-            8 * BATCH,
-        )
-        .map_err(ApiError::log_damaged)?;
+        let lines = read_kept(&context.tail, &context.tenant, page.next.saturating_add(1), 8 * BATCH)
+            .map_err(ApiError::log_damaged)?;
         for line in &lines {
             page.next = line.seq;
             if memchr::memmem::find(&line.bytes, needle.as_bytes()).is_some()

@@ -71,16 +71,11 @@ impl Resource for StreamKind {
         let source = view.row(&STREAMS, &item.name)?;
         let oldest = index::next_entry(&old, &BY_STREAM, &item.name, source.deleted_position)?;
         let Some((_, first)) = oldest else {
-            backup.note(format!(
-                "stream/{name} was not created, because all its events had expired"
-            ));
+            backup.note(format!("stream/{name} was not created, because all its events had expired"));
             return Ok(());
         };
         let (mut revision, target) = scope.view().tables().and_then(|tables| {
-            Ok((
-                tables.revision(name)?,
-                tables.get(&STREAMS, name)?.unwrap_or_default(),
-            ))
+            Ok((tables.revision(name)?, tables.get(&STREAMS, name)?.unwrap_or_default()))
         })?;
         if first != target.deleted_version + 1 {
             backup.note(format!("the events of stream/{name} have new versions"));
@@ -98,24 +93,12 @@ impl Resource for StreamKind {
                 let mut event = stored.event;
                 if !context.is_main() {
                     event.data =
-                        context
-                            .secrets
-                            .seal(name, &view.unseal(&item.name, &event.data)?, &context.rng);
+                        context.secrets.seal(name, &view.unseal(&item.name, &event.data)?, &context.rng);
                 }
                 bytes += event.size();
-                transaction.append(
-                    name,
-                    &Appended {
-                        key: None,
-                        causation: None,
-                        ..event
-                    },
-                )?;
+                transaction.append(name, &Appended { key: None, causation: None, ..event })?;
             }
-            context.check_tenant_quota(Usage {
-                bytes,
-                ..Usage::default()
-            })?;
+            context.check_tenant_quota(Usage { bytes, ..Usage::default() })?;
             transaction.expect(name, revision);
             revision = transaction.commit().await?;
             backup.count(bytes);

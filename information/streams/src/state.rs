@@ -41,15 +41,8 @@ const EVENT_OVERHEAD_BYTES: usize = 512;
 
 /// The size of a tenant's events.
 pub fn used_bytes(context: &ReadContext) -> Result<u64, ObjectError> {
-    let read = || {
-        context
-            .views
-            .module(crate::NAME, &context.tenant)?
-            .get(&USAGE, "")
-    };
-    read()
-        .map(Option::unwrap_or_default)
-        .map_err(|error| ObjectError::Behind(error.to_string()))
+    let read = || context.views.module(crate::NAME, &context.tenant)?.get(&USAGE, "");
+    read().map(Option::unwrap_or_default).map_err(|error| ObjectError::Behind(error.to_string()))
 }
 
 /// Read access to the tables, for code that runs both inside and outside the fold.
@@ -236,14 +229,7 @@ impl EventKind for Unsubscribed {
 pub type Folded = Result<(), StateError>;
 
 fn append(tables: &mut Writer<'_, '_>, recorded: Recorded<Appended>) -> Folded {
-    let Recorded {
-        subject: stream,
-        data: event,
-        position,
-        at,
-        actor,
-        ..
-    } = recorded;
+    let Recorded { subject: stream, data: event, position, at, actor, .. } = recorded;
     if let Some((key, index)) = &event.key {
         // Two requests with one key can both reach the log. The stream gets only the first.
         let (key, first) = (idempotency(&stream, key), position - index);
@@ -274,26 +260,12 @@ fn append(tables: &mut Writer<'_, '_>, recorded: Recorded<Appended>) -> Folded {
     tables.put(
         &EVENTS,
         position.to_be_bytes(),
-        &Stored {
-            stream,
-            version,
-            position,
-            at,
-            actor: actor.0,
-            event,
-        },
+        &Stored { stream, version, position, at, actor: actor.0, event },
     )
 }
 
 fn acknowledge(tables: &mut Writer<'_, '_>, event: Recorded<Acknowledged>) -> Folded {
-    let (
-        name,
-        Acknowledged {
-            epoch,
-            position,
-            error,
-        },
-    ) = (&event.subject[1..], event.data);
+    let (name, Acknowledged { epoch, position, error }) = (&event.subject[1..], event.data);
     let Some(mut own) = tables.get(&SUBSCRIPTIONS, name)?.filter(|own| own.epoch == epoch) else {
         return Ok(());
     };
@@ -310,12 +282,7 @@ fn acknowledge(tables: &mut Writer<'_, '_>, event: Recorded<Acknowledged>) -> Fo
         Some(error) => tables.put(
             &DEAD_LETTERS,
             key,
-            &DeadLetter {
-                position,
-                error,
-                at: event.at,
-                recorded: event.position,
-            },
+            &DeadLetter { position, error, at: event.at, recorded: event.position },
         )?,
         None => tables.remove(&DEAD_LETTERS, key)?,
     }
@@ -331,8 +298,7 @@ fn drop_dead_letters(tables: &mut Writer<'_, '_>, name: &str, after: Position) -
             return Ok(dropped);
         }
         dropped += rows.len() as u64;
-        rows.into_iter()
-            .try_for_each(|(key, _)| tables.remove(&DEAD_LETTERS, key))?;
+        rows.into_iter().try_for_each(|(key, _)| tables.remove(&DEAD_LETTERS, key))?;
     }
 }
 
@@ -347,18 +313,8 @@ pub fn schema() -> Schema {
             let (name, Subscribed { definition, from }, epoch) =
                 (&event.subject[1..], event.data, event.position);
             let own = match tables.get(&SUBSCRIPTIONS, name)? {
-                Some(old) => Subscription {
-                    definition,
-                    epoch,
-                    ..old
-                },
-                None => Subscription {
-                    definition,
-                    epoch,
-                    position: from,
-                    dead_letters: 0,
-                    retried: 0,
-                },
+                Some(old) => Subscription { definition, epoch, ..old },
+                None => Subscription { definition, epoch, position: from, dead_letters: 0, retried: 0 },
             };
             tables.put(&SUBSCRIPTIONS, name, &own)
         })
@@ -371,12 +327,7 @@ pub fn schema() -> Schema {
             tables.put(
                 &SUBSCRIPTIONS,
                 name,
-                &Subscription {
-                    position: event.data.after,
-                    epoch: event.position,
-                    dead_letters,
-                    ..old
-                },
+                &Subscription { position: event.data.after, epoch: event.position, dead_letters, ..old },
             )
         })
         .on::<Retried>(|tables, event| {
@@ -387,11 +338,7 @@ pub fn schema() -> Schema {
             tables.put(
                 &SUBSCRIPTIONS,
                 name,
-                &Subscription {
-                    epoch: event.position,
-                    retried: event.position,
-                    ..old
-                },
+                &Subscription { epoch: event.position, retried: event.position, ..old },
             )
         })
         .on::<Unsubscribed>(|tables, event| {

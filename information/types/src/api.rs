@@ -111,11 +111,7 @@ fn describe(name: &str, version: &Version) -> SchemaVersion {
 }
 
 fn may_read(types: &Types, caller: &Caller, schema: &str) -> bool {
-    types
-        .host
-        .context()
-        .authorize_granted(caller, Operation::read(READ, schema))
-        .is_ok()
+    types.host.context().authorize_granted(caller, Operation::read(READ, schema)).is_ok()
 }
 
 async fn list(Service(types): Service<Types>, caller: Caller) -> Reply<Vec<SchemaVersion>> {
@@ -136,17 +132,9 @@ async fn versions(
     caller: Caller,
     Path(name): Path<String>,
 ) -> Reply<Vec<SchemaVersion>> {
-    types
-        .host
-        .context()
-        .authorize_granted(&caller, Operation::read(READ, &name))?;
+    types.host.context().authorize_granted(&caller, Operation::read(READ, &name))?;
     Ok(Json(
-        types
-            .history(&types.tables()?, &name)?
-            .0
-            .iter()
-            .map(|version| describe(&name, version))
-            .collect(),
+        types.history(&types.tables()?, &name)?.0.iter().map(|version| describe(&name, version)).collect(),
     ))
 }
 
@@ -171,10 +159,7 @@ async fn add(
     if let Some(before) = before {
         // Objects are indexed only if their type is a link target, which it may have just become.
         let after = types.history(&types.tables()?, &name)?;
-        for (bucket, tag) in typed_buckets(&types)?
-            .into_iter()
-            .filter(|(_, tag)| tag.schema == name)
-        {
+        for (bucket, tag) in typed_buckets(&types)?.into_iter().filter(|(_, tag)| tag.schema == name) {
             if after.latest().schema.is_link_target(&tag.name)
                 && !before.latest().schema.is_link_target(&tag.name)
             {
@@ -184,35 +169,20 @@ async fn add(
             }
         }
     }
-    Ok(Json(AddedSchema {
-        name,
-        version,
-        cid,
-        changed,
-    }))
+    Ok(Json(AddedSchema { name, version, cid, changed }))
 }
 
 async fn bindings(Service(types): Service<Types>, caller: Caller) -> Reply<Vec<Binding>> {
     let mut all = Vec::from_iter(
-        typed_buckets(&types)?
-            .into_iter()
-            .map(|(bucket, tag)| (BindingKind::Bucket, bucket, tag)),
+        typed_buckets(&types)?.into_iter().map(|(bucket, tag)| (BindingKind::Bucket, bucket, tag)),
     );
     for (pattern, binding) in types.tables()?.scan(&STREAMS, b"", None, MAX_STREAM_BINDINGS)? {
-        all.push((
-            BindingKind::Stream,
-            String::from_utf8_lossy(&pattern).into_owned(),
-            binding.parse()?,
-        ));
+        all.push((BindingKind::Stream, String::from_utf8_lossy(&pattern).into_owned(), binding.parse()?));
     }
     all.retain(|(_, _, tag)| may_read(&types, &caller, &tag.schema));
     Ok(Json(
         all.into_iter()
-            .map(|(kind, name, tag)| Binding {
-                kind,
-                name,
-                r#type: Some(tag.at(None).to_string()),
-            })
+            .map(|(kind, name, tag)| Binding { kind, name, r#type: Some(tag.at(None).to_string()) })
             .collect(),
     ))
 }
@@ -233,31 +203,16 @@ async fn bind(
             types.bind_stream(&caller, binding.name, tag).await?;
         }
         BindingKind::Collection => {
-            let (database, collection) = binding
-                .name
-                .split_once('/')
-                .ok_or_else(|| invalid("expected DATABASE/COLLECTION"))?;
+            let (database, collection) =
+                binding.name.split_once('/').ok_or_else(|| invalid("expected DATABASE/COLLECTION"))?;
             let tag = tag.map(|tag| types.latest(&tag)).transpose()?;
-            let history = tag
-                .as_ref()
-                .map(|tag| types.history(&types.tables()?, &tag.schema))
-                .transpose()?;
+            let history = tag.as_ref().map(|tag| types.history(&types.tables()?, &tag.schema)).transpose()?;
             let versions = history
                 .iter()
                 .flat_map(|history| &history.0)
                 .map(|own| (own.source.clone(), serde_json::json!(own.steps).to_string()));
-            let procedure = Bind {
-                collection: collection.into(),
-                tag,
-                versions: versions.collect(),
-            };
-            types
-                .host
-                .require::<Databases>()?
-                .connect(caller, database)
-                .await?
-                .call(procedure)
-                .await?;
+            let procedure = Bind { collection: collection.into(), tag, versions: versions.collect() };
+            types.host.require::<Databases>()?.connect(caller, database).await?.call(procedure).await?;
         }
     }
     Ok(StatusCode::NO_CONTENT)
@@ -269,8 +224,5 @@ async fn value(
     Path((bucket, key)): Path<(String, String)>,
 ) -> Reply<TypedValue> {
     let (tag, value) = types.read(&caller, &bucket, &key).await?;
-    Ok(Json(TypedValue {
-        schema: tag.to_string(),
-        value,
-    }))
+    Ok(Json(TypedValue { schema: tag.to_string(), value }))
 }

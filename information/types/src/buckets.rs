@@ -29,16 +29,11 @@ struct Valid {
 fn validate(history: &History, binding: &Tag, own: Option<u32>, content: &[u8]) -> Result<Valid, ApiError> {
     let reject = |error| invalid(format!("not a valid {}: {error}", binding.at(None)));
     let attempt = |number: Option<u32>| {
-        let version = number
-            .and_then(|number| history.get(number))
-            .unwrap_or(history.latest());
+        let version = number.and_then(|number| history.get(number)).unwrap_or(history.latest());
         version
             .schema
             .validate_json(&binding.name, content)
-            .map(|links| Valid {
-                version: version.number,
-                links,
-            })
+            .map(|links| Valid { version: version.number, links })
     };
     let valid = match own {
         Some(_) => attempt(own).or_else(|_| attempt(binding.version)),
@@ -79,8 +74,7 @@ impl Types {
             let history = self.history(&tables, &tag.schema)?;
             let valid = validate(&history, &tag, self.written_version(&tables, put, &tag)?, content)?;
             self.check_targets(&tables, &tag, &valid.links)?;
-            put.metadata
-                .insert(METADATA.into(), tag.at(Some(valid.version)).to_string());
+            put.metadata.insert(METADATA.into(), tag.at(Some(valid.version)).to_string());
             Node::new(&history, &tag, (&put.bucket, &put.key), put.cid, valid.links)
         };
         let event = node.map(|(node, expected)| self.link_index()?.event_for_put(node, expected, put));
@@ -92,13 +86,7 @@ impl Types {
 
     /// A bucket's type, at the version of the objects that it had when it was bound.
     pub(crate) fn of_bucket(&self, bucket: &str) -> Result<Option<Tag>, ApiError> {
-        self.host
-            .context()
-            .views
-            .names()?
-            .config(bucket, TYPE_DOCUMENT)?
-            .map(|text| text.parse())
-            .transpose()
+        self.host.context().views.names()?.config(bucket, TYPE_DOCUMENT)?.map(|text| text.parse()).transpose()
     }
 
     /// Binds a bucket whose objects are all valid, or removes its binding.
@@ -115,31 +103,17 @@ impl Types {
         let set = |tag: Option<&Tag>| {
             objects.configure_bucket(bucket, TYPE_DOCUMENT, tag.map(Tag::to_string), caller.clone())
         };
-        if let Some(binding) = old
-            .clone()
-            .filter(|old| tag.as_ref().is_none_or(|new| !new.is_same_type(old)))
+        if let Some(binding) = old.clone().filter(|old| tag.as_ref().is_none_or(|new| !new.is_same_type(old)))
         {
             let mut transaction = self.host.state().transaction(caller);
-            transaction.append(
-                "/buckets",
-                &BucketUnbound {
-                    bucket: bucket.to_owned(),
-                    binding,
-                },
-            )?;
+            transaction.append("/buckets", &BucketUnbound { bucket: bucket.to_owned(), binding })?;
             transaction.commit().await?;
         }
         let Some(tag) = tag else {
             return Ok(set(None).await?);
         };
-        let tag = old
-            .clone()
-            .filter(|old| old.is_same_type(&tag))
-            .unwrap_or(self.latest(&tag)?);
-        let (start, was_bound) = (
-            objects.context().views.names()?.position()?,
-            old.as_ref() == Some(&tag),
-        );
+        let tag = old.clone().filter(|old| old.is_same_type(&tag)).unwrap_or(self.latest(&tag)?);
+        let (start, was_bound) = (objects.context().views.names()?.position()?, old.as_ref() == Some(&tag));
         self.scan(bucket, &tag, 0, was_bound).await?;
         set(Some(&tag)).await?;
         // Objects that were written during the first scan.
@@ -158,10 +132,7 @@ impl Types {
         after: Position,
         skip_empty: bool,
     ) -> Result<(), ApiError> {
-        let mut query = ListQuery {
-            max: 1000,
-            ..ListQuery::default()
-        };
+        let mut query = ListQuery { max: 1000, ..ListQuery::default() };
         loop {
             let page = self.host.context().views.names()?.list(bucket, &query)?;
             for (key, record) in page.objects.iter().filter(|(key, record)| {
@@ -198,21 +169,10 @@ impl Types {
         if record.size > MAX_TYPED_BYTES {
             return Err(invalid("larger than the limit of 1 MiB"));
         }
-        let content = self
-            .objects()
-            .body(record, None, None)
-            .await?
-            .body
-            .into_bytes()
-            .await?;
+        let content = self.objects().body(record, None, None).await?.body.into_bytes().await?;
         let tables = self.tables()?;
         let history = self.history(&tables, &tag.schema)?;
-        let valid = validate(
-            &history,
-            tag,
-            stored_version(&tables, bucket, record, tag)?,
-            &content,
-        )?;
+        let valid = validate(&history, tag, stored_version(&tables, bucket, record, tag)?, &content)?;
         Ok((history, valid, content))
     }
 
@@ -237,9 +197,7 @@ impl Types {
         })?;
         let (history, valid, content) = self.load(bucket, &tag, &record).await?;
         let mut value = decode(&content).map_err(invalid)?;
-        history
-            .upcast(&tag.name, valid.version, &mut value)
-            .map_err(invalid)?;
+        history.upcast(&tag.name, valid.version, &mut value).map_err(invalid)?;
         Ok((tag.at(Some(history.latest().number)), to_json(&value)?))
     }
 }

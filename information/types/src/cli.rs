@@ -107,9 +107,7 @@ fn url(name: &str) -> Url {
 
 async fn version(client: &Client, name: &str, number: Option<u32>) -> Result<SchemaVersion, Failure> {
     let all: Vec<SchemaVersion> = client.get(url(name)).await?;
-    let found = all
-        .into_iter()
-        .rfind(|own| number.is_none_or(|number| own.version == number));
+    let found = all.into_iter().rfind(|own| number.is_none_or(|number| own.version == number));
     Ok(found.ok_or_else(|| not_found(format_args!("that version of schema {name}")))?)
 }
 
@@ -124,10 +122,8 @@ async fn bind(
         (_, Some(name)) => (BindingKind::Stream, name),
         _ => (BindingKind::Collection, target.collection.unwrap_or_default()),
     };
-    let (binding, spinner) = (
-        Binding { kind, name, r#type },
-        progress::spinner("checking existing data", global.json),
-    );
+    let (binding, spinner) =
+        (Binding { kind, name, r#type }, progress::spinner("checking existing data", global.json));
     let result = client.put(Url::new("/api/v1/bindings"), &binding).await;
     spinner.finish_and_clear();
     result.map(|()| {
@@ -141,60 +137,34 @@ async fn bind(
 pub async fn run(global: &Global, Command::Schema(action): Command) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
     match action {
-        Action::Add {
-            name,
-            file,
-            migration,
-            dry_run,
-        } => {
-            let migration = migration
-                .map(|file| read_yaml(&file))
-                .transpose()?
-                .unwrap_or_default();
-            let new = NewSchema {
-                source: read_text(&file, MAX_SOURCE_BYTES)?,
-                migration,
-                dry_run,
-            };
-            let added = client::read(
-                client
-                    .send(client::json_request(http::Method::PUT, url(&name), &new)?)
-                    .await?,
-            )
-            .await?;
-            report(
-                global,
-                added,
-                |AddedSchema {
-                     name,
-                     version,
-                     cid,
-                     changed,
-                 }| {
-                    let verb = if !changed {
-                        "unchanged:"
-                    } else if dry_run {
-                        "would add"
-                    } else {
-                        "added"
-                    };
-                    output::line(format_args!("{verb} schema {name} version {version} ({cid})"));
-                },
-            );
+        Action::Add { name, file, migration, dry_run } => {
+            let migration = migration.map(|file| read_yaml(&file)).transpose()?.unwrap_or_default();
+            let new = NewSchema { source: read_text(&file, MAX_SOURCE_BYTES)?, migration, dry_run };
+            let added =
+                client::read(client.send(client::json_request(http::Method::PUT, url(&name), &new)?).await?)
+                    .await?;
+            report(global, added, |AddedSchema { name, version, cid, changed }| {
+                let verb = if !changed {
+                    "unchanged:"
+                } else if dry_run {
+                    "would add"
+                } else {
+                    "added"
+                };
+                output::line(format_args!("{verb} schema {name} version {version} ({cid})"));
+            });
         }
-        Action::List => report(
-            global,
-            client.get(Url::new("/api/v1/schemas")).await?,
-            |all: Vec<SchemaVersion>| {
+        Action::List => {
+            report(global, client.get(Url::new("/api/v1/schemas")).await?, |all: Vec<SchemaVersion>| {
                 let rows = all
                     .into_iter()
                     .map(|own| vec![own.name, own.version.to_string(), own.cid, own.types.join(", ")]);
                 table(&["Schema", "Version", "CID", "Types"], "no schemas", rows);
-            },
-        ),
-        Action::Show { name, number } => report(global, version(&client, &name, number).await?, |own| {
-            output::document(&own.source)
-        }),
+            })
+        }
+        Action::Show { name, number } => {
+            report(global, version(&client, &name, number).await?, |own| output::document(&own.source))
+        }
         Action::Check { name, file } => {
             let (tag, text) = (name.parse::<Tag>()?, read_text(&file, MAX_DOCUMENT_BYTES)?);
             let source = version(&client, &tag.schema, tag.version).await?.source;
@@ -207,28 +177,21 @@ pub async fn run(global: &Global, Command::Schema(action): Command) -> Result<u8
         }
         Action::Bind { name, target } => bind(global, &client, target, Some(name)).await?,
         Action::Unbind(target) => bind(global, &client, target, None).await?,
-        Action::Bindings => report(
-            global,
-            client.get(Url::new("/api/v1/bindings")).await?,
-            |all: Vec<Binding>| {
+        Action::Bindings => {
+            report(global, client.get(Url::new("/api/v1/bindings")).await?, |all: Vec<Binding>| {
                 let kind = |kind| json!(kind).as_str().unwrap_or_default().to_owned();
                 table(
                     &["Kind", "Name", "Type"],
                     "no bindings",
-                    all.into_iter()
-                        .map(|own| vec![kind(own.kind), own.name, own.r#type.unwrap_or_default()]),
+                    all.into_iter().map(|own| vec![kind(own.kind), own.name, own.r#type.unwrap_or_default()]),
                 );
-            },
-        ),
+            })
+        }
         Action::Read { path } => {
-            let (bucket, key) = path
-                .split_once('/')
-                .ok_or_else(|| Failure::usage("expected BUCKET/KEY"))?;
+            let (bucket, key) = path.split_once('/').ok_or_else(|| Failure::usage("expected BUCKET/KEY"))?;
             report(
                 global,
-                client
-                    .get(Url::new("/api/v1/values").segment(bucket).key(key))
-                    .await?,
+                client.get(Url::new("/api/v1/values").segment(bucket).key(key)).await?,
                 |own: TypedValue| output::line(own.value),
             );
         }

@@ -52,24 +52,15 @@ impl Procedure for Bind {
              DROP TRIGGER IF EXISTS stead_type_insert_{collection}; DROP TRIGGER IF EXISTS stead_type_update_{collection}"
         ))?;
         let old: Option<String> = db
-            .query_one(
-                "DELETE FROM stead_types WHERE collection = ?1 RETURNING type",
-                [collection],
-                |row| row.get(0),
-            )
+            .query_one("DELETE FROM stead_types WHERE collection = ?1 RETURNING type", [collection], |row| {
+                row.get(0)
+            })
             .optional()?;
         let (Some(tag), Some((source, _))) = (&self.tag, self.versions.last()) else {
             return drop_index(db, collection);
         };
-        let old = old
-            .and_then(|text| text.parse::<Tag>().ok())
-            .filter(|old| old.is_same_type(tag));
-        self.convert(
-            db,
-            &table,
-            &tag.name,
-            old.and_then(|old| old.version).or(tag.version).unwrap_or(1),
-        )?;
+        let old = old.and_then(|text| text.parse::<Tag>().ok()).filter(|old| old.is_same_type(tag));
+        self.convert(db, &table, &tag.name, old.and_then(|old| old.version).or(tag.version).unwrap_or(1))?;
         let literal = |text: &str| format!("'{}'", text.replace('\'', "''").replace('\0', " "));
         for verb in ["insert", "update"] {
             db.execute_batch(&format!(
@@ -79,10 +70,7 @@ impl Procedure for Bind {
                 literal(&tag.name)
             ))?;
         }
-        db.execute(
-            "INSERT INTO stead_types VALUES (?1, ?2)",
-            (collection, tag.to_string()),
-        )?;
+        db.execute("INSERT INTO stead_types VALUES (?1, ?2)", (collection, tag.to_string()))?;
         match Schema::parse(source).map_err(invalid)?.has_links() {
             true => create_index(db, collection, &table),
             false => drop_index(db, collection),
@@ -94,26 +82,16 @@ impl Bind {
     /// Migrates every document from version `from`, and validates the result.
     fn convert(&self, db: &Context<'_>, table: &str, name: &str, from: u32) -> Result<(), Error> {
         let parse = |(source, steps): &(String, String)| {
-            Ok((
-                Schema::parse(source).map_err(invalid)?,
-                serde_json::from_str(steps).map_err(invalid)?,
-            ))
+            Ok((Schema::parse(source).map_err(invalid)?, serde_json::from_str(steps).map_err(invalid)?))
         };
         let skipped = (from as usize).clamp(1, self.versions.len()) - 1;
-        let versions: Vec<(Schema, Vec<MigrationStep>)> = self.versions[skipped..]
-            .iter()
-            .map(parse)
-            .collect::<Result<_, Error>>()?;
-        let mut later = db.prepare(&format!(
-            "SELECT id, doc FROM {table} WHERE id > ?1 ORDER BY id LIMIT 1"
-        ))?;
+        let versions: Vec<(Schema, Vec<MigrationStep>)> =
+            self.versions[skipped..].iter().map(parse).collect::<Result<_, Error>>()?;
+        let mut later =
+            db.prepare(&format!("SELECT id, doc FROM {table} WHERE id > ?1 ORDER BY id LIMIT 1"))?;
         let columns = |row: &rusqlite::Row<'_>| Ok((row.get::<_, String>(0)?, row.get::<_, String>(1)?));
         let mut row = db
-            .query_one(
-                &format!("SELECT id, doc FROM {table} ORDER BY id LIMIT 1"),
-                [],
-                columns,
-            )
+            .query_one(&format!("SELECT id, doc FROM {table} ORDER BY id LIMIT 1"), [], columns)
             .optional()?;
         while let Some((id, text)) = row {
             db.check()?;

@@ -27,9 +27,7 @@ CREATE INDEX IF NOT EXISTS stead_links_by_cid ON stead_links(collection, cid)";
 const IS_LINK: &str = "node.key = '/' AND node.type = 'text'";
 
 fn exists(db: &Context<'_>, name: &str) -> Result<bool, Error> {
-    Ok(db
-        .prepare("SELECT 1 FROM main.sqlite_schema WHERE name = ?1")?
-        .exists([name])?)
+    Ok(db.prepare("SELECT 1 FROM main.sqlite_schema WHERE name = ?1")?.exists([name])?)
 }
 
 /// Removes a collection's triggers and rows. Its name must be valid.
@@ -49,10 +47,8 @@ pub fn create_index(db: &Context<'_>, collection: &str, table: &str) -> Result<(
         return Ok(());
     }
     drop_index(db, collection)?;
-    let (own, now) = (
-        format!("collection = '{collection}'"),
-        "CAST(unixepoch('subsec') * 1000000 AS INTEGER)",
-    );
+    let (own, now) =
+        (format!("collection = '{collection}'"), "CAST(unixepoch('subsec') * 1000000 AS INTEGER)");
     let links = format!("SELECT node.atom FROM json_tree(new.doc) AS node WHERE {IS_LINK}");
     // A link that the document already had keeps its row, and so its target. No statement may depend on a
     // conflict clause, because that of the outer statement overrides it.
@@ -143,13 +139,9 @@ impl Types {
         };
         let history = self.history(&self.tables()?, &tag.schema)?;
         let times: BTreeMap<String, i64> = serde_json::from_str(times).unwrap_or_default();
-        let times: BTreeMap<Cid, i64> = times
-            .into_iter()
-            .filter_map(|(cid, micros)| Some((cid.parse().ok()?, micros)))
-            .collect();
-        let links = history
-            .schema_of(tag)
-            .validate_json(&tag.name, document.as_bytes());
+        let times: BTreeMap<Cid, i64> =
+            times.into_iter().filter_map(|(cid, micros)| Some((cid.parse().ok()?, micros))).collect();
+        let links = history.schema_of(tag).validate_json(&tag.name, document.as_bytes());
         let links = links.into_iter().flatten().map(|link| {
             let time = times.get(&link.cid).copied().map(Timestamp::from_micros);
             Reference::new(tag, link, time.map_or(Written::Unknown, Written::Time))
@@ -174,9 +166,7 @@ impl Types {
                 .next("bind a type with `stead schema bind NAME:Type --collection DATABASE/COLLECTION`")
         })?;
         let parameters = vec![Value::Text(collection.name.clone()), Value::Text(id.to_owned())];
-        let rows = session
-            .execute(&collection.select("d.id = ?2"), parameters)
-            .await?;
+        let rows = session.execute(&collection.select("d.id = ?2"), parameters).await?;
         let found = rows.rows.first().map(|row| self.parse_row(&collection.tag, row));
         let (_, links) = found.transpose()?.flatten().ok_or_else(|| {
             not_found(format_args!("document {name:.400}")).next("list the documents with `stead doc find`")

@@ -22,10 +22,7 @@ impl Tag {
     /// The same type at another version, or at none.
     #[must_use]
     pub fn at(&self, version: Option<u32>) -> Self {
-        Self {
-            version,
-            ..self.clone()
-        }
+        Self { version, ..self.clone() }
     }
 
     pub(crate) fn is_same_type(&self, other: &Self) -> bool {
@@ -42,15 +39,10 @@ impl FromStr for Tag {
                 .next("write it as SCHEMA:Type, such as billing:Invoice")
         };
         let (schema, rest) = text.split_once(':').ok_or_else(invalid)?;
-        let (name, version) = rest
-            .split_once('@')
-            .map_or((rest, None), |(name, version)| (name, Some(version)));
+        let (name, version) =
+            rest.split_once('@').map_or((rest, None), |(name, version)| (name, Some(version)));
         let version = version.map(str::parse).transpose().map_err(|_| invalid())?;
-        Ok(Self {
-            schema: schema.into(),
-            name: name.into(),
-            version,
-        })
+        Ok(Self { schema: schema.into(), name: name.into(), version })
     }
 }
 

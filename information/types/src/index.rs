@@ -135,21 +135,12 @@ pub fn fold(tables: &mut Writer<'_, '_>, event: Recorded<Indexed>) -> Result<(),
         tables.put(&COPIES, descending(source, position), &(position, path.clone()))?;
         tables.put(&SOURCES, key(&[path, source]), source)?;
     }
-    let write = Write {
-        position,
-        cid: cid.clone(),
-        source,
-        has_origin,
-    };
+    let write = Write { position, cid: cid.clone(), source, has_origin };
     tables.put(&WRITES, descending(path, position), &write)?;
     tables.put(&CLOCK, clock_key(at, position), &position)?;
     let target_key = key(&[cid, path, &node.r#type]);
     if tables.get(&TARGETS, &target_key)?.is_none() {
-        let target = Target {
-            path: path.clone(),
-            r#type: node.r#type.clone(),
-            first: position,
-        };
+        let target = Target { path: path.clone(), r#type: node.r#type.clone(), first: position };
         tables.put(&TARGETS, target_key, &target)?;
     }
     tables.put(&NODES, key(&[path, cid]), &node)
@@ -180,11 +171,7 @@ fn add_links(
                 }
             }
         }
-        tables.put(
-            &INCOMING,
-            key(&[&link.cid, &row.path, &row.cid, &row.field]),
-            &row,
-        )?;
+        tables.put(&INCOMING, key(&[&link.cid, &row.path, &row.cid, &row.field]), &row)?;
     }
     Ok(())
 }

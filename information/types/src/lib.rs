@@ -68,11 +68,7 @@ impl Module for TypesModule {
             .declare(stead_database::procedure::<collections::Bind>())
             .declare(stead_database::Extension(collections::register))
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))
-            .declare(ConsolePage {
-                title: "Types",
-                icon: "share",
-                script: include_str!("../console.js"),
-            });
+            .declare(ConsolePage { title: "Types", icon: "share", script: include_str!("../console.js") });
         PAGES.into_iter().fold(manifest, Manifest::error_page)
     }
 
@@ -88,17 +84,12 @@ impl Module for TypesModule {
 /// Fails unless `name` is a valid stream name, or with `wildcard` also a prefix that ends with `*`.
 pub fn check_stream_name(name: &str, wildcard: bool) -> Result<(), ApiError> {
     let prefix = name.strip_suffix('*').filter(|_| wildcard);
-    let allowed = prefix
-        .unwrap_or(name)
-        .chars()
-        .all(|c| c.is_ascii_alphanumeric() || "-_.:/".contains(c));
+    let allowed = prefix.unwrap_or(name).chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/".contains(c));
     let has_segments = prefix.is_some() || name.split('/').all(|segment| !matches!(segment, "" | "." | ".."));
     match allowed && has_segments && name.len() <= 200 && !name.starts_with("bucket/") {
         true => Ok(()),
-        false => Err(
-            ApiError::invalid(format!("invalid stream name {:?}", format!("{name:.200}"))).next(
-                "use up to 200 letters, digits and -_.:/ such as orders/42; the prefix bucket/ is reserved",
-            ),
-        ),
+        false => Err(ApiError::invalid(format!("invalid stream name {:?}", format!("{name:.200}"))).next(
+            "use up to 200 letters, digits and -_.:/ such as orders/42; the prefix bucket/ is reserved",
+        )),
     }
 }

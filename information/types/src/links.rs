@@ -25,10 +25,7 @@ pub struct Edge {
 
 impl From<Link> for Edge {
     fn from(link: Link) -> Self {
-        Self {
-            field: link.field,
-            cid: link.cid.to_string(),
-        }
+        Self { field: link.field, cid: link.cid.to_string() }
     }
 }
 
@@ -54,20 +51,13 @@ pub struct Reference {
 
 impl Reference {
     pub(crate) fn new(tag: &Tag, link: Link, written: Written) -> Self {
-        Self {
-            expected: expected_type(tag, &link),
-            cid: link.cid.to_string(),
-            field: link.field,
-            written,
-        }
+        Self { expected: expected_type(tag, &link), cid: link.cid.to_string(), field: link.field, written }
     }
 }
 
 /// The `SCHEMA:Type` of the target of a link in a value of the type `tag`.
 fn expected_type(tag: &Tag, link: &Link) -> Option<String> {
-    link.expected
-        .as_ref()
-        .map(|name| format!("{}:{name}", tag.schema))
+    link.expected.as_ref().map(|name| format!("{}:{name}", tag.schema))
 }
 
 /// One content of a typed object.
@@ -132,14 +122,8 @@ impl Types {
 
     /// The CIDs that an object has had.
     pub fn contents(&self, path: &str) -> Result<Vec<String>, ApiError> {
-        let rows = self
-            .tables()?
-            .scan(&NODES, key(&[path]).as_bytes(), None, MAX_ALIASES)?
-            .into_iter();
-        Ok(rows
-            .filter(|(_, node)| node.path == path)
-            .map(|(_, node)| node.cid)
-            .collect())
+        let rows = self.tables()?.scan(&NODES, key(&[path]).as_bytes(), None, MAX_ALIASES)?.into_iter();
+        Ok(rows.filter(|(_, node)| node.path == path).map(|(_, node)| node.cid).collect())
     }
 
     /// Calls `visit` with the path, CID and field of each object that links or linked to `cid`, until it returns false.

@@ -26,12 +26,8 @@ impl LinkIndex {
         {
             return Ok(None);
         }
-        let mut origin = Origin {
-            previous: previous.map(|cid| cid.to_string()),
-            source,
-            expected,
-            ..Origin::default()
-        };
+        let mut origin =
+            Origin { previous: previous.map(|cid| cid.to_string()), source, expected, ..Origin::default() };
         if let Some(last) = last {
             if previous.is_none() {
                 let history = self.names.versions(&put.bucket, &put.key)?;

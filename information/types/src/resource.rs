@@ -14,26 +14,30 @@ use stead_module::resources::{
 use stead_objects::TYPE_DOCUMENT;
 use stead_schema::{MigrationStep, Schema};
 
-#[rustfmt::skip]
 pub fn declare(manifest: Manifest) -> Manifest {
     manifest
         .resource(Kind::new("schema", Stage::Foundation, Schemas).for_tenants())
         .resource(Kind::new("stream-binding", Stage::Foundation, StreamBindings).for_tenants())
         .resource(Kind::new("bucket.schema", Stage::Consumer, BucketBindings).for_tenants())
-        .sentences("schema/{subject}", &[
-            ("added", "added version {version} of schema {subject}"),
-        ])
-        .sentences("stream-binding/{pattern}", &[
-            ("stream-bound?binding", "bound the streams {pattern} to the type {binding}"),
-            ("stream-bound", "removed the type of the streams {pattern}"),
-        ])
-        .sentences("bucket/{bucket}", &[
-            ("bucket-unbound", "ended the binding of bucket {bucket} to its type"),
-        ])
-        .sentences("", &[
-            ("uses-fill", "~enabled migrations that fill fields"),
-            ("indexed", "~indexed the links of {node.path}"),
-        ])
+        .sentences("schema/{subject}", &[("added", "added version {version} of schema {subject}")])
+        .sentences(
+            "stream-binding/{pattern}",
+            &[
+                ("stream-bound?binding", "bound the streams {pattern} to the type {binding}"),
+                ("stream-bound", "removed the type of the streams {pattern}"),
+            ],
+        )
+        .sentences(
+            "bucket/{bucket}",
+            &[("bucket-unbound", "ended the binding of bucket {bucket} to its type")],
+        )
+        .sentences(
+            "",
+            &[
+                ("uses-fill", "~enabled migrations that fill fields"),
+                ("indexed", "~indexed the links of {node.path}"),
+            ],
+        )
 }
 
 fn service(scope: &Scope) -> Result<Arc<Types>> {
@@ -54,11 +58,7 @@ impl Version {
     }
 
     fn request(&self, dry_run: bool) -> NewSchema {
-        NewSchema {
-            source: self.source.clone(),
-            migration: self.migration.clone(),
-            dry_run,
-        }
+        NewSchema { source: self.source.clone(), migration: self.migration.clone(), dry_run }
     }
 }
 
@@ -74,22 +74,15 @@ struct Schemas;
 impl Resource for Schemas {
     fn list(&self, view: &View) -> Result<Vec<Item>> {
         let items = view.rows(&HEADS)?.into_iter().map(|(name, _)| {
-            let rows = view
-                .tables()?
-                .scan(&VERSIONS, key(&[&name]).as_bytes(), None, usize::MAX)?
-                .into_iter();
+            let rows =
+                view.tables()?.scan(&VERSIONS, key(&[&name]).as_bytes(), None, usize::MAX)?.into_iter();
             let versions = rows.map(|(_, (added, _))| {
                 Ok(Version {
                     source: added.source,
                     migration: serde_json::from_str(&added.steps).map_err(invalid)?,
                 })
             });
-            Ok(Item::defined(
-                name,
-                Definition {
-                    versions: versions.collect::<Result<_>>()?,
-                },
-            ))
+            Ok(Item::defined(name, Definition { versions: versions.collect::<Result<_>>()? }))
         });
         items.collect()
     }
@@ -101,9 +94,7 @@ impl Resource for Schemas {
     async fn check(&self, scope: &Scope, change: &Change, _: &Plan) -> Result {
         let (new, old): (Definition, Definition) = (change.wanted()?, change.current()?.unwrap_or_default());
         let Some([next, ..]) = new.versions.strip_prefix(&old.versions[..]) else {
-            return Err(ApiError::invalid(
-                "`versions` must start with the stored versions, and add to them",
-            ));
+            return Err(ApiError::invalid("`versions` must start with the stored versions, and add to them"));
         };
         for pair in new.versions.windows(2) {
             let (earlier, later) = (pair[0].parse()?, pair[1].parse()?);
@@ -114,28 +105,14 @@ impl Resource for Schemas {
                 return Err(ApiError::invalid("two consecutive versions are the same"));
             }
         }
-        service(scope)?
-            .add(&scope.caller, &change.name, next.request(true))
-            .await
-            .map(drop)
+        service(scope)?.add(&scope.caller, &change.name, next.request(true)).await.map(drop)
     }
 
     /// It skips the stored versions, so an interrupted restore continues.
     async fn apply(&self, scope: &Scope, change: &Change) -> Result {
-        let stored = scope
-            .view()
-            .tables()?
-            .get(&HEADS, &change.name)?
-            .map_or(0, |(version, _)| version);
-        for version in change
-            .wanted::<Definition>()?
-            .versions
-            .iter()
-            .skip(stored as usize)
-        {
-            service(scope)?
-                .add(&scope.caller, &change.name, version.request(false))
-                .await?;
+        let stored = scope.view().tables()?.get(&HEADS, &change.name)?.map_or(0, |(version, _)| version);
+        for version in change.wanted::<Definition>()?.versions.iter().skip(stored as usize) {
+            service(scope)?.add(&scope.caller, &change.name, version.request(false)).await?;
         }
         Ok(())
     }
@@ -145,8 +122,7 @@ impl Resource for Schemas {
     }
 
     async fn restore(&self, scope: &Scope, _: &Restore, item: &Item, name: &str) -> Result {
-        self.apply(scope, &Change::new(name, None, json!(item.definition)))
-            .await
+        self.apply(scope, &Change::new(name, None, json!(item.definition))).await
     }
 }
 
@@ -190,9 +166,7 @@ impl Resource for StreamBindings {
 
     async fn apply(&self, scope: &Scope, change: &Change) -> Result {
         let tag = change.wanted::<StreamBinding>()?.schema.parse()?;
-        service(scope)?
-            .bind_stream(&scope.caller, change.name.clone(), Some(tag))
-            .await
+        service(scope)?.bind_stream(&scope.caller, change.name.clone(), Some(tag)).await
     }
 }
 
@@ -220,9 +194,7 @@ impl Resource for BucketBindings {
 
     async fn apply(&self, scope: &Scope, change: &Change) -> Result {
         let tag = change.wanted::<String>()?.parse()?;
-        service(scope)?
-            .bind_bucket(&scope.caller, &change.name, Some(tag))
-            .await
+        service(scope)?.bind_bucket(&scope.caller, &change.name, Some(tag)).await
     }
 
     async fn delete(&self, scope: &Scope, name: &str) -> Result {

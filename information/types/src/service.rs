@@ -48,11 +48,7 @@ pub fn to_json(value: &Ipld) -> Result<Box<RawValue>, ApiError> {
 
 impl Types {
     pub(crate) fn new(host: &Host) -> Self {
-        let main = host
-            .registry()
-            .of_main()
-            .service::<Self>()
-            .filter(|_| !host.context().is_main());
+        let main = host.registry().of_main().service::<Self>().filter(|_| !host.context().is_main());
         let rejected = main.map(|main| main.rejected.clone()).unwrap_or_default();
         host.context().metrics.register(host.name(), |registry| {
             registry.register(
@@ -74,51 +70,19 @@ impl Types {
     }
 
     pub(crate) fn history(&self, tables: &Reader, name: &str) -> Result<Arc<History>, ApiError> {
-        let (_, head) = tables
-            .get(&HEADS, name)?
-            .ok_or_else(|| not_found(format_args!("schema {name:.100}")))?;
-        if let Some((_, history)) = self
-            .parsed
-            .lock()
-            .get(name)
-            .filter(|(position, _)| *position == head)
-        {
+        let (_, head) =
+            tables.get(&HEADS, name)?.ok_or_else(|| not_found(format_args!("schema {name:.100}")))?;
+        if let Some((_, history)) = self.parsed.lock().get(name).filter(|(position, _)| *position == head) {
             return Ok(history.clone());
         }
-        let rows = tables
-            .scan(&VERSIONS, key(&[name]).as_bytes(), None, MAX_VERSIONS)?
-            .into_iter();
-        let versions = rows.map(
-            |(
-                _,
-                (
-                    Added {
-                        version,
-                        cid,
-                        source,
-                        steps,
-                    },
-                    added,
-                ),
-            )| {
-                let (schema, steps) = (
-                    Schema::parse(&source).map_err(invalid)?,
-                    serde_json::from_str(&steps).map_err(invalid)?,
-                );
-                Ok(Version {
-                    number: version,
-                    cid,
-                    source,
-                    schema,
-                    steps,
-                    added,
-                })
-            },
-        );
+        let rows = tables.scan(&VERSIONS, key(&[name]).as_bytes(), None, MAX_VERSIONS)?.into_iter();
+        let versions = rows.map(|(_, (Added { version, cid, source, steps }, added))| {
+            let (schema, steps) =
+                (Schema::parse(&source).map_err(invalid)?, serde_json::from_str(&steps).map_err(invalid)?);
+            Ok(Version { number: version, cid, source, schema, steps, added })
+        });
         let history = Arc::new(History(versions.collect::<Result<_, ApiError>>()?));
-        self.parsed
-            .lock()
-            .insert(name.to_owned(), (head, history.clone()));
+        self.parsed.lock().insert(name.to_owned(), (head, history.clone()));
         Ok(history)
     }
 
@@ -130,9 +94,7 @@ impl Types {
         new: NewSchema,
     ) -> Result<(u32, String, bool), ApiError> {
         if !(1..=64).contains(&name.len())
-            || !name
-                .bytes()
-                .all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_'))
+            || !name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_'))
         {
             return Err(ApiError::invalid("invalid schema name")
                 .next("use 1 to 64 lowercase letters, digits, hyphens or underscores"));
@@ -147,10 +109,7 @@ impl Types {
         let version = {
             let tables = self.tables()?;
             transaction.expect(name, tables.revision(name)?);
-            let history = tables
-                .get(&HEADS, name)?
-                .map(|_| self.history(&tables, name))
-                .transpose()?;
+            let history = tables.get(&HEADS, name)?.map(|_| self.history(&tables, name)).transpose()?;
             match history.as_deref().map(History::latest) {
                 Some(old) if old.cid == cid && (new.migration.is_empty() || new.migration == old.steps) => {
                     return Ok((old.number, cid.to_string(), false));
@@ -177,22 +136,9 @@ impl Types {
             }
         };
         if !new.dry_run {
-            transaction
-                .put_block(Block {
-                    cid,
-                    bytes: bytes.into(),
-                })
-                .await?;
+            transaction.put_block(Block { cid, bytes: bytes.into() }).await?;
             let steps = serde_json::to_string(&new.migration).map_err(invalid)?;
-            transaction.append(
-                name,
-                &Added {
-                    version,
-                    cid,
-                    source: new.source,
-                    steps,
-                },
-            )?;
+            transaction.append(name, &Added { version, cid, source: new.source, steps })?;
             transaction.commit().await?;
         }
         Ok((version, cid.to_string(), true))
@@ -218,39 +164,22 @@ impl Types {
         if let Some(tag) = &tag {
             self.latest(tag)?;
             let bound = self.tables()?.scan(&STREAMS, b"", None, MAX_STREAM_BINDINGS)?;
-            if bound
-                .iter()
-                .filter(|(other, _)| *other != pattern.as_bytes())
-                .count()
-                == MAX_STREAM_BINDINGS
-            {
+            if bound.iter().filter(|(other, _)| *other != pattern.as_bytes()).count() == MAX_STREAM_BINDINGS {
                 return Err(invalid(format!(
                     "limit exceeded: at most {MAX_STREAM_BINDINGS} stream bindings"
                 )));
             }
         }
         let mut transaction = self.host.state().transaction(caller);
-        transaction.append(
-            "/streams",
-            &StreamBound {
-                pattern,
-                binding: tag.map(|tag| tag.to_string()),
-            },
-        )?;
+        transaction.append("/streams", &StreamBound { pattern, binding: tag.map(|tag| tag.to_string()) })?;
         Ok(transaction.commit().await.map(drop)?)
     }
 
     /// The type of a stream: that of its own binding, or else of the longest matching pattern.
     pub fn of_stream(&self, stream: &str) -> Result<Option<Tag>, ApiError> {
-        let bindings = self
-            .tables()?
-            .scan(&STREAMS, b"", None, MAX_STREAM_BINDINGS)?
-            .into_iter();
+        let bindings = self.tables()?.scan(&STREAMS, b"", None, MAX_STREAM_BINDINGS)?.into_iter();
         let ranked = bindings.filter_map(|(pattern, binding)| match pattern.strip_suffix(b"*") {
-            Some(prefix) => stream
-                .as_bytes()
-                .starts_with(prefix)
-                .then_some((prefix.len(), binding)),
+            Some(prefix) => stream.as_bytes().starts_with(prefix).then_some((prefix.len(), binding)),
             None => (pattern == stream.as_bytes()).then_some((usize::MAX, binding)),
         });
         ranked.max().map(|(_, binding)| binding.parse()).transpose()
@@ -264,11 +193,8 @@ impl Types {
         let narrower = source
             .strip_suffix('*')
             .map(|prefix| tables.scan(&STREAMS, prefix.as_bytes(), None, MAX_STREAM_BINDINGS));
-        let narrower = narrower
-            .transpose()?
-            .into_iter()
-            .flatten()
-            .filter_map(|(_, binding)| binding.parse().ok());
+        let narrower =
+            narrower.transpose()?.into_iter().flatten().filter_map(|(_, binding)| binding.parse().ok());
         for tag in narrower.chain([covering.clone()]) {
             if self
                 .history(&tables, &tag.schema)?
@@ -322,31 +248,19 @@ impl Types {
     ) -> Result<Option<(Tag, Box<RawValue>)>, ApiError> {
         let history = self.history(&self.tables()?, &tag.schema)?;
         let latest = history.latest().number;
-        let Some(old) = tag
-            .version
-            .filter(|version| *version < latest)
-            .and_then(|version| history.get(version))
+        let Some(old) =
+            tag.version.filter(|version| *version < latest).and_then(|version| history.get(version))
         else {
             return Ok(None);
         };
         let mut value = event_value(&old.schema, tag, event_type, data)?;
-        history
-            .upcast(&tag.name, old.number, &mut value)
-            .map_err(invalid)?;
-        let inner = old
-            .schema
-            .keys(&tag.name)
-            .map(|_| value.get(event_type).ok().flatten());
-        Ok(Some((
-            tag.at(Some(latest)),
-            to_json(inner.flatten().unwrap_or(&value))?,
-        )))
+        history.upcast(&tag.name, old.number, &mut value).map_err(invalid)?;
+        let inner = old.schema.keys(&tag.name).map(|_| value.get(event_type).ok().flatten());
+        Ok(Some((tag.at(Some(latest)), to_json(inner.flatten().unwrap_or(&value))?)))
     }
 
     pub(crate) fn count<T>(&self, result: Result<T, ApiError>) -> Result<T, ApiError> {
-        self.rejected.inc_by(u64::from(
-            result.as_ref().is_err_and(|error| error.status.is_client_error()),
-        ));
+        self.rejected.inc_by(u64::from(result.as_ref().is_err_and(|error| error.status.is_client_error())));
         result
     }
 }

@@ -38,11 +38,7 @@ pub fn schema() -> Schema {
         .on::<Added>(|tables, event| {
             let version = event.data.version;
             tables.put(&HEADS, &event.subject, &(version, event.position))?;
-            tables.put(
-                &VERSIONS,
-                key(&[&event.subject, &format!("{version:010}")]),
-                &(event.data, event.at),
-            )
+            tables.put(&VERSIONS, key(&[&event.subject, &format!("{version:010}")]), &(event.data, event.at))
         })
         .on::<StreamBound>(|tables, event| match event.data.binding {
             Some(binding) => tables.put(&STREAMS, event.data.pattern, &binding),

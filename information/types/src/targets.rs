@@ -29,10 +29,7 @@ pub struct LinkIndex {
 impl Types {
     /// The current link index of this node.
     pub fn link_index(&self) -> Result<LinkIndex, ApiError> {
-        Ok(LinkIndex {
-            tables: self.tables()?,
-            names: self.host.context().views.names()?,
-        })
+        Ok(LinkIndex { tables: self.tables()?, names: self.host.context().views.names()? })
     }
 }
 
@@ -42,9 +39,7 @@ impl LinkIndex {
         let node = self.tables.get(&NODES, key(&[path, cid]))?;
         let mut links = Vec::new();
         for edge in node.into_iter().flat_map(|node| node.links) {
-            let row = self
-                .tables
-                .get(&INCOMING, key(&[&edge.cid, path, cid, &edge.field]))?;
+            let row = self.tables.get(&INCOMING, key(&[&edge.cid, path, cid, &edge.field]))?;
             links.extend(row.map(|row| row.reference(&edge.cid)));
         }
         Ok(links)
@@ -57,9 +52,7 @@ impl LinkIndex {
         cid: &str,
         mut visit: impl FnMut(&str, &str, Reference) -> Result<bool, ApiError>,
     ) -> Result<(), ApiError> {
-        each_incoming(&self.tables, cid, |row| {
-            visit(&row.path, &row.cid, row.reference(cid))
-        })
+        each_incoming(&self.tables, cid, |row| visit(&row.path, &row.cid, row.reference(cid)))
     }
 
     /// The CIDs by which a link can name an object: its own, and those of the objects that were copied to it.
@@ -83,9 +76,7 @@ impl LinkIndex {
 
     /// The current paths of a link's targets. It has several if they had equal content when it was written.
     pub fn targets(&self, link: &Reference) -> Result<BTreeSet<String>, ApiError> {
-        let rows = self
-            .tables
-            .scan(&TARGETS, key(&[&link.cid]).as_bytes(), None, MAX_ALIASES)?;
+        let rows = self.tables.scan(&TARGETS, key(&[&link.cid]).as_bytes(), None, MAX_ALIASES)?;
         let candidates: Vec<Target> = rows
             .into_iter()
             .map(|(_, target)| target)
@@ -141,9 +132,7 @@ impl LinkIndex {
         let Some(write) = self.last_write(path, position)?.filter(|write| write.cid == cid) else {
             // The index misses a return to earlier content by an older release, or by the deletion of a
             // version.
-            let is_missed = self
-                .last_write(path, Position::MAX)?
-                .is_some_and(|last| last.cid != cid);
+            let is_missed = self.last_write(path, Position::MAX)?.is_some_and(|last| last.cid != cid);
             let current = self.object(path)?;
             return Ok(is_missed && current.is_some_and(|own| own.seq <= position && has_cid(&own, cid)));
         };
@@ -151,9 +140,7 @@ impl LinkIndex {
             Some((_, Some(deleted))) => deleted > position,
             None if self.object(path)?.is_some() => true,
             // It was deleted at an unknown time. If it was copied before `position`, that was a rename.
-            _ => self
-                .last(&COPIES, path, position)?
-                .is_none_or(|(copied, _)| copied < write.position),
+            _ => self.last(&COPIES, path, position)?.is_none_or(|(copied, _)| copied < write.position),
         })
     }
 
@@ -192,12 +179,8 @@ impl LinkIndex {
     /// deleted target.
     fn unrecorded_rename(&self, cid: &str, candidates: &[Target]) -> Result<Option<String>, ApiError> {
         for Target { path, .. } in candidates {
-            if self
-                .last_write(path, Position::MAX)?
-                .is_some_and(|own| !own.has_origin)
-                && self
-                    .object(path)?
-                    .is_some_and(|own| own.source.is_some() && has_cid(&own, cid))
+            if self.last_write(path, Position::MAX)?.is_some_and(|own| !own.has_origin)
+                && self.object(path)?.is_some_and(|own| own.source.is_some() && has_cid(&own, cid))
             {
                 return Ok(Some(path.clone()));
             }
@@ -225,9 +208,7 @@ impl LinkIndex {
         until: Position,
     ) -> Result<Option<V>, ApiError> {
         let after = until.checked_add(1).map(|next| descending(path, next));
-        let mut rows = self
-            .tables
-            .scan(table, key(&[path]).as_bytes(), after.as_deref(), 1)?;
+        let mut rows = self.tables.scan(table, key(&[path]).as_bytes(), after.as_deref(), 1)?;
         Ok(rows.pop().map(|(_, row)| row))
     }
 

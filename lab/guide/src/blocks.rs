@@ -11,10 +11,7 @@ const RUN: &str = "console run";
 
 /// The blocks of a page.
 pub fn blocks(page: &str) -> Vec<Block> {
-    let mut reader = Reader {
-        events: Parser::new_ext(page, Options::ENABLE_TABLES).collect(),
-        at: 0,
-    };
+    let mut reader = Reader { events: Parser::new_ext(page, Options::ENABLE_TABLES).collect(), at: 0 };
     reader.blocks()
 }
 
@@ -35,18 +32,16 @@ impl<'a> Reader<'a> {
         let mut blocks = Vec::new();
         while let Some(event) = self.next() {
             match event {
-                Event::Start(Tag::Heading { level, .. }) => blocks.push(Block::Heading {
-                    level: level as u8,
-                    spans: self.spans(),
-                }),
+                Event::Start(Tag::Heading { level, .. }) => {
+                    blocks.push(Block::Heading { level: level as u8, spans: self.spans() })
+                }
                 Event::Start(Tag::Paragraph | Tag::HtmlBlock) => {
                     blocks.push(Block::Text { spans: self.spans() });
                 }
                 Event::Start(Tag::CodeBlock(kind)) => blocks.push(self.code(&kind)),
-                Event::Start(Tag::List(first)) => blocks.push(Block::List {
-                    ordered: first.is_some(),
-                    items: self.items(),
-                }),
+                Event::Start(Tag::List(first)) => {
+                    blocks.push(Block::List { ordered: first.is_some(), items: self.items() })
+                }
                 Event::Start(Tag::Table(_)) => blocks.push(self.table()),
                 Event::Start(tag) if !is_inline(&tag) => blocks.extend(self.blocks()),
                 Event::End(_) => break,
@@ -69,10 +64,7 @@ impl<'a> Reader<'a> {
             }
         }
         let run = matches!(kind, CodeBlockKind::Fenced(info) if info.starts_with(RUN));
-        Block::Code {
-            text: text.trim_end().to_owned(),
-            run,
-        }
+        Block::Code { text: text.trim_end().to_owned(), run }
     }
 
     fn items(&mut self) -> Vec<Vec<Block>> {
@@ -109,19 +101,14 @@ impl<'a> Reader<'a> {
         while let Some(event) = self.next() {
             match event {
                 Event::Text(text) | Event::Html(text) | Event::InlineHtml(text) => plain(&mut spans, &text),
-                Event::Code(code) => spans.push(Span::Code {
-                    text: code.into_string(),
-                }),
+                Event::Code(code) => spans.push(Span::Code { text: code.into_string() }),
                 Event::SoftBreak | Event::HardBreak => plain(&mut spans, " "),
-                Event::Start(Tag::Strong | Tag::Emphasis) => spans.push(Span::Strong {
-                    text: words(&self.spans()),
-                }),
+                Event::Start(Tag::Strong | Tag::Emphasis) => {
+                    spans.push(Span::Strong { text: words(&self.spans()) })
+                }
                 // Pictures are not embedded, so an image becomes a link to its file.
                 Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) => {
-                    spans.push(Span::Link {
-                        text: words(&self.spans()),
-                        to: target(&dest_url),
-                    })
+                    spans.push(Span::Link { text: words(&self.spans()), to: target(&dest_url) })
                 }
                 Event::Start(_) => {
                     self.at -= 1;
@@ -141,18 +128,13 @@ impl<'a> Reader<'a> {
 }
 
 fn is_inline(tag: &Tag<'_>) -> bool {
-    matches!(
-        tag,
-        Tag::Strong | Tag::Emphasis | Tag::Link { .. } | Tag::Image { .. }
-    )
+    matches!(tag, Tag::Strong | Tag::Emphasis | Tag::Link { .. } | Tag::Image { .. })
 }
 
 fn plain(spans: &mut Vec<Span>, more: &str) {
     match spans.last_mut() {
         Some(Span::Plain { text }) => text.push_str(more),
-        _ => spans.push(Span::Plain {
-            text: more.to_owned(),
-        }),
+        _ => spans.push(Span::Plain { text: more.to_owned() }),
     }
 }
 
@@ -172,9 +154,7 @@ fn target(to: &str) -> String {
         return to.to_owned();
     }
     let page = to.split_once(".md").map_or(to, |(page, _)| page);
-    let name = page
-        .trim_start_matches("../how-to/")
-        .trim_start_matches("../start/");
+    let name = page.trim_start_matches("../how-to/").trim_start_matches("../start/");
     if crate::find(name).is_some() {
         return format!("guide:{name}");
     }
@@ -190,9 +170,7 @@ mod tests {
     use super::*;
 
     fn said(text: &str) -> Vec<Span> {
-        vec![Span::Plain {
-            text: text.to_owned(),
-        }]
+        vec![Span::Plain { text: text.to_owned() }]
     }
 
     fn paragraph(text: &str) -> Block {
@@ -206,13 +184,7 @@ mod tests {
         let blocks = blocks(page);
         assert_eq!(blocks[0], paragraph("Two lines."));
         assert!(matches!(&blocks[1], Block::Heading { level: 2, spans } if words(spans) == "A head"));
-        assert_eq!(
-            blocks[2],
-            Block::Code {
-                text: "$ true".into(),
-                run: true
-            }
-        );
+        assert_eq!(blocks[2], Block::Code { text: "$ true".into(), run: true });
         let Block::List { ordered: true, items } = &blocks[3] else {
             panic!("{:?}", blocks[3]);
         };
@@ -230,18 +202,11 @@ mod tests {
     #[test]
     fn tight_lists_with_code_and_lists_in_lists_keep_their_places() {
         let blocks = blocks("- a `b` c\n- d\n  - e\n- f\n\nend\n");
-        let Block::List {
-            ordered: false,
-            items,
-        } = &blocks[0]
-        else {
+        let Block::List { ordered: false, items } = &blocks[0] else {
             panic!("{blocks:?}");
         };
         assert_eq!(items.len(), 3);
-        assert!(matches!(
-            items[1].as_slice(),
-            [Block::Text { .. }, Block::List { .. }]
-        ));
+        assert!(matches!(items[1].as_slice(), [Block::Text { .. }, Block::List { .. }]));
         assert_eq!(items[2], [paragraph("f")]);
         assert_eq!(blocks[1], paragraph("end"));
     }
@@ -260,17 +225,11 @@ mod tests {
 
     #[test]
     fn markup_is_text_and_links_are_ours() {
-        assert_eq!(
-            blocks("a <script>alert(1)</script> b"),
-            [paragraph("a <script>alert(1)</script> b")]
-        );
+        assert_eq!(blocks("a <script>alert(1)</script> b"), [paragraph("a <script>alert(1)</script> b")]);
         assert!(
             matches!(&blocks("<b>x</b>")[..], [Block::Text { spans }] if words(spans).starts_with("<b>"))
         );
-        assert_eq!(
-            target("../reference/power.md#in-a-node"),
-            "docs/reference/power.md#in-a-node"
-        );
+        assert_eq!(target("../reference/power.md#in-a-node"), "docs/reference/power.md#in-a-node");
         assert_eq!(target("https://example.org/x.md"), "https://example.org/x.md");
         assert_eq!(target("../../README.md"), "README.md");
         assert_eq!(target("proxy.md#steps"), "docs/how-to/proxy.md#steps");

@@ -37,9 +37,7 @@ pub(crate) fn split<'a>(name: &str, text: &'a str) -> Result<(GuideSummary, u8, 
     let (front, page) = rest.split_once("\n---\n").ok_or(FrontError::Fence)?;
     let mut values: Vec<(&str, &str)> = Vec::new();
     for line in front.lines() {
-        let (key, value) = line
-            .split_once(':')
-            .ok_or_else(|| FrontError::Line(line.to_owned()))?;
+        let (key, value) = line.split_once(':').ok_or_else(|| FrontError::Line(line.to_owned()))?;
         let key = key.trim();
         if !KEYS.contains(&key) || values.iter().any(|(own, _)| *own == key) {
             return Err(FrontError::Key(key.to_owned()));
@@ -96,11 +94,8 @@ mod tests {
 
     #[test]
     fn what_is_wrong_is_named() {
-        let wrong = |from: &str, to: &str| {
-            split("x", &GOOD.replace(from, to))
-                .expect_err("wrong")
-                .to_string()
-        };
+        let wrong =
+            |from: &str, to: &str| split("x", &GOOD.replace(from, to)).expect_err("wrong").to_string();
         assert!(wrong("---\ntitle", "title").contains("enclosed"));
         assert!(wrong("room: Ops", "room: Attic").contains("`room`"));
         assert!(wrong("minutes: 5", "minutes: 0").contains("`minutes`"));

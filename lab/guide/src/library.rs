@@ -55,20 +55,13 @@ pub struct Guide {
 impl Guide {
     fn read(name: &str, markdown: &'static str) -> Result<Self, FrontError> {
         let (about, nodes, page) = front::split(name, markdown)?;
-        Ok(Self {
-            about,
-            nodes,
-            markdown,
-            page,
-        })
+        Ok(Self { about, nodes, markdown, page })
     }
 }
 
 /// Every guide, by room.
 pub fn all() -> Vec<Guide> {
-    let read = GUIDES
-        .iter()
-        .filter_map(|(name, text)| Guide::read(name, text).ok());
+    let read = GUIDES.iter().filter_map(|(name, text)| Guide::read(name, text).ok());
     let mut all: Vec<Guide> = read.collect();
     all.sort_by_key(|guide| ROOMS.iter().position(|room| *room == guide.about.room));
     all
@@ -112,10 +105,7 @@ pub fn search(words: &str) -> Vec<Found> {
             let lines = guide.page.lines().filter(|line| has(line));
             let lines: Vec<&str> = lines.map(str::trim).collect();
             let about = &guide.about;
-            let said = has(&format!(
-                "{} {} {} {}",
-                about.name, about.title, about.summary, about.needs
-            ));
+            let said = has(&format!("{} {} {} {}", about.name, about.title, about.summary, about.needs));
             (said || !lines.is_empty()).then(|| Found {
                 hits: lines.len() + usize::from(said) * 2,
                 lines: lines.into_iter().take(SHOWN).collect(),
@@ -168,10 +158,6 @@ mod tests {
         assert_eq!(nearest("zzz"), None);
         assert!(search("").is_empty() && search("no-such-word-anywhere").is_empty());
         let battery = search("UPS battery");
-        assert!(
-            battery
-                .iter()
-                .any(|found| found.guide.about.name == "power-and-ups")
-        );
+        assert!(battery.iter().any(|found| found.guide.about.name == "power-and-ups"));
     }
 }

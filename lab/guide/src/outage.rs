@@ -85,10 +85,7 @@ pub fn live(status: &Status, warnings: &[Warning]) -> GuideLive {
             status.data,
             status.logs.first().map_or(0, |log| log.position)
         );
-        return said(
-            vec![fact],
-            vec![(Symptom::Silent, "the node is not running".to_owned())],
-        );
+        return said(vec![fact], vec![(Symptom::Silent, "the node is not running".to_owned())]);
     }
     let cluster = &status.cluster;
     let mut seen = Vec::new();
@@ -111,11 +108,7 @@ pub fn live(status: &Status, warnings: &[Warning]) -> GuideLive {
         more => format!("Fault tolerance is {more} nodes"),
     };
     facts.push(format!("{spare}: {}.", cluster.because));
-    facts.push(format!(
-        "{} free in {} on this node.",
-        gigabytes(status.free_bytes),
-        status.data
-    ));
+    facts.push(format!("{} free in {} on this node.", gigabytes(status.free_bytes), status.data));
     let away = names(&cluster.nodes, |node| node.state == "away");
     if !away.is_empty() {
         seen.push((Symptom::Away, format!("no response from {}", away.join(", "))));
@@ -127,11 +120,7 @@ pub fn live(status: &Status, warnings: &[Warning]) -> GuideLive {
         owed => format!("Some replicas are missing or unverified: {}.", owed.join("; ")),
     });
     // To compare is what a node does now and then; to lack something is not.
-    if cluster
-        .nodes
-        .iter()
-        .any(|node| node.copies.as_ref().is_some_and(|copies| copies.missing > 0))
-    {
+    if cluster.nodes.iter().any(|node| node.copies.as_ref().is_some_and(|copies| copies.missing > 0)) {
         seen.push((Symptom::Owed, owed.join("; ")));
     }
     if let Some(power) = &status.power {
@@ -151,10 +140,7 @@ pub fn live(status: &Status, warnings: &[Warning]) -> GuideLive {
 
 /// What there is to say where no node answers, and why.
 pub fn silent(why: &str) -> GuideLive {
-    said(
-        vec![format!("The cluster state is unknown: {why}.")],
-        vec![(Symptom::Silent, why.to_owned())],
-    )
+    said(vec![format!("The cluster state is unknown: {why}.")], vec![(Symptom::Silent, why.to_owned())])
 }
 
 /// The guide's blocks, sections of what is there before the others, in the order of `live`.
@@ -177,14 +163,9 @@ pub fn with_present_first(blocks: Vec<GuideBlock>, live: &GuideLive) -> Vec<Guid
 
 fn said(facts: Vec<String>, mut seen: Vec<(Symptom, String)>) -> GuideLive {
     seen.sort_by_key(|(symptom, _)| *symptom);
-    let present = seen.into_iter().map(|(symptom, what)| GuideSymptom {
-        section: symptom.section().to_owned(),
-        what,
-    });
-    GuideLive {
-        facts,
-        present: present.collect(),
-    }
+    let present =
+        seen.into_iter().map(|(symptom, what)| GuideSymptom { section: symptom.section().to_owned(), what });
+    GuideLive { facts, present: present.collect() }
 }
 
 fn names(nodes: &[ClusterNode], wanted: impl Fn(&ClusterNode) -> bool) -> Vec<String> {
@@ -193,11 +174,7 @@ fn names(nodes: &[ClusterNode], wanted: impl Fn(&ClusterNode) -> bool) -> Vec<St
 }
 
 fn name(node: &ClusterNode) -> &str {
-    if node.name.is_empty() {
-        node.id.get(..12).unwrap_or(&node.id)
-    } else {
-        &node.name
-    }
+    if node.name.is_empty() { node.id.get(..12).unwrap_or(&node.id) } else { &node.name }
 }
 
 fn nodes(nodes: &[ClusterNode]) -> String {
@@ -209,9 +186,7 @@ fn nodes(nodes: &[ClusterNode]) -> String {
         ("unknown", group("unknown")),
     ];
     let groups = groups.iter().filter(|(_, names)| !names.is_empty());
-    let said: Vec<String> = groups
-        .map(|(state, names)| format!("{state}: {}", names.join(", ")))
-        .collect();
+    let said: Vec<String> = groups.map(|(state, names)| format!("{state}: {}", names.join(", "))).collect();
     format!("Nodes {}.", said.join("; "))
 }
 
@@ -219,20 +194,14 @@ fn nodes(nodes: &[ClusterNode]) -> String {
 fn leader(status: &Status) -> Option<String> {
     let id = status.cluster.leader.as_ref()?;
     let node = status.cluster.nodes.iter().find(|node| node.id == *id);
-    Some(node.map_or_else(
-        || id.get(..12).unwrap_or(id).to_owned(),
-        |node| name(node).to_owned(),
-    ))
+    Some(node.map_or_else(|| id.get(..12).unwrap_or(id).to_owned(), |node| name(node).to_owned()))
 }
 
 /// That fewer voters answer than have to, in words; none where enough do, or where that is not known.
 fn without_quorum(nodes: &[ClusterNode]) -> Option<String> {
     let voters = nodes.iter().filter(|node| node.voter);
     let known = voters.clone().filter(|node| node.state != "unknown").count();
-    let (all, up) = (
-        voters.clone().count(),
-        voters.filter(|node| node.state == "up").count(),
-    );
+    let (all, up) = (voters.clone().count(), voters.filter(|node| node.state == "up").count());
     let quorum = all / 2 + 1;
     let lacks = all > 0 && known == all && up < quorum;
     lacks.then(|| format!("{up}/{all} voters online (quorum {quorum})"))
@@ -242,18 +211,9 @@ fn without_quorum(nodes: &[ClusterNode]) -> Option<String> {
 fn owed(nodes: &[ClusterNode]) -> Vec<String> {
     let lacking = nodes.iter().filter(|node| !node.witness && !node.draining);
     let said = lacking.filter_map(|node| {
-        let copies = node
-            .copies
-            .as_ref()
-            .filter(|copies| !copies.level && copies.missing > 0)?;
-        let left = copies
-            .remaining_secs
-            .map_or(String::new(), |left| format!(", {left} s left"));
-        Some(format!(
-            "{} is fetching {} blocks{left}",
-            name(node),
-            copies.missing
-        ))
+        let copies = node.copies.as_ref().filter(|copies| !copies.level && copies.missing > 0)?;
+        let left = copies.remaining_secs.map_or(String::new(), |left| format!(", {left} s left"));
+        Some(format!("{} is fetching {} blocks{left}", name(node), copies.missing))
     });
     said.collect()
 }
@@ -290,10 +250,7 @@ mod tests {
             id: format!("{name}-and-a-long-key"),
             name: name.into(),
             state: state.into(),
-            copies: Some(NodeCopies {
-                level: true,
-                ..NodeCopies::default()
-            }),
+            copies: Some(NodeCopies { level: true, ..NodeCopies::default() }),
             ..ClusterNode::default()
         }
     }
@@ -349,10 +306,7 @@ mod tests {
 
     #[test]
     fn a_healthy_cluster_has_no_symptom() {
-        let live = live(
-            &status(vec![node("attic", "up"), node("shed", "up")], Some("shed")),
-            &[],
-        );
+        let live = live(&status(vec![node("attic", "up"), node("shed", "up")], Some("shed")), &[]);
         assert_eq!(live.present, []);
         assert_eq!(live.facts[0], "Nodes online: attic, shed.");
         assert_eq!(live.facts[1], "shed is the leader, and writes are accepted.");
@@ -362,41 +316,20 @@ mod tests {
     #[test]
     fn what_is_there_comes_with_the_worst_first() {
         let mut behind = node("cellar", "up");
-        behind.copies = Some(NodeCopies {
-            level: false,
-            missing: 7,
-            remaining_secs: Some(3),
-            ..NodeCopies::default()
-        });
-        let full = Warning {
-            code: "STEAD-0050".into(),
-            what: "1 MiB free".into(),
-            ..Warning::default()
-        };
+        behind.copies =
+            Some(NodeCopies { level: false, missing: 7, remaining_secs: Some(3), ..NodeCopies::default() });
+        let full = Warning { code: "STEAD-0050".into(), what: "1 MiB free".into(), ..Warning::default() };
         let nodes = vec![behind, node("shed", "away")];
-        let told = live(
-            &status(nodes.clone(), Some("cellar")),
-            std::slice::from_ref(&full),
-        );
-        assert_eq!(
-            sections(&told),
-            ["A disk is full", "A node is offline", "Replicas are missing"]
-        );
+        let told = live(&status(nodes.clone(), Some("cellar")), std::slice::from_ref(&full));
+        assert_eq!(sections(&told), ["A disk is full", "A node is offline", "Replicas are missing"]);
         assert_eq!(told.present[2].what, "cellar is fetching 7 blocks, 3 s left");
         // One that led goes on saying so when the others are away.
         let mut voters = nodes.clone();
         voters.iter_mut().for_each(|node| node.voter = true);
         let cut_off = live(&status(voters.clone(), Some("cellar")), &[]);
         assert_eq!(sections(&cut_off)[0], "Writes fail");
-        assert!(
-            cut_off.facts[1].starts_with("1/2 voters online (quorum 2)"),
-            "{:?}",
-            cut_off.facts
-        );
-        voters.push(ClusterNode {
-            voter: true,
-            ..node("attic", "up")
-        });
+        assert!(cut_off.facts[1].starts_with("1/2 voters online (quorum 2)"), "{:?}", cut_off.facts);
+        voters.push(ClusterNode { voter: true, ..node("attic", "up") });
         assert!(!sections(&live(&status(voters, Some("cellar")), &[])).contains(&"Writes fail"));
         let alone = live(&status(nodes, None), &[]);
         assert_eq!(sections(&alone)[0], "Writes fail");
@@ -420,10 +353,7 @@ mod tests {
         let live = said(Vec::new(), vec![seen(Symptom::Away), seen(Symptom::Full)]);
         let sorted = with_present_first(blocks, &live);
         let headings = [1, 3, 5].map(|at| sorted[at].clone());
-        assert_eq!(
-            headings,
-            ["A disk is full", "A node is offline", "No node responds"].map(heading)
-        );
+        assert_eq!(headings, ["A disk is full", "A node is offline", "No node responds"].map(heading));
         assert_eq!(sorted.len(), 7);
     }
 

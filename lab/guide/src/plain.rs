@@ -28,10 +28,9 @@ fn one(block: &Block, width: usize) -> String {
             format!("{title}\n{line}\n")
         }
         Block::Text { spans } => wrapped(&prose(spans), width, "", ""),
-        Block::Code { text, .. } => text
-            .lines()
-            .map(|line| format!("{INDENT}{line}").trim_end().to_owned() + "\n")
-            .collect(),
+        Block::Code { text, .. } => {
+            text.lines().map(|line| format!("{INDENT}{line}").trim_end().to_owned() + "\n").collect()
+        }
         Block::List { ordered, items } => list(*ordered, items, width),
         Block::Table { head, rows } => table(head, rows, width),
     }
@@ -40,20 +39,12 @@ fn one(block: &Block, width: usize) -> String {
 fn list(ordered: bool, items: &[Vec<Block>], width: usize) -> String {
     let mut text = String::new();
     for (number, item) in items.iter().enumerate() {
-        let mark = if ordered {
-            format!("{}. ", number + 1)
-        } else {
-            "- ".to_owned()
-        };
+        let mark = if ordered { format!("{}. ", number + 1) } else { "- ".to_owned() };
         let inner = width.saturating_sub(mark.len());
         let loose = item.iter().any(|block| !matches!(block, Block::Text { .. }));
         let said = render(item, inner);
         for (line_number, line) in said.lines().enumerate() {
-            let start = if line_number == 0 {
-                &mark
-            } else {
-                &" ".repeat(mark.len())
-            };
+            let start = if line_number == 0 { &mark } else { &" ".repeat(mark.len()) };
             text.push_str(format!("{start}{line}").trim_end());
             text.push('\n');
         }
@@ -71,15 +62,10 @@ fn table(head: &[Vec<Span>], rows: &[Vec<Vec<Span>>], width: usize) -> String {
         .map(|row| row.iter().map(|cell| prose(cell)).collect())
         .collect();
     let columns = head.len();
-    let widest = |column: usize| {
-        rows.iter()
-            .filter_map(|row| row.get(column))
-            .map(|cell| cell.chars().count())
-            .max()
-    };
-    let widths: Vec<usize> = (0..columns.saturating_sub(1))
-        .map(|column| widest(column).unwrap_or(0))
-        .collect();
+    let widest =
+        |column: usize| rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max();
+    let widths: Vec<usize> =
+        (0..columns.saturating_sub(1)).map(|column| widest(column).unwrap_or(0)).collect();
     let before: usize = widths.iter().map(|width| width + 2).sum();
     if before + MIN_COLUMN > width {
         return records(&rows[0], &rows[1..], width);
@@ -189,17 +175,11 @@ mod tests {
     fn lines_of_prose_fit_whatever_the_width() {
         for guide in crate::all() {
             let blocks = crate::blocks(guide.page);
-            let prose: Vec<Block> = blocks
-                .into_iter()
-                .filter(|block| matches!(block, Block::Text { .. }))
-                .collect();
+            let prose: Vec<Block> =
+                blocks.into_iter().filter(|block| matches!(block, Block::Text { .. })).collect();
             for line in render(&prose, 80).lines() {
                 let alone = pieces(line).len() == 1;
-                assert!(
-                    alone || line.chars().count() <= 80,
-                    "{}: {line}",
-                    guide.about.name
-                );
+                assert!(alone || line.chars().count() <= 80, "{}: {line}", guide.about.name);
             }
         }
     }

@@ -7,14 +7,8 @@ use serde::{Deserialize, Serialize};
 
 /// The files, embedded.
 const FILES: &[(&str, &str)] = &[
-    (
-        "hardware.toml",
-        include_str!("../../../docs/recommendations/hardware.toml"),
-    ),
-    (
-        "software.toml",
-        include_str!("../../../docs/recommendations/software.toml"),
-    ),
+    ("hardware.toml", include_str!("../../../docs/recommendations/hardware.toml")),
+    ("software.toml", include_str!("../../../docs/recommendations/software.toml")),
 ];
 
 /// One of them.
@@ -81,15 +75,11 @@ struct File {
 
 /// All of them, by kind, those that draw least first. A file that is damaged has none; a test reads all.
 pub fn recommendations() -> Vec<Recommendation> {
-    let read = FILES
-        .iter()
-        .filter_map(|(_, text)| toml::from_str::<File>(text).ok());
+    let read = FILES.iter().filter_map(|(_, text)| toml::from_str::<File>(text).ok());
     let mut all: Vec<Recommendation> = read.flat_map(|file| file.recommendation).collect();
     all.sort_by(|one, other| {
         let watts = |it: &Recommendation| it.idle_w.unwrap_or(f64::MAX);
-        one.kind
-            .cmp(&other.kind)
-            .then(watts(one).total_cmp(&watts(other)))
+        one.kind.cmp(&other.kind).then(watts(one).total_cmp(&watts(other)))
     });
     all
 }
@@ -109,22 +99,12 @@ mod tests {
             for one in read.recommendation {
                 let name = &one.name;
                 for text in [name, &one.what_for, &one.why] {
-                    assert!(
-                        !text.trim().is_empty() && text.chars().count() <= 160,
-                        "{name}: {text:?}"
-                    );
+                    assert!(!text.trim().is_empty() && text.chars().count() <= 160, "{name}: {text:?}");
                 }
                 let source = &one.source;
-                assert!(
-                    source.starts_with("https://") || root.join(source).exists(),
-                    "{name}: {source}"
-                );
+                assert!(source.starts_with("https://") || root.join(source).exists(), "{name}: {source}");
                 let tested = one.method == Method::Tested;
-                assert_eq!(
-                    tested,
-                    !source.starts_with("https://"),
-                    "{name}: what is tested is in this tree"
-                );
+                assert_eq!(tested, !source.starts_with("https://"), "{name}: what is tested is in this tree");
                 for watts in [one.idle_w, one.busy_w].into_iter().flatten() {
                     assert!((0.1..=1_000.0).contains(&watts), "{name}: {watts}");
                 }

@@ -209,23 +209,11 @@ impl Showcase {
     /// Every figure with its name, and whether more of it is better.
     pub fn figures(&self) -> Vec<(&'static str, Option<Figure>, bool)> {
         vec![
-            (
-                "hashing, one thread, MB/s",
-                Some(self.hashing.one_thread_mb_per_s),
-                true,
-            ),
-            (
-                "hashing, all threads, MB/s",
-                Some(self.hashing.all_threads_mb_per_s),
-                true,
-            ),
+            ("hashing, one thread, MB/s", Some(self.hashing.one_thread_mb_per_s), true),
+            ("hashing, all threads, MB/s", Some(self.hashing.all_threads_mb_per_s), true),
             ("disk, write, MB/s", Some(self.disk.write_mb_per_s), true),
             ("disk, read, MB/s", Some(self.disk.read_mb_per_s), true),
-            (
-                "disk, synced 4 KiB appends/s",
-                Some(self.disk.appends_per_s),
-                true,
-            ),
+            ("disk, synced 4 KiB appends/s", Some(self.disk.appends_per_s), true),
             ("loopback, MB/s", self.network.loopback_mb_per_s, true),
             ("peer, round trip, ms", self.network.peer_round_trip_ms, false),
         ]
@@ -236,34 +224,18 @@ impl Showcase {
             return Err(ShowcaseError::Figure("name or threads", "it is empty"));
         }
         for (name, figure, _) in self.figures() {
-            let Some(Figure {
-                median,
-                least,
-                most,
-                runs,
-            }) = figure
-            else {
+            let Some(Figure { median, least, most, runs }) = figure else {
                 continue;
             };
             let possible = |value: f64| value.is_finite() && (0.0..=MOST).contains(&value);
             if ![median, least, most].into_iter().all(possible) {
-                return Err(ShowcaseError::Figure(
-                    name,
-                    "it is negative, too large or not a number",
-                ));
+                return Err(ShowcaseError::Figure(name, "it is negative, too large or not a number"));
             }
             if runs == 0 || !(least..=most).contains(&median) {
-                return Err(ShowcaseError::Figure(
-                    name,
-                    "the median is outside the measured range",
-                ));
+                return Err(ShowcaseError::Figure(name, "the median is outside the measured range"));
             }
         }
-        let watts = self
-            .power
-            .iter()
-            .flat_map(|power| [power.idle_w, power.busy_w])
-            .flatten();
+        let watts = self.power.iter().flat_map(|power| [power.idle_w, power.busy_w]).flatten();
         for watts in watts {
             if !(watts.is_finite() && (0.0..=100_000.0).contains(&watts)) {
                 return Err(ShowcaseError::Figure("power", "it is not between 0 and 100 kW"));
@@ -294,11 +266,8 @@ pub fn compare(own: &Showcase, other: &Showcase) -> Vec<Compared> {
     pairs
         .filter_map(|((what, own, more_is_better), (_, other, _))| {
             let (own, other) = (own?, other?);
-            let (over, under) = if more_is_better {
-                (own.median, other.median)
-            } else {
-                (other.median, own.median)
-            };
+            let (over, under) =
+                if more_is_better { (own.median, other.median) } else { (other.median, own.median) };
             Some(Compared {
                 what,
                 own: own.median,
@@ -315,12 +284,7 @@ mod tests {
     use super::*;
 
     fn figure(median: f64) -> Figure {
-        Figure {
-            median,
-            least: median * 0.9,
-            most: median * 1.1,
-            runs: 5,
-        }
+        Figure { median, least: median * 0.9, most: median * 1.1, runs: 5 }
     }
 
     fn machine() -> Showcase {
@@ -331,15 +295,8 @@ mod tests {
             release: "0.1.0".into(),
             optimised: true,
             note: None,
-            machine: Machine {
-                arch: "x86_64".into(),
-                threads: 4,
-                ..Machine::default()
-            },
-            hashing: Hashing {
-                one_thread_mb_per_s: figure(400.0),
-                all_threads_mb_per_s: figure(1_500.0),
-            },
+            machine: Machine { arch: "x86_64".into(), threads: 4, ..Machine::default() },
+            hashing: Hashing { one_thread_mb_per_s: figure(400.0), all_threads_mb_per_s: figure(1_500.0) },
             disk: Disk {
                 file_system: Some("ext4".into()),
                 bytes: 1 << 28,
@@ -348,10 +305,7 @@ mod tests {
                 read_from_cache: false,
                 appends_per_s: figure(673.0),
             },
-            network: Network {
-                loopback_mb_per_s: None,
-                peer_round_trip_ms: Some(figure(0.5)),
-            },
+            network: Network { loopback_mb_per_s: None, peer_round_trip_ms: Some(figure(0.5)) },
             power: None,
         }
     }
@@ -360,10 +314,7 @@ mod tests {
     fn what_is_written_is_read_again() {
         let text = machine().write().expect("writes");
         assert_eq!(Showcase::read(&text).expect("reads"), machine());
-        assert!(
-            !text.contains("loopback"),
-            "what was not measured is left out: {text}"
-        );
+        assert!(!text.contains("loopback"), "what was not measured is left out: {text}");
         let mut bare = machine();
         bare.network = Network::default();
         assert_eq!(Showcase::read(&bare.write().expect("writes")), Ok(bare));
@@ -374,9 +325,7 @@ mod tests {
         let text = machine().write().expect("writes");
         let refused = |from: &str, to: &str| {
             assert!(text.contains(from), "{text}");
-            Showcase::read(&text.replacen(from, to, 1))
-                .expect_err("refused")
-                .to_string()
+            Showcase::read(&text.replacen(from, to, 1)).expect_err("refused").to_string()
         };
         assert!(refused("format = 1", "format = 2").contains("unsupported format 2"));
         assert!(refused("name =", "nom =").contains("nom"));
@@ -386,11 +335,7 @@ mod tests {
         assert!(refused("runs = 5", "runs = 0").contains("hashing"));
         assert!(refused("threads = 4", "threads = 0").contains("threads"));
         let mut hot = machine();
-        hot.power = Some(Power {
-            source: "rapl".into(),
-            idle_w: Some(-2.0),
-            busy_w: None,
-        });
+        hot.power = Some(Power { source: "rapl".into(), idle_w: Some(-2.0), busy_w: None });
         assert!(hot.write().is_err());
     }
 
@@ -418,12 +363,7 @@ mod tests {
         assert!((appends.times.expect("some") - 0.1).abs() < 1e-9 && !appends.may_be_chance);
         assert_eq!(row("round trip").times, Some(2.0));
         assert!(row("one thread").may_be_chance);
-        other.disk.write_mb_per_s = Figure {
-            median: 0.0,
-            least: 0.0,
-            most: 0.0,
-            runs: 1,
-        };
+        other.disk.write_mb_per_s = Figure { median: 0.0, least: 0.0, most: 0.0, runs: 1 };
         assert_eq!(compare(&own, &other)[2].times, None);
     }
 

@@ -81,10 +81,7 @@ fn value(answer: &impl serde::Serialize) -> Result<serde_json::Value, ApiError> 
 /// The cluster as a file to begin with.
 pub(super) fn cluster(live: &Live) -> Result<wire::PlanInventory, ApiError> {
     let inventory = toml::to_string(&live.lab()).map_err(|error| ApiError::internal(error.to_string()))?;
-    Ok(wire::PlanInventory {
-        inventory,
-        notes: live.notes(),
-    })
+    Ok(wire::PlanInventory { inventory, notes: live.notes() })
 }
 
 /// What a lab takes, costs and holds, and what may be lost in it; or what is wrong with its inventory.
@@ -143,9 +140,7 @@ pub(super) fn draw(asked: &wire::PlanDraw, live: Option<Live>) -> Result<wire::P
         wire::PlanColours::Light => Theme::Light,
         wire::PlanColours::Dark => Theme::Dark,
     };
-    let Picture {
-        svg, width, height, ..
-    } = match asked.view {
+    let Picture { svg, width, height, .. } = match asked.view {
         wire::PlanView::Rack => racks(&lab, Side::Front, theme),
         wire::PlanView::Rear => racks(&lab, Side::Rear, theme),
         wire::PlanView::Power => power(&lab, &Budget::of(&lab), theme),

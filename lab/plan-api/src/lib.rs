@@ -13,8 +13,6 @@ pub struct PlannerModule;
 
 impl Module for PlannerModule {
     fn manifest(&self) -> Manifest {
-        Manifest::new("planner", "Capacity planning and failure forecasts")
-            .always_on()
-            .routes(routes::all())
+        Manifest::new("planner", "Capacity planning and failure forecasts").always_on().routes(routes::all())
     }
 }

@@ -12,10 +12,7 @@ const NAMED: usize = 3;
 
 /// How the cluster is now, by what a node says of it and of its buckets.
 pub fn state(cluster: &wire::Cluster, buckets: &[wire::Bucket]) -> Live {
-    Live {
-        members: members(&cluster.nodes),
-        data: data(buckets),
-    }
+    Live { members: members(&cluster.nodes), data: data(buckets) }
 }
 
 /// What people call a node, where it is the only one of that name; else with the beginning of its key.
@@ -69,7 +66,5 @@ fn data(buckets: &[wire::Bucket]) -> Vec<(String, Policy)> {
         }
         text
     };
-    kept.into_values()
-        .map(|(policy, names)| (name(&names), policy))
-        .collect()
+    kept.into_values().map(|(policy, names)| (name(&names), policy)).collect()
 }

@@ -9,41 +9,19 @@ use stead_runtime::blocking;
 
 pub(super) fn all() -> Vec<Endpoint> {
     let routes = [
-        get(
-            "/api/v1/plan/cluster",
-            "plan",
-            "The running cluster as an inventory",
-            cluster,
-        )
-        .json::<wire::PlanInventory>(),
-        post(
-            "/api/v1/plan/check",
-            "plan",
-            "An inventory's power, cost, capacity and fault tolerance",
-            check,
-        )
-        .takes::<wire::PlanCheck>()
-        .json::<wire::PlanChecked>(),
-        post(
-            "/api/v1/plan/what-if",
-            "plan",
-            "Forecasts the effect of failures",
-            what_if,
-        )
-        .takes::<wire::PlanWhatIf>()
-        .json::<wire::PlanForecast>(),
-        post(
-            "/api/v1/plan/draw",
-            "plan",
-            "Draws racks, power or network as SVG",
-            draw,
-        )
-        .takes::<wire::PlanDraw>()
-        .json::<wire::PlanPicture>(),
+        get("/api/v1/plan/cluster", "plan", "The running cluster as an inventory", cluster)
+            .json::<wire::PlanInventory>(),
+        post("/api/v1/plan/check", "plan", "An inventory's power, cost, capacity and fault tolerance", check)
+            .takes::<wire::PlanCheck>()
+            .json::<wire::PlanChecked>(),
+        post("/api/v1/plan/what-if", "plan", "Forecasts the effect of failures", what_if)
+            .takes::<wire::PlanWhatIf>()
+            .json::<wire::PlanForecast>(),
+        post("/api/v1/plan/draw", "plan", "Draws racks, power or network as SVG", draw)
+            .takes::<wire::PlanDraw>()
+            .json::<wire::PlanPicture>(),
     ];
-    routes
-        .map(|route| route.access(Access::Monitor).allow_stale().label("Plan"))
-        .into()
+    routes.map(|route| route.access(Access::Monitor).allow_stale().label("Plan")).into()
 }
 
 async fn state(context: &ApiContext, caller: &Caller) -> Result<Live, ApiError> {
@@ -68,9 +46,7 @@ async fn check(
     JsonBody(request): JsonBody<wire::PlanCheck>,
 ) -> Result<Json<wire::PlanChecked>, ApiError> {
     let live = state_if(request.live, &context, &caller).await?;
-    blocking(move || analysis::check(&request.inventory, live))
-        .await
-        .map(Json)
+    blocking(move || analysis::check(&request.inventory, live)).await.map(Json)
 }
 
 async fn what_if(
@@ -79,9 +55,7 @@ async fn what_if(
     JsonBody(request): JsonBody<wire::PlanWhatIf>,
 ) -> Result<Json<wire::PlanForecast>, ApiError> {
     let live = state_if(request.live, &context, &caller).await?;
-    blocking(move || analysis::what_if(&request, live))
-        .await
-        .map(Json)
+    blocking(move || analysis::what_if(&request, live)).await.map(Json)
 }
 
 async fn draw(

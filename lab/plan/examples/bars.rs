@@ -45,11 +45,7 @@ fn lab(nodes: usize, disks: usize) -> String {
 fn most_memory_mib() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let line = status.lines().find(|line| line.starts_with("VmHWM:"))?;
-    line.split_whitespace()
-        .nth(1)?
-        .parse::<u64>()
-        .ok()
-        .map(|kib| kib / 1024)
+    line.split_whitespace().nth(1)?.parse::<u64>().ok().map(|kib| kib / 1024)
 }
 
 fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
@@ -61,9 +57,7 @@ fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
 }
 
 fn sweep(nodes: usize, disks: usize, bar: Duration) -> Result<bool, Vec<LabError>> {
-    let lab = Lab::read(&lab(nodes, disks))
-        .map_err(|error| vec![error])?
-        .resolve()?;
+    let lab = Lab::read(&lab(nodes, disks)).map_err(|error| vec![error])?.resolve()?;
     let (at, prepared) = timed(|| Forecaster::new(&lab));
     let (doubles, swept) = timed(|| at.doubles());
     let memory = most_memory_mib().unwrap_or_default();
@@ -85,16 +79,9 @@ fn sweep(nodes: usize, disks: usize, bar: Duration) -> Result<bool, Vec<LabError
 
 fn design(bar: Duration) -> bool {
     let survive = [FailureKind::Node, FailureKind::Disk, FailureKind::Switch];
-    let possible = Wish {
-        usable_tb: 8.0,
-        budget_usd: Some(900.0),
-        watts: Some(60.0),
-        survive: survive.into(),
-    };
-    let impossible = Wish {
-        budget_usd: Some(90.0),
-        ..possible.clone()
-    };
+    let possible =
+        Wish { usable_tb: 8.0, budget_usd: Some(900.0), watts: Some(60.0), survive: survive.into() };
+    let impossible = Wish { budget_usd: Some(90.0), ..possible.clone() };
     let mut good = true;
     for wish in [possible, impossible] {
         let (found, taken) = timed(|| search(&wish, &[]));
@@ -102,10 +89,7 @@ fn design(bar: Duration) -> bool {
             Ok(designs) => format!("{} designs", designs.len()),
             Err(_) => "none possible".to_owned(),
         };
-        println!(
-            "design under {:?} USD: {found} in {taken:.2?} (bar {bar:?})",
-            wish.budget_usd
-        );
+        println!("design under {:?} USD: {found} in {taken:.2?} (bar {bar:?})", wish.budget_usd);
         good &= taken <= bar;
     }
     good

@@ -120,10 +120,7 @@ impl Making {
         if let Some(known) = self.known.get(&at) {
             return known.clone();
         }
-        let elsewhere = self
-            .known
-            .keys()
-            .any(|(of, _, known)| *of == kind && known == name);
+        let elsewhere = self.known.keys().any(|(of, _, known)| *of == kind && known == name);
         let taken = match site.filter(|_| elsewhere) {
             Some(site) => self.names.take(kind, &format!("{site} {name}")),
             None => self.names.take(kind, name),
@@ -143,10 +140,7 @@ impl Making {
         let name = site.map_or("network".to_owned(), |site| format!("network of {site}"));
         self.name("network", &name, |lab, name| {
             lab.switches.push(Switch {
-                common: Common {
-                    name,
-                    ..Common::default()
-                },
+                common: Common { name, ..Common::default() },
                 uplink: true,
                 ..Switch::default()
             });
@@ -158,13 +152,7 @@ impl Making {
         let rack = member.rack.as_deref().map(|rack| {
             let within = site.clone();
             self.name_at(site.as_deref(), "rack", rack, |lab, name| {
-                lab.racks.push(Rack {
-                    name,
-                    site: within,
-                    kind: RackKind::Shelf,
-                    units: 1,
-                    price: None,
-                });
+                lab.racks.push(Rack { name, site: within, kind: RackKind::Shelf, units: 1, price: None });
             })
         });
         let circuit = member.circuit.as_deref().map(|circuit| {
@@ -183,9 +171,7 @@ impl Making {
         });
         let power = circuit.map(|circuit| {
             let name = format!("outlet of {}", member.name);
-            self.name("outlet", &name, |lab, name| {
-                lab.outlets.push(Outlet { name, circuit })
-            })
+            self.name("outlet", &name, |lab, name| lab.outlets.push(Outlet { name, circuit }))
         });
         let network = switched.then(|| self.plug(member, site.as_deref()));
         let name = self.names.take("node", &member.name);
@@ -206,17 +192,8 @@ impl Making {
         };
         let holds = (!member.witness).then(|| disk("blocks", size_gb, true));
         self.lab.nodes.push(Node {
-            common: Common {
-                name,
-                power: power.into_iter().collect(),
-                rack,
-                ..Common::default()
-            },
-            role: Some(if member.witness {
-                Role::Witness
-            } else {
-                Role::Storage
-            }),
+            common: Common { name, power: power.into_iter().collect(), rack, ..Common::default() },
+            role: Some(if member.witness { Role::Witness } else { Role::Storage }),
             disks: std::iter::once(disk("system", 1.0, false)).chain(holds).collect(),
             network: network.into_iter().collect(),
             state: member.state(),
@@ -231,10 +208,7 @@ impl Making {
             None => network,
             Some(switch) => self.name_at(site, "switch", switch, |lab, name| {
                 lab.switches.push(Switch {
-                    common: Common {
-                        name,
-                        ..Common::default()
-                    },
+                    common: Common { name, ..Common::default() },
                     network: vec![network],
                     ..Switch::default()
                 });
@@ -290,10 +264,7 @@ impl Live {
         }
         for member in &self.members {
             if !lab.nodes.iter().any(|node| node.common.name == member.name) {
-                notes.push(format!(
-                    "{} is a cluster member but is not in the file: ignored.",
-                    member.name
-                ));
+                notes.push(format!("{} is a cluster member but is not in the file: ignored.", member.name));
             }
         }
         if !self.data.is_empty() {
@@ -341,22 +312,15 @@ impl Live {
     /// What is to be said of the state besides, in sentences.
     pub fn notes(&self) -> Vec<String> {
         let of = |keep: &dyn Fn(&&Member) -> bool, how: &str| {
-            let names: Vec<&str> = self
-                .members
-                .iter()
-                .filter(keep)
-                .map(|member| member.name.as_str())
-                .collect();
+            let names: Vec<&str> =
+                self.members.iter().filter(keep).map(|member| member.name.as_str()).collect();
             (!names.is_empty()).then(|| format!("{} {how}", names.join(", ")))
         };
         let lacks = "is still syncing: its replicas are not counted.";
         let notes = [
             of(&|member| member.up && !member.witness && !member.level, lacks),
             of(&|member| !member.up && !member.out, "is offline."),
-            of(
-                &|member| member.out,
-                "has been offline long enough for its replicas to move to other nodes.",
-            ),
+            of(&|member| member.out, "has been offline long enough for its replicas to move to other nodes."),
         ];
         notes.into_iter().flatten().collect()
     }
@@ -381,9 +345,7 @@ mod tests {
     fn verdict(live: &Live, words: &str) -> Verdict {
         let lab = live.lab().resolve().unwrap();
         let forecaster = live.forecaster(&lab);
-        WhatIf::of(&forecaster, &understand(&lab, words).unwrap())
-            .outcome
-            .verdict
+        WhatIf::of(&forecaster, &understand(&lab, words).unwrap()).outcome.verdict
     }
 
     fn three() -> Live {

@@ -66,11 +66,7 @@ mod tests {
         let mut again = Meter::new(None);
         read(data.path(), &mut again);
         assert_eq!(again.month_wh(), 2.5);
-        for rubbish in [
-            "",
-            "{}",
-            "{\"version\":1,\"month\":null,\"devices\":[],\"more\":1}",
-        ] {
+        for rubbish in ["", "{}", "{\"version\":1,\"month\":null,\"devices\":[],\"more\":1}"] {
             std::fs::write(data.path().join(FILE), rubbish).unwrap();
             let mut meter = Meter::new(None);
             read(data.path(), &mut meter);

@@ -29,9 +29,7 @@ pub(super) fn spawn(
     readings: PowerReadings,
     notices: mpsc::Receiver<OutageNotice>,
 ) -> Result<(), Failure> {
-    let (sources, fed_by) = settings
-        .build()
-        .map_err(|why| Failure::new(codes::SETTINGS, why))?;
+    let (sources, fed_by) = settings.build().map_err(|why| Failure::new(codes::SETTINGS, why))?;
     if sources.is_empty() {
         return Ok(());
     }
@@ -183,10 +181,7 @@ impl Watcher {
                 let at = self.host.context().clock.now_micros();
                 self.outage.begins(stopping.clone(), at);
                 self.stopping = stopping.clone();
-                let notice = OutageNotice {
-                    ups: fed_by.name.clone(),
-                    nodes: stopping,
-                };
+                let notice = OutageNotice { ups: fed_by.name.clone(), nodes: stopping };
                 announce_outage(&self.host, notice).await;
                 tracing::warn!(
                     in_seconds = begins.as_secs(),
@@ -208,10 +203,7 @@ impl Watcher {
     fn record_notices(&mut self) {
         let context = self.host.context();
         while let Ok(notice) = self.notices.try_recv() {
-            let is_own_ups = self
-                .fed_by
-                .as_ref()
-                .is_some_and(|(fed_by, _)| fed_by.name == notice.ups);
+            let is_own_ups = self.fed_by.as_ref().is_some_and(|(fed_by, _)| fed_by.name == notice.ups);
             if is_own_ups && notice.nodes.contains(&context.node.0) {
                 self.outage.begins(notice.nodes, context.clock.now_micros());
                 self.outage.goes_on(&self.waker);
@@ -243,19 +235,13 @@ impl Watcher {
             upses: round.upses.iter().filter_map(figures).collect(),
             failed: round.failed.iter().map(|error| error.place.clone()).collect(),
         });
-        let left = self
-            .due
-            .map(|due| due.saturating_duration_since(read.clock.instant()).as_secs());
+        let left = self.due.map(|due| due.saturating_duration_since(read.clock.instant()).as_secs());
         let power = wire::Power {
             at: read.now(),
             watts: self.meter.watts(now),
             month_watt_hours: self.meter.month_wh(),
             readings: round.readings.iter().map(reading).collect(),
-            ups: round
-                .upses
-                .iter()
-                .map(|(source, ups)| self.ups(source, ups))
-                .collect(),
+            ups: round.upses.iter().map(|(source, ups)| self.ups(source, ups)).collect(),
             failed: round.failed.iter().map(failure).collect(),
             breaker: self.meter.load(now).map(|load| word(load).to_owned()),
             stops_in_seconds: left,

@@ -47,10 +47,7 @@ pub(super) fn groups(
         let (name, start) = (node.facts.domains.circuit.clone(), &node.facts.start);
         let group = groups.entry(name.clone()).or_insert_with(|| Group {
             name,
-            circuit: Circuit {
-                limit_watts: MAX_WATTS,
-                drawn_watts: 0.0,
-            },
+            circuit: Circuit { limit_watts: MAX_WATTS, drawn_watts: 0.0 },
             away: Vec::new(),
         });
         if start.breaker_watts > 0 {
@@ -98,8 +95,7 @@ pub(super) fn plan(settings: &Power, nodes: &[MemberStatus], groups: Vec<Group>)
     let mut plan = wire::StartPlan::default();
     for group in groups {
         let (woken, by_hand): (Vec<_>, Vec<_>) = group.away.into_iter().partition(wakes);
-        plan.by_hand
-            .extend(by_hand.iter().map(|node| called(nodes, &node.name)));
+        plan.by_hand.extend(by_hand.iter().map(|node| called(nodes, &node.name)));
         let steps = start_plan(&woken, group.circuit, settle).unwrap_or_else(|why| {
             tracing::warn!(%why, "cannot compute the startup order");
             Vec::new()
@@ -129,10 +125,7 @@ mod tests {
             voter,
             up: None,
             facts: Facts {
-                domains: Domains {
-                    circuit: Some(circuit.into()),
-                    ..Domains::default()
-                },
+                domains: Domains { circuit: Some(circuit.into()), ..Domains::default() },
                 start: Start {
                     cards: card.into_iter().map(str::to_owned).collect(),
                     start_watts: 60,
@@ -154,10 +147,7 @@ mod tests {
 
     #[test]
     fn each_breaker_has_groups_of_its_own_and_who_has_no_address_is_named() {
-        let settings = Power {
-            ups_nodes: vec!["films".into(), "lab".into()],
-            ..Power::default()
-        };
+        let settings = Power { ups_nodes: vec!["films".into(), "lab".into()], ..Power::default() };
         let card = Some("a4:bb:6d:00:11:22");
         let nodes = [
             node("films", false, "hall", card),
@@ -169,9 +159,8 @@ mod tests {
         let shown = |answer: &BTreeSet<NodeId>, measured| {
             let plan = plan(&settings, &nodes, groups(&settings, &nodes, answer, measured));
             let steps = plan.steps.iter();
-            let steps: Vec<_> = steps
-                .map(|step| (step.at_seconds, step.nodes.join(" "), step.watts))
-                .collect();
+            let steps: Vec<_> =
+                steps.map(|step| (step.at_seconds, step.nodes.join(" "), step.watts)).collect();
             (steps, plan.by_hand)
         };
         let (steps, by_hand) = shown(&BTreeSet::new(), None);
@@ -181,15 +170,8 @@ mod tests {
             (30, "lab".to_owned(), 80),
             (60, "films".to_owned(), 100),
         ];
-        assert_eq!(
-            (steps.as_slice(), by_hand),
-            (wanted.as_slice(), vec!["old".to_owned()])
-        );
-        let up = BTreeSet::from([
-            nodes[0].node.clone(),
-            nodes[3].node.clone(),
-            nodes[4].node.clone(),
-        ]);
+        assert_eq!((steps.as_slice(), by_hand), (wanted.as_slice(), vec!["old".to_owned()]));
+        let up = BTreeSet::from([nodes[0].node.clone(), nodes[3].node.clone(), nodes[4].node.clone()]);
         let (steps, by_hand) = shown(&up, Some((Some("hall".into()), 35.0)));
         let wanted = [(0, "vote".to_owned(), 95), (30, "lab".to_owned(), 115)];
         assert_eq!((steps.as_slice(), by_hand.len()), (wanted.as_slice(), 0));

@@ -57,13 +57,7 @@ impl Outage {
             None
         });
         let note = note.filter(|note| now_micros.saturating_sub(note.at) < OLD_MICROS);
-        Self {
-            path,
-            note: note.unwrap_or_default(),
-            mains: None,
-            seen_to: false,
-            silent: BTreeSet::new(),
-        }
+        Self { path, note: note.unwrap_or_default(), mains: None, seen_to: false, silent: BTreeSet::new() }
     }
 
     /// These nodes are to stop now.
@@ -95,12 +89,8 @@ impl Outage {
             return;
         }
         let cluster = waker.host.cluster();
-        let answer: BTreeSet<String> = cluster
-            .online_members()
-            .await
-            .iter()
-            .map(ToString::to_string)
-            .collect();
+        let answer: BTreeSet<String> =
+            cluster.online_members().await.iter().map(ToString::to_string).collect();
         let away: BTreeSet<String> = self.note.nodes.difference(&answer).cloned().collect();
         if away.is_empty() || since > FORGET {
             if !away.is_empty() {

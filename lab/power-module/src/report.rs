@@ -41,10 +41,7 @@ pub(super) fn reading(reading: &Reading) -> wire::PowerReading {
 }
 
 pub(super) fn failure(error: &PowerError) -> wire::PowerFailure {
-    wire::PowerFailure {
-        source: error.place.clone(),
-        why: error.why.to_string(),
-    }
+    wire::PowerFailure { source: error.place.clone(), why: error.why.to_string() }
 }
 
 pub(super) fn supply(supply: &Supply) -> (&'static str, Option<String>) {
@@ -78,14 +75,8 @@ pub(crate) fn checks(power: Option<wire::Power>, rated: u64) -> Vec<(Code, Check
     for failed in &power.failed {
         warn(codes::POWER, format!("{}: {}", failed.source, failed.why));
     }
-    let turn = power
-        .stops_in_seconds
-        .map_or(String::new(), |left| format!("; this node stops in {left} s"));
-    for ups in power
-        .ups
-        .iter()
-        .filter(|ups| ups.feeds_this && ups.supply != "mains")
-    {
+    let turn = power.stops_in_seconds.map_or(String::new(), |left| format!("; this node stops in {left} s"));
+    for ups in power.ups.iter().filter(|ups| ups.feeds_this && ups.supply != "mains") {
         let why = ups.why.as_ref().map_or(String::new(), |why| format!(": {why}"));
         let does = match ups.supply.as_str() {
             "battery" => "is on battery",
@@ -93,18 +84,12 @@ pub(crate) fn checks(power: Option<wire::Power>, rated: u64) -> Vec<(Code, Check
             "switches_off" => "is about to switch off",
             _ => "is in an unknown state",
         };
-        warn(
-            codes::UPS,
-            format!("the UPS {} that powers this node {does}{why}{turn}", ups.name),
-        );
+        warn(codes::UPS, format!("the UPS {} that powers this node {does}{why}{turn}", ups.name));
     }
     match (power.breaker.as_deref(), power.watts) {
         (None | Some("fine"), _) | (_, None) => {}
         (Some(_), Some(watts)) => {
-            warn(
-                codes::BREAKER,
-                format!("the load is {watts:.0} W on a breaker rated for {rated} W"),
-            );
+            warn(codes::BREAKER, format!("the load is {watts:.0} W on a breaker rated for {rated} W"));
         }
     }
     warnings

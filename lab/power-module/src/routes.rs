@@ -19,28 +19,13 @@ pub(crate) fn all() -> [Endpoint; 4] {
         .access(Access::Monitor)
         .query::<wire::StartQuery>()
         .json::<wire::StartPlan>(),
-        post(
-            "/api/v1/cluster/start",
-            "cluster",
-            "Wakes the offline nodes in that order",
-            start,
-        )
-        .json::<wire::StartPlan>(),
-        get(
-            "/api/v1/cluster/power",
-            "cluster",
-            "The latest power measurement of each node",
-            usage,
-        )
-        .access(Access::Monitor)
-        .json::<Vec<wire::NodePower>>(),
-        post(
-            "/api/v1/cluster/nodes/{node}/wake",
-            "cluster",
-            "Wakes a node with Wake-on-LAN",
-            wake,
-        )
-        .json::<wire::Woken>(),
+        post("/api/v1/cluster/start", "cluster", "Wakes the offline nodes in that order", start)
+            .json::<wire::StartPlan>(),
+        get("/api/v1/cluster/power", "cluster", "The latest power measurement of each node", usage)
+            .access(Access::Monitor)
+            .json::<Vec<wire::NodePower>>(),
+        post("/api/v1/cluster/nodes/{node}/wake", "cluster", "Wakes a node with Wake-on-LAN", wake)
+            .json::<wire::Woken>(),
     ]
     .map(|route| route.allow_stale().label("Cluster"))
 }
@@ -91,12 +76,7 @@ async fn wake(
             error(StatusCode::BAD_GATEWAY, codes::WAKE, message)
         })?
     };
-    Ok(Json(wire::Woken {
-        node: node.node.to_string(),
-        answers,
-        cards,
-        by,
-    }))
+    Ok(Json(wire::Woken { node: node.node.to_string(), answers, cards, by }))
 }
 
 fn error(status: StatusCode, code: Code, message: String) -> ApiError {

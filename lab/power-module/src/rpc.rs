@@ -45,18 +45,11 @@ pub(crate) fn serve(
     readings: PowerReadings,
 ) -> mpsc::Receiver<OutageNotice> {
     let (host, (notices, received)) = (&waker.host, mpsc::channel(MAX_NOTICES));
-    host.handle(&wake_to, |wake_to, Wake(cards)| async move {
-        send(&cards, &wake_to).await
-    });
+    host.handle(&wake_to, |wake_to, Wake(cards)| async move { send(&cards, &wake_to).await });
     host.handle(&readings, |readings, GetUsage| async move {
-        Ok(readings.get().map(|power| Usage {
-            watts: power.watts,
-            month_watt_hours: power.month_watt_hours,
-        }))
+        Ok(readings.get().map(|power| Usage { watts: power.watts, month_watt_hours: power.month_watt_hours }))
     });
-    host.handle(&notices, |notices, Outage(notice)| async move {
-        Ok(notices.try_send(notice).is_ok())
-    });
+    host.handle(&notices, |notices, Outage(notice)| async move { Ok(notices.try_send(notice).is_ok()) });
     // The host owns the cluster, so a strong reference would be a cycle.
     let waker = Arc::downgrade(waker);
     host.cluster().on_wake(Box::new(move |cards| {
@@ -105,8 +98,5 @@ pub(crate) async fn wake_from_all(host: &Host, cards: &[String]) -> Result<Vec<W
 /// The measurements of the online members that have a meter.
 pub(crate) async fn usage(host: &Host) -> BTreeMap<NodeId, Usage> {
     let responses = host.request_all(&GetUsage, TIMEOUT).await;
-    responses
-        .into_iter()
-        .filter_map(|(node, response)| Some((node, response.ok()??)))
-        .collect()
+    responses.into_iter().filter_map(|(node, response)| Some((node, response.ok()??))).collect()
 }

@@ -115,10 +115,7 @@ impl Power {
                 if !sources.iter().any(|known| known.name() == source) {
                     sources.push(Source::Nut(nut));
                 }
-                Some(FedBy {
-                    name: name.to_owned(),
-                    source,
-                })
+                Some(FedBy { name: name.to_owned(), source })
             }
         };
         if sources.len() > MAX_SOURCES {
@@ -147,9 +144,7 @@ impl Power {
 
     /// The breaker, where one is named.
     pub fn breaker(&self) -> Option<Breaker> {
-        (self.breaker_watts > 0).then_some(Breaker {
-            rated_watts: self.breaker_watts as f64,
-        })
+        (self.breaker_watts > 0).then_some(Breaker { rated_watts: self.breaker_watts as f64 })
     }
 }
 
@@ -158,16 +153,9 @@ pub(crate) fn wake_facts(values: &Values, detected: Start) -> Start {
     // The node has already validated the values, including the range of the watts.
     let power = Power::read(values).unwrap_or_default();
     let watts = |configured: u64, detected| {
-        if configured > 0 {
-            configured as u32
-        } else {
-            detected
-        }
+        if configured > 0 { configured as u32 } else { detected }
     };
-    let valid = detected
-        .cards
-        .into_iter()
-        .filter(|card| card.parse::<CardAddress>().is_ok());
+    let valid = detected.cards.into_iter().filter(|card| card.parse::<CardAddress>().is_ok());
     Start {
         cards: match power.card() {
             Ok(Some(card)) => card.iter().map(ToString::to_string).collect(),
@@ -175,9 +163,7 @@ pub(crate) fn wake_facts(values: &Values, detected: Start) -> Start {
         },
         start_watts: watts(power.start_watts, detected.start_watts),
         run_watts: watts(power.run_watts, detected.run_watts),
-        breaker_watts: power
-            .breaker()
-            .map_or(0, |breaker| breaker.continuous_watts() as u32),
+        breaker_watts: power.breaker().map_or(0, |breaker| breaker.continuous_watts() as u32),
     }
 }
 
@@ -195,27 +181,15 @@ mod tests {
         let (sources, fed_by) = power.build().unwrap();
         assert_eq!((sources.len(), fed_by.unwrap().name.as_str()), (2, "rack"));
         let wrong = |power: Power| power.validate().unwrap_err();
-        let sources = |text: &str| Power {
-            sources: vec![text.into(), "rapl".into()],
-            ..Power::default()
-        };
+        let sources = |text: &str| Power { sources: vec![text.into(), "rapl".into()], ..Power::default() };
         assert!(wrong(sources("modbus 10.0.0.5")).starts_with("power.sources: modbus"));
         assert!(wrong(sources("rapl")).contains("twice"));
-        let ups = |text: &str| Power {
-            ups: Some(text.into()),
-            ..Power::default()
-        };
+        let ups = |text: &str| Power { ups: Some(text.into()), ..Power::default() };
         assert!(wrong(ups("rack")).contains("NAME@HOST"));
         assert!(wrong(ups("@ups.lan")).contains("NAME@HOST"));
-        let nodes = Power {
-            ups_nodes: vec!["shed".into()],
-            ..Power::default()
-        };
+        let nodes = Power { ups_nodes: vec!["shed".into()], ..Power::default() };
         assert!(wrong(nodes).contains("power.ups"));
-        let card = |text: &str| Power {
-            wake_mac: Some(text.into()),
-            ..Power::default()
-        };
+        let card = |text: &str| Power { wake_mac: Some(text.into()), ..Power::default() };
         assert!(wrong(card("ff:ff:ff:ff:ff:ff")).starts_with("power.wake_mac"));
         assert_eq!(card("a4:bb:6d:00:11:22").validate(), Ok(()));
         assert_eq!(card("none").card(), Ok(Some(None)));

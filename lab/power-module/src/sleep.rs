@@ -39,10 +39,7 @@ pub(super) fn spawn(host: &Host, settings: &Power) {
         loop {
             tokio::time::sleep(scaled(LOOK)).await;
             let now = Use::of(&*cluster, &read);
-            let inhibited = registry
-                .all_services::<SleepInhibitor>()
-                .iter()
-                .any(|inhibitor| inhibitor.0());
+            let inhibited = registry.all_services::<SleepInhibitor>().iter().any(|inhibitor| inhibitor.0());
             if now.is_more_than(&before) || inhibited {
                 since = read.clock.instant();
             }
@@ -77,10 +74,7 @@ struct Use {
 impl Use {
     fn of(cluster: &dyn Cluster, read: &ReadContext) -> Self {
         let totals = read.metrics.totals();
-        Self {
-            count: totals.used + cluster.served(),
-            bytes: totals.sent + totals.received,
-        }
+        Self { count: totals.used + cluster.served(), bytes: totals.sent + totals.received }
     }
 
     fn is_more_than(&self, before: &Self) -> bool {

@@ -39,10 +39,8 @@ pub(crate) async fn plan(
         }
     };
     let nodes: Vec<_> = members.into_iter().map(member).collect();
-    let failing = Failing {
-        ups: "this".to_owned(),
-        runtime_seconds: runtime_seconds.map(|seconds| seconds as u32),
-    };
+    let failing =
+        Failing { ups: "this".to_owned(), runtime_seconds: runtime_seconds.map(|seconds| seconds as u32) };
     let plan = match shutdown::stop_plan(&nodes, &[failing]) {
         Ok(plan) => plan,
         Err(why) => {
@@ -58,8 +56,5 @@ pub(crate) async fn plan(
     let begins = Duration::from_secs(step.map_or(0, |step| step.begins_seconds).into());
     // Members that were already out are not woken after the outage.
     let stopping = plan.steps.iter().flat_map(|step| &step.nodes);
-    (
-        begins,
-        stopping.filter(|name| !off.contains(*name)).cloned().collect(),
-    )
+    (begins, stopping.filter(|name| !off.contains(*name)).cloned().collect())
 }

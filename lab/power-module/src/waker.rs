@@ -41,12 +41,7 @@ pub(crate) struct Waker {
 
 impl Waker {
     pub fn new(host: Host, settings: Power, readings: PowerReadings) -> Arc<Self> {
-        Arc::new(Self {
-            host,
-            settings,
-            readings,
-            state: Mutex::default(),
-        })
+        Arc::new(Self { host, settings, readings, state: Mutex::default() })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -55,9 +50,7 @@ impl Waker {
 
     /// What is measured behind the breaker of this node, and what that is called.
     fn measured(&self, nodes: &[MemberStatus]) -> Option<(Option<String>, f64)> {
-        let own = nodes
-            .iter()
-            .find(|status| status.node == self.host.context().node)?;
+        let own = nodes.iter().find(|status| status.node == self.host.context().node)?;
         let watts = self.readings.get()?.watts?;
         Some((own.facts.domains.circuit.clone(), watts))
     }
@@ -86,11 +79,7 @@ impl Waker {
         }
         let members = self.host.cluster().nodes().await.into_iter();
         self.begin(members.map(|node| node.node.to_string()).collect(), true);
-        wire::StartPlan {
-            waking: true,
-            missing: Vec::new(),
-            ..plan
-        }
+        wire::StartPlan { waking: true, missing: Vec::new(), ..plan }
     }
 
     /// Begins to wake these, beside those that are woken already.
@@ -135,10 +124,7 @@ impl Waker {
                             "still offline after several wake attempts"
                         );
                     }
-                    *state = State {
-                        missing,
-                        ..State::default()
-                    };
+                    *state = State { missing, ..State::default() };
                     return;
                 }
             }
@@ -162,9 +148,7 @@ impl Waker {
         let clock = &self.host.context().clock;
         let (mut missing, mut over) = (Vec::new(), true);
         for mut group in groups(settings, &nodes, &answer, self.measured(&nodes)) {
-            group
-                .away
-                .retain(|node| wanted.contains(&node.name) && !cards(&nodes, &node.name).is_empty());
+            group.away.retain(|node| wanted.contains(&node.name) && !cards(&nodes, &node.name).is_empty());
             // Not before: to find out who is there takes seconds while others are off, and a breaker needs its pause between packets.
             let now = clock.instant();
             let own = turns.entry(group.name).or_insert_with(|| Turns::new(settle));

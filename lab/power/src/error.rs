@@ -58,10 +58,7 @@ pub enum Why {
 impl Why {
     /// With the source's name.
     pub fn at(self, place: impl Into<String>) -> PowerError {
-        PowerError {
-            place: place.into(),
-            why: self,
-        }
+        PowerError { place: place.into(), why: self }
     }
 
     pub(crate) fn answer(why: impl fmt::Display) -> Self {
@@ -69,10 +66,7 @@ impl Why {
     }
 
     pub(crate) fn absurd(what: impl Into<String>, value: impl fmt::Display) -> Self {
-        Self::Absurd {
-            what: what.into(),
-            value: value.to_string(),
-        }
+        Self::Absurd { what: what.into(), value: value.to_string() }
     }
 }
 

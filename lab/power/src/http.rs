@@ -25,9 +25,7 @@ impl FromStr for Address {
 
     fn from_str(text: &str) -> Result<Self, Why> {
         if text.starts_with("https://") {
-            return Err(Why::Address(
-                "plugs and meters support only http, without TLS".into(),
-            ));
+            return Err(Why::Address("plugs and meters support only http, without TLS".into()));
         }
         let rest = text.strip_prefix("http://").unwrap_or(text);
         let (login, rest) = match rest.rsplit_once('@') {
@@ -38,19 +36,13 @@ impl FromStr for Address {
         // Names with an underscore exist on home networks.
         let fits = |c: char| c.is_ascii_alphanumeric() || ".-_:[]".contains(c);
         if authority.is_empty() || !authority.chars().all(fits) {
-            return Err(Why::Address(format!(
-                "{} is not HOST or HOST:PORT",
-                quote(authority)
-            )));
+            return Err(Why::Address(format!("{} is not HOST or HOST:PORT", quote(authority))));
         }
         let login = login.map(|login| {
             let (user, password) = login.split_once(':').unwrap_or((login, ""));
             (user.to_owned(), password.to_owned())
         });
-        Ok(Self {
-            authority: authority.to_owned(),
-            login,
-        })
+        Ok(Self { authority: authority.to_owned(), login })
     }
 }
 
@@ -116,21 +108,16 @@ pub(crate) async fn get(address: &Address, path: &str) -> Result<Reply, Why> {
 
 async fn exchange(address: &Address, path: &str) -> Result<Reply, Why> {
     let client: HttpClient = HttpClient::new(Endpoint::tcp(&address.place()), Tasks::new());
-    let mut request = Request::get(path)
-        .header(header::HOST, &address.authority)
-        .header(header::CONNECTION, "close");
+    let mut request =
+        Request::get(path).header(header::HOST, &address.authority).header(header::CONNECTION, "close");
     if let Some((user, password)) = address.login() {
         let basic = STANDARD.encode(format!("{user}:{password}"));
         request = request.header(header::AUTHORIZATION, format!("Basic {basic}"));
     }
-    let request = request
-        .body(Bytes::new().into())
-        .map_err(|error| Why::Address(error.to_string()))?;
+    let request = request.body(Bytes::new().into()).map_err(|error| Why::Address(error.to_string()))?;
     let response = client.send(request).await.map_err(request_error)?;
     let status = response.status();
-    let body = read_body(response, MAX_REPLY_BYTES)
-        .await
-        .map_err(request_error)?;
+    let body = read_body(response, MAX_REPLY_BYTES).await.map_err(request_error)?;
     Ok(Reply { status, body })
 }
 
@@ -156,18 +143,8 @@ mod tests {
         assert_eq!(place("[fd00::5]"), "[fd00::5]:80");
         assert_eq!(place("[fd00::5]:81"), "[fd00::5]:81");
         assert_eq!(with_port("fd00::5", 3493), "[fd00::5]:3493");
-        for wrong in [
-            "",
-            "http://",
-            "https://10.0.0.5",
-            "10.0.0.5/status",
-            "a b",
-            "a\r\nb",
-        ] {
-            assert!(
-                matches!(wrong.parse::<Address>(), Err(Why::Address(_))),
-                "{wrong:?}"
-            );
+        for wrong in ["", "http://", "https://10.0.0.5", "10.0.0.5/status", "a b", "a\r\nb"] {
+            assert!(matches!(wrong.parse::<Address>(), Err(Why::Address(_))), "{wrong:?}");
         }
     }
 

@@ -38,9 +38,7 @@ impl Hwmon {
 fn sensors(root: &Path) -> Result<Vec<Found>, Why> {
     let none = |why: String| Why::NoMeter(format!("{}: {why}", root.display()));
     let entries = std::fs::read_dir(root).map_err(|error| none(error.to_string()))?;
-    let mut chips = entries
-        .map(|entry| entry.map(|entry| entry.path()))
-        .collect::<Result<Vec<_>, _>>()?;
+    let mut chips = entries.map(|entry| entry.map(|entry| entry.path())).collect::<Result<Vec<_>, _>>()?;
     chips.sort();
     let mut found = Vec::new();
     for chip in chips {
@@ -61,9 +59,7 @@ fn numbers(chip: &Path) -> Result<BTreeSet<String>, Why> {
     let mut sensors = BTreeSet::new();
     for entry in std::fs::read_dir(chip)? {
         let name = entry?.file_name().to_string_lossy().into_owned();
-        let sensor = name
-            .strip_suffix("_average")
-            .or_else(|| name.strip_suffix("_input"));
+        let sensor = name.strip_suffix("_average").or_else(|| name.strip_suffix("_input"));
         let number = sensor.and_then(|sensor| sensor.strip_prefix("power"));
         if let (Some(sensor), Some(number)) = (sensor, number)
             && number.parse::<u16>().is_ok()
@@ -110,14 +106,8 @@ mod tests {
         write("hwmon1", "power1_label", "PPT\n");
         write("hwmon2", "power2_input", "5500000\n");
         let found = sensors(root.path()).unwrap();
-        let short: Vec<_> = found
-            .iter()
-            .map(|sensor| (sensor.device.as_str(), sensor.watts))
-            .collect();
-        assert_eq!(
-            short,
-            [("hwmon1 amdgpu PPT", Some(34.042)), ("hwmon2  power2", Some(5.5))]
-        );
+        let short: Vec<_> = found.iter().map(|sensor| (sensor.device.as_str(), sensor.watts)).collect();
+        assert_eq!(short, [("hwmon1 amdgpu PPT", Some(34.042)), ("hwmon2  power2", Some(5.5))]);
         write("hwmon2", "power2_input", "-1\n");
         assert!(matches!(sensors(root.path()), Err(Why::Answer(_))));
     }

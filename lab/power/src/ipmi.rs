@@ -29,15 +29,12 @@ impl Default for Ipmi {
 impl Ipmi {
     /// With another program of the same tongue, for tests.
     pub fn with_program(program: impl Into<String>) -> Self {
-        Self {
-            program: program.into(),
-        }
+        Self { program: program.into() }
     }
 
     pub(crate) async fn found(&self) -> Result<Vec<Found>, Why> {
-        let output = tokio::time::timeout(PATIENCE, self.run())
-            .await
-            .unwrap_or(Err(Why::Silent(PATIENCE)))?;
+        let output =
+            tokio::time::timeout(PATIENCE, self.run()).await.unwrap_or(Err(Why::Silent(PATIENCE)))?;
         parse(&output)
     }
 
@@ -65,11 +62,7 @@ impl Ipmi {
             Ok(out)
         } else {
             let said = err.lines().next().unwrap_or("nothing");
-            Err(Why::Unreachable(format!(
-                "{} failed with {status}: {}",
-                self.program,
-                quote(said)
-            )))
+            Err(Why::Unreachable(format!("{} failed with {status}: {}", self.program, quote(said))))
         }
     }
 }
@@ -95,9 +88,8 @@ fn parse(output: &str) -> Result<Vec<Found>, Why> {
     let reading = field("Instantaneous power reading")
         .ok_or_else(|| Why::answer(format!("no instantaneous power in {}", quote(output.trim()))))?;
     let watts = reading.strip_suffix("Watts").unwrap_or(reading).trim();
-    let watts: f64 = watts
-        .parse()
-        .map_err(|_| Why::answer(format!("{} is not a value in watts", quote(reading))))?;
+    let watts: f64 =
+        watts.parse().map_err(|_| Why::answer(format!("{} is not a value in watts", quote(reading))))?;
     // OpenBMC reports valid readings as "deactivated". Without a sensor it reports 0 W.
     if let Some(state) = field("Power reading state is")
         && state != "activated"
@@ -105,12 +97,7 @@ fn parse(output: &str) -> Result<Vec<Found>, Why> {
     {
         return Err(Why::NoMeter(format!("power reading is {}", quote(state))));
     }
-    Ok(vec![Found {
-        device: "dcmi".to_owned(),
-        watts: Some(watts),
-        energy_wh: None,
-        part_of: None,
-    }])
+    Ok(vec![Found { device: "dcmi".to_owned(), watts: Some(watts), energy_wh: None, part_of: None }])
 }
 
 #[cfg(test)]
@@ -137,10 +124,7 @@ mod tests {
         assert_eq!(parse(&off).unwrap()[0].watts, Some(216.0));
         assert!(matches!(parse(&off.replace("216", "0")), Err(Why::NoMeter(_))));
         assert!(matches!(parse("DCMI request failed"), Err(Why::Answer(_))));
-        assert!(matches!(
-            parse("Instantaneous power reading: many Watts"),
-            Err(Why::Answer(_))
-        ));
+        assert!(matches!(parse("Instantaneous power reading: many Watts"), Err(Why::Answer(_))));
     }
 
     fn script(dir: &tempfile::TempDir, text: &str) -> Ipmi {
@@ -153,10 +137,7 @@ mod tests {
     #[tokio::test]
     async fn the_program_is_run_and_its_failures_are_told_apart() {
         let dir = tempfile::tempdir().unwrap();
-        let good = script(
-            &dir,
-            &format!("[ \"$*\" = 'dcmi power reading' ] && cat <<'E'\n{ANSWER}\nE"),
-        );
+        let good = script(&dir, &format!("[ \"$*\" = 'dcmi power reading' ] && cat <<'E'\n{ANSWER}\nE"));
         assert_eq!(good.found().await.unwrap()[0].watts, Some(216.0));
 
         let failing = script(&dir, "echo 'Could not open device at /dev/ipmi0' >&2; exit 1");

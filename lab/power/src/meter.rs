@@ -95,10 +95,7 @@ pub struct Meter {
 impl Meter {
     /// With the breaker that feeds all of it, where there is one.
     pub fn new(breaker: Option<Breaker>) -> Self {
-        Self {
-            breaker,
-            ..Self::default()
-        }
+        Self { breaker, ..Self::default() }
     }
 
     /// Takes a reading.
@@ -120,9 +117,7 @@ impl Meter {
         };
         let Some(track) = self.devices.get_mut(&key) else {
             if self.devices.len() == MAX_DEVICES {
-                return wrong(Why::Answer(format!(
-                    "more than {MAX_DEVICES} devices are measured"
-                )));
+                return wrong(Why::Answer(format!("more than {MAX_DEVICES} devices are measured")));
             }
             self.devices.insert(key, fresh);
             self.notice(reading.at_micros);
@@ -130,10 +125,7 @@ impl Meter {
         };
         let passed = reading.at_micros.checked_sub(track.at_micros).unwrap_or(0);
         let Some(passed) = u64::try_from(passed).ok().filter(|passed| *passed > 0) else {
-            return wrong(Why::absurd(
-                format!("the timestamp of {}", reading.device),
-                reading.at_micros,
-            ));
+            return wrong(Why::absurd(format!("the timestamp of {}", reading.device), reading.at_micros));
         };
         let passed = Duration::from_micros(passed);
         let jumped = match used(track, reading, passed) {
@@ -147,17 +139,10 @@ impl Meter {
             }
             Used::Jumped(by) => Some(by),
         };
-        *track = Track {
-            month_wh: track.month_wh,
-            unseen: track.unseen,
-            ..fresh
-        };
+        *track = Track { month_wh: track.month_wh, unseen: track.unseen, ..fresh };
         if let Some(by) = jumped {
             track.watts = None;
-            return wrong(Why::absurd(
-                format!("the increase of {}'s counter in Wh", reading.device),
-                by,
-            ));
+            return wrong(Why::absurd(format!("the increase of {}'s counter in Wh", reading.device), by));
         }
         self.notice(reading.at_micros);
         Ok(())
@@ -169,9 +154,7 @@ impl Meter {
             let age = now_micros.saturating_sub(track.at_micros);
             !track.part && u128::try_from(age).is_ok_and(|age| age <= FRESH.as_micros())
         });
-        watts
-            .filter_map(|track| track.watts)
-            .fold(None, |sum, watts| Some(sum.unwrap_or(0.0) + watts))
+        watts.filter_map(|track| track.watts).fold(None, |sum, watts| Some(sum.unwrap_or(0.0) + watts))
     }
 
     /// What was drawn in the month of the last reading (UTC) as far as it was seen, in watt-hours.
@@ -196,13 +179,9 @@ impl Meter {
             let since = self.above_since.unwrap_or(now_micros);
             let gone = u64::try_from(now_micros.saturating_sub(since)).unwrap_or(0);
             let left = CONTINUOUS.saturating_sub(Duration::from_micros(gone));
-            Load::Above {
-                left_seconds: left.as_secs(),
-            }
+            Load::Above { left_seconds: left.as_secs() }
         } else if watts > limit * WARN_SHARE {
-            Load::Near {
-                left_watts: limit - watts,
-            }
+            Load::Near { left_watts: limit - watts }
         } else {
             Load::Fine
         })
@@ -235,9 +214,7 @@ impl Meter {
         let Some(breaker) = self.breaker else {
             return;
         };
-        let above = self
-            .watts(at_micros)
-            .is_some_and(|watts| watts > breaker.continuous_watts());
+        let above = self.watts(at_micros).is_some_and(|watts| watts > breaker.continuous_watts());
         self.above_since = match (above, self.above_since) {
             (true, since) => Some(since.unwrap_or(at_micros)),
             (false, _) => None,
@@ -263,11 +240,7 @@ fn used(before: &Track, now: &Reading, passed: Duration) -> Used {
         let by = now - before;
         // A counter ticks in steps; one step is no jump.
         let most = MAX_WATTS * hours + 10.0;
-        return if by <= most {
-            Used::Energy(by)
-        } else {
-            Used::Jumped(by)
-        };
+        return if by <= most { Used::Energy(by) } else { Used::Jumped(by) };
     }
     match (before.watts, now.watts) {
         (Some(before), Some(now)) if passed <= BRIDGED => Used::Energy((before + now) / 2.0 * hours),

@@ -48,18 +48,10 @@ impl Nut {
             return Err(Why::Address(format!("{} is not HOST or HOST:PORT", quote(host))).at("nut"));
         }
         let plain = |text: &String| !text.is_empty() && !text.chars().any(char::is_control);
-        if login
-            .iter()
-            .any(|(user, password)| !plain(user) || !plain(password))
-        {
-            return Err(
-                Why::Login("the user name or password is empty or not a single line".into()).at(name),
-            );
+        if login.iter().any(|(user, password)| !plain(user) || !plain(password)) {
+            return Err(Why::Login("the user name or password is empty or not a single line".into()).at(name));
         }
-        Ok(Self {
-            place: with_port(host, PORT),
-            login,
-        })
+        Ok(Self { place: with_port(host, PORT), login })
     }
 
     /// How readings and errors call it.
@@ -73,9 +65,7 @@ impl Nut {
     /// Where the server itself cannot be spoken to. That one of its UPSes is silent is no error, but
     /// [`Supply::Unknown`](crate::Supply::Unknown).
     pub async fn read(&self) -> Result<Vec<Ups>, PowerError> {
-        patiently(self.exchange())
-            .await
-            .map_err(|why| why.at(self.name()))
+        patiently(self.exchange()).await.map_err(|why| why.at(self.name()))
     }
 
     async fn exchange(&self) -> Result<Vec<Ups>, Why> {
@@ -125,12 +115,7 @@ pub(crate) fn found(upses: &[Ups]) -> Result<Vec<Found>, Why> {
             return Err(Why::absurd(format!("a variable of {}", ups.name), doubt));
         }
         if ups.watts.is_some() && !matches!(ups.supply, Supply::Unknown(_)) {
-            found.push(Found {
-                device: ups.name.clone(),
-                watts: ups.watts,
-                energy_wh: None,
-                part_of: None,
-            });
+            found.push(Found { device: ups.name.clone(), watts: ups.watts, energy_wh: None, part_of: None });
         }
     }
     Ok(found)

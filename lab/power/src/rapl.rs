@@ -43,11 +43,7 @@ struct Zone {
 impl Rapl {
     /// Reads below `root`, which is [`ROOT`] except in tests.
     pub fn new(root: impl Into<PathBuf>) -> Self {
-        Self {
-            root: root.into(),
-            last: None,
-            used: BTreeMap::new(),
-        }
+        Self { root: root.into(), last: None, used: BTreeMap::new() }
     }
 
     pub(crate) async fn found(&mut self, clock: &Clock) -> Result<Vec<Found>, Why> {
@@ -75,10 +71,7 @@ impl Rapl {
         now: &BTreeMap<String, Zone>,
         seconds: f64,
     ) -> Vec<Found> {
-        let psys = now
-            .iter()
-            .find(|(_, zone)| zone.name == "psys")
-            .map(|(id, _)| id.clone());
+        let psys = now.iter().find(|(_, zone)| zone.name == "psys").map(|(id, _)| id.clone());
         let mut found = Vec::new();
         for (id, zone) in now {
             let Some(was) = before.get(id) else {
@@ -151,11 +144,8 @@ pub(crate) fn text(path: &Path) -> Result<String, Why> {
     let mut text = String::new();
     let read = std::fs::File::open(path).and_then(|file| file.take(4096).read_to_string(&mut text));
     read.map_err(|error| {
-        let root = if error.kind() == std::io::ErrorKind::PermissionDenied {
-            "; only root may read it"
-        } else {
-            ""
-        };
+        let root =
+            if error.kind() == std::io::ErrorKind::PermissionDenied { "; only root may read it" } else { "" };
         Why::Unreachable(format!("{}: {error}{root}", path.display()))
     })?;
     Ok(text.trim().to_owned())
@@ -164,12 +154,8 @@ pub(crate) fn text(path: &Path) -> Result<String, Why> {
 /// A file that holds one number.
 pub(crate) fn number(path: &Path) -> Result<u64, Why> {
     let text = text(path)?;
-    text.parse().map_err(|_| {
-        Why::answer(format!(
-            "{} contains {text:?}, which is not a number",
-            path.display()
-        ))
-    })
+    text.parse()
+        .map_err(|_| Why::answer(format!("{} contains {text:?}, which is not a number", path.display())))
 }
 
 #[cfg(test)]
@@ -177,32 +163,21 @@ mod tests {
     use super::*;
 
     fn zone(energy_uj: u64) -> Zone {
-        Zone {
-            name: "package-0".into(),
-            energy_uj,
-            range_uj: 262_143_328_850,
-        }
+        Zone { name: "package-0".into(), energy_uj, range_uj: 262_143_328_850 }
     }
 
     #[test]
     fn a_counter_that_begins_anew_is_counted_through() {
         assert_eq!(used_uj(&zone(5), &zone(12)), 7);
         assert_eq!(used_uj(&zone(262_143_328_840), &zone(5)), 15);
-        let broken = Zone {
-            range_uj: 0,
-            ..zone(3)
-        };
+        let broken = Zone { range_uj: 0, ..zone(3) };
         assert_eq!(used_uj(&zone(9), &broken), 3);
     }
 
     fn write(root: &Path, id: &str, name: &str, energy: &str) {
         let dir = root.join(id);
         std::fs::create_dir_all(&dir).unwrap();
-        for (file, text) in [
-            ("name", name),
-            ("energy_uj", energy),
-            ("max_energy_range_uj", "1000000"),
-        ] {
+        for (file, text) in [("name", name), ("energy_uj", energy), ("max_energy_range_uj", "1000000")] {
             std::fs::write(dir.join(file), format!("{text}\n")).unwrap();
         }
     }
@@ -220,10 +195,8 @@ mod tests {
         write(root.path(), "intel-rapl:1", "psys", "750000");
         let mut rapl = Rapl::new(root.path());
         let found = rapl.compare(&before, &zones(root.path()).unwrap(), 0.25);
-        let short: Vec<_> = found
-            .iter()
-            .map(|zone| (zone.device.as_str(), zone.watts, zone.part_of.as_deref()))
-            .collect();
+        let short: Vec<_> =
+            found.iter().map(|zone| (zone.device.as_str(), zone.watts, zone.part_of.as_deref())).collect();
         assert_eq!(
             short,
             [
@@ -239,10 +212,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let dram_parent = || {
             let zones = zones(root.path()).unwrap();
-            Rapl::new(root.path())
-                .compare(&zones, &zones, 1.0)
-                .remove(1)
-                .part_of
+            Rapl::new(root.path()).compare(&zones, &zones, 1.0).remove(1).part_of
         };
         write(root.path(), "intel-rapl:0", "package-0", "0");
         write(root.path(), "intel-rapl:0:2", "dram", "0");

@@ -107,20 +107,11 @@ mod tests {
     use proptest::prelude::*;
 
     fn starter(name: &str, value: u32, votes: bool, start_watts: f64, run_watts: f64) -> Starter {
-        Starter {
-            name: name.to_owned(),
-            value,
-            votes,
-            start_watts,
-            run_watts,
-        }
+        Starter { name: name.to_owned(), value, votes, start_watts, run_watts }
     }
 
     fn dark(limit_watts: f64) -> Circuit {
-        Circuit {
-            limit_watts,
-            drawn_watts: 0.0,
-        }
+        Circuit { limit_watts, drawn_watts: 0.0 }
     }
 
     #[test]
@@ -134,14 +125,7 @@ mod tests {
         let steps = start_plan(&nodes, dark(250.0), 30).unwrap();
         let short: Vec<_> = steps
             .iter()
-            .map(|step| {
-                (
-                    step.nodes.join(" "),
-                    step.at_seconds,
-                    step.watts,
-                    step.over_by_watts,
-                )
-            })
+            .map(|step| (step.nodes.join(" "), step.at_seconds, step.watts, step.over_by_watts))
             .collect();
         assert_eq!(
             short,
@@ -157,15 +141,9 @@ mod tests {
     fn powers_that_cannot_be_are_refused() {
         for watts in [-1.0, f64::NAN, f64::INFINITY, 100_001.0] {
             let nodes = [starter("a", 1, true, watts, 1.0)];
-            assert_eq!(
-                start_plan(&nodes, dark(100.0), 1),
-                Err(PlanError::Watts("a".into()))
-            );
+            assert_eq!(start_plan(&nodes, dark(100.0), 1), Err(PlanError::Watts("a".into())));
             let nodes = [starter("a", 1, true, 1.0, 1.0)];
-            assert_eq!(
-                start_plan(&nodes, dark(watts), 1),
-                Err(PlanError::Watts("the breaker".into()))
-            );
+            assert_eq!(start_plan(&nodes, dark(watts), 1), Err(PlanError::Watts("the breaker".into())));
         }
         assert_eq!(start_plan(&[], dark(0.0), 1), Ok(Vec::new()));
     }

@@ -24,9 +24,7 @@ pub(crate) async fn read(address: &Address) -> Result<Vec<Found>, Why> {
 
 /// Every component that measures: `switch:0`, `pm1:0`, `cover:0`, and `em1:0`, `em:0` of the meters for a board.
 fn later_generation(status: &Value) -> Result<Vec<Found>, Why> {
-    let components = status
-        .as_object()
-        .ok_or_else(|| Why::answer("the status is not a JSON object"))?;
+    let components = status.as_object().ok_or_else(|| Why::answer("the status is not a JSON object"))?;
     let mut found = Vec::new();
     for (name, component) in components {
         let names = ["apower", "act_power", "total_act_power"];
@@ -102,9 +100,7 @@ fn some(found: Vec<Found>) -> Result<Vec<Found>, Why> {
 }
 
 fn number(value: &Value, name: &str) -> Result<f64, Why> {
-    value
-        .as_f64()
-        .ok_or_else(|| Why::answer(format!("the power of {name} is not a number")))
+    value.as_f64().ok_or_else(|| Why::answer(format!("the power of {name} is not a number")))
 }
 
 /// A counter, where there is one. Devices say `null` before the first minute.

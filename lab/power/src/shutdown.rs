@@ -92,11 +92,7 @@ pub fn stop_plan(nodes: &[Node], failing: &[Failing]) -> Result<StopPlan, PlanEr
     };
     let ordered = order(nodes.iter().filter(fails).collect());
     let feeds = |failing: &&Failing| ordered.iter().any(|node| node.ups.as_ref() == Some(&failing.ups));
-    let runtime_seconds = failing
-        .iter()
-        .filter(feeds)
-        .filter_map(|failing| failing.runtime_seconds)
-        .min();
+    let runtime_seconds = failing.iter().filter(feeds).filter_map(|failing| failing.runtime_seconds).min();
     let groups = squeeze(ordered.iter().map(|node| vec![*node]).collect(), runtime_seconds);
     let steps = schedule(&groups);
     let seconds = steps.last().map_or(0, |step| step.ends_seconds);
@@ -125,10 +121,7 @@ fn squeeze(mut groups: Vec<Vec<&Node>>, available: Option<u32>) -> Vec<Vec<&Node
         return groups;
     };
     while groups.len() > 2
-        && groups
-            .iter()
-            .fold(0, |sum: u32, group| sum.saturating_add(slowest(group)))
-            > available
+        && groups.iter().fold(0, |sum: u32, group| sum.saturating_add(slowest(group))) > available
     {
         let second = groups.remove(1);
         groups[0].extend(second);
@@ -169,27 +162,16 @@ mod tests {
     use proptest::prelude::*;
 
     fn node(name: &str, value: u32, votes: bool, stop_seconds: u32) -> Node {
-        Node {
-            name: name.to_owned(),
-            value,
-            votes,
-            ups: Some("rack".into()),
-            stop_seconds,
-        }
+        Node { name: name.to_owned(), value, votes, ups: Some("rack".into()), stop_seconds }
     }
 
     fn rack(runtime_seconds: Option<u32>) -> [Failing; 1] {
-        [Failing {
-            ups: "rack".into(),
-            runtime_seconds,
-        }]
+        [Failing { ups: "rack".into(), runtime_seconds }]
     }
 
     fn names(plan: &StopPlan) -> Vec<Vec<&str>> {
         let steps = plan.steps.iter();
-        steps
-            .map(|step| step.nodes.iter().map(String::as_str).collect())
-            .collect()
+        steps.map(|step| step.nodes.iter().map(String::as_str).collect()).collect()
     }
 
     fn five() -> Vec<Node> {
@@ -198,10 +180,7 @@ mod tests {
             node("a", 5, true, 20),
             node("lab", 1, false, 10),
             node("b", 7, true, 20),
-            Node {
-                ups: None,
-                ..node("c", 5, true, 20)
-            },
+            Node { ups: None, ..node("c", 5, true, 20) },
         ]
     }
 
@@ -226,10 +205,7 @@ mod tests {
     #[test]
     fn nobody_behind_another_ups_stops() {
         let plan = stop_plan(&five(), &[]).unwrap();
-        assert_eq!(
-            (plan.steps.len(), plan.seconds, plan.writes_end_at_step),
-            (0, 0, None)
-        );
+        assert_eq!((plan.steps.len(), plan.seconds, plan.writes_end_at_step), (0, 0, None));
         let twice = [node("a", 1, true, 1), node("a", 2, true, 1)];
         assert_eq!(stop_plan(&twice, &rack(None)), Err(PlanError::Twice("a".into())));
     }

@@ -86,11 +86,7 @@ pub(crate) fn within(value: f64, most: f64) -> Option<f64> {
 /// The power drawn, from a bidirectional meter's reading. Export and noise on an idle phase are negative, and count
 /// as zero so that they cannot hide load on another channel. Implausible values pass through, to be rejected.
 pub(crate) fn consumption(watts: f64) -> f64 {
-    if (-MAX_WATTS..=0.0).contains(&watts) {
-        0.0
-    } else {
-        watts
-    }
+    if (-MAX_WATTS..=0.0).contains(&watts) { 0.0 } else { watts }
 }
 
 /// A source of readings.
@@ -188,9 +184,7 @@ impl FromStr for Source {
 
 /// Waits for `work`, no longer than [`PATIENCE`].
 pub(crate) async fn patiently<T>(work: impl Future<Output = Result<T, Why>>) -> Result<T, Why> {
-    tokio::time::timeout(PATIENCE, work)
-        .await
-        .unwrap_or(Err(Why::Silent(PATIENCE)))
+    tokio::time::timeout(PATIENCE, work).await.unwrap_or(Err(Why::Silent(PATIENCE)))
 }
 
 #[cfg(test)]
@@ -215,10 +209,7 @@ mod tests {
             assert!(matches!(believed(watts, 1.0), Err(Why::Absurd { .. })), "{watts}");
         }
         for energy in [-1.0, f64::NAN, f64::INFINITY, 1e13] {
-            assert!(
-                matches!(believed(1.0, energy), Err(Why::Absurd { .. })),
-                "{energy}"
-            );
+            assert!(matches!(believed(1.0, energy), Err(Why::Absurd { .. })), "{energy}");
         }
     }
 
@@ -235,14 +226,7 @@ mod tests {
         assert_eq!(name("shelly http://a:b@10.0.0.5/").unwrap(), "shelly 10.0.0.5");
         assert_eq!(name("nut ana:pw@ups.lan").unwrap(), "nut ups.lan:3493");
         assert_eq!(name(" rapl ").unwrap(), "rapl");
-        for wrong in [
-            "",
-            "shelly",
-            "rapl 10.0.0.5",
-            "modbus 10.0.0.5",
-            "nut a/b",
-            "tasmota https://a",
-        ] {
+        for wrong in ["", "shelly", "rapl 10.0.0.5", "modbus 10.0.0.5", "nut a/b", "tasmota https://a"] {
             let error = name(wrong).unwrap_err();
             assert!(matches!(error.why, Why::Address(_)), "{wrong}: {error}");
         }

@@ -24,25 +24,13 @@ fn parse(answer: &Value) -> Result<Vec<Found>, Why> {
     if let Some(warning) = answer.get("WARNING").and_then(Value::as_str) {
         return Err(Why::Login(format!("the device returned {}", quote(warning))));
     }
-    let sensors = answer
-        .get("StatusSNS")
-        .ok_or_else(|| Why::answer("StatusSNS is missing"))?;
-    let energy = sensors
-        .get("ENERGY")
-        .ok_or_else(|| Why::NoMeter("StatusSNS has no ENERGY".into()))?;
-    let power = energy
-        .get("Power")
-        .ok_or_else(|| Why::NoMeter("ENERGY has no Power".into()))?;
+    let sensors = answer.get("StatusSNS").ok_or_else(|| Why::answer("StatusSNS is missing"))?;
+    let energy = sensors.get("ENERGY").ok_or_else(|| Why::NoMeter("StatusSNS has no ENERGY".into()))?;
+    let power = energy.get("Power").ok_or_else(|| Why::NoMeter("ENERGY has no Power".into()))?;
     let watts = channels(power, "Power")?;
-    let totals = energy
-        .get("Total")
-        .map_or(Ok(Vec::new()), |total| channels(total, "Total"))?;
+    let totals = energy.get("Total").map_or(Ok(Vec::new()), |total| channels(total, "Total"))?;
     // One total of several channels belongs to none of them.
-    let totals = if totals.len() == watts.len() {
-        totals
-    } else {
-        Vec::new()
-    };
+    let totals = if totals.len() == watts.len() { totals } else { Vec::new() };
     let found = watts.iter().enumerate().map(|(at, watts)| Found {
         device: format!("energy:{at}"),
         watts: Some(consumption(*watts)),
@@ -55,10 +43,9 @@ fn parse(answer: &Value) -> Result<Vec<Found>, Why> {
 fn channels(value: &Value, name: &str) -> Result<Vec<f64>, Why> {
     let wrong = || Why::answer(format!("{name} is neither a number nor a list of numbers"));
     match value {
-        Value::Array(values) if !values.is_empty() => values
-            .iter()
-            .map(|value| value.as_f64().ok_or_else(wrong))
-            .collect(),
+        Value::Array(values) if !values.is_empty() => {
+            values.iter().map(|value| value.as_f64().ok_or_else(wrong)).collect()
+        }
         value => Ok(vec![value.as_f64().ok_or_else(wrong)?]),
     }
 }

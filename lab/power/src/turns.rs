@@ -35,10 +35,7 @@ pub struct Turns {
 impl Turns {
     /// Nobody woken yet; a group draws what it draws for good after `settle`.
     pub fn new(settle: Duration) -> Self {
-        Self {
-            settle,
-            woken: BTreeMap::new(),
-        }
+        Self { settle, woken: BTreeMap::new() }
     }
 
     /// Whose turn it is at `now`, a time since any fixed moment, with `away` those that are still to come and `circuit`
@@ -70,14 +67,7 @@ impl Turns {
         // Who was woken and does not answer yet may draw power all the same, also one that is woken again.
         let coming = away.iter().filter(|node| tried(node).is_some());
         let drawn_watts = circuit.drawn_watts + coming.map(|node| node.run_watts).sum::<f64>();
-        let steps = start_plan(
-            &due,
-            Circuit {
-                drawn_watts,
-                ..circuit
-            },
-            0,
-        )?;
+        let steps = start_plan(&due, Circuit { drawn_watts, ..circuit }, 0)?;
         let Some(step) = steps.into_iter().next() else {
             return Ok(Turn::Wait);
         };
@@ -101,9 +91,7 @@ pub fn sees_to_it(
     let leads =
         leader.filter(|leader| stopped.contains(*leader) && (*leader == own || answer.contains(*leader)));
     let first = || {
-        let mut up = stopped
-            .iter()
-            .filter(|node| *node == own || answer.contains(*node));
+        let mut up = stopped.iter().filter(|node| *node == own || answer.contains(*node));
         up.next().map(String::as_str)
     };
     leads.or_else(first) == Some(own)
@@ -117,13 +105,7 @@ mod tests {
     const SETTLE: Duration = Duration::from_secs(30);
 
     fn starter(name: &str, votes: bool, start_watts: f64, run_watts: f64) -> Starter {
-        Starter {
-            name: name.to_owned(),
-            value: 0,
-            votes,
-            start_watts,
-            run_watts,
-        }
+        Starter { name: name.to_owned(), value: 0, votes, start_watts, run_watts }
     }
 
     fn at(seconds: u64) -> Duration {
@@ -139,10 +121,7 @@ mod tests {
 
     #[test]
     fn who_does_not_come_is_woken_three_times_and_then_named() {
-        let circuit = Circuit {
-            limit_watts: 100.0,
-            drawn_watts: 0.0,
-        };
+        let circuit = Circuit { limit_watts: 100.0, drawn_watts: 0.0 };
         let (a, dead) = (starter("a", true, 60.0, 20.0), starter("dead", false, 60.0, 20.0));
         let mut turns = Turns::new(SETTLE);
         let both = [a, dead.clone()];

@@ -92,9 +92,7 @@ impl Ups {
         let load_percent = number("ups.load", MAX_LOAD_PERCENT);
         let measured = number("ups.realpower", MAX_WATTS);
         let nominal = number("ups.realpower.nominal", MAX_WATTS);
-        let computed = load_percent
-            .zip(nominal)
-            .map(|(load, nominal)| load * nominal / 100.0);
+        let computed = load_percent.zip(nominal).map(|(load, nominal)| load * nominal / 100.0);
         // A measured power that cannot be is not replaced by a computed one: the UPS lies.
         let watts = match variables.get("ups.realpower") {
             Some(_) => measured,
@@ -147,10 +145,7 @@ mod tests {
     use super::*;
 
     fn judged(pairs: &[(&str, &str)]) -> Ups {
-        let variables = pairs
-            .iter()
-            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
-            .collect();
+        let variables = pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         Ups::judge("rack", &variables)
     }
 
@@ -197,10 +192,7 @@ mod tests {
     fn power_is_measured_or_computed() {
         let load = [("ups.load", "25"), ("ups.realpower.nominal", "600")];
         assert_eq!(judged(&load).watts, Some(150.0));
-        assert_eq!(
-            judged(&[load[0], load[1], ("ups.realpower", "141")]).watts,
-            Some(141.0)
-        );
+        assert_eq!(judged(&[load[0], load[1], ("ups.realpower", "141")]).watts, Some(141.0));
         assert_eq!(judged(&load[..1]).watts, None);
     }
 }

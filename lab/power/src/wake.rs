@@ -102,11 +102,7 @@ async fn send(cards: &[CardAddress], place: SocketAddr) -> io::Result<()> {
 /// more than two addresses.
 fn broadcasts(routes: &str) -> Vec<Ipv4Addr> {
     // The kernel prints the four bytes as the number that they are in this machine's memory.
-    let address = |text: &str| {
-        Some(u32::from_be_bytes(
-            u32::from_str_radix(text, 16).ok()?.to_ne_bytes(),
-        ))
-    };
+    let address = |text: &str| Some(u32::from_be_bytes(u32::from_str_radix(text, 16).ok()?.to_ne_bytes()));
     let network = |line: &str| {
         let mut columns = line.split_whitespace().skip(1);
         let (destination, gateway) = (address(columns.next()?)?, address(columns.next()?)?);
@@ -166,10 +162,7 @@ mod tests {
             "rubbish\n".to_owned(),
         ];
         let found = broadcasts(&table.concat());
-        assert_eq!(
-            found,
-            [Ipv4Addr::new(10, 0, 1, 255), Ipv4Addr::new(192, 168, 7, 255)]
-        );
+        assert_eq!(found, [Ipv4Addr::new(10, 0, 1, 255), Ipv4Addr::new(192, 168, 7, 255)]);
     }
 
     #[tokio::test]

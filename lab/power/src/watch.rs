@@ -24,11 +24,7 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Self {
-            charge_percent: 30.0,
-            runtime: Duration::from_secs(300),
-            grace: Duration::from_secs(120),
-        }
+        Self { charge_percent: 30.0, runtime: Duration::from_secs(300), grace: Duration::from_secs(120) }
     }
 }
 
@@ -64,12 +60,7 @@ pub struct Watch {
 impl Watch {
     /// Nothing seen yet.
     pub fn new(limits: Limits) -> Self {
-        Self {
-            limits,
-            on_battery: false,
-            known: None,
-            low: 0,
-        }
+        Self { limits, on_battery: false, known: None, low: 0 }
     }
 
     /// Takes what the UPS says at `now`, a time since any fixed moment.
@@ -98,11 +89,7 @@ impl Watch {
             }
             Some(why) => {
                 self.low = self.low.saturating_add(1);
-                if self.low < CONFIRM {
-                    Verdict::OnBattery
-                } else {
-                    Verdict::Stop(why)
-                }
+                if self.low < CONFIRM { Verdict::OnBattery } else { Verdict::Stop(why) }
             }
         }
     }
@@ -146,11 +133,7 @@ mod tests {
     use super::*;
 
     fn ups(status: &str, charge: &str, runtime: &str) -> Ups {
-        let pairs = [
-            ("ups.status", status),
-            ("battery.charge", charge),
-            ("battery.runtime", runtime),
-        ];
+        let pairs = [("ups.status", status), ("battery.charge", charge), ("battery.runtime", runtime)];
         let variables = pairs.map(|(name, value)| (name.to_owned(), value.to_owned()));
         Ups::judge("rack", &variables.into())
     }
@@ -176,10 +159,7 @@ mod tests {
             assert_eq!(stops(&[low, ("OB", "90", "900"), low]), 0, "{low:?}");
             assert_eq!(stops(&[low, low]), 1, "{low:?}");
         }
-        assert_eq!(
-            stops(&[("OL", "5", "10"), ("OL LB", "5", "10"), ("OL", "5", "10")]),
-            0
-        );
+        assert_eq!(stops(&[("OL", "5", "10"), ("OL LB", "5", "10"), ("OL", "5", "10")]), 0);
         assert_eq!(stops(&[("FSD OL", "90", "900")]), 1);
     }
 
@@ -193,10 +173,7 @@ mod tests {
     #[test]
     fn values_that_cannot_be_are_no_reason() {
         let lies = [("OB", "-5", "-1"), ("OB", "nan", "inf"), ("OB", "", "x")];
-        assert_eq!(
-            verdicts(&lies),
-            [Verdict::OnBattery, Verdict::OnBattery, Verdict::OnBattery]
-        );
+        assert_eq!(verdicts(&lies), [Verdict::OnBattery, Verdict::OnBattery, Verdict::OnBattery]);
     }
 
     #[test]
@@ -219,10 +196,7 @@ mod tests {
             assert!(matches!(watch.see(&gone, at(1_000_000)), Verdict::Unknown(_)));
         }
         assert_eq!(on_battery.see(&ups("OL", "90", "900"), at(130)), Verdict::Fine);
-        assert!(matches!(
-            on_battery.unreachable("refused", at(9999)),
-            Verdict::Unknown(_)
-        ));
+        assert!(matches!(on_battery.unreachable("refused", at(9999)), Verdict::Unknown(_)));
     }
 
     #[test]

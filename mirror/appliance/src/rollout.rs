@@ -39,12 +39,7 @@ impl Rollout {
             stages.push(nodes.drain(..size.min(nodes.len())).collect());
             size = limit.min(size * 2);
         }
-        Self {
-            upgrade,
-            stages,
-            stage: 0,
-            state: RolloutState::Running,
-        }
+        Self { upgrade, stages, stage: 0, state: RolloutState::Running }
     }
 
     /// Whether the rollout can still change an edge.
@@ -72,10 +67,7 @@ impl Rollout {
         }
         if self.started().any(|node| state(node) == UpgradeState::Failed) {
             self.state = RolloutState::Halted;
-        } else if !self
-            .started()
-            .all(|node| state(node) == UpgradeState::Installed && is_online(node))
-        {
+        } else if !self.started().all(|node| state(node) == UpgradeState::Installed && is_online(node)) {
             return false;
         } else if self.stage + 1 < self.stages.len() {
             self.stage += 1;
@@ -92,10 +84,7 @@ mod tests {
     use UpgradeState::{Failed, Installed, Testing};
 
     fn rollout(nodes: usize) -> Rollout {
-        Rollout::new(
-            Upgrade::default(),
-            (0..nodes).map(|node| node.to_string()).collect(),
-        )
+        Rollout::new(Upgrade::default(), (0..nodes).map(|node| node.to_string()).collect())
     }
 
     #[test]

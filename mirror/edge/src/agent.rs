@@ -69,10 +69,7 @@ impl Edge {
         let token = token.map_err(|error| failure(NOT_ENROLLED, error))?;
         let (certificates, dir) = (Certificates::new(options.certificate)?, options.dir);
         if token.is_none() && matches!(dir.join(STATE_FILE).try_exists(), Ok(false)) {
-            return Err(failure(
-                NOT_ENROLLED,
-                format!("{} has no enrolled edge", dir.display()),
-            ));
+            return Err(failure(NOT_ENROLLED, format!("{} has no enrolled edge", dir.display())));
         }
         let _lock = Store(dir.clone()).lock()?;
         let site = Site::open(&dir, runtime)
@@ -188,10 +185,7 @@ impl Edge {
         };
         match &response.reply {
             Reply::Refused(reason) => {
-                return Err(failure(
-                    NOT_ENROLLED,
-                    format!("the cluster refused the token: {reason}"),
-                ));
+                return Err(failure(NOT_ENROLLED, format!("the cluster refused the token: {reason}")));
             }
             Reply::Revoked => return Err(revoked(&client.identity)),
             _ => tracing::info!(node = token.node, key = %client.identity.public_key(), "enrolled"),
@@ -202,10 +196,7 @@ impl Edge {
     }
 
     async fn handle(&mut self, client: &mut Client, response: Response) -> Result<(), Failure> {
-        let state = State {
-            identity: client.identity.clone(),
-            response: response.signed,
-        };
+        let state = State { identity: client.identity.clone(), response: response.signed };
         if let Reply::Update(update) = &response.reply {
             self.upgrader.observe(&client.identity, update);
         }
@@ -251,14 +242,10 @@ impl Edge {
         let Some(state) = &self.unsaved else { return };
         let result = self.site.store.save(STATE_FILE, state).await;
         self.unsaved.take_if(|_| result.is_ok());
-        self.site
-            .set_error("state", result.err().map(|failure| failure.message));
+        self.site.set_error("state", result.err().map(|failure| failure.message));
     }
 }
 
 fn revoked(identity: &Identity) -> Failure {
-    failure(
-        REVOKED,
-        format!("the cluster revoked the key of edge {}", identity.node),
-    )
+    failure(REVOKED, format!("the cluster revoked the key of edge {}", identity.node))
 }

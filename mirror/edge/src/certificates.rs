@@ -52,14 +52,9 @@ pub(crate) struct Certificates {
 
 impl Certificates {
     pub fn new(files: Option<CertificateFiles>) -> Result<Self, Failure> {
-        let certificates = Self {
-            files,
-            ..Self::default()
-        };
+        let certificates = Self { files, ..Self::default() };
         if let Some(files) = &certificates.files {
-            certificates
-                .tls
-                .set(files.load().map_err(|error| failure(CERTIFICATE, error))?);
+            certificates.tls.set(files.load().map_err(|error| failure(CERTIFICATE, error))?);
         }
         Ok(certificates)
     }
@@ -76,9 +71,7 @@ impl Certificates {
     /// A certificate for another name counts as missing, so that the redirector sends no HTTPS clients here.
     pub fn report(&self, hostname: &str) -> stead_mirror_fleet::Certificate {
         let certificate = self.tls.certificate();
-        let wrong_name = certificate
-            .as_ref()
-            .is_some_and(|certificate| !certificate.covers(hostname));
+        let wrong_name = certificate.as_ref().is_some_and(|certificate| !certificate.covers(hostname));
         let mismatch = wrong_name.then(|| format!("the certificate is not valid for {hostname}"));
         stead_mirror_fleet::Certificate {
             not_after: certificate
@@ -105,17 +98,12 @@ impl Certificates {
         self.set_error(None);
         while let Some(files) = self.files.clone() {
             sleep(scaled(CHECK_INTERVAL)).await;
-            let result = blocking(move || files.load())
-                .await
-                .map(|certificate| self.tls.set(certificate));
+            let result = blocking(move || files.load()).await.map(|certificate| self.tls.set(certificate));
             self.set_error(result.err().map(|error| error.to_string()));
         }
         let Some(acme) = acme else { return };
         if state.directory != acme.directory {
-            state = AcmeState {
-                directory: acme.directory.clone(),
-                ..AcmeState::default()
-            };
+            state = AcmeState { directory: acme.directory.clone(), ..AcmeState::default() };
         }
         let mut failures = 0;
         loop {
@@ -143,11 +131,7 @@ impl Certificates {
         if state.chain.is_empty() || !self.tls.certificate().is_some_and(usable) {
             let directory = Directory {
                 url: acme.directory.clone(),
-                ca: site
-                    .store
-                    .ca_file(acme.ca.as_deref())
-                    .await
-                    .map_err(|failure| failure.message)?,
+                ca: site.store.ca_file(acme.ca.as_deref()).await.map_err(|failure| failure.message)?,
                 email: acme.email.clone(),
             };
             let tasks = &site.runtime.tasks;
@@ -156,9 +140,7 @@ impl Certificates {
                 Some(account) => account,
                 None => directory.register(tasks).await?,
             };
-            let issued = directory
-                .order(&account, &[hostname.to_owned()], &self.tokens, tasks)
-                .await?;
+            let issued = directory.order(&account, &[hostname.to_owned()], &self.tokens, tasks).await?;
             let certificate = Certificate::from_pem(&issued.chain, &issued.key)?;
             // A monotonic delay keeps a wrong clock from exhausting the CA's rate limit.
             delay = Duration::from_secs(certificate.not_after().abs_diff(certificate.not_before()) / 3);
@@ -166,10 +148,7 @@ impl Certificates {
             (state.account, state.chain, state.key) = (Some(account), issued.chain, issued.key);
             tracing::info!(hostname, "obtained a certificate");
         }
-        site.store
-            .save(ACME_FILE, state)
-            .await
-            .map_err(|failure| failure.message)?;
+        site.store.save(ACME_FILE, state).await.map_err(|failure| failure.message)?;
         Ok(delay)
     }
 

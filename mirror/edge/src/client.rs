@@ -58,10 +58,7 @@ impl Client {
     /// Uses these members in addition to those of the token.
     pub fn set_contact(&mut self, contact: &Contact) {
         let mut members = members(&[contact, &self.identity.contact]);
-        match members
-            .iter()
-            .position(|member| Some(member) == self.members.first())
-        {
+        match members.iter().position(|member| Some(member) == self.members.first()) {
             Some(current) => members.rotate_left(current),
             None => self.connection = None,
         }
@@ -71,9 +68,7 @@ impl Client {
     /// Sends one poll to the current member. Safe to cancel.
     pub async fn poll(&mut self, poll: Poll) -> Result<Response, String> {
         let result = timeout(RESPONSE_TIMEOUT, self.exchange(poll)).await;
-        let response = result
-            .map_err(|_| "the request timed out")?
-            .map_err(|error| error.to_string())?;
+        let response = result.map_err(|_| "the request timed out")?.map_err(|error| error.to_string())?;
         if !matches!(response.reply, Reply::Refused(_)) && std::mem::take(&mut self.failures) > 0 {
             tracing::info!("connected to the cluster");
         }
@@ -99,11 +94,7 @@ impl Client {
 
     /// Downloads unsigned data from the current member.
     pub async fn get(&mut self, path: &str) -> Result<Bytes, Box<dyn Error + Send + Sync>> {
-        timeout(
-            RESPONSE_TIMEOUT,
-            self.send(Request::builder(), path, Bytes::new()),
-        )
-        .await?
+        timeout(RESPONSE_TIMEOUT, self.send(Request::builder(), path, Bytes::new())).await?
     }
 
     async fn send(
@@ -118,22 +109,12 @@ impl Client {
             empty => {
                 let mut endpoint = TcpEndpoint::from_url(&member.url)?;
                 endpoint.connect_timeout = CONNECT_TIMEOUT;
-                endpoint.ca = self
-                    .site
-                    .store
-                    .ca_file(member.ca.as_deref())
-                    .await
-                    .map_err(|failure| failure.message)?;
-                empty.insert(HttpClient::new(
-                    Endpoint::Tcp(endpoint),
-                    self.site.runtime.tasks.clone(),
-                ))
+                endpoint.ca =
+                    self.site.store.ca_file(member.ca.as_deref()).await.map_err(|failure| failure.message)?;
+                empty.insert(HttpClient::new(Endpoint::Tcp(endpoint), self.site.runtime.tasks.clone()))
             }
         };
-        let path = format!(
-            "{}{path}",
-            member.url.parse::<http::Uri>()?.path().trim_end_matches('/')
-        );
+        let path = format!("{}{path}", member.url.parse::<http::Uri>()?.path().trim_end_matches('/'));
         let response = connection.send(request.uri(path).body(body.into())?).await?;
         let status = response.status();
         let body = read_body(response, MAX_RESPONSE_BYTES).await?;
@@ -148,19 +129,15 @@ impl Client {
             (poll.nonce, poll.sequence) = (self.rng.bytes(), self.sequence);
             self.sequence = self.sequence.wrapping_add(1);
             let body = Bytes::from(self.identity.request(poll.clone()));
-            let request = Request::builder()
-                .method("POST")
-                .header(CONTENT_TYPE, "application/json");
+            let request = Request::builder().method("POST").header(CONTENT_TYPE, "application/json");
             let signed = String::from_utf8_lossy(&self.send(request, PATH, body).await?).into_owned();
             match self.identity.open(signed.as_bytes(), Some(poll.nonce))? {
                 Reply::Retry(sequence) => self.sequence = sequence,
                 reply => return Ok(Response { reply, signed }),
             }
         }
-        Err(
-            "sequence mismatch: another edge has this key, or a proxy spreads requests over several members"
-                .into(),
-        )
+        Err("sequence mismatch: another edge has this key, or a proxy spreads requests over several members"
+            .into())
     }
 }
 
@@ -170,10 +147,8 @@ fn members(contacts: &[&Contact]) -> Vec<Member> {
     for contact in contacts {
         for ca in [&contact.ca, &None] {
             for url in &contact.urls {
-                let member = Member {
-                    url: url.clone(),
-                    ca: ca.clone().filter(|_| url.starts_with("https:")),
-                };
+                let member =
+                    Member { url: url.clone(), ca: ca.clone().filter(|_| url.starts_with("https:")) };
                 if !members.contains(&member) {
                     members.push(member);
                 }

@@ -45,20 +45,12 @@ pub(crate) struct Listeners {
 
 impl Listeners {
     pub fn new(site: Site, bind: Option<IpAddr>, certificates: Certificates) -> Self {
-        Self {
-            site,
-            bind,
-            certificates,
-            servers: Default::default(),
-            renewal: None,
-        }
+        Self { site, bind, certificates, servers: Default::default(), renewal: None }
     }
 
     /// Restarts only the tasks whose configuration changed.
     pub fn apply(&mut self, assignment: &Assignment) {
-        let Self {
-            site, certificates, ..
-        } = self;
+        let Self { site, certificates, .. } = self;
         let (node, tasks) = (&assignment.node, &site.runtime.tasks);
         let https = node.https_port != 0 && (assignment.acme.is_some() || certificates.files.is_some());
         let wanted = https.then(|| (node.hostname.clone(), assignment.acme.clone()));
@@ -135,19 +127,10 @@ async fn serve(site: Site, protocol: Protocol, address: SocketAddr, certificates
     };
     site.set_error(name, None);
     tracing::info!("listening on {name}://{address}");
-    let options = ListenOptions {
-        drain: DRAIN,
-        ..ListenOptions::new(name)
-    };
+    let options = ListenOptions { drain: DRAIN, ..ListenOptions::new(name) };
     match protocol {
-        Protocol::Http => {
-            site.serve_http(listener, options, Some(certificates.hook()))
-                .await
-        }
-        Protocol::Https => {
-            site.serve_http(listener.with_tls(certificates.tls), options, None)
-                .await
-        }
+        Protocol::Http => site.serve_http(listener, options, Some(certificates.hook())).await,
+        Protocol::Https => site.serve_http(listener.with_tls(certificates.tls), options, None).await,
         Protocol::Rsync => site.serve_rsync(listener).await,
     }
 }
@@ -175,11 +158,7 @@ mod tests {
             "node": {"hostname": "localhost"},
             "acme": {"directory": saved["directory"]},
         });
-        let runtime = Runtime {
-            clock: Clock::system(),
-            tasks: Tasks::new(),
-            metrics: Metrics::new(),
-        };
+        let runtime = Runtime { clock: Clock::system(), tasks: Tasks::new(), metrics: Metrics::new() };
         let site = Site::open(dir.path(), runtime).unwrap();
         let mut listeners = Listeners::new(site, None, Certificates::default());
 

@@ -38,11 +38,7 @@ impl Site {
         let supervisor = Supervisor::open(dir, &runtime.tasks, runtime.clock.clone())?;
         let dir = dir.canonicalize()?;
         let site = Self {
-            server: Server::new(
-                &supervisor.trees(),
-                dir.join("stead-rsyncd.conf"),
-                runtime.clone(),
-            )?,
+            server: Server::new(&supervisor.trees(), dir.join("stead-rsyncd.conf"), runtime.clone())?,
             changes: Arc::new(supervisor.subscribe().into()),
             supervisor,
             store: Store(dir),
@@ -51,18 +47,10 @@ impl Site {
         };
         let supervisor = site.supervisor.clone();
         site.server.set_lookup(Arc::new(move |project, path, file| {
-            supervisor
-                .recorded(project, path, file)
-                .unwrap_or(Recorded::Unknown)
+            supervisor.recorded(project, path, file).unwrap_or(Recorded::Unknown)
         }));
-        site.server
-            .traffic()
-            .restore(site.store.load_or_default(TRAFFIC_FILE));
-        site.runtime.tasks.spawn(
-            TaskKind::Background,
-            "mirror traffic",
-            site.clone().save_traffic(),
-        );
+        site.server.traffic().restore(site.store.load_or_default(TRAFFIC_FILE));
+        site.runtime.tasks.spawn(TaskKind::Background, "mirror traffic", site.clone().save_traffic());
         Ok(site)
     }
 
@@ -95,18 +83,12 @@ impl Site {
         blocking(move || {
             let (assignment, trees) = (site.server.assignment(), site.supervisor.trees());
             let space = total_bytes(&trees).ok().zip(free_bytes(&trees).ok());
-            let rsync_error = site
-                .server
-                .rsync_error()
-                .filter(|_| assignment.node.rsync_port != 0);
+            let rsync_error = site.server.rsync_error().filter(|_| assignment.node.rsync_port != 0);
             let errors = site.errors.lock().values().cloned().chain(rsync_error).collect();
             Report {
                 serial: assignment.serial,
                 version: env!("CARGO_PKG_VERSION").to_owned(),
-                disk: space.map(|(total_bytes, free_bytes)| Disk {
-                    total_bytes,
-                    free_bytes,
-                }),
+                disk: space.map(|(total_bytes, free_bytes)| Disk { total_bytes, free_bytes }),
                 projects: site.supervisor.reports(),
                 errors,
                 ..site.server.traffic().report()
@@ -119,11 +101,7 @@ impl Site {
     pub async fn serve_http(self, listener: Listener, options: ListenOptions, hook: Option<Hook>) {
         let supervisor = self.supervisor;
         let hook: Hook = Arc::new(move |peer, request| {
-            let path = request
-                .uri()
-                .path()
-                .strip_prefix(DOCUMENTS_PATH)
-                .map(String::from);
+            let path = request.uri().path().strip_prefix(DOCUMENTS_PATH).map(String::from);
             match (path, &hook) {
                 (None, Some(hook)) => hook(peer, request),
                 (path, _) => {
@@ -170,11 +148,7 @@ impl Site {
         let mut stopping = false;
         while !stopping {
             stopping = timeout(TRAFFIC_SAVE_INTERVAL, shutdown.wait()).await.is_ok();
-            if let Err(failure) = self
-                .store
-                .save(TRAFFIC_FILE, &self.server.traffic().history())
-                .await
-            {
+            if let Err(failure) = self.store.save(TRAFFIC_FILE, &self.server.traffic().history()).await {
                 tracing::warn!("{}", failure.message);
             }
         }

@@ -24,20 +24,15 @@ impl Store {
             return Err(failure.next("give the edge its own directory with --data"));
         }
         let failed = |error| Failure::io(format_args!("cannot open {dir}"), &error);
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&self.0)
-            .map_err(failed)?;
+        DirBuilder::new().recursive(true).mode(0o700).create(&self.0).map_err(failed)?;
         let file = File::create(self.0.join("lock")).map_err(failed)?;
         match file.try_lock() {
             Ok(()) => Ok(file),
             Err(TryLockError::Error(error)) => Err(failed(error)),
-            Err(TryLockError::WouldBlock) => Err(Failure::new(
-                codes::LOCKED,
-                format!("another edge is using {dir}"),
-            )
-            .next("stop the other edge, or choose a different --data directory")),
+            Err(TryLockError::WouldBlock) => {
+                Err(Failure::new(codes::LOCKED, format!("another edge is using {dir}"))
+                    .next("stop the other edge, or choose a different --data directory"))
+            }
         }
     }
 
@@ -46,18 +41,14 @@ impl Store {
         match fs::read(&path) {
             Ok(bytes) => serde_json::from_slice(&bytes).map_err(|_| self.damaged(name)),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(Failure::io(
-                format_args!("cannot read {}", path.display()),
-                &error,
-            )),
+            Err(error) => Err(Failure::io(format_args!("cannot read {}", path.display()), &error)),
         }
     }
 
     /// For a file whose loss must not stop the node.
     pub fn load_or_default<T: DeserializeOwned + Default>(&self, name: &str) -> T {
-        let loaded = self
-            .load(name)
-            .inspect_err(|failure| tracing::warn!("{}; ignoring it", failure.message));
+        let loaded =
+            self.load(name).inspect_err(|failure| tracing::warn!("{}; ignoring it", failure.message));
         loaded.ok().flatten().unwrap_or_default()
     }
 

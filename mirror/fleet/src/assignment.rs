@@ -76,12 +76,7 @@ impl Sibling {
 impl Fleet {
     /// What a node should host. Empty for an unknown node.
     pub fn selections(&self, node: &str, placement: &Placement) -> Selections {
-        let everything = || {
-            self.projects
-                .keys()
-                .map(|name| (name.clone(), Selection::default()))
-                .collect()
-        };
+        let everything = || self.projects.keys().map(|name| (name.clone(), Selection::default())).collect();
         let mut selections: Selections = match self.nodes.get(node).map(|node| &node.projects) {
             Some(Projects::All) => everything(),
             Some(Projects::Auto) => placement.get(node).cloned().unwrap_or_default(),
@@ -95,20 +90,13 @@ impl Fleet {
 
     /// What every listed node should host.
     pub fn resolve(&self, placement: &Placement) -> Placement {
-        self.nodes
-            .keys()
-            .map(|name| (name.clone(), self.selections(name, placement)))
-            .collect()
+        self.nodes.keys().map(|name| (name.clone(), self.selections(name, placement))).collect()
     }
 
     /// Builds a node's assignment. The caller sets the serial, sync requests and confirmations, and
     /// removes unhealthy siblings.
     pub fn assignment(&self, name: &str, placement: &Placement) -> Option<Assignment> {
-        let node = self
-            .nodes
-            .get(name)
-            .cloned()
-            .or_else(|| self.is_local(name).then(Node::default))?;
+        let node = self.nodes.get(name).cloned().or_else(|| self.is_local(name).then(Node::default))?;
         let mut others: Vec<_> = self
             .nodes
             .iter()
@@ -120,11 +108,7 @@ impl Fleet {
         let mut projects = BTreeMap::new();
         for (key, selection) in self.selections(name, placement) {
             let mut project = self.projects.get(&key)?.clone();
-            if let Some(variant) = selection
-                .variant
-                .as_ref()
-                .and_then(|name| project.variants.get(name))
-            {
+            if let Some(variant) = selection.variant.as_ref().and_then(|name| project.variants.get(name)) {
                 project.exclude.extend(variant.exclude.iter().cloned());
             }
             let siblings = others
@@ -132,23 +116,12 @@ impl Fleet {
                 .filter(|(_, _, held)| held.get(&key).is_some_and(|held| held.contains(&selection)))
                 .map(|(name, node, _)| Sibling::new(name, node, &key))
                 .collect();
-            projects.insert(
-                key,
-                AssignedProject {
-                    project,
-                    selection,
-                    siblings,
-                    ..Default::default()
-                },
-            );
+            projects.insert(key, AssignedProject { project, selection, siblings, ..Default::default() });
         }
         Some(Assignment {
             name: name.into(),
             site: self.site.clone(),
-            acme: self
-                .acme
-                .clone()
-                .filter(|_| node.https_port != 0 && !node.hostname.is_empty()),
+            acme: self.acme.clone().filter(|_| node.https_port != 0 && !node.hostname.is_empty()),
             node,
             projects,
             ..Default::default()

@@ -31,12 +31,7 @@ impl Sizes {
         }
         for (name, project) in &fleet.projects {
             declared.extend(project.size.map(|size| (name.clone(), size.0)));
-            declared.extend(
-                project
-                    .subtrees
-                    .iter()
-                    .map(|(path, size)| (format!("{name}/{path}"), size.0)),
-            );
+            declared.extend(project.subtrees.iter().map(|(path, size)| (format!("{name}/{path}"), size.0)));
             declared.extend(
                 project
                     .variants
@@ -70,11 +65,8 @@ impl Fleet {
             let entries = self.entries(name, placement);
             let excess = self.excess(name, &entries, sizes);
             if node.projects == Projects::Auto {
-                let problem = excess.or_else(|| {
-                    entries
-                        .is_empty()
-                        .then(|| format!("node {name} has no projects yet"))
-                });
+                let problem =
+                    excess.or_else(|| entries.is_empty().then(|| format!("node {name} has no projects yet")));
                 warnings.extend(problem.map(|problem| format!("{problem}; run `stead mirror plan`")));
             } else {
                 problems.extend(excess);
@@ -94,21 +86,12 @@ impl Fleet {
     pub fn check_placement(&self, placement: &Placement) -> Result<(), Error> {
         let sizes = Sizes::measure(self, []);
         let problems = placement.iter().filter_map(|(name, selections)| {
-            if self
-                .nodes
-                .get(name)
-                .is_none_or(|node| node.projects != Projects::Auto)
-            {
+            if self.nodes.get(name).is_none_or(|node| node.projects != Projects::Auto) {
                 return Some(format!("{name:?} is not a node with projects = \"auto\""));
             }
             let entries = crate::selection::entries(selections);
-            if selections
-                .values()
-                .any(|part| part.variant.is_some() && !part.subtrees.is_empty())
-            {
-                return Some(format!(
-                    "node {name}: a selection cannot have both a variant and subtrees"
-                ));
+            if selections.values().any(|part| part.variant.is_some() && !part.subtrees.is_empty()) {
+                return Some(format!("node {name}: a selection cannot have both a variant and subtrees"));
             }
             validate::entries(self, &entries)
                 .err()
@@ -120,10 +103,7 @@ impl Fleet {
 
     /// The placement to store when this file replaces `old`. A node that becomes `auto` keeps its content.
     pub fn carry_placement(&self, old: &Fleet, placement: &Placement) -> Placement {
-        let auto = self
-            .nodes
-            .iter()
-            .filter(|(_, node)| node.projects == Projects::Auto);
+        let auto = self.nodes.iter().filter(|(_, node)| node.projects == Projects::Auto);
         auto.map(|(name, _)| {
             let mut selections = old.selections(name, placement);
             selections.retain(|project, part| validate::entries(self, &part.entries(project)).is_ok());
@@ -139,18 +119,13 @@ impl Fleet {
     fn excess(&self, node: &str, entries: &[String], sizes: &Sizes) -> Option<String> {
         const SHOWN: usize = 8;
         let budget = self.nodes.get(node)?.disk?;
-        let mut parts: Vec<_> = entries
-            .iter()
-            .filter_map(|entry| Some((Size(sizes.get(entry)?), entry)))
-            .collect();
+        let mut parts: Vec<_> =
+            entries.iter().filter_map(|entry| Some((Size(sizes.get(entry)?), entry))).collect();
         let total = Size(parts.iter().map(|(size, _)| size.0).fold(0, u64::saturating_add));
         (total > budget).then(|| {
             parts.sort_by_key(|(size, _)| std::cmp::Reverse(*size));
-            let largest: Vec<_> = parts
-                .iter()
-                .take(SHOWN)
-                .map(|(size, entry)| format!("{entry} {}", size.rounded()))
-                .collect();
+            let largest: Vec<_> =
+                parts.iter().take(SHOWN).map(|(size, entry)| format!("{entry} {}", size.rounded())).collect();
             format!(
                 "node {node} needs {}, which is {} over its disk budget of {budget} ({}{})",
                 total.rounded(),

@@ -29,19 +29,10 @@ pub fn diff(old: &Value, new: &Value) -> Vec<Change> {
 fn compare(key: &str, old: &Value, new: &Value, changes: &mut Vec<Change>) {
     if let (Some(before), Some(after)) = (old.as_object(), new.as_object()) {
         for name in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
-            compare(
-                format!("{key}.{name}").trim_start_matches('.'),
-                &old[name],
-                &new[name],
-                changes,
-            );
+            compare(format!("{key}.{name}").trim_start_matches('.'), &old[name], &new[name], changes);
         }
     } else if old != new {
-        changes.push(Change {
-            key: key.into(),
-            old: old.clone(),
-            new: new.clone(),
-        });
+        changes.push(Change { key: key.into(), old: old.clone(), new: new.clone() });
     }
 }
 
@@ -49,14 +40,8 @@ impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { key, old, new } = self;
         if let (Value::Array(old), Value::Array(new)) = (old, new) {
-            let removed = old
-                .iter()
-                .filter(|value| !new.contains(value))
-                .map(|value| format!("-{value}"));
-            let added = new
-                .iter()
-                .filter(|value| !old.contains(value))
-                .map(|value| format!("+{value}"));
+            let removed = old.iter().filter(|value| !new.contains(value)).map(|value| format!("-{value}"));
+            let added = new.iter().filter(|value| !old.contains(value)).map(|value| format!("+{value}"));
             let edits: Vec<_> = removed.chain(added).collect();
             if !edits.is_empty() {
                 return write!(f, "~ {key}: {}", edits.join(" "));

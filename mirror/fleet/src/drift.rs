@@ -54,9 +54,7 @@ pub fn listed_urls(text: &str) -> Vec<String> {
     let words = text.split(|c: char| !c.is_ascii_graphic() || "\"'<>(),;=#|".contains(c));
     words
         .filter(|word| {
-            ["http://", "https://", "rsync://", "ftp://"]
-                .iter()
-                .any(|scheme| word.starts_with(scheme))
+            ["http://", "https://", "rsync://", "ftp://"].iter().any(|scheme| word.starts_with(scheme))
         })
         .map(String::from)
         .collect()
@@ -77,14 +75,9 @@ impl<'a> Listed<'a> {
         let (scheme, rest) = url.split_once("://")?;
         let mut parts = rest.splitn(3, '/');
         let authority = parts.next()?.to_lowercase();
-        let (host, port) = authority
-            .rsplit_once(':')
-            .filter(|(_, port)| !port.ends_with(']'))
-            .unwrap_or((&authority, ""));
-        let is_default = matches!(
-            (scheme, port),
-            ("http", "80") | ("https", "443") | ("rsync", "873")
-        );
+        let (host, port) =
+            authority.rsplit_once(':').filter(|(_, port)| !port.ends_with(']')).unwrap_or((&authority, ""));
+        let is_default = matches!((scheme, port), ("http", "80") | ("https", "443") | ("rsync", "873"));
         Some(Self {
             url,
             host: host.trim_matches(['[', ']']).into(),
@@ -114,20 +107,11 @@ pub fn drift(
             continue;
         }
         let root = format!("{}/{project}/", listed.base);
-        let serves = |node| {
-            addresses(fleet, node, project)
-                .values()
-                .any(|url| url.eq_ignore_ascii_case(&root))
-        };
-        let nodes = fleet
-            .nodes
-            .iter()
-            .filter(|(_, node)| node.hostname.eq_ignore_ascii_case(&listed.host));
+        let serves =
+            |node| addresses(fleet, node, project).values().any(|url| url.eq_ignore_ascii_case(&root));
+        let nodes = fleet.nodes.iter().filter(|(_, node)| node.hostname.eq_ignore_ascii_case(&listed.host));
         let Some((name, node)) = nodes.max_by_key(|(_, node)| serves(node)) else {
-            if suffix
-                .as_ref()
-                .is_some_and(|suffix| listed.host.ends_with(suffix))
-            {
+            if suffix.as_ref().is_some_and(|suffix| listed.host.ends_with(suffix)) {
                 findings.insert(listed.host, (Kind::UnknownNode, listed.url.to_owned()));
             }
             continue;
@@ -139,9 +123,7 @@ pub fn drift(
             Some(mirror) if !mirror.selection.spans(listed.path) => Kind::Partial,
             Some(_) => continue,
         };
-        findings
-            .entry(name.clone())
-            .or_insert((kind, listed.url.to_owned()));
+        findings.entry(name.clone()).or_insert((kind, listed.url.to_owned()));
     }
     // A node with only subtrees is reached through the fleet's redirector, and needs no registration.
     for mirror in mirrors
@@ -150,10 +132,7 @@ pub fn drift(
     {
         findings.insert(
             mirror.name.into(),
-            (
-                Kind::Unregistered,
-                format!("{}/{project}/", mirror.node.http_url()),
-            ),
+            (Kind::Unregistered, format!("{}/{project}/", mirror.node.http_url())),
         );
     }
     Ok(Drift {
@@ -162,9 +141,6 @@ pub fn drift(
             .filter(|name| !findings.contains_key(*name))
             .map(String::from)
             .collect(),
-        findings: findings
-            .into_iter()
-            .map(|(node, (kind, url))| Finding { node, kind, url })
-            .collect(),
+        findings: findings.into_iter().map(|(node, (kind, url))| Finding { node, kind, url }).collect(),
     })
 }

@@ -42,14 +42,7 @@ pub(crate) const DEMAND: Page = Page {
 };
 
 /// The pages of this crate's error codes.
-pub const PAGES: &[Page] = &[
-    INVALID_FLEET,
-    OVER_BUDGET,
-    IMPORT,
-    REGISTRATION,
-    PLACEMENT,
-    DEMAND,
-];
+pub const PAGES: &[Page] = &[INVALID_FLEET, OVER_BUDGET, IMPORT, REGISTRATION, PLACEMENT, DEMAND];
 
 /// Rejected input.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -65,11 +58,7 @@ pub struct Error {
 
 impl Error {
     pub(crate) fn new(page: Page, message: impl Into<String>) -> Self {
-        Self {
-            code: page.code.0,
-            message: message.into(),
-            next: page.next.into(),
-        }
+        Self { code: page.code.0, message: message.into(), next: page.next.into() }
     }
 
     /// Succeeds if there are no problems, and otherwise reports the first few.
@@ -79,11 +68,7 @@ impl Error {
             let hidden = problems.split_off(SHOWN).len();
             problems.push(format!("and {hidden} more"));
         }
-        if problems.is_empty() {
-            Ok(())
-        } else {
-            Err(Self::new(page, problems.join("\n")))
-        }
+        if problems.is_empty() { Ok(()) } else { Err(Self::new(page, problems.join("\n"))) }
     }
 }
 
@@ -92,9 +77,7 @@ pub(crate) fn unknown(kind: &str, name: &str, known: impl IntoIterator<Item = im
     let name: String = name.chars().take(80).collect();
     let known: Vec<_> = known.into_iter().collect();
     let known: Vec<&str> = known.iter().map(AsRef::as_ref).collect();
-    let scored = known
-        .iter()
-        .map(|other| (strsim::jaro_winkler(&name.to_lowercase(), other), other));
+    let scored = known.iter().map(|other| (strsim::jaro_winkler(&name.to_lowercase(), other), other));
     match scored.max_by(|a, b| a.0.total_cmp(&b.0)) {
         Some((score, other)) if score > 0.8 => format!("unknown {kind} {name:?}; did you mean {other:?}?"),
         Some(_) if known.len() <= 20 => {

@@ -9,17 +9,12 @@ impl Selection {
         let variant = self.variant.as_ref().and_then(|name| project.variants.get(name));
         let excluded = |path: &str, is_directory: bool| {
             let hit = |pattern: &String| matches(pattern, path, is_directory);
-            let mut exclude = project
-                .exclude
-                .iter()
-                .chain(variant.iter().flat_map(|variant| &variant.exclude));
+            let mut exclude =
+                project.exclude.iter().chain(variant.iter().flat_map(|variant| &variant.exclude));
             !path.is_empty() && !path.ends_with('/') && exclude.any(hit) && !project.include.iter().any(hit)
         };
         // rsync does not descend into an excluded directory.
-        let mut parents = path
-            .match_indices('/')
-            .take(MAX_DEPTH)
-            .map(|(end, _)| &path[..end]);
+        let mut parents = path.match_indices('/').take(MAX_DEPTH).map(|(end, _)| &path[..end]);
         project.freshness.file.as_deref() == Some(path)
             || (self.spans(path) && !parents.any(|parent| excluded(parent, true)) && !excluded(path, false))
     }
@@ -29,11 +24,7 @@ impl Selection {
 const MAX_DEPTH: usize = 32;
 
 fn matches(pattern: &str, path: &str, is_directory: bool) -> bool {
-    if is_directory
-        && pattern
-            .strip_suffix("/***")
-            .is_some_and(|parent| matches(parent, path, true))
-    {
+    if is_directory && pattern.strip_suffix("/***").is_some_and(|parent| matches(parent, path, true)) {
         return true;
     }
     if pattern.ends_with('/') && !is_directory {
@@ -43,18 +34,12 @@ fn matches(pattern: &str, path: &str, is_directory: bool) -> bool {
     let mut pattern = pattern.trim_end_matches('/').as_bytes();
     // `ends[i]` is set if the pattern so far can match up to byte i. Time is linear in the path.
     let mut ends = vec![pattern.starts_with(b"/") || pattern.starts_with(b"**")];
-    ends.extend(
-        path.iter()
-            .map(|byte| *byte == b'/' && !pattern.starts_with(b"/")),
-    );
+    ends.extend(path.iter().map(|byte| *byte == b'/' && !pattern.starts_with(b"/")));
     while !pattern.is_empty() && ends.contains(&true) {
         let length = match pattern {
             [b'*', ..] => pattern.iter().take_while(|byte| **byte == b'*').count(),
             [b'\\', _, ..] => 2,
-            [b'[', _, rest @ ..] => rest
-                .iter()
-                .position(|byte| *byte == b']')
-                .map_or(1, |end| end + 3),
+            [b'[', _, rest @ ..] => rest.iter().position(|byte| *byte == b']').map_or(1, |end| end + 3),
             _ => 1,
         };
         let token;

@@ -51,11 +51,7 @@ pub struct Acme {
 
 impl Default for Acme {
     fn default() -> Self {
-        Self {
-            directory: "https://acme-v02.api.letsencrypt.org/directory".into(),
-            email: None,
-            ca: None,
-        }
+        Self { directory: "https://acme-v02.api.letsencrypt.org/directory".into(), email: None, ca: None }
     }
 }
 

@@ -76,11 +76,7 @@ pub struct Migration {
 impl Migration {
     /// Reports a whole file as dropped.
     pub fn report(&mut self, file: &str, message: &str) {
-        let dropped = Dropped {
-            file: file.into(),
-            line: 1,
-            message: message.into(),
-        };
+        let dropped = Dropped { file: file.into(), line: 1, message: message.into() };
         self.imported.warnings.push(dropped.to_string());
         self.dropped.push(dropped);
     }

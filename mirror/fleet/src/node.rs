@@ -84,16 +84,9 @@ impl Node {
 
     fn url(&self, scheme: &str, port: u16, default_port: u16) -> String {
         let host = &self.hostname;
-        let base = if host.contains(':') {
-            format!("{scheme}://[{host}]")
-        } else {
-            format!("{scheme}://{host}")
-        };
-        if port == default_port {
-            base
-        } else {
-            format!("{base}:{port}")
-        }
+        let base =
+            if host.contains(':') { format!("{scheme}://[{host}]") } else { format!("{scheme}://{host}") };
+        if port == default_port { base } else { format!("{base}:{port}") }
     }
 }
 

@@ -28,17 +28,11 @@ impl Fleet {
     /// Parses and validates a fleet file. [`Fleet::check_budgets`] is a separate step.
     pub fn parse(text: &str) -> Result<(Self, Options), Error> {
         if text.len() > MAX_FILE_BYTES {
-            return Err(Error::new(
-                INVALID_FLEET,
-                "the fleet file exceeds the limit of 512 KiB",
-            ));
+            return Err(Error::new(INVALID_FLEET, "the fleet file exceeds the limit of 512 KiB"));
         }
         let text = stead_text::strip_bom(text).replace("\r\n", "\n");
         let locate = |offset: usize, message: &str| {
-            format!(
-                "line {}: {message}",
-                1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count()
-            )
+            format!("line {}: {message}", 1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count())
         };
         let offset = |error: &toml::de::Error| error.span().map_or(0, |span| span.start);
         let table = DeTable::parse(&text).map_err(|error| {
@@ -55,10 +49,7 @@ impl Fleet {
             problems.sort();
             Error::check(
                 INVALID_FLEET,
-                problems
-                    .iter()
-                    .map(|(offset, message)| locate(*offset, message))
-                    .collect(),
+                problems.iter().map(|(offset, message)| locate(*offset, message)).collect(),
             )
         };
 
@@ -85,10 +76,7 @@ impl Fleet {
 
 /// Names a typographic or invisible character on the line of a syntax error.
 fn character_hint(text: &str, offset: usize) -> String {
-    let start = text
-        .get(..offset)
-        .and_then(|before| before.rfind('\n'))
-        .map_or(0, |newline| newline + 1);
+    let start = text.get(..offset).and_then(|before| before.rfind('\n')).map_or(0, |newline| newline + 1);
     let mut line = text[start..].chars().take_while(|c| *c != '\n');
     line.find_map(stead_codes::characters::describe)
         .map(|hint| format!("; the line has {hint}"))
@@ -125,9 +113,5 @@ fn check_keys(table: &DeTable, schema: &Value, problems: &mut Vec<(usize, String
 fn key_offset(table: &DeTable, path: &[String]) -> Option<usize> {
     let (first, rest) = path.split_first()?;
     let (key, value) = table.iter().find(|(key, _)| key.get_ref() == first)?;
-    value
-        .get_ref()
-        .as_table()
-        .and_then(|table| key_offset(table, rest))
-        .or(Some(key.span().start))
+    value.get_ref().as_table().and_then(|table| key_offset(table, rest)).or(Some(key.span().start))
 }

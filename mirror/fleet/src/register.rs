@@ -88,10 +88,7 @@ pub(crate) fn addresses(fleet: &Fleet, node: &Node, project: &str) -> BTreeMap<&
         ("https", node.https_url().filter(|_| fleet.acme.is_some())),
         ("rsync", node.rsync_url()),
     ];
-    bases
-        .into_iter()
-        .filter_map(|(scheme, base)| Some((scheme, format!("{}/{project}/", base?))))
-        .collect()
+    bases.into_iter().filter_map(|(scheme, base)| Some((scheme, format!("{}/{project}/", base?)))).collect()
 }
 
 impl Mirror<'_> {
@@ -99,18 +96,12 @@ impl Mirror<'_> {
     pub fn almalinux(&self) -> Result<String, Error> {
         let Self { name, node, .. } = self;
         let missing = |key: &str| error(format!("an AlmaLinux registration needs {key}"));
-        let interval = self
-            .project
-            .schedule
-            .interval()
-            .ok_or_else(|| missing("a `schedule` other than \"manual\""))?;
+        let interval =
+            self.project.schedule.interval().ok_or_else(|| missing("a `schedule` other than \"manual\""))?;
         let location = &node.location;
-        let continent = CONTINENTS.iter().find(|(code, _)| {
-            location
-                .continent
-                .as_ref()
-                .is_some_and(|own| own.eq_ignore_ascii_case(code))
-        });
+        let continent = CONTINENTS
+            .iter()
+            .find(|(code, _)| location.continent.as_ref().is_some_and(|own| own.eq_ignore_ascii_case(code)));
         let mut document = json!({
             "name": node.hostname,
             "address": addresses(self.fleet, node, self.project_name),
@@ -140,15 +131,10 @@ impl Mirror<'_> {
         // The `fedora-enchilada` module starts one level above the category.
         let nested = site.category.eq_ignore_ascii_case("Fedora Linux")
             && directories.iter().any(|path| path == "linux");
-        let held = directories
-            .iter()
-            .filter(|path| self.selection.covers(self.project, &format!("{path}/")));
+        let held = directories.iter().filter(|path| self.selection.covers(self.project, &format!("{path}/")));
         let mut tree: Map<_, _> = held
             .filter_map(|path| {
-                Some((
-                    path.strip_prefix(if nested { "linux/" } else { "" })?.to_owned(),
-                    json!({}),
-                ))
+                Some((path.strip_prefix(if nested { "linux/" } else { "" })?.to_owned(), json!({})))
             })
             .collect();
         if tree.is_empty() {
@@ -186,9 +172,8 @@ impl Mirror<'_> {
         let mut pieces = template.split("{{");
         let mut text = pieces.next().unwrap_or_default().to_owned();
         for piece in pieces {
-            let (tag, rest) = piece
-                .split_once("}}")
-                .ok_or_else(|| error("the template has `{{` without `}}`"))?;
+            let (tag, rest) =
+                piece.split_once("}}").ok_or_else(|| error("the template has `{{` without `}}`"))?;
             let tag = tag.replace(' ', "");
             let name = tag.trim_end_matches("|json");
             let value = fields
@@ -196,11 +181,7 @@ impl Mirror<'_> {
                 .ok_or_else(|| error(unknown("template field", name, fields.keys())))?
                 .clone()
                 .unwrap_or_default();
-            text += &if name == tag {
-                value
-            } else {
-                json!(value).to_string()
-            };
+            text += &if name == tag { value } else { json!(value).to_string() };
             text += rest;
         }
         Ok(text)
@@ -208,13 +189,7 @@ impl Mirror<'_> {
 
     fn fields(&self) -> BTreeMap<&'static str, Option<String>> {
         fn join(values: &[impl ToString]) -> Option<String> {
-            Some(
-                values
-                    .iter()
-                    .map(ToString::to_string)
-                    .collect::<Vec<_>>()
-                    .join(", "),
-            )
+            Some(values.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
         }
         let node = self.node.clone();
         let mut urls = addresses(self.fleet, &node, self.project_name);
@@ -228,15 +203,8 @@ impl Mirror<'_> {
             ("rsync", urls.remove("rsync")),
             ("upstream", self.project.upstreams.first().cloned()),
             ("schedule", Some(self.project.schedule.to_string())),
-            (
-                "egress",
-                node.egress
-                    .map(|rate| format!("{} Mbit/s", rate.0.div_ceil(125_000))),
-            ),
-            (
-                "continent",
-                node.location.continent.map(|code| code.to_uppercase()),
-            ),
+            ("egress", node.egress.map(|rate| format!("{} Mbit/s", rate.0.div_ceil(125_000)))),
+            ("continent", node.location.continent.map(|code| code.to_uppercase())),
             ("country", node.location.country.map(|code| code.to_uppercase())),
             ("region", node.location.region),
             ("city", node.location.city),

@@ -85,11 +85,8 @@ impl Reason {
 pub fn rank<'a>(client: &Client, candidates: impl IntoIterator<Item = Candidate<'a>>) -> Vec<Choice<'a>> {
     let address = client.address.to_canonical();
     let mut scored = Vec::new();
-    for Candidate {
-        name,
-        node,
-        egress_rate,
-    } in candidates.into_iter().filter(|candidate| !candidate.node.drain)
+    for Candidate { name, node, egress_rate } in
+        candidates.into_iter().filter(|candidate| !candidate.node.drain)
     {
         let budget = node.egress.map_or(DEFAULT_EGRESS, |rate| rate.0);
         let distance = client.location.distance_km(&node.location);
@@ -145,10 +142,7 @@ impl Location {
         }
         let same =
             |a: &Option<String>, b: &Option<String>| Some(a.as_ref()?.eq_ignore_ascii_case(b.as_ref()?));
-        match (
-            same(&self.country, &other.country),
-            same(&self.continent, &other.continent),
-        ) {
+        match (same(&self.country, &other.country), same(&self.continent, &other.continent)) {
             (Some(true), _) => Some(500.0),
             (_, Some(true)) => Some(2500.0),
             (None, None) => None,
@@ -159,17 +153,9 @@ impl Location {
 
 /// The URL of a decoded path within a project.
 pub fn file_url(base: &str, project: &str, path: &str) -> String {
-    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
-        .remove(b'/')
-        .remove(b'-')
-        .remove(b'.')
-        .remove(b'_')
-        .remove(b'~');
-    format!(
-        "{}/{project}/{}",
-        base.trim_end_matches('/'),
-        utf8_percent_encode(path, ESCAPED)
-    )
+    const ESCAPED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    format!("{}/{project}/{}", base.trim_end_matches('/'), utf8_percent_encode(path, ESCAPED))
 }
 
 /// One source of a file.
@@ -194,10 +180,8 @@ pub fn metalink(file_name: &str, sample: Option<&Sample>, links: &[Link]) -> Str
         }
     }
     for (priority, link) in (1..).zip(links) {
-        let location = link
-            .country
-            .as_ref()
-            .map(|code| format!(" location=\"{}\"", xml_text(&code.to_lowercase())));
+        let location =
+            link.country.as_ref().map(|code| format!(" location=\"{}\"", xml_text(&code.to_lowercase())));
         xml += &format!(
             "    <url priority=\"{priority}\"{}>{}</url>\n",
             location.unwrap_or_default(),

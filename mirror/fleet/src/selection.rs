@@ -40,11 +40,7 @@ impl Selection {
         match &self.variant {
             Some(variant) => vec![format!("{project}:{variant}")],
             None if self.subtrees.is_empty() => vec![project.to_owned()],
-            None => self
-                .subtrees
-                .iter()
-                .map(|subtree| format!("{project}/{subtree}"))
-                .collect(),
+            None => self.subtrees.iter().map(|subtree| format!("{project}/{subtree}")).collect(),
         }
     }
 
@@ -52,21 +48,9 @@ impl Selection {
     pub(crate) fn parse(entry: &str) -> (&str, Self) {
         let entry = entry.trim_end_matches('/');
         if let Some((project, subtree)) = entry.split_once('/') {
-            (
-                project,
-                Self {
-                    subtrees: vec![subtree.into()],
-                    variant: None,
-                },
-            )
+            (project, Self { subtrees: vec![subtree.into()], variant: None })
         } else if let Some((project, variant)) = entry.split_once(':') {
-            (
-                project,
-                Self {
-                    subtrees: Vec::new(),
-                    variant: Some(variant.into()),
-                },
-            )
+            (project, Self { subtrees: Vec::new(), variant: Some(variant.into()) })
         } else {
             (entry, Self::default())
         }
@@ -81,22 +65,16 @@ pub(crate) fn group(entries: &[String]) -> Selections {
         selection.subtrees.extend(part.subtrees);
         selection.variant = part.variant;
     }
-    selections
-        .values_mut()
-        .for_each(|selection| selection.subtrees.sort());
+    selections.values_mut().for_each(|selection| selection.subtrees.sort());
     selections
 }
 
 /// Whether `path` is `directory` or below it.
 pub(crate) fn is_within(path: &str, directory: &str) -> bool {
-    path.strip_prefix(directory)
-        .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    path.strip_prefix(directory).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// The inverse of [`group`].
 pub(crate) fn entries(selections: &Selections) -> Vec<String> {
-    selections
-        .iter()
-        .flat_map(|(project, selection)| selection.entries(project))
-        .collect()
+    selections.iter().flat_map(|(project, selection)| selection.entries(project)).collect()
 }

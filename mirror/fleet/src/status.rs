@@ -35,29 +35,17 @@ impl Job {
                 succeeded: past(copy.success_age_secs),
                 started: past(copy.started_age_secs),
                 ended: past(copy.ended_age_secs),
-                next: copy
-                    .next_sync_secs
-                    .and_then(|delay| received_at.checked_add(delay)),
+                next: copy.next_sync_secs.and_then(|delay| received_at.checked_add(delay)),
             })
         });
         // The freshest copy may be partial.
         let bytes = jobs.clone().filter_map(|job| job.bytes).max();
-        Self {
-            bytes,
-            ..jobs
-                .max_by_key(|job| (job.succeeded, job.started))
-                .unwrap_or_default()
-        }
+        Self { bytes, ..jobs.max_by_key(|job| (job.succeeded, job.started)).unwrap_or_default() }
     }
 
     /// The size as `rsync -h` prints it: `1.33T`.
     fn size(&self) -> Option<String> {
-        Some(
-            crate::Size(self.bytes?)
-                .rounded()
-                .replace([' ', 'B'], "")
-                .to_uppercase(),
-        )
+        Some(crate::Size(self.bytes?).rounded().replace([' ', 'B'], "").to_uppercase())
     }
 }
 

@@ -9,18 +9,13 @@ pub fn expect(valid: bool, value: &str, expected: &str) -> Verdict {
     if valid {
         return Ok(());
     }
-    Err(format!(
-        "expected {expected}, found {:?}",
-        value.chars().take(80).collect::<String>()
-    ))
+    Err(format!("expected {expected}, found {:?}", value.chars().take(80).collect::<String>()))
 }
 
 pub fn is_word(value: &str, punctuation: &str) -> bool {
     value.len() <= 63
         && value.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && value
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
+        && value.chars().all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
 }
 
 /// Checks the name of a project or a node.
@@ -50,9 +45,8 @@ pub fn text(value: &str) -> Verdict {
 }
 
 pub fn email(value: &str) -> Verdict {
-    let valid = value
-        .split_once('@')
-        .is_some_and(|(user, host)| is_word(user, "-_.+'") && hostname(host).is_ok());
+    let valid =
+        value.split_once('@').is_some_and(|(user, host)| is_word(user, "-_.+'") && hostname(host).is_ok());
     expect(valid, value, "an email address")
 }
 
@@ -69,11 +63,7 @@ pub fn path(value: &str) -> Verdict {
     text(value)?;
     let valid = value.split('/').all(|part| !matches!(part, "" | "." | ".."))
         && !value.contains(['*', '?', '[', '\\']);
-    expect(
-        valid,
-        value,
-        "a relative path without `..`, wildcards or a trailing slash",
-    )
+    expect(valid, value, "a relative path without `..`, wildcards or a trailing slash")
 }
 
 pub fn disjoint<'a>(paths: impl IntoIterator<Item = &'a String>) -> Verdict {
@@ -94,9 +84,8 @@ pub fn upstream(value: &str) -> Verdict {
     if value.contains(['?', '#']) {
         return Err("the URL must not have a query or fragment".into());
     }
-    let has_module = value
-        .strip_prefix("rsync://")
-        .is_none_or(|rest| rest.trim_end_matches('/').contains('/'));
+    let has_module =
+        value.strip_prefix("rsync://").is_none_or(|rest| rest.trim_end_matches('/').contains('/'));
     expect(has_module, value, "rsync://HOST/MODULE")
 }
 
@@ -115,13 +104,6 @@ pub fn url(value: &str, schemes: &[&str]) -> Verdict {
         .rsplit_once(':')
         .filter(|(_, port)| port.parse::<u16>().is_ok())
         .map_or(authority, |(host, _)| host);
-    let plain = value.len() <= 500
-        && value
-            .chars()
-            .all(|c| c.is_ascii_graphic() && !"\"<>\\`".contains(c));
-    expect(
-        plain && hostname(host.trim_matches(['[', ']'])).is_ok(),
-        value,
-        "a valid URL",
-    )
+    let plain = value.len() <= 500 && value.chars().all(|c| c.is_ascii_graphic() && !"\"<>\\`".contains(c));
+    expect(plain && hostname(host.trim_matches(['[', ']'])).is_ok(), value, "a valid URL")
 }

@@ -105,9 +105,7 @@ impl Participant {
         let is_recent = match ticket.request {
             Some(request) => serial >= request,
             None => {
-                policy
-                    .interval
-                    .is_some_and(|interval| age < interval.as_secs() / 2)
+                policy.interval.is_some_and(|interval| age < interval.as_secs() / 2)
                     && other.age_secs.is_none_or(|own| age < own)
             }
         };
@@ -117,20 +115,13 @@ impl Participant {
 
 /// Returns the turns that can start now, by node. Members with the same reports decide alike.
 pub fn grant(project: &str, participants: &[Participant], policy: Policy) -> BTreeMap<String, Turn> {
-    let with_turn = participants
-        .iter()
-        .filter_map(|node| Some((node, node.details.turn.clone()?)));
+    let with_turn = participants.iter().filter_map(|node| Some((node, node.details.turn.clone()?)));
     let (mut running, mut granted): (Vec<_>, _) = (with_turn.collect(), BTreeMap::new());
-    let mut waiting: Vec<_> = participants
-        .iter()
-        .filter_map(|node| Some((node, node.details.waiting?)))
-        .collect();
+    let mut waiting: Vec<_> =
+        participants.iter().filter_map(|node| Some((node, node.details.waiting?))).collect();
     // The hash gives a project the same node each time, and spreads the projects over the fleet.
     waiting.sort_by_key(|(node, _)| {
-        let supplied = participants
-            .iter()
-            .filter(|other| node.can_supply(other, Ticket::default()))
-            .count();
+        let supplied = participants.iter().filter(|other| node.can_supply(other, Ticket::default())).count();
         (
             node.details.has_failed,
             node.age_secs.is_none(),
@@ -163,10 +154,7 @@ pub fn grant(project: &str, participants: &[Participant], policy: Policy) -> BTr
             None if holders.len() < policy.slots
                 && !holders.iter().any(|holder| holder.can_supply(node, ticket)) =>
             {
-                Turn {
-                    ticket: ticket.id,
-                    ..Turn::default()
-                }
+                Turn { ticket: ticket.id, ..Turn::default() }
             }
             _ => continue,
         };
@@ -180,24 +168,14 @@ pub fn grant(project: &str, participants: &[Participant], policy: Policy) -> BTr
 mod tests {
     use super::*;
 
-    const POLICY: Policy = Policy {
-        slots: 2,
-        interval: Some(Duration::from_secs(7200)),
-        settings_serial: 1,
-    };
+    const POLICY: Policy = Policy { slots: 2, interval: Some(Duration::from_secs(7200)), settings_serial: 1 };
 
     fn fleet(count: usize, request: Option<u64>) -> Vec<Participant> {
         let node = |name: String| Participant {
-            urls: Some(Sibling {
-                name: name.clone(),
-                ..Sibling::default()
-            }),
+            urls: Some(Sibling { name: name.clone(), ..Sibling::default() }),
             name,
             details: CopyDetails {
-                waiting: Some(Ticket {
-                    request,
-                    ..Ticket::default()
-                }),
+                waiting: Some(Ticket { request, ..Ticket::default() }),
                 checked_serial: Some(1),
                 ..CopyDetails::default()
             },
@@ -232,9 +210,7 @@ mod tests {
     #[test]
     fn edges_that_cannot_share_use_the_slots_in_turn() {
         let mut nodes = fleet(5, Some(5));
-        nodes
-            .iter_mut()
-            .for_each(|node| node.selection.subtrees = vec![node.name.clone()]);
+        nodes.iter_mut().for_each(|node| node.selection.subtrees = vec![node.name.clone()]);
         assert_eq!(rounds(nodes.clone()), [(2, 0), (2, 0), (1, 0)]);
         nodes[3].selection = Selection::default();
         assert_eq!(rounds(nodes), [(1, 0), (0, 4)]);

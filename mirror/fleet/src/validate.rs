@@ -15,17 +15,8 @@ const MAX_NODES: usize = 500;
 const MAX_SUBTREES: usize = 2000;
 
 /// Routes of the `mirror` endpoint, keywords of `projects`, and rsyncd's global section.
-pub(crate) const RESERVED: &[&str] = &[
-    "status",
-    "api",
-    "edge",
-    "metalink",
-    "mirrorlist",
-    "trigger",
-    "auto",
-    "all",
-    "global",
-];
+pub(crate) const RESERVED: &[&str] =
+    &["status", "api", "edge", "metalink", "mirrorlist", "trigger", "auto", "all", "global"];
 
 pub(crate) const CONTINENTS: [(&str, &str); 7] = [
     ("AF", "Africa"),
@@ -45,18 +36,12 @@ pub(crate) fn problems(fleet: &Fleet, options: &Options) -> Vec<(Vec<String>, St
         fleet.projects.len() <= MAX_PROJECTS,
         format_args!("the limit is {MAX_PROJECTS} projects"),
     );
-    check.require(
-        "node",
-        fleet.nodes.len() <= MAX_NODES,
-        format_args!("the limit is {MAX_NODES} nodes"),
-    );
+    check.require("node", fleet.nodes.len() <= MAX_NODES, format_args!("the limit is {MAX_NODES} nodes"));
     check.values("fleet.name", &fleet.site.name, text);
     check.values("fleet.url", &fleet.site.url, web_url);
     check.values("fleet.contact", &fleet.site.contact, email);
     if let Some(acme) = &fleet.acme {
-        check.values("acme.directory", [&acme.directory], |value| {
-            url(value, &["https"])
-        });
+        check.values("acme.directory", [&acme.directory], |value| url(value, &["https"]));
         check.values("acme.email", &acme.email, email);
         let is_pem =
             |pem: &String| pem.contains("-----BEGIN CERTIFICATE-----") && !pem.contains("PRIVATE KEY");
@@ -69,11 +54,7 @@ pub(crate) fn problems(fleet: &Fleet, options: &Options) -> Vec<(Vec<String>, St
     for (key, project) in &fleet.projects {
         check.enter(&["project", key]);
         check.values("", [key], name);
-        check.require(
-            "",
-            !RESERVED.contains(&key.to_lowercase().as_str()),
-            "this name is reserved",
-        );
+        check.require("", !RESERVED.contains(&key.to_lowercase().as_str()), "this name is reserved");
         check.project(project);
     }
     let mut urls = BTreeMap::new();
@@ -102,14 +83,9 @@ pub(crate) fn problems(fleet: &Fleet, options: &Options) -> Vec<(Vec<String>, St
 pub(crate) fn entries(fleet: &Fleet, list: &[String]) -> Verdict {
     let mut paths = Vec::new();
     for (name, part) in list.iter().map(|entry| Selection::parse(entry)) {
-        let project = fleet
-            .projects
-            .get(name)
-            .ok_or_else(|| unknown("project", name, fleet.projects.keys()))?;
-        if let Some(variant) = part
-            .variant
-            .filter(|variant| !project.variants.contains_key(variant))
-        {
+        let project =
+            fleet.projects.get(name).ok_or_else(|| unknown("project", name, fleet.projects.keys()))?;
+        if let Some(variant) = part.variant.filter(|variant| !project.variants.contains_key(variant)) {
             return Err(unknown("variant", &variant, project.variants.keys()));
         }
         paths.push(match part.subtrees.first() {
@@ -138,11 +114,7 @@ impl Checker {
 
     pub fn require(&mut self, key: &str, condition: bool, message: impl ToString) {
         if !condition && self.problems.len() < MAX_PROBLEMS {
-            let path = self
-                .table
-                .iter()
-                .cloned()
-                .chain(key.split_terminator('.').map(String::from));
+            let path = self.table.iter().cloned().chain(key.split_terminator('.').map(String::from));
             self.problems.push((path.collect(), message.to_string()));
         }
     }
@@ -184,17 +156,9 @@ impl Checker {
             "has no effect without `exclude`, because it lists exceptions",
         );
         self.values("freshness.file", &project.freshness.file, path);
-        self.require(
-            "max_delete_percent",
-            project.max_delete_percent <= 100,
-            "must be from 0 to 100",
-        );
+        self.require("max_delete_percent", project.max_delete_percent <= 100, "must be from 0 to 100");
         self.values("variant", project.variants.keys(), name);
-        self.values(
-            "variant",
-            project.variants.values().flat_map(|variant| &variant.exclude),
-            pattern,
-        );
+        self.values("variant", project.variants.values().flat_map(|variant| &variant.exclude), pattern);
 
         let subtrees = &project.subtrees;
         self.values("subtrees", subtrees.keys(), path);
@@ -203,11 +167,7 @@ impl Checker {
             subtrees.len() <= MAX_SUBTREES,
             format_args!("the limit is {MAX_SUBTREES} per project"),
         );
-        self.require(
-            "subtrees",
-            subtrees.is_empty() || project.apt.is_none(),
-            APT_SUBTREES,
-        );
+        self.require("subtrees", subtrees.is_empty() || project.apt.is_none(), APT_SUBTREES);
         let total = subtrees.values().map(|size| size.0).fold(0, u64::saturating_add);
         self.require(
             "subtrees",
@@ -229,9 +189,7 @@ impl Checker {
         self.values("apt.components", &apt.components, path);
         self.values("apt.architectures", &apt.architectures, name);
         let key = &apt.signing_key;
-        let armored = key
-            .trim_start()
-            .starts_with("-----BEGIN PGP PUBLIC KEY BLOCK-----")
+        let armored = key.trim_start().starts_with("-----BEGIN PGP PUBLIC KEY BLOCK-----")
             && !key.contains("PRIVATE KEY");
         self.require(
             "apt.signing_key",
@@ -247,11 +205,7 @@ impl Checker {
         self.require("http_port", node.http_port != 0, "must be from 1 to 65535");
         let mut ports = BTreeSet::from([node.http_port]);
         for (key, port) in [("https_port", node.https_port), ("rsync_port", node.rsync_port)] {
-            self.require(
-                key,
-                port == 0 || ports.insert(port),
-                format_args!("port {port} is used twice"),
-            );
+            self.require(key, port == 0 || ports.insert(port), format_args!("port {port} is used twice"));
         }
         for prefix in &node.prefixes {
             self.require(
@@ -273,9 +227,7 @@ impl Checker {
     fn location(&mut self, location: &Location) {
         self.values("location.continent", &location.continent, |value| {
             expect(
-                CONTINENTS
-                    .iter()
-                    .any(|(code, _)| code.eq_ignore_ascii_case(value)),
+                CONTINENTS.iter().any(|(code, _)| code.eq_ignore_ascii_case(value)),
                 value,
                 "AF, AN, AS, EU, NA, OC or SA",
             )
@@ -289,10 +241,7 @@ impl Checker {
         });
         self.require(
             "location.country",
-            !location
-                .country
-                .as_ref()
-                .is_some_and(|code| code.eq_ignore_ascii_case("UK")),
+            !location.country.as_ref().is_some_and(|code| code.eq_ignore_ascii_case("UK")),
             "the code of the United Kingdom is \"GB\"",
         );
         self.values("location.region", &location.region, text);
@@ -301,11 +250,7 @@ impl Checker {
             (Some(latitude), Some(longitude)) => latitude.abs() <= 90.0 && longitude.abs() <= 180.0,
             (latitude, longitude) => latitude.is_none() && longitude.is_none(),
         };
-        self.require(
-            "location",
-            valid,
-            "expected both a latitude (-90 to 90) and a longitude (-180 to 180)",
-        );
+        self.require("location", valid, "expected both a latitude (-90 to 90) and a longitude (-180 to 180)");
     }
 
     fn network(&mut self, network: &Network) {

@@ -16,9 +16,7 @@ pub fn routes() -> Vec<Endpoint> {
     const FLEET: &str = "/api/v1/mirror/fleet";
     const PUSH_TOKEN: &str = "/api/v1/mirror/projects/{project}/push-token";
     vec![
-        get(FLEET, TAG, "The applied fleet file", fleet)
-            .access(Access::Monitor)
-            .json::<wire::FleetFile>(),
+        get(FLEET, TAG, "The applied fleet file", fleet).access(Access::Monitor).json::<wire::FleetFile>(),
         post(FLEET, TAG, "Validates and applies a fleet file", apply)
             .takes::<wire::Apply>()
             .json::<wire::Applied>(),
@@ -36,14 +34,9 @@ pub fn routes() -> Vec<Endpoint> {
         post("/api/v1/mirror/sync", TAG, "Requests a sync", sync)
             .takes::<wire::Sync>()
             .json::<wire::SyncRequested>(),
-        post(
-            "/api/v1/mirror/nodes/{node}/token",
-            TAG,
-            "Creates an enrolment token",
-            token,
-        )
-        .takes::<wire::NewToken>()
-        .json::<wire::Token>(),
+        post("/api/v1/mirror/nodes/{node}/token", TAG, "Creates an enrolment token", token)
+            .takes::<wire::NewToken>()
+            .json::<wire::Token>(),
         delete("/api/v1/mirror/nodes/{node}/key", TAG, "Revokes an edge", revoke).status(204),
         post(PUSH_TOKEN, TAG, "Replaces a push token", push_token).json::<wire::Token>(),
         delete(PUSH_TOKEN, TAG, "Revokes a push token", revoke_push_token).status(204),
@@ -56,14 +49,9 @@ async fn fleet(Service(mirror): Service<Mirror>, caller: Caller) -> Reply<wire::
     if !Permission::AdministerCluster.allows(&caller.identity) {
         // No key of the file holds a secret, but a comment may.
         let table = stead_text::strip_bom(&text).parse::<toml::Table>();
-        text = table
-            .map_err(|error| ApiError::internal(error.message()))?
-            .to_string();
+        text = table.map_err(|error| ApiError::internal(error.message()))?.to_string();
     }
-    Ok(Json(wire::FleetFile {
-        text,
-        placement: snapshot.placement.clone(),
-    }))
+    Ok(Json(wire::FleetFile { text, placement: snapshot.placement.clone() }))
 }
 
 async fn apply(
@@ -105,10 +93,7 @@ async fn token(
     Path(node): Path<String>,
     JsonBody(request): JsonBody<wire::NewToken>,
 ) -> Reply<wire::Token> {
-    mirror
-        .create_token(&caller, &node, request.ttl_secs)
-        .await
-        .map(Json)
+    mirror.create_token(&caller, &node, request.ttl_secs).await.map(Json)
 }
 
 async fn revoke(

@@ -30,10 +30,7 @@ pub fn open(host: &Host, setting: &Path) -> Result<Site, Failure> {
     // Syncing into an empty mount point would fill the system disk.
     if was_used && !marker.try_exists().map_err(failed)? {
         let message = format!("{} no longer contains this node's mirror", directory.display());
-        let next = format!(
-            "mount its disk, or create {} to download everything again",
-            marker.display()
-        );
+        let next = format!("mount its disk, or create {} to download everything again", marker.display());
         return Err(Failure::new(codes::FILE, message).next(next));
     }
     let site = Site::open(&directory, host.runtime()).map_err(failed)?;

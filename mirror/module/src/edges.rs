@@ -53,11 +53,7 @@ impl Edge {
     /// Revokes the current key and token.
     fn replace_key(mut self, key: Option<PublicKey>) -> Self {
         self.revoked.extend(self.key);
-        Self {
-            key,
-            revoked: self.revoked,
-            ..Self::default()
-        }
+        Self { key, revoked: self.revoked, ..Self::default() }
     }
 }
 
@@ -66,13 +62,9 @@ impl Mirror {
     fn verifier(&self) -> Result<Option<&Verifier>, Failure> {
         if let (None, Some(sealed)) = (self.verifier.get(), &self.snapshot().sealed_key) {
             let context = self.host.context();
-            let json = context
-                .secrets
-                .unseal(SEAL_LABEL, sealed)
-                .map_err(StateError::invalid)?;
+            let json = context.secrets.unseal(SEAL_LABEL, sealed).map_err(StateError::invalid)?;
             let key = serde_json::from_str(&json).map_err(StateError::invalid)?;
-            self.verifier
-                .get_or_init(|| Verifier::new(key, context.rng.clone()));
+            self.verifier.get_or_init(|| Verifier::new(key, context.rng.clone()));
         }
         Ok(self.verifier.get())
     }
@@ -87,10 +79,7 @@ impl Mirror {
             let json =
                 serde_json::to_string(&SecretKey::generate(&context.rng)).map_err(StateError::invalid)?;
             let sealed = context.secrets.seal(SEAL_LABEL, &json, &context.rng);
-            match self
-                .append(caller, SIGNING_KEY, Some(0), KeyCreated { sealed })
-                .await
-            {
+            match self.append(caller, SIGNING_KEY, Some(0), KeyCreated { sealed }).await {
                 Err(error) if !error.is(codes::PRECONDITION) => return Err(error),
                 // A concurrent request may have created the key instead.
                 _ => {}
@@ -115,9 +104,7 @@ impl Mirror {
         revision: Position,
         edge: Edge,
     ) -> Result<(), Failure> {
-        self.append(caller, &format!("edge/{node}"), Some(revision), edge)
-            .await
-            .map(drop)
+        self.append(caller, &format!("edge/{node}"), Some(revision), edge).await.map(drop)
     }
 
     pub async fn create_token(
@@ -128,9 +115,7 @@ impl Mirror {
     ) -> Result<wire::Token, ApiError> {
         let ttl_secs = ttl_secs.unwrap_or(DEFAULT_TOKEN_SECS);
         if !(1..=MAX_TOKEN_SECS).contains(&ttl_secs) {
-            return Err(ApiError::invalid(
-                "a token's lifetime must be between 1 second and 365 days",
-            ));
+            return Err(ApiError::invalid("a token's lifetime must be between 1 second and 365 days"));
         }
         let snapshot = self.applied().await?;
         errors::require_name("node", node, snapshot.fleet.nodes.keys())?;
@@ -142,30 +127,18 @@ impl Mirror {
             )
             .next("set `url` under [fleet] in the fleet file, or mirror.url on each member")
         })?;
-        let token = Token::generate(
-            node,
-            self.cluster_key(caller).await?,
-            contact,
-            &self.host.context().rng,
-        );
+        let token = Token::generate(node, self.cluster_key(caller).await?, contact, &self.host.context().rng);
         let (revision, mut edge) = snapshot.edge(node);
         (edge.token, edge.token_expires) = (Some(token.id()), self.now_secs() + ttl_secs);
         self.set_edge(caller, node, revision, edge).await?;
-        Ok(wire::Token {
-            token: token.encode(),
-            url,
-        })
+        Ok(wire::Token { token: token.encode(), url })
     }
 
     /// Also works for a node that was removed from the fleet file.
     pub async fn revoke(&self, caller: &Caller, node: &str) -> Result<(), ApiError> {
         match self.applied().await?.edge(node) {
-            (0, _) => Err(errors::not_found(format!(
-                "no edge named {node:?} has a key or a token"
-            ))),
-            (revision, edge) => Ok(self
-                .set_edge(caller, node, revision, edge.replace_key(None))
-                .await?),
+            (0, _) => Err(errors::not_found(format!("no edge named {node:?} has a key or a token"))),
+            (revision, edge) => Ok(self.set_edge(caller, node, revision, edge.replace_key(None)).await?),
         }
     }
 
@@ -174,10 +147,7 @@ impl Mirror {
         let verifier = match self.verifier() {
             Ok(Some(verifier)) => verifier,
             Ok(None) => {
-                return text(
-                    StatusCode::SERVICE_UNAVAILABLE,
-                    "this cluster has issued no enrolment token",
-                );
+                return text(StatusCode::SERVICE_UNAVAILABLE, "this cluster has issued no enrolment token");
             }
             Err(error) => return text(StatusCode::INTERNAL_SERVER_ERROR, error.message),
         };
@@ -193,10 +163,7 @@ impl Mirror {
         let signed = |request: &Request, reply: Reply| {
             respond(StatusCode::OK, "application/json", verifier.reply(request, reply))
         };
-        if let Err(reply) = self
-            .authenticate(request)
-            .await?
-            .and_then(|()| verifier.check_sequence(request))
+        if let Err(reply) = self.authenticate(request).await?.and_then(|()| verifier.check_sequence(request))
         {
             return Some(signed(request, reply));
         }
@@ -258,9 +225,8 @@ impl Mirror {
             Credential::Invalid(reason) => Err(Reply::Refused(reason.into())),
             Credential::Token => {
                 let (caller, (revision, edge)) = (internal_caller("mirror-edge"), snapshot.edge(node));
-                if let Err(error) = self
-                    .set_edge(&caller, node, revision, edge.replace_key(Some(request.key)))
-                    .await
+                if let Err(error) =
+                    self.set_edge(&caller, node, revision, edge.replace_key(Some(request.key))).await
                 {
                     tracing::warn!(node, error = error.message, "cannot enrol mirror edge");
                     return None;
@@ -318,12 +284,7 @@ mod tests {
         let rng = stead_runtime::Rng::system();
         let [token, old, new, other] = [(); 4].map(|()| SecretKey::generate(&rng).public());
         let invalid = |credential| matches!(credential, Credential::Invalid(_));
-        let edge = Edge {
-            key: Some(old),
-            token: Some(token),
-            token_expires: 100,
-            revoked: Vec::new(),
-        };
+        let edge = Edge { key: Some(old), token: Some(token), token_expires: 100, revoked: Vec::new() };
         assert_eq!(edge.check(new, token, 99), Credential::Token);
         assert!(invalid(edge.check(new, token, 100)) && invalid(edge.check(new, other, 0)));
 

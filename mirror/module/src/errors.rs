@@ -69,18 +69,8 @@ pub const MQTT: Page = Page {
     next: "check the broker and the [mqtt] table of the fleet file",
 };
 
-pub const PAGES: &[Page] = &[
-    NOT_FOUND,
-    UNFINISHED,
-    NODE,
-    STALE,
-    CORRUPT,
-    DISK,
-    CERTIFICATE,
-    UNAVAILABLE,
-    MMDB,
-    MQTT,
-];
+pub const PAGES: &[Page] =
+    &[NOT_FOUND, UNFINISHED, NODE, STALE, CORRUPT, DISK, CERTIFICATE, UNAVAILABLE, MMDB, MQTT];
 
 pub fn failure(page: &Page, message: impl Into<String>) -> Failure {
     Failure::new(page.code, message).next(page.next)

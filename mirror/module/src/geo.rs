@@ -80,16 +80,8 @@ type ModificationTimes = Vec<Option<SystemTime>>;
 
 async fn load(mirror: Arc<Mirror>, loaded: ModificationTimes) -> Result<ModificationTimes, Failure> {
     blocking(move || {
-        let files: Vec<_> = mirror
-            .settings
-            .mmdb
-            .iter()
-            .map(|file| mirror.host.data().join(file))
-            .collect();
-        let times: Vec<_> = files
-            .iter()
-            .map(|file| file.metadata().ok()?.modified().ok())
-            .collect();
+        let files: Vec<_> = mirror.settings.mmdb.iter().map(|file| mirror.host.data().join(file)).collect();
+        let times: Vec<_> = files.iter().map(|file| file.metadata().ok()?.modified().ok()).collect();
         if times != loaded {
             *mirror.geo.write() = Geo::open(&files)?;
         }

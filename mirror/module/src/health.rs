@@ -79,11 +79,7 @@ fn manifest_status(view: &View, node: &str, project: &str) -> ManifestStatus {
 }
 
 fn problem(page: &Page, message: String) -> Problem {
-    Problem {
-        code: page.code.0,
-        message,
-        next: page.next.into(),
-    }
+    Problem { code: page.code.0, message, next: page.next.into() }
 }
 
 fn problems(view: &View, name: &str, now_secs: u64, needs_https: bool) -> Vec<Problem> {
@@ -94,14 +90,8 @@ fn problems(view: &View, name: &str, now_secs: u64, needs_https: bool) -> Vec<Pr
     if let Some(Err(error)) = &observation.http.state {
         return vec![problem(&NODE, format!("offline and out of rotation: {error}"))];
     }
-    let watched = observation
-        .first_probe
-        .map(|at| view.now.saturating_duration_since(at).as_secs());
-    if let Some(age) = view
-        .report_age_secs(name)
-        .or(watched)
-        .filter(|age| *age > REPORT_OVERDUE_SECS)
-    {
+    let watched = observation.first_probe.map(|at| view.now.saturating_duration_since(at).as_secs());
+    if let Some(age) = view.report_age_secs(name).or(watched).filter(|age| *age > REPORT_OVERDUE_SECS) {
         found.push(Problem {
             next: format!(
                 "check the edge's log; if the cluster refuses its key, as after a restore, run `stead mirror token {name}`"
@@ -112,36 +102,20 @@ fn problems(view: &View, name: &str, now_secs: u64, needs_https: bool) -> Vec<Pr
     if let Some(Err(error)) = &observation.https.state {
         found.push(problem(&CERTIFICATE, format!("HTTPS probes fail: {error}")));
     }
-    found.extend(
-        view.upgrade_error(name)
-            .map(|error| problem(&UPGRADE_FAILED, error)),
-    );
-    if needs_https
-        && observation
-            .report()
-            .is_some_and(|report| report.certificate.is_none())
-    {
+    found.extend(view.upgrade_error(name).map(|error| problem(&UPGRADE_FAILED, error)));
+    if needs_https && observation.report().is_some_and(|report| report.certificate.is_none()) {
         found.push(Problem {
             next: "add [acme] to the fleet file, or start the edge with --tls-cert".into(),
-            ..problem(
-                &CERTIFICATE,
-                "has no certificate, so the HTTPS redirector cannot use it".into(),
-            )
+            ..problem(&CERTIFICATE, "has no certificate, so the HTTPS redirector cannot use it".into())
         });
     }
     for project in view.snapshot.hosted[name].keys() {
         if let Some(sample) = observation.corrupt.get(project) {
-            found.push(problem(
-                &CORRUPT,
-                format!("{project}/{} has the wrong content", sample.path),
-            ));
+            found.push(problem(&CORRUPT, format!("{project}/{} has the wrong content", sample.path)));
         } else if view.differs(name, project) {
             found.push(problem(&CORRUPT, format!("{project} differs from the manifest")));
         }
-        if let Some(error) = view
-            .project(name, project)
-            .and_then(|report| report.error.as_ref())
-        {
+        if let Some(error) = view.project(name, project).and_then(|report| report.error.as_ref()) {
             found.push(Problem {
                 code: error.code,
                 message: format!("cannot sync {project}: {}", error.message),
@@ -149,32 +123,18 @@ fn problems(view: &View, name: &str, now_secs: u64, needs_https: bool) -> Vec<Pr
             });
         }
         if view.sync_state(name, project) == CopyState::Stale {
-            let age = view
-                .copy_age_secs(name, project)
-                .map_or("an unknown time".into(), duration);
-            found.push(problem(
-                &STALE,
-                format!("{project} is stale: no successful sync for {age}"),
-            ));
-        } else if let Some(age) = view
-            .content_age_secs(name, project)
-            .filter(|_| view.has_old_content(name, project))
+            let age = view.copy_age_secs(name, project).map_or("an unknown time".into(), duration);
+            found.push(problem(&STALE, format!("{project} is stale: no successful sync for {age}")));
+        } else if let Some(age) =
+            view.content_age_secs(name, project).filter(|_| view.has_old_content(name, project))
         {
             found.push(Problem {
                 next: "check that the upstream is up to date, or raise freshness.max_age".into(),
-                ..problem(
-                    &STALE,
-                    format!("{project} is stale: its content is {} old", duration(age)),
-                )
+                ..problem(&STALE, format!("{project} is stale: its content is {} old", duration(age)))
             });
         }
     }
-    found.extend(
-        observation
-            .report()
-            .iter()
-            .flat_map(|report| machine_problems(report, now_secs)),
-    );
+    found.extend(observation.report().iter().flat_map(|report| machine_problems(report, now_secs)));
     found
 }
 
@@ -187,33 +147,21 @@ fn machine_problems(report: &Report, now_secs: u64) -> Vec<Problem> {
             ..problem(&NODE, error.clone())
         })
         .collect();
-    if let Some(disk) = report
-        .disk
-        .filter(|disk| disk.free_bytes < disk.total_bytes / 100 * MIN_FREE_PERCENT)
+    if let Some(disk) = report.disk.filter(|disk| disk.free_bytes < disk.total_bytes / 100 * MIN_FREE_PERCENT)
     {
         let (free, total) = (size(disk.free_bytes), size(disk.total_bytes));
         found.push(problem(&DISK, format!("only {free} of {total} is free")));
     }
     if let Some(certificate) = &report.certificate {
-        let renewal = certificate
-            .error
-            .as_ref()
-            .map(|error| format!("cannot obtain a certificate: {error}"));
-        let expiry = certificate
-            .not_after
-            .and_then(|end| match end.saturating_sub(now_secs) {
-                0 => Some("the certificate has expired".into()),
-                left @ ..CERTIFICATE_WARNING_SECS => {
-                    Some(format!("the certificate expires in {}", duration(left)))
-                }
-                _ => None,
-            });
-        found.extend(
-            renewal
-                .into_iter()
-                .chain(expiry)
-                .map(|message| problem(&CERTIFICATE, message)),
-        );
+        let renewal = certificate.error.as_ref().map(|error| format!("cannot obtain a certificate: {error}"));
+        let expiry = certificate.not_after.and_then(|end| match end.saturating_sub(now_secs) {
+            0 => Some("the certificate has expired".into()),
+            left @ ..CERTIFICATE_WARNING_SECS => {
+                Some(format!("the certificate expires in {}", duration(left)))
+            }
+            _ => None,
+        });
+        found.extend(renewal.into_iter().chain(expiry).map(|message| problem(&CERTIFICATE, message)));
     }
     found
 }
@@ -232,18 +180,10 @@ pub fn register(mirror: &Arc<Mirror>) {
 /// One check per node, so that each has its own alert. They only warn: the member's own data is not at risk.
 fn checks(status: &Status) -> Vec<(Code, Check)> {
     let mut checks = Vec::new();
-    for (name, node) in status
-        .nodes
-        .iter()
-        .filter(|(_, node)| node.state != NodeState::Drained)
-    {
+    for (name, node) in status.nodes.iter().filter(|(_, node)| node.state != NodeState::Drained) {
         let check = format!("mirror node {name}");
         if let Some(first) = node.problems.first() {
-            let messages: Vec<_> = node
-                .problems
-                .iter()
-                .map(|problem| problem.message.as_str())
-                .collect();
+            let messages: Vec<_> = node.problems.iter().map(|problem| problem.message.as_str()).collect();
             let message = format!("mirror node {name}: {}", messages.join("; "));
             checks.push((Code(first.code), health::warn(&check, message, &first.next)));
         } else if node.state == NodeState::Online {
@@ -252,10 +192,7 @@ fn checks(status: &Status) -> Vec<(Code, Check)> {
     }
     let (mut available, mut unavailable) = (0, Vec::new());
     for project in &status.projects {
-        let mut copies = status
-            .nodes
-            .values()
-            .filter_map(|node| Some((node, node.projects.get(project)?)));
+        let mut copies = status.nodes.values().filter_map(|node| Some((node, node.projects.get(project)?)));
         if copies.clone().any(|(_, copy)| copy.in_rotation) {
             available += 1;
         } else if copies.any(|(node, copy)| match node.state {
@@ -288,21 +225,11 @@ mod tests {
     fn full_disks_and_expiring_certificates_are_problems() {
         let messages = |free_bytes, days: u64| {
             let report = Report {
-                disk: Some(Disk {
-                    total_bytes: 1000,
-                    free_bytes,
-                }),
-                certificate: Some(Certificate {
-                    not_after: Some(days * 86_400),
-                    error: None,
-                }),
+                disk: Some(Disk { total_bytes: 1000, free_bytes }),
+                certificate: Some(Certificate { not_after: Some(days * 86_400), error: None }),
                 ..Report::default()
             };
-            Vec::from_iter(
-                machine_problems(&report, 86_400)
-                    .into_iter()
-                    .map(|problem| problem.message),
-            )
+            Vec::from_iter(machine_problems(&report, 86_400).into_iter().map(|problem| problem.message))
         };
         assert!(messages(50, 8).is_empty());
         assert_eq!(messages(49, 8), ["only 49 B of 1000 B is free"]);

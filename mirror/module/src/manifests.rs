@@ -84,11 +84,7 @@ impl Mirror {
                 };
                 let bytes = self.document(view, project, &sources, hash).await?;
                 match parse_page(&bytes, hash)?.remove(prefix) {
-                    Some(Entry::File {
-                        size,
-                        modified,
-                        sha256,
-                    }) if prefix == path => {
+                    Some(Entry::File { size, modified, sha256 }) if prefix == path => {
                         return Ok(Some(Version {
                             size,
                             modified: modified.try_into().unwrap_or(0),

@@ -80,12 +80,8 @@ impl Version {
 
     fn from_headers(headers: &HeaderMap) -> Option<Self> {
         let header = |name: &str| headers.get(name)?.to_str().ok();
-        let modified = header(LAST_MODIFIED.as_str()).and_then(|date| {
-            httpdate::parse_http_date(date)
-                .ok()?
-                .duration_since(UNIX_EPOCH)
-                .ok()
-        });
+        let modified = header(LAST_MODIFIED.as_str())
+            .and_then(|date| httpdate::parse_http_date(date).ok()?.duration_since(UNIX_EPOCH).ok());
         let digest = header("repr-digest")
             .and_then(|value| value.strip_prefix("sha-256=:")?.strip_suffix(':'))
             .and_then(|value| BASE64_STANDARD.decode(value).ok());
@@ -118,10 +114,7 @@ pub struct Sources {
 impl Sources {
     /// Links to a file whose size and hash are unknown.
     pub fn unverified(links: &[Link]) -> Self {
-        Self {
-            versions: Vec::new(),
-            links: links.iter().map(|link| (0, link.clone())).collect(),
-        }
+        Self { versions: Vec::new(), links: links.iter().map(|link| (0, link.clone())).collect() }
     }
 
     /// Returns the version's index. Versions without a hash are all distinct.
@@ -173,14 +166,9 @@ impl Sources {
         }
         xml += "      <resources maxconnections=\"1\">\n";
         for ((_, Link { url, country }), preference) in self.links.iter().zip((1..=100).rev()) {
-            let scheme = if url.starts_with("https:") {
-                "https"
-            } else {
-                "http"
-            };
-            let location = country
-                .as_ref()
-                .map(|code| format!(" location=\"{}\"", escape(code.to_uppercase())));
+            let scheme = if url.starts_with("https:") { "https" } else { "http" };
+            let location =
+                country.as_ref().map(|code| format!(" location=\"{}\"", escape(code.to_uppercase())));
             xml += &format!(
                 "        <url protocol=\"{scheme}\" type=\"{scheme}\"{} \
                  preference=\"{preference}\">{}</url>\n",

@@ -56,27 +56,12 @@ impl Module for MirrorModule {
                 &[
                     ("applied", "applied the mirror fleet's file and placement"),
                     ("key-created", "created the mirror fleet's signing key"),
-                    (
-                        "edge-changed",
-                        "changed the credentials of mirror node {subject:name}",
-                    ),
+                    ("edge-changed", "changed the credentials of mirror node {subject:name}"),
                     ("sync-requested", "requested a mirror sync of {subject:name}"),
-                    (
-                        "deletion-confirmed",
-                        "confirmed the pending deletion on mirror {subject:name}",
-                    ),
-                    (
-                        "push-token-changed?sha256",
-                        "issued the push token of project {subject:name}",
-                    ),
-                    (
-                        "push-token-changed",
-                        "revoked the push token of project {subject:name}",
-                    ),
-                    (
-                        "manifest-confirmed",
-                        "confirmed a revision of mirror {subject:name}",
-                    ),
+                    ("deletion-confirmed", "confirmed the pending deletion on mirror {subject:name}"),
+                    ("push-token-changed?sha256", "issued the push token of project {subject:name}"),
+                    ("push-token-changed", "revoked the push token of project {subject:name}"),
+                    ("manifest-confirmed", "confirmed a revision of mirror {subject:name}"),
                     ("rollout-changed", "updated the upgrade of the mirror fleet"),
                 ],
             )
@@ -87,11 +72,7 @@ impl Module for MirrorModule {
             .routes(upgrade::routes())
             .declare(stead_cli::Commands::new(cli::run))
             .declare(stead_module::ConsoleNeeds("may_monitor"))
-            .declare(ConsolePage {
-                title: "Mirrors",
-                icon: "globe",
-                script: include_str!("../console.js"),
-            });
+            .declare(ConsolePage { title: "Mirrors", icon: "globe", script: include_str!("../console.js") });
         let pages = [
             stead_mirror_fleet::PAGES,
             errors::PAGES,
@@ -107,11 +88,8 @@ impl Module for MirrorModule {
         let site = directory::open(host, &settings.directory)?;
         if let Some(address) = settings.rsync_listen {
             let listener = Listener::bind(address).await.map_err(|error| {
-                Failure::new(
-                    stead_module::codes::LISTEN,
-                    format!("cannot listen on {address}: {error}"),
-                )
-                .next("change mirror.rsync_listen")
+                Failure::new(stead_module::codes::LISTEN, format!("cannot listen on {address}: {error}"))
+                    .next("change mirror.rsync_listen")
             })?;
             host.serve("mirror-rsync", site.clone().serve_rsync(listener));
         }
@@ -135,10 +113,7 @@ impl Module for MirrorModule {
         let hook: Hook = Arc::new(move |peer, request| {
             Box::pin(public::handle(mirror.clone(), local.clone(), peer, request))
         });
-        host.serve(
-            "mirror",
-            site.serve_http(listener, host.listen_options(), Some(hook)),
-        );
+        host.serve("mirror", site.serve_http(listener, host.listen_options(), Some(hook)));
         Ok(())
     }
 }
@@ -149,10 +124,7 @@ async fn run_local(mirror: Arc<Mirror>, site: Site) {
     loop {
         let snapshot = snapshots.borrow_and_update().clone();
         let assignment = snapshot.assignment(LOCAL_NODE).filter(|_| snapshot.is_local());
-        let nothing = || Assignment {
-            serial: snapshot.serial,
-            ..Assignment::default()
-        };
+        let nothing = || Assignment { serial: snapshot.serial, ..Assignment::default() };
         site.configure(&snapshot.options.for_node(LOCAL_NODE));
         site.apply(&assignment.unwrap_or_else(nothing)).await;
         let report = async {

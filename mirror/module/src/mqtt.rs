@@ -62,10 +62,7 @@ impl Drop for Active<'_> {
 }
 
 pub fn start(mirror: &Arc<Mirror>) {
-    let subscriber = Arc::new(Subscriber {
-        mirror: mirror.clone(),
-        state: Mutex::default(),
-    });
+    let subscriber = Arc::new(Subscriber { mirror: mirror.clone(), state: Mutex::default() });
     let host = &mirror.host;
     let checked = subscriber.clone();
     host.health_check(move || match &*checked.state.lock() {
@@ -102,10 +99,10 @@ impl Mirror {
             }
             Ok(value) => Ok(Some(value.trim_end_matches(['\r', '\n']).into())),
             // The name is not repeated, in case it is the password itself.
-            Err(error) if error.status == StatusCode::NOT_FOUND => Err(ApiError::invalid(
-                "the secret in mqtt.password_secret does not exist",
-            )
-            .next("create it with `stead secret set NAME`")),
+            Err(error) if error.status == StatusCode::NOT_FOUND => {
+                Err(ApiError::invalid("the secret in mqtt.password_secret does not exist")
+                    .next("create it with `stead secret set NAME`"))
+            }
             Err(error) => Err(error),
         }
     }

@@ -61,10 +61,7 @@ impl Reachability {
 
     /// Adds a result, and returns whether it changed the state.
     pub fn add(&mut self, result: Result<(), String>) -> bool {
-        let contrary = self
-            .state
-            .as_ref()
-            .is_some_and(|state| state.is_ok() != result.is_ok());
+        let contrary = self.state.as_ref().is_some_and(|state| state.is_ok() != result.is_ok());
         if contrary && self.contrary + 1 < PROBES_TO_CHANGE {
             self.contrary += 1;
             return false;
@@ -108,8 +105,7 @@ impl Mirror {
             copy.paths.truncate(MAX_PATHS);
             copy.warnings.iter_mut().chain(&mut copy.paths).for_each(shorten);
         }
-        self.observations
-            .update(node, |node| node.details = Arc::new(details.clone()));
+        self.observations.update(node, |node| node.details = Arc::new(details.clone()));
         self.reported.send_replace(());
         details
     }
@@ -133,15 +129,10 @@ fn shorten(text: &mut String) {
 /// Bounds a report and sums its traffic by project. Returns the original rows.
 fn summarize(report: &mut Report, fleet: &Fleet) -> NodeTraffic {
     report.errors.truncate(MAX_LIST);
-    let certificate = report
-        .certificate
-        .as_mut()
-        .and_then(|certificate| certificate.error.as_mut());
+    let certificate = report.certificate.as_mut().and_then(|certificate| certificate.error.as_mut());
     report.errors.iter_mut().chain(certificate).for_each(shorten);
     shorten(&mut report.version);
-    report
-        .projects
-        .retain(|name, _| fleet.projects.contains_key(name));
+    report.projects.retain(|name, _| fleet.projects.contains_key(name));
     for project in report.projects.values_mut() {
         project.samples.truncate(MAX_LIST);
         if let Some(error) = &mut project.error {
@@ -153,9 +144,7 @@ fn summarize(report: &mut Report, fleet: &Fleet) -> NodeTraffic {
         }
     }
 
-    report
-        .traffic
-        .retain(|row| fleet.projects.contains_key(&row.project));
+    report.traffic.retain(|row| fleet.projects.contains_key(&row.project));
     let mut totals = BTreeMap::<&str, Traffic>::new();
     for row in &report.traffic {
         let total = totals.entry(&row.project).or_default();
@@ -164,10 +153,7 @@ fn summarize(report: &mut Report, fleet: &Fleet) -> NodeTraffic {
         total.bytes = total.bytes.saturating_add(row.bytes);
     }
     let totals = totals.into_values().collect();
-    NodeTraffic {
-        secs: report.traffic_secs,
-        rows: std::mem::replace(&mut report.traffic, totals),
-    }
+    NodeTraffic { secs: report.traffic_secs, rows: std::mem::replace(&mut report.traffic, totals) }
 }
 
 #[cfg(test)]
@@ -187,11 +173,7 @@ mod tests {
     #[test]
     fn an_excessive_report_is_bounded() {
         let (fleet, _) = Fleet::parse("[project.demo]\nupstream = 'rsync://127.0.0.1/demo'").unwrap();
-        let row = |project: &str| Traffic {
-            project: project.into(),
-            bytes: u64::MAX,
-            ..Traffic::default()
-        };
+        let row = |project: &str| Traffic { project: project.into(), bytes: u64::MAX, ..Traffic::default() };
         let mut report = Report {
             errors: vec!["€".repeat(1000); 100],
             traffic: vec![row("demo"), row("demo"), row("unknown")],

@@ -53,9 +53,7 @@ pub fn register(mirror: &Arc<Mirror>) {
         }
         Ok(())
     });
-    host.handle(mirror, |this, GetTraffic(node)| async move {
-        Ok(this.own_traffic(&node))
-    });
+    host.handle(mirror, |this, GetTraffic(node)| async move { Ok(this.own_traffic(&node)) });
     host.handle(mirror, |this, GetUrl| async move { Ok(this.own_url()) });
 }
 
@@ -67,11 +65,8 @@ impl Mirror {
         let details = ShareDetails(node.into(), details, host.context().node.clone());
         let claims = ShareClaims(node.into(), claims, host.context().node.clone());
         self.host.spawn("mirror-report", async move {
-            futures::future::join(
-                host.request_all(&claims, TIMEOUT),
-                host.request_all(&request, TIMEOUT),
-            )
-            .await;
+            futures::future::join(host.request_all(&claims, TIMEOUT), host.request_all(&request, TIMEOUT))
+                .await;
             host.request_all(&details, TIMEOUT).await;
         });
     }

@@ -63,16 +63,12 @@ impl Prober {
         want_digest: bool,
         timeout: Duration,
     ) -> Result<(Parts, Bytes), HttpError> {
-        let mut request = Request::builder()
-            .method(method)
-            .uri(path)
-            .header(USER_AGENT, PROBE_USER_AGENT);
+        let mut request = Request::builder().method(method).uri(path).header(USER_AGENT, PROBE_USER_AGENT);
         if want_digest {
             request = request.header("want-repr-digest", "sha-256=10");
         }
-        let request = request
-            .body(Default::default())
-            .map_err(|error| HttpError::Connect(error.to_string()))?;
+        let request =
+            request.body(Default::default()).map_err(|error| HttpError::Connect(error.to_string()))?;
         let client = self.client(base)?;
         let exchange = async {
             let (parts, body) = client.send(request).await?.into_parts();

@@ -28,26 +28,15 @@ pub async fn handle(
     let (first, rest) = target.split_once('/').unwrap_or((target, ""));
     let (allowed, methods) = match path == protocol::PATH || first == "trigger" {
         true => (request.method() == Method::POST, "POST"),
-        false => (
-            matches!(*request.method(), Method::GET | Method::HEAD),
-            "GET, HEAD",
-        ),
+        false => (matches!(*request.method(), Method::GET | Method::HEAD), "GET, HEAD"),
     };
     if !allowed {
-        let mut response = text(
-            StatusCode::METHOD_NOT_ALLOWED,
-            format!("allowed methods: {methods}"),
-        );
-        response
-            .headers_mut()
-            .insert(ALLOW, HeaderValue::from_static(methods));
+        let mut response = text(StatusCode::METHOD_NOT_ALLOWED, format!("allowed methods: {methods}"));
+        response.headers_mut().insert(ALLOW, HeaderValue::from_static(methods));
         return Some(response);
     }
     if mirror.snapshot().serial == 0 && mirror.refresh().await.is_err() {
-        return Some(text(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "the mirror fleet is not loaded yet",
-        ));
+        return Some(text(StatusCode::SERVICE_UNAVAILABLE, "the mirror fleet is not loaded yet"));
     }
     let route = |format, target| redirect::route(&mirror, &site, peer, headers, format, target);
     match (first, rest) {
@@ -79,9 +68,7 @@ impl Mirror {
             let host = Authority::try_from(headers.get(HOST)?.as_bytes()).ok()?;
             Some(format!("{}://{host}", stead_net::listen::scheme(headers)))
         };
-        self.public_url()
-            .or_else(requested)
-            .unwrap_or_else(|| self.endpoint())
+        self.public_url().or_else(requested).unwrap_or_else(|| self.endpoint())
     }
 }
 
@@ -104,8 +91,5 @@ pub fn text(status: StatusCode, message: impl std::fmt::Display) -> Response {
 }
 
 pub fn no_quorum() -> Response {
-    text(
-        StatusCode::SERVICE_UNAVAILABLE,
-        "this member cannot reach a quorum or write to the log",
-    )
+    text(StatusCode::SERVICE_UNAVAILABLE, "this member cannot reach a quorum or write to the log")
 }

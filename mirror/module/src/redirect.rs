@@ -110,10 +110,7 @@ pub async fn route(
         return alias_parent(aliases, &target).filter(|_| format == Format::Redirect);
     }
     if format == Format::Metalink && file_name(path).is_empty() {
-        return Some(text(
-            StatusCode::BAD_REQUEST,
-            "a Metalink needs the path of a file",
-        ));
+        return Some(text(StatusCode::BAD_REQUEST, "a Metalink needs the path of a file"));
     }
     if view.snapshot.is_local() {
         let url = file_url(&mirror.base_url(headers), project, path);
@@ -126,39 +123,16 @@ pub async fn route(
     let address = peer.remote?.ip();
     let Origin { asn, location } = mirror.geo.read().lookup(address);
     let https = stead_net::listen::is_secure(headers);
-    let lookup = Lookup {
-        mirror,
-        view,
-        project,
-        path,
-        https,
-    };
-    Some(
-        lookup
-            .respond(
-                &Client {
-                    address,
-                    asn,
-                    location,
-                },
-                format,
-            )
-            .await,
-    )
+    let lookup = Lookup { mirror, view, project, path, https };
+    Some(lookup.respond(&Client { address, asn, location }, format).await)
 }
 
 impl Lookup<'_> {
     async fn respond(&self, client: &Client, format: Format) -> Response {
-        let Self {
-            view, project, path, ..
-        } = *self;
+        let Self { view, project, path, .. } = *self;
         let mut choices = route::rank(client, view.candidates(project, path, self.https));
         let outage = choices.is_empty()
-            && view
-                .snapshot
-                .hosted
-                .keys()
-                .any(|node| view.is_assigned(node, project, path));
+            && view.snapshot.hosted.keys().any(|node| view.is_assigned(node, project, path));
         self.verify(&mut choices).await;
         let Some(best) = choices.first().copied() else {
             return self.without_node(format, outage);
@@ -218,9 +192,7 @@ impl Lookup<'_> {
     /// The manifest of each choice. An unconfirmed copy shares that of an equal revision, as clients verify hashes.
     fn manifests(&self, choices: &[Choice]) -> Vec<Option<&Manifest>> {
         let agreed = |choice: &Choice| self.view.agreed(choice.name, self.project);
-        let known = choices
-            .iter()
-            .filter_map(|choice| Some((self.revision(choice), agreed(choice)?)));
+        let known = choices.iter().filter_map(|choice| Some((self.revision(choice), agreed(choice)?)));
         let by_revision: HashMap<_, _> = known.collect();
         let shared = |choice: &Choice| by_revision.get(&self.revision(choice)).copied();
         Vec::from_iter(choices.iter().map(|choice| agreed(choice).or(shared(choice))))
@@ -230,20 +202,13 @@ impl Lookup<'_> {
     async fn unconfirmed_metalink(&self, choices: &[Choice<'_>], allows_hash: bool) -> Response {
         let asked = &choices[..choices.len().min(MAX_CHECKS_PER_REQUEST)];
         let results = join_all(asked.iter().map(|choice| self.version(choice))).await;
-        let outage = results
-            .iter()
-            .any(|result| matches!(result, Err(StatusCode::SERVICE_UNAVAILABLE)));
-        let mut found = asked
-            .iter()
-            .zip(results)
-            .filter_map(|(choice, result)| Some((choice, result.ok()?)));
+        let outage = results.iter().any(|result| matches!(result, Err(StatusCode::SERVICE_UNAVAILABLE)));
+        let mut found = asked.iter().zip(results).filter_map(|(choice, result)| Some((choice, result.ok()?)));
         let Some((best, version)) = found.next() else {
             return self.without_node(Format::Metalink, outage);
         };
         // A client may combine ranges from all links.
-        let same = choices
-            .iter()
-            .filter(|choice| self.revision(choice) == self.revision(best));
+        let same = choices.iter().filter(|choice| self.revision(choice) == self.revision(best));
         let mut sources = Sources::unverified(&Vec::from_iter(same.map(|choice| self.link(choice))));
         if allows_hash && version.sha256.is_some() && found.all(|(_, other)| other.sha256 == version.sha256) {
             sources.add_version(version);
@@ -273,42 +238,24 @@ impl Lookup<'_> {
     }
 
     fn without_node(&self, format: Format, outage: bool) -> Response {
-        let fallback = self.view.snapshot.fleet.projects[self.project]
-            .fallback
-            .as_deref();
+        let fallback = self.view.snapshot.fleet.projects[self.project].fallback.as_deref();
         if let Some(base) = fallback.filter(|url| !self.https || url.starts_with("https:")) {
             let path = file_url("", "", self.path);
             let url = format!("{}/{}", base.trim_end_matches('/'), path.trim_start_matches('/'));
-            self.count(
-                render(format, self.path, &[Link { url, country: None }]),
-                "",
-                "fallback",
-            )
+            self.count(render(format, self.path, &[Link { url, country: None }]), "", "fallback")
         } else if outage {
             let protocol = if self.https { "HTTPS" } else { "HTTP" };
-            let message = format!(
-                "{}: no healthy {protocol} mirror has a fresh copy",
-                UNAVAILABLE.code
-            );
+            let message = format!("{}: no healthy {protocol} mirror has a fresh copy", UNAVAILABLE.code);
             self.count(text(StatusCode::SERVICE_UNAVAILABLE, message), "", "unavailable")
         } else {
-            self.count(
-                text(StatusCode::NOT_FOUND, "no mirror has this file"),
-                "",
-                "missing",
-            )
+            self.count(text(StatusCode::NOT_FOUND, "no mirror has this file"), "", "missing")
         }
     }
 
     fn count(&self, mut response: Response, node: &str, reason: &'static str) -> Response {
         let labels = [("project", self.project), ("node", node), ("reason", reason)];
-        self.mirror
-            .redirects
-            .get_or_create(&labels.map(|(key, value)| (key, value.into())))
-            .inc();
-        response
-            .headers_mut()
-            .insert("x-stead-route", HeaderValue::from_static(reason));
+        self.mirror.redirects.get_or_create(&labels.map(|(key, value)| (key, value.into()))).inc();
+        response.headers_mut().insert("x-stead-route", HeaderValue::from_static(reason));
         response
     }
 
@@ -359,9 +306,7 @@ impl Lookup<'_> {
     /// If the fleet is `settled`, no other node can have a file that this one lacks.
     async fn check(&self, choice: &Choice<'_>, settled: bool) -> Presence {
         let (checks, path) = (&self.mirror.file_checks, file_url("", self.project, self.path));
-        let file = checks
-            .hasher
-            .hash_one((choice.name, self.revision(choice), &path));
+        let file = checks.hasher.hash_one((choice.name, self.revision(choice), &path));
         let known = settled || checks.files.lock().contains(&file);
         match checks.nodes.lock().get(choice.name) {
             Some((at, true)) if known && at.elapsed() < UP_TTL => return Presence::Present,
@@ -373,23 +318,14 @@ impl Lookup<'_> {
         let response = self
             .mirror
             .prober
-            .exchange(
-                Method::HEAD,
-                &self.base(choice),
-                &path,
-                has_manifest,
-                CHECK_TIMEOUT,
-            )
+            .exchange(Method::HEAD, &self.base(choice), &path, has_manifest, CHECK_TIMEOUT)
             .await;
         // Other statuses depend on the path, so a client could use them to demote a node.
         let status = response
             .ok()
             .map(|(parts, _)| parts.status)
             .filter(|status| *status != StatusCode::SERVICE_UNAVAILABLE);
-        checks
-            .nodes
-            .lock()
-            .insert(choice.name.into(), (self.mirror.instant(), status.is_some()));
+        checks.nodes.lock().insert(choice.name.into(), (self.mirror.instant(), status.is_some()));
         match status {
             None => Presence::Unreachable,
             Some(status) if status.is_server_error() => Presence::Unreachable,
@@ -449,10 +385,7 @@ fn add_header(response: &mut Response, name: HeaderName, value: String) {
 /// Decodes a path and drops empty and `.` segments. Refuses `..`, which would defeat the subtree check.
 fn normalize(encoded: &str) -> Option<String> {
     let path = percent_decode_str(encoded).decode_utf8().ok()?;
-    let mut segments: Vec<_> = path
-        .split('/')
-        .filter(|segment| !matches!(*segment, "" | "."))
-        .collect();
+    let mut segments: Vec<_> = path.split('/').filter(|segment| !matches!(*segment, "" | ".")).collect();
     if path.len() > MAX_PATH_BYTES || path.contains(char::is_control) || segments.contains(&"..") {
         return None;
     }
@@ -467,13 +400,7 @@ mod tests {
     #[test]
     fn paths_are_normalized_or_refused() {
         assert_eq!(normalize("demo//./a%20b%2Bc/").unwrap(), "demo/a b+c/");
-        for path in [
-            "demo/a/../b",
-            "demo/a%2f%2e%2e",
-            "demo/%0d%0a",
-            "demo/%ff",
-            &"a".repeat(5000),
-        ] {
+        for path in ["demo/a/../b", "demo/a%2f%2e%2e", "demo/%0d%0a", "demo/%ff", &"a".repeat(5000)] {
             assert_eq!(normalize(path), None, "{path}");
         }
     }

@@ -50,15 +50,8 @@ impl View {
 
     /// The default limit does not apply, because a project may not change for months.
     pub fn has_old_content(&self, node: &str, project: &str) -> bool {
-        let limit = self
-            .snapshot
-            .fleet
-            .projects
-            .get(project)
-            .and_then(|project| project.freshness.max_age);
-        limit
-            .zip(self.content_age_secs(node, project))
-            .is_some_and(|(limit, age)| age > limit.0)
+        let limit = self.snapshot.fleet.projects.get(project).and_then(|project| project.freshness.max_age);
+        limit.zip(self.content_age_secs(node, project)).is_some_and(|(limit, age)| age > limit.0)
     }
 
     pub fn revision(&self, node: &str, project: &str) -> Option<&str> {
@@ -86,10 +79,7 @@ impl View {
             return NodeState::Online;
         };
         let (_, edge) = self.snapshot.edge(name);
-        let probe = self
-            .observations
-            .get(name)
-            .and_then(|node| node.http.state.as_ref());
+        let probe = self.observations.get(name).and_then(|node| node.http.state.as_ref());
         match (edge.key, probe) {
             (None, _) if edge.revoked.is_empty() => NodeState::Unenrolled,
             (None, _) => NodeState::Revoked,
@@ -109,12 +99,7 @@ impl View {
 
     /// The state without regard to the content's age.
     pub fn sync_state(&self, node: &str, project: &str) -> CopyState {
-        let max_age = self
-            .snapshot
-            .fleet
-            .projects
-            .get(project)
-            .and_then(|project| project.max_age());
+        let max_age = self.snapshot.fleet.projects.get(project).and_then(|project| project.max_age());
         let age = self.copy_age_secs(node, project).unwrap_or(u64::MAX);
         if self.revision(node, project).is_none() {
             CopyState::Pending
@@ -152,23 +137,15 @@ impl View {
 
     /// Whether a copy of subtrees may have a path outside them, such as a link to them or a package in a shared pool.
     pub fn may_have(&self, node: &str, project: &str, path: &str) -> bool {
-        let paths = self
-            .details(node, project)
-            .map_or(&[][..], |details| &details.paths);
+        let paths = self.details(node, project).map_or(&[][..], |details| &details.paths);
         paths.iter().any(|above| Path::new(path).starts_with(above))
     }
 
     /// Whether a node's assignment includes a path.
     pub fn is_assigned(&self, node: &str, project: &str, path: &str) -> bool {
-        let selection = self
-            .snapshot
-            .hosted
-            .get(node)
-            .and_then(|hosted| hosted.get(project));
+        let selection = self.snapshot.hosted.get(node).and_then(|hosted| hosted.get(project));
         let project = self.snapshot.fleet.projects.get(project);
-        selection
-            .zip(project)
-            .is_some_and(|(selection, project)| selection.covers(project, path))
+        selection.zip(project).is_some_and(|(selection, project)| selection.covers(project, path))
     }
 
     /// The edges that can serve a path. It must be both assigned and published, because a changed assignment
@@ -176,20 +153,13 @@ impl View {
     pub fn candidates(&self, project: &str, path: &str, https: bool) -> Vec<Candidate<'_>> {
         let fleet = &self.snapshot.fleet;
         let candidates = fleet.nodes.iter().filter_map(|(name, node)| {
-            let usable = self
-                .project(name, project)?
-                .selection
-                .covers(fleet.projects.get(project)?, path)
+            let usable = self.project(name, project)?.selection.covers(fleet.projects.get(project)?, path)
                 && self.is_assigned(name, project, path);
             let usable = (usable || self.may_have(name, project, path))
                 && self.in_rotation(name, project)
                 && (!https || self.serves_https(name));
             let egress_rate = self.report(name)?.egress_rate;
-            usable.then_some(Candidate {
-                name,
-                node,
-                egress_rate,
-            })
+            usable.then_some(Candidate { name, node, egress_rate })
         });
         candidates.collect()
     }

@@ -127,11 +127,7 @@ impl Mirror {
 
     /// The URL of this member's listener.
     pub fn endpoint(&self) -> String {
-        self.host
-            .registry()
-            .reachable_endpoints()
-            .remove(self.host.name())
-            .unwrap_or_default()
+        self.host.registry().reachable_endpoints().remove(self.host.name()).unwrap_or_default()
     }
 
     /// The last loaded state. It may be stale.
@@ -231,14 +227,9 @@ impl Mirror {
         let changes = diff(&old.options.document(&old.fleet), &document);
         let applied = !request.dry_run && request.text != old.text;
         if applied {
-            self.store(caller, &old, &request.text, &document, &placement)
-                .await?;
+            self.store(caller, &old, &request.text, &document, &placement).await?;
         }
-        Ok(wire::Applied {
-            applied,
-            changes: changes.iter().map(ToString::to_string).collect(),
-            warnings,
-        })
+        Ok(wire::Applied { applied, changes: changes.iter().map(ToString::to_string).collect(), warnings })
     }
 
     pub async fn place(&self, caller: &Caller, placement: Placement) -> Result<wire::Applied, ApiError> {
@@ -250,11 +241,7 @@ impl Mirror {
             let document = old.options.document(&old.fleet);
             self.store(caller, &old, &old.text, &document, &placement).await?;
         }
-        let changed = old
-            .fleet
-            .nodes
-            .keys()
-            .filter(|name| placement.get(*name) != old.placement.get(*name));
+        let changed = old.fleet.nodes.keys().filter(|name| placement.get(*name) != old.placement.get(*name));
         Ok(wire::Applied {
             applied,
             changes: changed.map(|name| format!("~ node.{name}.projects")).collect(),

@@ -107,12 +107,8 @@ events! {
 }
 
 fn latest<E: EventKind>(tables: &Reader) -> Result<Latest<E>, StateError> {
-    let rows = tables
-        .scan(&Table::new(E::KIND), b"", None, usize::MAX)?
-        .into_iter();
-    Ok(rows
-        .map(|(key, row)| (String::from_utf8_lossy(&key).into(), row))
-        .collect())
+    let rows = tables.scan(&Table::new(E::KIND), b"", None, usize::MAX)?.into_iter();
+    Ok(rows.map(|(key, row)| (String::from_utf8_lossy(&key).into(), row)).collect())
 }
 
 pub fn serial(tables: &Reader) -> Result<Position, StateError> {
@@ -147,9 +143,7 @@ impl Snapshot {
         let tables = state.read_local(caller)?;
         let mut snapshot = Self {
             serial: serial(&tables)?,
-            sealed_key: latest::<KeyCreated>(&tables)?
-                .remove(SIGNING_KEY)
-                .map(|(_, key)| key.sealed),
+            sealed_key: latest::<KeyCreated>(&tables)?.remove(SIGNING_KEY).map(|(_, key)| key.sealed),
             rollout: latest(&tables)?.remove(ROLLOUT),
             manifests: latest(&tables)?,
             edges: latest(&tables)?,
@@ -187,10 +181,7 @@ impl Snapshot {
 
     /// A node's credentials and their revision.
     pub fn edge(&self, node: &str) -> (Position, Edge) {
-        self.edges
-            .get(&format!("edge/{node}"))
-            .cloned()
-            .unwrap_or_default()
+        self.edges.get(&format!("edge/{node}")).cloned().unwrap_or_default()
     }
 
     /// The position of the last request with a [subject](sync_subject).
@@ -218,21 +209,14 @@ impl Snapshot {
     }
 
     pub fn push_token(&self, project: &str) -> Option<&str> {
-        self.push_tokens
-            .get(&format!("push/{project}"))?
-            .1
-            .sha256
-            .as_deref()
+        self.push_tokens.get(&format!("push/{project}"))?.1.sha256.as_deref()
     }
 
     /// A node's assignment, with all of its siblings.
     pub fn assignment(&self, node: &str) -> Option<Assignment> {
         let mut assignment = self.fleet.assignment(node, &self.placement)?;
         assignment.serial = self.serial;
-        assignment.upgrade = self
-            .rollout
-            .as_ref()
-            .and_then(|(_, event)| event.rollout.offer(node));
+        assignment.upgrade = self.rollout.as_ref().and_then(|(_, event)| event.rollout.offer(node));
         for (name, project) in &mut assignment.projects {
             project.sync_request = self.last_request(node, name, SyncKind::Normal);
             project.full_sync_request = self.last_request(node, name, SyncKind::Full);

@@ -24,17 +24,12 @@ pub fn html(view: &View) -> Response {
     let title = escape(fleet.site.name.as_deref().unwrap_or("Mirrors"));
     let projects = fleet.projects.iter().map(|(name, project)| {
         let description = escape(project.description.as_deref().unwrap_or_default());
-        format!(
-            "<th scope=\"col\">{}<small>{description}</small>",
-            link(&format!("/{name}/"), name)
-        )
+        format!("<th scope=\"col\">{}<small>{description}</small>", link(&format!("/{name}/"), name))
     });
     let projects: String = projects.collect();
     let rows: String = view.snapshot.hosted.keys().map(|name| row(view, name)).collect();
     let contact = fleet.site.contact.as_ref();
-    let contact = contact.map_or_else(String::new, |to| {
-        format!(" · {}", link(&format!("mailto:{to}"), to))
-    });
+    let contact = contact.map_or_else(String::new, |to| format!(" · {}", link(&format!("mailto:{to}"), to)));
     let page = format!(
         "{HEAD}<title>{title}: status</title>\n<main><h1>{title}</h1>\n\
          <p>Downloads go to a nearby node that is online and has a fresh copy.\n\
@@ -66,28 +61,16 @@ fn row(view: &View, name: &str) -> String {
         if !view.snapshot.hosted[name].contains_key(project) {
             return "<td>".into();
         }
-        let class = if view.in_rotation(name, project) {
-            "in"
-        } else {
-            "out"
-        };
+        let class = if view.in_rotation(name, project) { "in" } else { "out" };
         let label = match state {
             NodeState::Online => view.copy_state(name, project).name(),
             state => state.name(),
         };
-        let age = view
-            .copy_age_secs(name, project)
-            .map(|age| format!("synced {} ago", duration(age)));
-        format!(
-            "<td class=\"{class}\">{label}<small>{}</small>",
-            age.unwrap_or_default()
-        )
+        let age = view.copy_age_secs(name, project).map(|age| format!("synced {} ago", duration(age)));
+        format!("<td class=\"{class}\">{label}<small>{}</small>", age.unwrap_or_default())
     });
     let node = link(&node.map_or("/".into(), |node| node.http_url()), name);
-    format!(
-        "<tr><th scope=\"row\">{node}<td>{sponsor}{}\n",
-        cells.collect::<String>()
-    )
+    format!("<tr><th scope=\"row\">{node}<td>{sponsor}{}\n", cells.collect::<String>())
 }
 
 pub fn tunasync(mirror: &Mirror) -> Response {
@@ -95,18 +78,12 @@ pub fn tunasync(mirror: &Mirror) -> Response {
 }
 
 pub fn mirrorz(mirror: &Mirror, headers: &HeaderMap) -> Response {
-    json(mirror, |fleet, reports| {
-        status::mirrorz(fleet, &mirror.base_url(headers), reports)
-    })
+    json(mirror, |fleet, reports| status::mirrorz(fleet, &mirror.base_url(headers), reports))
 }
 
 fn json(mirror: &Mirror, format: impl Fn(&Fleet, &[Observed]) -> serde_json::Value) -> Response {
     let view = mirror.view();
-    let online = view
-        .snapshot
-        .hosted
-        .keys()
-        .filter(|node| view.node_state(node) == NodeState::Online);
+    let online = view.snapshot.hosted.keys().filter(|node| view.node_state(node) == NodeState::Online);
     let reports = online.filter_map(|node| {
         Some(Observed {
             report: view.report(node)?,
@@ -116,8 +93,6 @@ fn json(mirror: &Mirror, format: impl Fn(&Fleet, &[Observed]) -> serde_json::Val
     let document = format(&view.snapshot.fleet, &reports.collect::<Vec<_>>());
     let mut response = respond(StatusCode::OK, "application/json", document.to_string());
     // Status sites fetch these documents from their visitors' browsers.
-    response
-        .headers_mut()
-        .insert(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
+    response.headers_mut().insert(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"));
     response
 }

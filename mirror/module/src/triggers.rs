@@ -34,9 +34,7 @@ fn select(snapshot: &Snapshot, request: &wire::Sync) -> Result<Vec<(String, Stri
         copies.retain(|(node, _)| node == wanted);
     }
     match copies.is_empty() {
-        true => Err(errors::not_found(
-            "nothing to sync: no selected node is assigned a selected project",
-        )),
+        true => Err(errors::not_found("nothing to sync: no selected node is assigned a selected project")),
         false => Ok(copies),
     }
 }
@@ -70,9 +68,7 @@ impl Mirror {
             (false, false) => SyncKind::Normal,
         };
         let subject = sync_subject(kind, request.project.as_deref(), request.node.as_deref());
-        transaction
-            .append(&subject, &SyncRequested {})
-            .map_err(Failure::from)?;
+        transaction.append(&subject, &SyncRequested {}).map_err(Failure::from)?;
         let request = self.commit(transaction).await?;
         Ok(wire::SyncRequested { request, copies })
     }
@@ -93,8 +89,7 @@ impl Mirror {
     ) -> Result<(), ApiError> {
         errors::require_name("project", project, self.applied().await?.fleet.projects.keys())?;
         let sha256 = token.map(hash);
-        self.append(caller, &format!("push/{project}"), None, PushToken { sha256 })
-            .await?;
+        self.append(caller, &format!("push/{project}"), None, PushToken { sha256 }).await?;
         Ok(())
     }
 
@@ -103,28 +98,21 @@ impl Mirror {
         let Some(snapshot) = self.current().await else {
             return no_quorum();
         };
-        let token = headers
-            .get(AUTHORIZATION)
-            .and_then(|value| value.to_str().ok()?.split_once(' '));
+        let token = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.split_once(' '));
         let valid = token.is_some_and(|(scheme, token)| {
             scheme.eq_ignore_ascii_case("bearer") && snapshot.push_token(project) == Some(&hash(token.trim()))
         });
         if !valid || !snapshot.fleet.projects.contains_key(project) {
             let message = "send this project's push token as `Authorization: Bearer TOKEN`";
             let mut response = text(StatusCode::UNAUTHORIZED, message);
-            response
-                .headers_mut()
-                .insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+            response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
             return response;
         }
         let subject = sync_subject(SyncKind::Normal, Some(project), None);
         let revision = snapshot.sync_request(&subject);
         tokio::time::sleep(stead_runtime::scaled(PUSH_WINDOW)).await;
         let caller = internal_caller("mirror-push");
-        match self
-            .append(&caller, &subject, Some(revision), SyncRequested {})
-            .await
-        {
+        match self.append(&caller, &subject, Some(revision), SyncRequested {}).await {
             Err(error) if !error.is(codes::PRECONDITION) => no_quorum(),
             // A conflicting request was stored after this one arrived, and so covers it.
             _ => text(StatusCode::ACCEPTED, "sync requested"),

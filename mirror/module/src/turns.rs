@@ -28,10 +28,7 @@ impl Mirror {
         granted.retain(|(project, node), turn| is_waiting(project, node, turn));
         let mut turns = BTreeMap::new();
         for (name, project) in &view.snapshot.fleet.projects {
-            if view
-                .details(node, name)
-                .is_none_or(|details| details.waiting.is_none())
-            {
+            if view.details(node, name).is_none_or(|details| details.waiting.is_none()) {
                 continue;
             }
             let key = (name.clone(), node.to_owned());
@@ -46,9 +43,7 @@ impl Mirror {
                     settings_serial: view.snapshot.revision,
                 };
                 granted.extend(
-                    turns::grant(name, &participants, policy)
-                        .remove(node)
-                        .map(|turn| (key.clone(), turn)),
+                    turns::grant(name, &participants, policy).remove(node).map(|turn| (key.clone(), turn)),
                 );
             }
             turns.extend(granted.get(&key).map(|turn| (name.clone(), turn.clone())));
@@ -59,17 +54,14 @@ impl Mirror {
 
 fn participant(view: &View, project: &str, name: &str, granted: Option<&Turn>) -> Option<Participant> {
     let (snapshot, report) = (&view.snapshot, view.project(name, project)?);
-    view.report_age_secs(name)
-        .filter(|age| *age < REPORT_TIMEOUT_SECS)?;
+    view.report_age_secs(name).filter(|age| *age < REPORT_TIMEOUT_SECS)?;
 
     let mut this = Participant {
         name: name.into(),
         selection: snapshot.hosted.get(name)?.get(project)?.clone(),
         urls: None,
         details: view.details(name, project)?.clone(),
-        age_secs: view
-            .copy_age_secs(name, project)
-            .filter(|_| report.revision.is_some()),
+        age_secs: view.copy_age_secs(name, project).filter(|_| report.revision.is_some()),
         is_trusted: snapshot.options.is_trusted(name),
     };
     let check = view.confirmed_check(name, project);

@@ -77,10 +77,7 @@ pub fn routes() -> [Endpoint; 3] {
         get(PATH, "mirror", "The latest edge upgrade", status)
             .access(Access::Monitor)
             .json::<RolloutStatus>(),
-        post(PATH, "mirror", "Starts an edge upgrade", start)
-            .query::<NewRollout>()
-            .takes_bytes()
-            .status(204),
+        post(PATH, "mirror", "Starts an edge upgrade", start).query::<NewRollout>().takes_bytes().status(204),
         delete(PATH, "mirror", "Cancels an edge upgrade", cancel).json::<RolloutStatus>(),
     ]
 }
@@ -94,23 +91,18 @@ impl View {
     fn upgrade(&self, node: &str) -> UpgradeReport {
         let report = self.report(node).and_then(|report| report.upgrade.clone());
         let id = self.rollout().map(|rollout| &rollout.upgrade.rollout);
-        report
-            .filter(|report| Some(&report.rollout) == id)
-            .unwrap_or_default()
+        report.filter(|report| Some(&report.rollout) == id).unwrap_or_default()
     }
 
     /// Why the latest rollout failed on a node, until an operator cancels it.
     pub fn upgrade_error(&self, node: &str) -> Option<String> {
-        self.rollout()
-            .filter(|rollout| rollout.state != RolloutState::Cancelled)?;
+        self.rollout().filter(|rollout| rollout.state != RolloutState::Cancelled)?;
         Some(format!("upgrade {:.600}", self.upgrade(node).error?))
     }
 
     fn is_connected(&self, node: &str) -> bool {
         self.node_state(node) == NodeState::Online
-            && self
-                .report_age_secs(node)
-                .is_some_and(|age| age <= REPORT_OVERDUE_SECS)
+            && self.report_age_secs(node).is_some_and(|age| age <= REPORT_OVERDUE_SECS)
     }
 }
 
@@ -128,9 +120,7 @@ impl NewRollout {
         }
         let signature = hex::decode(self.signature.as_deref().unwrap_or_default());
         if !signature.is_ok_and(|bytes| bytes.len() as u64 <= MAX_SIGNATURE_BYTES) {
-            return Err(ApiError::invalid(
-                "the signature must be hexadecimal and at most 2 KiB",
-            ));
+            return Err(ApiError::invalid("the signature must be hexadecimal and at most 2 KiB"));
         }
         let fleet = &view.snapshot.fleet.nodes;
         let is_ready = |node: &str| {
@@ -147,9 +137,7 @@ impl NewRollout {
         for node in &nodes {
             errors::require_name("node", node, fleet.keys())?;
             if !is_ready(node) {
-                return Err(not_ready(format!(
-                    "{node} is offline or does not accept upgrades"
-                )));
+                return Err(not_ready(format!("{node} is offline or does not accept upgrades")));
             }
         }
         if nodes.is_empty() {
@@ -181,21 +169,9 @@ async fn start(
         soak_secs: request.soak_secs,
         timeout_secs: request.timeout_secs,
     };
-    transaction.expect(
-        ROLLOUT,
-        view.snapshot
-            .rollout
-            .as_ref()
-            .map_or(0, |(revision, _)| *revision),
-    );
+    transaction.expect(ROLLOUT, view.snapshot.rollout.as_ref().map_or(0, |(revision, _)| *revision));
     transaction
-        .append(
-            ROLLOUT,
-            &RolloutChanged {
-                rollout: Rollout::new(upgrade, nodes),
-                executable,
-            },
-        )
+        .append(ROLLOUT, &RolloutChanged { rollout: Rollout::new(upgrade, nodes), executable })
         .map_err(Failure::from)?;
     mirror.commit(transaction).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -203,17 +179,13 @@ async fn start(
 
 async fn store(transaction: &mut Transaction, content: Body, sha256: &str) -> Result<Blob, ApiError> {
     let mut hasher = Sha256::new();
-    let chunks = content.into_data_stream().map(|chunk| {
-        chunk
-            .inspect(|bytes| hasher.update(bytes))
-            .map_err(io::Error::other)
-    });
+    let chunks = content
+        .into_data_stream()
+        .map(|chunk| chunk.inspect(|bytes| hasher.update(bytes)).map_err(io::Error::other));
     let reader = tokio::io::AsyncReadExt::take(StreamReader::new(chunks), MAX_EXECUTABLE_BYTES);
     let blob = transaction.put_blob(reader).await.map_err(Failure::from)?;
     if hex::encode(hasher.finalize()) != sha256 {
-        return Err(ApiError::invalid(
-            "the executable does not match its digest, or exceeds 1 GiB",
-        ));
+        return Err(ApiError::invalid("the executable does not match its digest, or exceeds 1 GiB"));
     }
     Ok(blob)
 }
@@ -224,24 +196,11 @@ async fn status(Service(mirror): Service<Mirror>) -> Reply {
     let none =
         || errors::not_found("no edge upgrade was started").next("run `stead mirror upgrade start FILE`");
     let rollout = view.rollout().ok_or_else(none)?.clone();
-    let nodes: BTreeMap<_, _> = rollout
-        .stages
-        .iter()
-        .flatten()
-        .map(|node| (node.clone(), view.upgrade(node)))
-        .collect();
-    let skipped = view
-        .snapshot
-        .fleet
-        .nodes
-        .keys()
-        .filter(|node| !nodes.contains_key(*node));
+    let nodes: BTreeMap<_, _> =
+        rollout.stages.iter().flatten().map(|node| (node.clone(), view.upgrade(node))).collect();
+    let skipped = view.snapshot.fleet.nodes.keys().filter(|node| !nodes.contains_key(*node));
     Ok(Json(RolloutStatus {
-        offline: nodes
-            .keys()
-            .filter(|node| !view.is_connected(node))
-            .cloned()
-            .collect(),
+        offline: nodes.keys().filter(|node| !view.is_connected(node)).cloned().collect(),
         skipped: skipped.cloned().collect(),
         rollout,
         nodes,
@@ -274,18 +233,13 @@ pub async fn run(mirror: Arc<Mirror>) {
     let (mut snapshots, caller) = (mirror.subscribe(), internal_caller("mirror-upgrade"));
     loop {
         let view = mirror.view();
-        let Some((revision, mut event)) = view
-            .snapshot
-            .rollout
-            .clone()
-            .filter(|(_, event)| event.rollout.is_running())
+        let Some((revision, mut event)) =
+            view.snapshot.rollout.clone().filter(|(_, event)| event.rollout.is_running())
         else {
             _ = snapshots.changed().await;
             continue;
         };
-        if event
-            .rollout
-            .advance(|node| view.upgrade(node).state, |node| view.is_connected(node))
+        if event.rollout.advance(|node| view.upgrade(node).state, |node| view.is_connected(node))
             && let Err(error) = update(&mirror, &caller, revision, event).await
         {
             tracing::warn!(error = error.message, "cannot advance the edge upgrade");
@@ -298,21 +252,14 @@ pub async fn run(mirror: Arc<Mirror>) {
 pub async fn download(mirror: &Mirror, path: &str) -> Response {
     let find = || {
         let (_, RolloutChanged { rollout, executable }) = mirror.snapshot().rollout.clone()?;
-        let offset: u64 = path
-            .strip_prefix(&format!("{}/{}/", Upgrade::PATH, rollout.upgrade.sha256))?
-            .parse()
-            .ok()?;
+        let offset: u64 =
+            path.strip_prefix(&format!("{}/{}/", Upgrade::PATH, rollout.upgrade.sha256))?.parse().ok()?;
         (rollout.is_running() && offset < executable.size).then_some((executable, offset))
     };
     let Some((blob, offset)) = find() else {
         return text(StatusCode::NOT_FOUND, "no such release");
     };
-    match mirror
-        .host
-        .state()
-        .read_blob(blob, Some(offset..blob.size.min(offset + CHUNK_BYTES)))
-        .await
-    {
+    match mirror.host.state().read_blob(blob, Some(offset..blob.size.min(offset + CHUNK_BYTES))).await {
         Ok(chunk) => respond(StatusCode::OK, "application/octet-stream", chunk),
         Err(error) => {
             tracing::warn!(%error, "cannot read the edge release");

@@ -77,9 +77,7 @@ impl Server {
         if !std::mem::replace(&mut state.flushing, true) {
             drop(state);
             let flush = self.access_log.clone().flush(self.options.clone());
-            self.runtime
-                .tasks
-                .spawn(TaskKind::Background, "mirror access log", flush);
+            self.runtime.tasks.spawn(TaskKind::Background, "mirror access log", flush);
         }
     }
 }
@@ -95,11 +93,7 @@ impl AccessLog {
         loop {
             tokio::time::sleep(FLUSH_DELAY).await;
             let (path, lines) = (self.path.clone(), std::mem::take(&mut self.state.lock().buffer));
-            let limit = options
-                .load()
-                .serve
-                .access_log_size
-                .map_or(DEFAULT_BYTES, |size| size.0);
+            let limit = options.load().serve.access_log_size.map_or(DEFAULT_BYTES, |size| size.0);
             let result = WRITER.run(move || append(&path, &lines, limit / FILES)).await;
             let mut state = self.state.lock();
             let overflow =
@@ -128,8 +122,7 @@ fn append(path: &Path, mut lines: &str, limit: u64) -> io::Result<()> {
             Some(end) => {
                 let (now, later) = lines.split_at(end + 1);
                 // A partial line would corrupt the next one.
-                file.write_all(now.as_bytes())
-                    .inspect_err(|_| drop(file.set_len(length)))?;
+                file.write_all(now.as_bytes()).inspect_err(|_| drop(file.set_len(length)))?;
                 lines = later;
             }
             None if length == 0 => return Err(io::Error::other("a line exceeds serve.access_log_size")),
@@ -144,12 +137,10 @@ fn rotate(path: &Path) -> io::Result<()> {
         0 => path.to_owned(),
         _ => path.with_extension(format!("log.{age}")),
     };
-    (1..FILES)
-        .rev()
-        .try_for_each(|age| match fs::rename(name(age - 1), name(age)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            result => result,
-        })
+    (1..FILES).rev().try_for_each(|age| match fs::rename(name(age - 1), name(age)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        result => result,
+    })
 }
 
 impl Entry<'_> {

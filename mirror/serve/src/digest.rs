@@ -65,9 +65,7 @@ impl Server {
         }
         let threads = if size <= CHUNK_BYTES { &DISK } else { &HASHING };
         let actual = threads.run(move || hash(&file, size)).await?;
-        Ok(expected
-            .is_none_or(|expected| expected == actual)
-            .then_some(actual))
+        Ok(expected.is_none_or(|expected| expected == actual).then_some(actual))
     }
 }
 

@@ -18,10 +18,7 @@ pub(crate) struct Slot<'a>(&'a ClientLimit, IpNet);
 impl ClientLimit {
     /// Gives each client half of a listener's connections.
     pub fn new(max_connections: usize) -> Self {
-        Self {
-            limit: max_connections.div_ceil(2),
-            open: Mutex::default(),
-        }
+        Self { limit: max_connections.div_ceil(2), open: Mutex::default() }
     }
 
     pub fn acquire(&self, address: IpAddr) -> Option<Slot<'_>> {

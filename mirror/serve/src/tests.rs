@@ -35,34 +35,21 @@ impl Fixture {
         let dir = tempfile::tempdir().unwrap();
         let trees = dir.path().join("my trees");
         let tree = trees.join("demo");
-        for (path, text) in [
-            ("demo/digits", "0123456789"),
-            ("demo/sub/empty", ""),
-            ("other/file", "secret"),
-        ] {
+        for (path, text) in [("demo/digits", "0123456789"), ("demo/sub/empty", ""), ("other/file", "secret")]
+        {
             let path = trees.join(path);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(&path, text).unwrap();
-            File::open(path)
-                .unwrap()
-                .set_modified(UNIX_EPOCH + Duration::from_secs(1000))
-                .unwrap();
+            File::open(path).unwrap().set_modified(UNIX_EPOCH + Duration::from_secs(1000)).unwrap();
         }
-        let runtime = Runtime {
-            clock: Clock::system(),
-            tasks: Tasks::new(),
-            metrics: stead_metrics::Metrics::new(),
-        };
+        let runtime =
+            Runtime { clock: Clock::system(), tasks: Tasks::new(), metrics: stead_metrics::Metrics::new() };
         let server = Server::new(&trees, dir.path().join("rsyncd.conf"), runtime).unwrap();
         let mut assignment = Assignment::default();
         assignment.node.sponsor = Some("A <b> & C".into());
         assignment.node.sponsor_url = Some("https://example.org/\"".into());
-        assignment
-            .projects
-            .entry("demo".into())
-            .or_default()
-            .project
-            .description = Some("%TREES%\nread only = no\\".into());
+        assignment.projects.entry("demo".into()).or_default().project.description =
+            Some("%TREES%\nread only = no\\".into());
         server.assign(assignment);
         let echo: Hook = Arc::new(|_, request| {
             Box::pin(async { (request.uri() == "/echo").then(|| ::http::Response::new(request.into_body())) })
@@ -70,12 +57,7 @@ impl Fixture {
         let (address, listener) = bind().await;
         let serve = server.clone().serve_http(listener, options, Some(echo));
         server.runtime.tasks.spawn(TaskKind::Listener, "http", serve);
-        Self {
-            dir,
-            tree,
-            server,
-            address,
-        }
+        Self { dir, tree, server, address }
     }
 
     async fn send(&self, request: &str) -> TcpStream {
@@ -86,18 +68,12 @@ impl Fixture {
 
     async fn exchange(&self, request: &str) -> String {
         let mut response = String::new();
-        self.send(request)
-            .await
-            .read_to_string(&mut response)
-            .await
-            .unwrap();
+        self.send(request).await.read_to_string(&mut response).await.unwrap();
         response
     }
 
     async fn get(&self, path: &str, headers: &str) -> (u16, String) {
-        let response = self
-            .exchange(&format!("GET {path} HTTP/1.0\r\n{headers}\r\n\r\n"))
-            .await;
+        let response = self.exchange(&format!("GET {path} HTTP/1.0\r\n{headers}\r\n\r\n")).await;
         let (head, body) = response.split_once("\r\n\r\n").unwrap();
         let status = head[9..12].parse().unwrap();
         assert!(status == 304 || head.contains(&format!("Content-Length: {}\r\n", body.len())));
@@ -120,32 +96,17 @@ async fn ranges_and_conditions() {
         (&format!("Range: bytes=9-\r\nIf-Range: W/{ETAG}"), 200, all),
         (&format!("Range: bytes=9-\r\nIf-Range: {EARLIER}"), 200, all),
         (&format!("If-None-Match: \"x\", W/{ETAG}"), 304, ""),
-        (
-            &format!("If-None-Match: \"x\"\r\nIf-Modified-Since: {DATE}"),
-            200,
-            all,
-        ),
+        (&format!("If-None-Match: \"x\"\r\nIf-Modified-Since: {DATE}"), 200, all),
         (&format!("If-Modified-Since: {DATE}"), 304, ""),
         (&format!("If-Modified-Since: {EARLIER}"), 200, all),
-        (
-            &format!("If-Unmodified-Since: {EARLIER}"),
-            412,
-            "412 Precondition Failed\n",
-        ),
+        (&format!("If-Unmodified-Since: {EARLIER}"), 412, "412 Precondition Failed\n"),
         ("If-Match: \"x\"", 412, "412 Precondition Failed\n"),
     ] {
-        assert_eq!(
-            fixture.get("/demo/digits", headers).await,
-            (status, body.into()),
-            "{headers}"
-        );
+        assert_eq!(fixture.get("/demo/digits", headers).await, (status, body.into()), "{headers}");
     }
     let (_, body) = fixture.get("/demo/digits", "Range: bytes=0-1, 8-").await;
     assert!(body.contains("bytes 0-1/10\r\n\r\n01\r\n--") && body.contains("bytes 8-9/10\r\n\r\n89\r\n--"));
-    assert_eq!(
-        fixture.get("/demo/sub/empty", "Range: bytes=0-").await,
-        (200, String::new())
-    );
+    assert_eq!(fixture.get("/demo/sub/empty", "Range: bytes=0-").await, (200, String::new()));
 }
 
 #[tokio::test]
@@ -161,11 +122,7 @@ async fn paths_and_symlinks_stay_inside_the_project() {
         ("bad-loop", "bad-loop"),
     ] {
         symlink(target, fixture.tree.join(link)).unwrap();
-        assert_eq!(
-            fixture.get(&format!("/demo/{link}/file"), "").await.0,
-            404,
-            "{link}"
-        );
+        assert_eq!(fixture.get(&format!("/demo/{link}/file"), "").await.0, 404, "{link}");
     }
     rustix::fs::mkfifoat(rustix::fs::CWD, fixture.tree.join("bad-fifo"), 0o644.into()).unwrap();
     for (path, status) in [
@@ -187,10 +144,7 @@ async fn paths_and_symlinks_stay_inside_the_project() {
 async fn index_pages_escape_names_and_link_the_sponsor() {
     let fixture = Fixture::new().await;
     fs::write(fixture.tree.join("a:<b>#"), "x").unwrap();
-    for (path, link) in [
-        ("/", "\"demo/\">demo/<"),
-        ("/demo/", "\"a%3A%3Cb%3E%23\">a:&lt;b&gt;#<"),
-    ] {
+    for (path, link) in [("/", "\"demo/\">demo/<"), ("/demo/", "\"a%3A%3Cb%3E%23\">a:&lt;b&gt;#<")] {
         let (_, page) = fixture.get(path, "").await;
         assert!(page.contains("<a href=\"https://example.org/&quot;\">A &lt;b&gt; &amp; C</a>"));
         assert!(page.contains(link), "{page}");
@@ -206,34 +160,19 @@ async fn pipelined_requests_are_served_in_order_and_counted() {
         HEAD /demo/digits HTTP/1.1\r\nHost: a\r\n\r\n\
         GET /demo/digits HTTP/1.1\r\nHost: a\r\nUser-Agent: stead-probe\r\nConnection: close\r\n\r\n";
     let text = fixture.exchange(requests).await;
-    let responses = text
-        .split("HTTP/1.1 200 OK")
-        .filter_map(|text| text.split_once("\r\n\r\n"));
-    assert_eq!(
-        responses.map(|(_, body)| body).collect::<Vec<_>>(),
-        ["0123456789", "hi", "", "0123456789"]
-    );
+    let responses = text.split("HTTP/1.1 200 OK").filter_map(|text| text.split_once("\r\n\r\n"));
+    assert_eq!(responses.map(|(_, body)| body).collect::<Vec<_>>(), ["0123456789", "hi", "", "0123456789"]);
     let row = &fixture.server.traffic().report().traffic[0];
-    assert_eq!(
-        (row.network, row.requests, row.bytes),
-        ("127.0.0.0/24".parse().ok(), 2, 10)
-    );
+    assert_eq!((row.network, row.requests, row.bytes), ("127.0.0.0/24".parse().ok(), 2, 10));
 }
 
 #[tokio::test]
 async fn invalid_and_slow_requests_are_rejected() {
     let head_timeout = Duration::from_secs(1);
-    let fixture = Fixture::with(ListenOptions {
-        head_timeout,
-        ..ListenOptions::new("mirror")
-    })
-    .await;
+    let fixture = Fixture::with(ListenOptions { head_timeout, ..ListenOptions::new("mirror") }).await;
     for (request, status) in [
         ("GET / HTTP/1.1\r\n\r\n", "400"),
-        (
-            "POST / HTTP/1.0\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n",
-            "400",
-        ),
+        ("POST / HTTP/1.0\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n", "400"),
         ("DELETE /demo/digits HTTP/1.0\r\n\r\n", "405"),
         ("GET / HT", "408"),
         ("POST / HTTP/1.0\r\nTransfer-Encoding: chunked\r\n\r\n", "411"),
@@ -246,11 +185,7 @@ async fn invalid_and_slow_requests_are_rejected() {
 
 #[tokio::test]
 async fn one_client_gets_half_of_the_connections() {
-    let fixture = Fixture::with(ListenOptions {
-        max_connections: 2,
-        ..ListenOptions::new("mirror")
-    })
-    .await;
+    let fixture = Fixture::with(ListenOptions { max_connections: 2, ..ListenOptions::new("mirror") }).await;
     let request = "GET / HTTP/1.1\r\nHost: a\r\n\r\n";
     let mut first = fixture.send(request).await;
     first.read_u8().await.unwrap();
@@ -280,26 +215,15 @@ async fn rsync_is_read_only_confined_and_counted() {
     let fixture = Fixture::new().await;
     let (address, listener) = bind().await;
     let serve = fixture.server.clone().serve_rsync(listener);
-    fixture
-        .server
-        .runtime
-        .tasks
-        .spawn(TaskKind::Listener, "rsync", serve);
+    fixture.server.runtime.tasks.spawn(TaskKind::Listener, "rsync", serve);
     let rsync = async |arguments: &str| {
         let mut command = tokio::process::Command::new("rsync");
         command.args(arguments.replace("URL", &format!("rsync://{address}")).split(' '));
-        let output = command
-            .current_dir(&fixture.dir)
-            .output()
-            .await
-            .expect("rsync is installed");
+        let output = command.current_dir(&fixture.dir).output().await.expect("rsync is installed");
         String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
     };
     assert_eq!(rsync("-a URL/demo/ copy").await, "");
-    assert_eq!(
-        fs::read(fixture.dir.path().join("copy/digits")).unwrap(),
-        b"0123456789"
-    );
+    assert_eq!(fs::read(fixture.dir.path().join("copy/digits")).unwrap(), b"0123456789");
     assert!(rsync("URL/").await.contains("TREES  read only = no"));
     assert!(rsync("-a copy URL/demo/").await.contains("read only"));
     assert!(rsync("URL/other/").await.contains("Unknown module"));
@@ -307,10 +231,7 @@ async fn rsync_is_read_only_confined_and_counted() {
     rsync("-rL URL/demo/ copy").await;
     assert!(!fixture.dir.path().join("copy/outside").exists());
     let tasks = &fixture.server.runtime.tasks;
-    assert_eq!(
-        tasks.drain(TaskKind::Connection, Duration::from_secs(60)).await,
-        0
-    );
+    assert_eq!(tasks.drain(TaskKind::Connection, Duration::from_secs(60)).await, 0);
     let traffic = fixture.server.traffic().report().traffic;
     assert!(matches!(&traffic[..], [row] if row.project == "demo" && row.bytes > 10));
     let _idle = [(); 8].map(|()| std::net::TcpStream::connect(address).unwrap());
@@ -321,9 +242,7 @@ async fn rsync_is_read_only_confined_and_counted() {
 fn random_paths_and_ranges_stay_in_bounds() {
     let rng = Rng::seeded(1);
     let text = |words: &[&str]| -> String {
-        (0..rng.below(8))
-            .map(|_| words[rng.below(words.len() as u64) as usize])
-            .collect()
+        (0..rng.below(8)).map(|_| words[rng.below(words.len() as u64) as usize]).collect()
     };
     for _ in 0..10_000 {
         let path = text(&["a/", "/", ".", "..", "%2e", "%2f", "%00", "%", "%ff"]);
@@ -370,9 +289,6 @@ async fn a_copied_file_has_a_digest_only_if_it_matches_the_manifest() {
     ] {
         fixture.server.set_lookup(Arc::new(move |_, _, _| recorded));
         let described = fixture.server.describe("demo", "digits").await;
-        assert_eq!(
-            described.map(|file| file.1).map_err(|error| error.kind()),
-            expected
-        );
+        assert_eq!(described.map(|file| file.1).map_err(|error| error.kind()), expected);
     }
 }

@@ -56,12 +56,7 @@ pub(crate) struct Transfer<'a> {
 
 impl<'a> Transfer<'a> {
     pub fn new(server: &'a Server, client: Option<(IpAddr, Class)>) -> Self {
-        Self {
-            server,
-            client,
-            credit: 0,
-            meter: server.traffic.meter(),
-        }
+        Self { server, client, credit: 0, meter: server.traffic.meter() }
     }
 
     /// Waits until some of the `wanted` bytes may be sent, and returns how many.

@@ -30,10 +30,7 @@ struct Table {
 
 impl Table {
     fn add(&mut self, row: Traffic) {
-        let (requests, bytes) = self
-            .rows
-            .entry((row.project, row.subtree, row.network))
-            .or_default();
+        let (requests, bytes) = self.rows.entry((row.project, row.subtree, row.network)).or_default();
         *requests = requests.saturating_add(row.requests);
         *bytes = bytes.saturating_add(row.bytes);
     }
@@ -122,10 +119,7 @@ impl Counters {
     }
 
     pub(crate) fn meter(&self) -> Meter<'_> {
-        Meter {
-            counters: self,
-            bytes: 0,
-        }
+        Meter { counters: self, bytes: 0 }
     }
 
     /// Copies the totals.
@@ -148,13 +142,8 @@ impl Counters {
 
     /// A report with only the traffic fields set.
     pub fn report(&self) -> Report {
-        let History {
-            previous,
-            mut current,
-        } = self.history();
-        Vec::from(previous.table)
-            .into_iter()
-            .for_each(|row| current.table.add(row));
+        let History { previous, mut current } = self.history();
+        Vec::from(previous.table).into_iter().for_each(|row| current.table.add(row));
         current.table.merge(REPORTED_ROWS);
         Report {
             traffic: current.table.into(),
@@ -215,10 +204,7 @@ mod tests {
         let rows = counters.report().traffic;
         assert_eq!(rows.len(), REPORTED_ROWS + 1);
         assert_eq!(rows.iter().map(|row| row.bytes).sum::<u64>(), 15_000);
-        assert_eq!(
-            (rows[1].network, rows[1].bytes),
-            ("192.0.2.0/24".parse().ok(), 5000)
-        );
+        assert_eq!((rows[1].network, rows[1].bytes), ("192.0.2.0/24".parse().ok(), 5000));
     }
 
     #[test]

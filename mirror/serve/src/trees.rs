@@ -97,8 +97,7 @@ impl Trees {
             Err(Errno::NOENT) => return Err(io::ErrorKind::NotFound.into()),
             Err(_) => {
                 let (trees, path) = (self.clone(), path.clone());
-                DISK.run(move || trees.open_blocking(path.project(), path.relative()))
-                    .await?
+                DISK.run(move || trees.open_blocking(path.project(), path.relative())).await?
             }
         };
         let metadata = File::metadata(&file)?;
@@ -108,12 +107,7 @@ impl Trees {
     /// Follows symlinks that stay inside the project. All others are reported as not found.
     pub fn open_blocking(&self, project: &str, path: &Path) -> io::Result<File> {
         // A sync replaces the project's directory, so its descriptor cannot be cached.
-        let tree = open(
-            &self.directory,
-            project.as_ref(),
-            DIRECTORY,
-            ResolveFlags::BENEATH,
-        )?;
+        let tree = open(&self.directory, project.as_ref(), DIRECTORY, ResolveFlags::BENEATH)?;
         for _ in 0..RENAME_RETRIES {
             return match open(&tree, path, READ, ResolveFlags::BENEATH) {
                 Err(Errno::AGAIN) => continue,

@@ -27,10 +27,7 @@ pub struct Adopted {
 pub fn adopt(root: &Path, project: &str, tree: &Path) -> Result<Adopted> {
     let tree = tree.canonicalize()?;
     let user = rustix::process::geteuid();
-    let existing = root
-        .ancestors()
-        .find(|path| path.exists())
-        .unwrap_or(Path::new("."));
+    let existing = root.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
     let refuse = |message: String| Err(Error::new(ErrorKind::InvalidInput, message));
     if !tree.is_dir() {
         return refuse("it is not a directory".into());
@@ -39,20 +36,14 @@ pub fn adopt(root: &Path, project: &str, tree: &Path) -> Result<Adopted> {
     } else if existing.canonicalize()?.starts_with(&tree) {
         return refuse(format!("it contains the mirror directory {}", root.display()));
     } else if root.join("trees").join(project).exists() {
-        return refuse(format!(
-            "{} already has a published tree of {project}",
-            root.display()
-        ));
+        return refuse(format!("{} already has a published tree of {project}", root.display()));
     } else if existing.metadata()?.dev() != tree.metadata()?.dev() {
         return refuse(format!(
             "it is not on the file system of {}; put the mirror directory on its disk",
             root.display()
         ));
     } else if root.metadata().is_ok_and(|root| root.uid() != user.as_raw()) {
-        return refuse(format!(
-            "{} belongs to another user; run the command as that user",
-            root.display()
-        ));
+        return refuse(format!("{} belongs to another user; run the command as that user", root.display()));
     }
     let mut listing = Listing::default();
     listing.scan(&tree)?;
@@ -101,19 +92,13 @@ fn select(listing: &mut Listing) -> Result<Adopted> {
             None if path.ends_with(".~tmp~") => "unfinished downloads of rsync",
             _ if private.as_ref().is_some_and(|private| path.starts_with(private)) => continue,
             _ if !record.is_public() => {
-                result
-                    .skipped
-                    .push((path.to_string_lossy().into(), "not world-readable"));
+                result.skipped.push((path.to_string_lossy().into(), "not world-readable"));
                 private = Some(path.to_path_buf());
                 continue;
             }
             _ => {
                 result.files += u64::from(!record.is_dir());
-                result.bytes += if record.is_file() && inodes.insert(record.inode) {
-                    record.size
-                } else {
-                    0
-                };
+                result.bytes += if record.is_file() && inodes.insert(record.inode) { record.size } else { 0 };
                 continue;
             }
         };

@@ -29,9 +29,7 @@ pub struct Suites {
 
 /// Whether an error concerns only one suite.
 fn is_confined(error: &Error) -> bool {
-    ![UPSTREAM, TIMEOUT, NO_SPACE, LOCAL]
-        .iter()
-        .any(|page| error.is(page))
+    ![UPSTREAM, TIMEOUT, NO_SPACE, LOCAL].iter().any(|page| error.is(page))
 }
 
 impl Suites {
@@ -66,10 +64,7 @@ impl Suites {
 
     /// `None` if a suite is invalid, which may change although its files do not.
     pub fn marker(&self) -> Option<u64> {
-        self.releases
-            .iter()
-            .all(|(_, release)| release.is_ok())
-            .then_some(self.marker)
+        self.releases.iter().all(|(_, release)| release.is_ok()).then_some(self.marker)
     }
 
     /// Makes the source tree a copy of the selected parts of the suites. Returns the suites that failed.
@@ -125,11 +120,7 @@ impl Suites {
 /// Verifies a downloaded Release file, and keeps only its selected entries.
 fn load_release(attempt: &Attempt, store: &Store, apt: &Apt, directory: &str) -> Result<Release> {
     let now = attempt.shared.now();
-    let mut release = Release::load(
-        &store.scratch.join(directory),
-        Some(&apt.signing_key),
-        &store.scratch,
-    )?;
+    let mut release = Release::load(&store.scratch.join(directory), Some(&apt.signing_key), &store.scratch)?;
     let published = Release::load(&store.live.join(directory), None, &store.scratch);
     // Failing here would prevent the sync from replacing a damaged file.
     if let Err(error) = &published
@@ -144,12 +135,7 @@ fn load_release(attempt: &Attempt, store: &Store, apt: &Apt, directory: &str) ->
     let recorded = store.published_date(directory.as_ref());
     let published = recorded.or_else(|| published.ok()?.time("Date"));
     if let Some(published) = published.filter(|_| !attempt.allows_rollback(store)) {
-        check_order(
-            "the Release file",
-            release.time("Date").unwrap_or(0),
-            published,
-            now,
-        )?;
+        check_order("the Release file", release.time("Date").unwrap_or(0), published, now)?;
     }
     let valid_until = release.value("Valid-Until");
     if !valid_until.is_empty() && release.time("Valid-Until") < Some(now) {
@@ -158,21 +144,10 @@ fn load_release(attempt: &Attempt, store: &Store, apt: &Apt, directory: &str) ->
     release.entries.retain(|entry| is_selected(apt, &entry.path));
     let indexes = release.package_indexes();
     if indexes.is_empty() {
-        bail!(
-            EMPTY,
-            "the suite has no SHA-256 index for the selected components and architectures"
-        );
+        bail!(EMPTY, "the suite has no SHA-256 index for the selected components and architectures");
     }
-    for name in apt
-        .components
-        .iter()
-        .chain(&apt.architectures)
-        .filter(|name| *name != "all")
-    {
-        if !indexes
-            .keys()
-            .any(|path| Path::new(path).starts_with(name) || architecture(path) == Some(name))
-        {
+    for name in apt.components.iter().chain(&apt.architectures).filter(|name| *name != "all") {
+        if !indexes.keys().any(|path| Path::new(path).starts_with(name) || architecture(path) == Some(name)) {
             bail!(EMPTY, "the suite has no component or architecture {name:?}");
         }
     }
@@ -183,32 +158,18 @@ fn load_release(attempt: &Attempt, store: &Store, apt: &Apt, directory: &str) ->
 
 /// The architecture that a file in a suite belongs to, if any.
 fn architecture(path: &str) -> Option<&str> {
-    let prefixes = [
-        "binary-",
-        "installer-",
-        "Contents-udeb-",
-        "Contents-",
-        "Components-",
-        "Commands-",
-        "CID-Index-",
-    ];
+    let prefixes =
+        ["binary-", "installer-", "Contents-udeb-", "Contents-", "Components-", "Commands-", "CID-Index-"];
     path.split('/').find_map(|part| match part {
         "source" => Some(part),
-        _ => prefixes
-            .iter()
-            .find_map(|prefix| part.strip_prefix(prefix))?
-            .split('.')
-            .next(),
+        _ => prefixes.iter().find_map(|prefix| part.strip_prefix(prefix))?.split('.').next(),
     })
 }
 
 fn is_selected(apt: &Apt, path: &str) -> bool {
     let in_component = apt.components.is_empty()
         || !path.contains('/')
-        || apt
-            .components
-            .iter()
-            .any(|component| Path::new(path).starts_with(component));
+        || apt.components.iter().any(|component| Path::new(path).starts_with(component));
     let in_architecture = apt.architectures.is_empty()
         || architecture(path)
             .is_none_or(|name| name == "all" || apt.architectures.iter().any(|own| own == name));
@@ -260,10 +221,7 @@ impl Transfer<'_> {
                 continue;
             }
             let published = self.store.live.join(&path);
-            if published
-                .read_link()
-                .is_ok_and(|target| target == Path::new(suite))
-            {
+            if published.read_link().is_ok_and(|target| target == Path::new(suite)) {
                 // A new inode would count as a change.
                 link(&published, &self.store.source, &path)?;
             } else if !is_held {
@@ -293,10 +251,7 @@ impl Transfer<'_> {
         let in_suite = |path: &str| format!("{directory}/{path}");
         for entry in &release.entries {
             let aliases: Vec<_> = release.by_hash(entry).iter().map(|path| in_suite(path)).collect();
-            let entry = Entry {
-                path: in_suite(&entry.path),
-                ..entry.clone()
-            };
+            let entry = Entry { path: in_suite(&entry.path), ..entry.clone() };
             if self.attempt.wait(self.stage_file(&entry, aliases.first()))? {
                 for alias in aliases.iter().filter(|alias| self.is_wanted(alias)) {
                     self.install(&self.store.source.join(&entry.path), alias)?;
@@ -305,22 +260,12 @@ impl Transfer<'_> {
         }
         let (mut has_index, mut elsewhere) = (false, None);
         for (name, variants) in release.package_indexes() {
-            let mut files = variants
-                .iter()
-                .map(|entry| self.store.source.join(in_suite(&entry.path)));
+            let mut files = variants.iter().map(|entry| self.store.source.join(in_suite(&entry.path)));
             let Some(index) = files.find(|file| file.exists()) else {
-                let missing = Error::new(
-                    &INCONSISTENT,
-                    format!("{directory}/Release names {name}, which is missing"),
-                );
+                let missing =
+                    Error::new(&INCONSISTENT, format!("{directory}/Release names {name}, which is missing"));
                 // Ubuntu lists the architectures that it serves from its ports archive.
-                let is_named = self
-                    .attempt
-                    .job
-                    .project
-                    .apt
-                    .iter()
-                    .any(|apt| !apt.architectures.is_empty());
+                let is_named = self.attempt.job.project.apt.iter().any(|apt| !apt.architectures.is_empty());
                 if is_named || self.store.live.join(in_suite(name)).with_file_name("").exists() {
                     return Err(missing);
                 }
@@ -331,11 +276,7 @@ impl Transfer<'_> {
             let mut batch = Vec::new();
             Format::Apt.read(&index, &mut |entry| {
                 batch.push(entry);
-                if batch.len() < BATCH {
-                    Ok(())
-                } else {
-                    self.stage_packages(std::mem::take(&mut batch))
-                }
+                if batch.len() < BATCH { Ok(()) } else { self.stage_packages(std::mem::take(&mut batch)) }
             })?;
             self.stage_packages(batch)?;
         }
@@ -369,13 +310,7 @@ impl Transfer<'_> {
             bail!(INCONSISTENT, "the index has no size or SHA-256 hash for {path}");
         };
         let digest = xxh3_64_with_seed(&digest, 0);
-        if *self
-            .staged
-            .borrow_mut()
-            .entry(hash_path(path.as_ref(), 0))
-            .or_insert(digest)
-            != digest
-        {
+        if *self.staged.borrow_mut().entry(hash_path(path.as_ref(), 0)).or_insert(digest) != digest {
             bail!(INCONSISTENT, "two indexes have different hashes for {path}");
         }
         let staged = self.store.source.join(path);
@@ -400,11 +335,7 @@ impl Transfer<'_> {
     async fn stage_from_sibling(&self, entry: &Entry, size: u64) -> Result<bool> {
         let index = self.sibling.get();
         // An index changes under the same name, so a sibling's copy is often outdated.
-        let Some(sibling) = self
-            .attempt
-            .siblings()
-            .nth(index)
-            .filter(|_| !entry.path.starts_with("dists/"))
+        let Some(sibling) = self.attempt.siblings().nth(index).filter(|_| !entry.path.starts_with("dists/"))
         else {
             return Ok(false);
         };
@@ -427,12 +358,10 @@ impl Transfer<'_> {
         };
         let mut trees = self.trees.borrow_mut();
         let published = trees.live.get(entry.path.as_ref())?;
-        Ok(
-            match published.filter(|published| is_same(Some(published), Some(&record))) {
-                Some(published) => published.sha256 == entry.sha256,
-                None => Some(trees.hashes.of(file, &record)?) == entry.sha256,
-            },
-        )
+        Ok(match published.filter(|published| is_same(Some(published), Some(&record))) {
+            Some(published) => published.sha256 == entry.sha256,
+            None => Some(trees.hashes.of(file, &record)?) == entry.sha256,
+        })
     }
 
     /// Stages `file` if it matches the entry.
@@ -445,10 +374,7 @@ impl Transfer<'_> {
     }
 
     fn install(&self, file: &Path, path: &str) -> Result {
-        self.staged
-            .borrow_mut()
-            .entry(hash_path(path.as_ref(), 0))
-            .or_default();
+        self.staged.borrow_mut().entry(hash_path(path.as_ref(), 0)).or_default();
         remove(&self.store.source.join(path))?;
         Ok(link(file, &self.store.source, path)?)
     }

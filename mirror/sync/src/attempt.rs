@@ -163,15 +163,9 @@ impl Attempt {
 
     /// Returns the first upstream's error if all sources fail.
     fn try_upstreams(&self, store: &mut Store) -> Outcome {
-        let upstreams = self
-            .job
-            .project
-            .upstreams
-            .iter()
-            .map(|url| (url.as_str(), Source::Upstream));
-        let siblings = self
-            .siblings()
-            .filter_map(|sibling| Some((self.url_of(sibling)?, Source::Fallback(sibling))));
+        let upstreams = self.job.project.upstreams.iter().map(|url| (url.as_str(), Source::Upstream));
+        let siblings =
+            self.siblings().filter_map(|sibling| Some((self.url_of(sibling)?, Source::Fallback(sibling))));
         let mut first_error: Option<Error> = None;
         for (url, source) in upstreams.chain(siblings) {
             let is_unreachable = |error: &Error| error.is(&UPSTREAM) || error.is(&TIMEOUT);
@@ -196,8 +190,7 @@ impl Attempt {
 
     /// Counts a downloaded file. Fails as soon as the downloads alone exceed the disk budget.
     pub fn admit(&self, bytes: u64) -> Result {
-        self.shared
-            .reserve(&self.name, self.shared.add_progress(&self.name, bytes))
+        self.shared.reserve(&self.name, self.shared.add_progress(&self.name, bytes))
     }
 
     /// Runs a transfer until it ends, the attempt is cancelled or overdue, or the disk is nearly full.
@@ -222,9 +215,7 @@ impl Attempt {
             let free = free_bytes(&self.shared.root)?;
             if free < reserve {
                 let (free, reserve) = (Size(free).rounded(), Size(reserve).rounded());
-                return Err(Error::disk_full(format_args!(
-                    "{free} is free, and the reserve is {reserve}"
-                )));
+                return Err(Error::disk_full(format_args!("{free} is free, and the reserve is {reserve}")));
             }
             sleep(SPACE_CHECK_INTERVAL).await;
         }

@@ -25,10 +25,7 @@ pub fn check_order(subject: &str, new: i64, published: i64, now: i64) -> Result 
         (false, true) => Ok(()),
         _ if new < published => {
             let (new, published) = (format(new), format(published));
-            bail!(
-                OUTDATED,
-                "{subject} ({new}) is older than the published one ({published})"
-            )
+            bail!(OUTDATED, "{subject} ({new}) is older than the published one ({published})")
         }
         _ => Ok(()),
     }

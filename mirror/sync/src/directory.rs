@@ -39,10 +39,7 @@ impl Directory {
         }
         create_public_dir(&trees)?;
         fs::create_dir_all(work)?;
-        Ok(Self {
-            opened: File::open(&trees)?,
-            trees: root.canonicalize()?.join("trees"),
-        })
+        Ok(Self { opened: File::open(&trees)?, trees: root.canonicalize()?.join("trees") })
     }
 
     /// Fails if the path no longer leads to the directory that the HTTP server has open.
@@ -60,10 +57,9 @@ impl Directory {
     pub fn problem(&self, project: &str, report: &ProjectReport) -> Option<SyncError> {
         let tree = self.trees.join(project);
         let (message, next) = match self.check() {
-            Err(error) => (
-                error.to_string(),
-                "check that the disk is mounted, then restart Stead on that node".into(),
-            ),
+            Err(error) => {
+                (error.to_string(), "check that the disk is mounted, then restart Stead on that node".into())
+            }
             Ok(()) if report.revision.is_none() || has_entries(&tree).unwrap_or(true) => return None,
             // The failed sync explains why the tree has not been restored.
             Ok(()) if report.error.is_some() => return report.error.clone(),
@@ -72,11 +68,7 @@ impl Directory {
                 "wait for the node to restore it; `stead mirror status` shows the progress".into(),
             ),
         };
-        Some(SyncError {
-            code: LOCAL.code.0,
-            message,
-            next,
-        })
+        Some(SyncError { code: LOCAL.code.0, message, next })
     }
 }
 

@@ -23,12 +23,7 @@ use url::{Position, Url};
 const MAX_REDIRECTS: usize = 5;
 const TRIES: usize = 3;
 const BURST: Duration = Duration::from_millis(100);
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'/')
-    .remove(b'.')
-    .remove(b'-')
-    .remove(b'_')
-    .remove(b'~');
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'-').remove(b'_').remove(b'~');
 
 pub struct Downloader<'a> {
     attempt: &'a Attempt,
@@ -44,12 +39,7 @@ fn failed(error: impl std::fmt::Display) -> Error {
 
 impl<'a> Downloader<'a> {
     pub fn new(attempt: &'a Attempt, scratch: &'a Path) -> Self {
-        Self {
-            attempt,
-            scratch,
-            clients: RefCell::default(),
-            resume_at: Cell::new(Instant::now()),
-        }
+        Self { attempt, scratch, clients: RefCell::default(), resume_at: Cell::new(Instant::now()) }
     }
 
     /// Downloads a file of at most `limit` bytes. Returns `None` if the server does not have it.
@@ -77,10 +67,7 @@ impl<'a> Downloader<'a> {
             let data = frame.map_err(failed)?.into_data().unwrap_or_default();
             size += data.len() as u64;
             if size > limit {
-                bail!(
-                    INCONSISTENT,
-                    "the file exceeds the expected size of {limit} bytes"
-                );
+                bail!(INCONSISTENT, "the file exceeds the expected size of {limit} bytes");
             }
             file.write_all(&data)?;
             self.throttle(data.len()).await;
@@ -118,16 +105,9 @@ impl<'a> Downloader<'a> {
             let mut endpoint = TcpEndpoint::new(&url[Position::BeforeHost..Position::AfterPort]);
             endpoint.tls = url.scheme() != "http";
             endpoint.allow_private = allow_private;
-            Rc::new(HttpClient::new(
-                Endpoint::Tcp(endpoint),
-                self.attempt.shared.tasks.clone(),
-            ))
+            Rc::new(HttpClient::new(Endpoint::Tcp(endpoint), self.attempt.shared.tasks.clone()))
         };
-        self.clients
-            .borrow_mut()
-            .entry((url.origin(), allow_private))
-            .or_insert_with(create)
-            .clone()
+        self.clients.borrow_mut().entry((url.origin(), allow_private)).or_insert_with(create).clone()
     }
 
     async fn with_timeout<T>(&self, step: impl Future<Output = T>) -> Result<T> {
@@ -141,8 +121,7 @@ impl<'a> Downloader<'a> {
     async fn throttle(&self, bytes: usize) {
         if let Some(rate) = self.attempt.job.project.bandwidth_limit {
             let cost = Duration::from_secs_f64(bytes as f64 / rate.0.max(1) as f64);
-            self.resume_at
-                .set(self.resume_at.get().max(Instant::now() - BURST) + cost);
+            self.resume_at.set(self.resume_at.get().max(Instant::now() - BURST) + cost);
             sleep_until(self.resume_at.get()).await;
         }
     }

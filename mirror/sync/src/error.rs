@@ -30,19 +30,12 @@ impl Error {
     pub(crate) fn new(page: &'static Page, message: impl AsRef<str>) -> Self {
         let chars = message.as_ref().chars().take(MAX_MESSAGE_CHARS);
         let message = chars.map(|c| if c.is_control() { ' ' } else { c }).collect();
-        Self {
-            page,
-            message,
-            cause: Cause::Other,
-        }
+        Self { page, message, cause: Cause::Other }
     }
 
     /// Unlike an exceeded budget, this can be fixed by deleting files that are no longer served.
     pub(crate) fn disk_full(cause: impl std::fmt::Display) -> Self {
-        Self {
-            cause: Cause::DiskFull,
-            ..Self::new(&NO_SPACE, format!("the disk is full: {cause}"))
-        }
+        Self { cause: Cause::DiskFull, ..Self::new(&NO_SPACE, format!("the disk is full: {cause}")) }
     }
 
     pub(crate) fn is_disk_full(&self) -> bool {
@@ -51,10 +44,7 @@ impl Error {
 
     /// The upstream has reached its connection limit, so a retry may succeed.
     pub(crate) fn upstream_busy(message: impl AsRef<str>) -> Self {
-        Self {
-            cause: Cause::UpstreamBusy,
-            ..Self::new(&UPSTREAM, message)
-        }
+        Self { cause: Cause::UpstreamBusy, ..Self::new(&UPSTREAM, message) }
     }
 
     pub(crate) fn is_upstream_busy(&self) -> bool {
@@ -71,18 +61,12 @@ impl Error {
     }
 
     pub(crate) fn context(self, context: impl std::fmt::Display) -> Self {
-        Self {
-            cause: self.cause,
-            ..Self::new(self.page, format!("{context}: {self}"))
-        }
+        Self { cause: self.cause, ..Self::new(self.page, format!("{context}: {self}")) }
     }
 
     /// Appends the consequence.
     pub(crate) fn note(self, note: impl std::fmt::Display) -> Self {
-        Self {
-            cause: self.cause,
-            ..Self::new(self.page, format!("{self}; {note}"))
-        }
+        Self { cause: self.cause, ..Self::new(self.page, format!("{self}; {note}")) }
     }
 }
 
@@ -97,11 +81,7 @@ impl From<io::Error> for Error {
 
 impl From<Error> for SyncError {
     fn from(error: Error) -> Self {
-        Self {
-            code: error.page.code.0,
-            message: error.message,
-            next: error.page.next.into(),
-        }
+        Self { code: error.page.code.0, message: error.message, next: error.page.next.into() }
     }
 }
 
@@ -114,17 +94,8 @@ macro_rules! bail {
 pub(crate) use bail;
 
 /// The error pages of this crate.
-pub const PAGES: &[Page] = &[
-    UPSTREAM,
-    TIMEOUT,
-    EMPTY,
-    INCONSISTENT,
-    SIGNATURE,
-    OUTDATED,
-    MASS_DELETION,
-    NO_SPACE,
-    LOCAL,
-];
+pub const PAGES: &[Page] =
+    &[UPSTREAM, TIMEOUT, EMPTY, INCONSISTENT, SIGNATURE, OUTDATED, MASS_DELETION, NO_SPACE, LOCAL];
 
 pub(crate) const UPSTREAM: Page = Page {
     code: Code(520),

@@ -67,10 +67,7 @@ pub fn fill(
     if transferred.is_err() {
         trees.scan_source(store)?;
     }
-    let scope = Scope {
-        has_times: attempt.job.project.apt.is_none(),
-        omitted: BTreeSet::new(),
-    };
+    let scope = Scope { has_times: attempt.job.project.apt.is_none(), omitted: BTreeSet::new() };
     // No manifest lists private files. Those from the upstream stay, because they may be under embargo.
     let mut public = trees.source.clone();
     for (path, record) in &trees.source.changes {

@@ -16,10 +16,7 @@ pub fn locate(origins: &[&Path], path: &Path, record: &Record) -> Result<(PathBu
             return Ok((file, found));
         }
     }
-    Err(Error::other(format!(
-        "another program changed {} during the sync",
-        path.display()
-    )))
+    Err(Error::other(format!("another program changed {} during the sync", path.display())))
 }
 
 /// Turns `root`, which `from` describes, into `to`. Touches only the paths that differ.
@@ -53,14 +50,8 @@ pub fn materialize(root: &Path, from: &Listing, to: &Listing, origins: &[&Path])
     for path in directories {
         if let Some(record) = to.get(path)?.filter(|record| record.is_dir()) {
             let (directory, (tv_sec, tv_nsec)) = (root.join(path), record.modified);
-            let time = Timespec {
-                tv_sec,
-                tv_nsec: tv_nsec as _,
-            };
-            let times = Timestamps {
-                last_access: time,
-                last_modification: time,
-            };
+            let time = Timespec { tv_sec, tv_nsec: tv_nsec as _ };
+            let times = Timestamps { last_access: time, last_modification: time };
             fs::set_permissions(&directory, Permissions::from_mode(record.mode))?;
             utimensat(CWD, &directory, &times, AtFlags::SYMLINK_NOFOLLOW)?;
         }

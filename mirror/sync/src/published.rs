@@ -45,12 +45,7 @@ impl Published {
         let now = attempt.shared.now();
         let mut scope = Scope {
             has_times: project.apt.is_none(),
-            omitted: tree
-                .superseded
-                .keys()
-                .chain(&tree.held_deletion)
-                .map(PathBuf::from)
-                .collect(),
+            omitted: tree.superseded.keys().chain(&tree.held_deletion).map(PathBuf::from).collect(),
         };
         for row in listing.below(crate::trace::DIRECTORY.as_ref()) {
             let (path, record) = row?;

@@ -80,17 +80,12 @@ impl View<'_> {
     /// The place on disk of a regular file.
     pub fn file(&self, path: &Path) -> Result<Option<PathBuf>> {
         let found = resolve(self.listing, path)?;
-        let file = found
-            .file()
-            .map(|record| locate(self.origins, &found.path, record));
+        let file = found.file().map(|record| locate(self.origins, &found.path, record));
         Ok(file.transpose()?.map(|(file, _)| file))
     }
 
     fn release(&self, suite: &Path) -> Result<Option<Release>> {
-        match [
-            self.file(&suite.join("InRelease"))?,
-            self.file(&suite.join("Release"))?,
-        ] {
+        match [self.file(&suite.join("InRelease"))?, self.file(&suite.join("Release"))?] {
             [None, None] => Ok(None),
             [inline, plain] => Release::read(inline.as_deref(), plain.as_deref()).map(Some),
         }
@@ -110,10 +105,7 @@ impl Repository {
             _ if uncompressed_name(name).ends_with(".db.tar") => (path, Kind::Pacman),
             _ => return None,
         };
-        Some(Self {
-            index: index.into(),
-            kind,
-        })
+        Some(Self { index: index.into(), kind })
     }
 
     /// Whether its indexes may name files outside its directory.
@@ -133,18 +125,14 @@ impl Repository {
     /// The time of publication in Unix seconds, and the hash of an index that does not state it.
     pub fn date(&self, view: View) -> Result<Option<(i64, Option<[u8; 32]>)>> {
         if self.kind == Kind::Apt {
-            return Ok(view
-                .release(&self.index)?
-                .and_then(|release| Some((release.time("Date")?, None))));
+            return Ok(view.release(&self.index)?.and_then(|release| Some((release.time("Date")?, None))));
         }
         let stated = match view.file(&self.index)? {
             Some(file) if self.kind == Kind::Rpm => index::repomd_date(index::open(&file)?),
             _ => None,
         };
         let found = resolve(view.listing, &self.index)?;
-        Ok(found
-            .file()
-            .map(|file| (stated.unwrap_or(file.modified.0), file.sha256)))
+        Ok(found.file().map(|file| (stated.unwrap_or(file.modified.0), file.sha256)))
     }
 }
 
@@ -244,20 +232,15 @@ impl Verifier<'_> {
             None => "is missing",
         };
         let message = format!("{} names {}, which {problem}", index.display(), entry.path);
-        self.faults.push(Fault {
-            path,
-            entry: entry.clone(),
-            checksum: checksum.into(),
-            message,
-        });
+        self.faults.push(Fault { path, entry: entry.clone(), checksum: checksum.into(), message });
         Ok(false)
     }
 
     fn check_packages<'p>(&mut self, index: &Path, base: impl Fn(&Entry) -> Result<&'p Path>) -> Result {
         match self.view.file(index)? {
-            Some(file) => Format::Apt.read(&file, &mut |entry| {
-                self.check(index, base(&entry)?, &entry).map(drop)
-            }),
+            Some(file) => {
+                Format::Apt.read(&file, &mut |entry| self.check(index, base(&entry)?, &entry).map(drop))
+            }
             None => Ok(()),
         }
     }
@@ -266,31 +249,16 @@ impl Verifier<'_> {
         for name in Release::FILES {
             self.name(&suite.join(name))?;
         }
-        let Some(release) = self
-            .view
-            .release(suite)?
-            .filter(|release| !release.entries.is_empty())
-        else {
+        let Some(release) = self.view.release(suite)?.filter(|release| !release.entries.is_empty()) else {
             return Ok(false);
         };
         let (index, mut intact) = (suite.join("Release"), HashSet::new());
         // apt-ftparchive lists the incomplete Release file that it is writing.
-        for entry in release
-            .entries
-            .iter()
-            .filter(|entry| !Release::FILES.contains(&entry.path.as_str()))
-        {
+        for entry in release.entries.iter().filter(|entry| !Release::FILES.contains(&entry.path.as_str())) {
             if self.check_if_present(&index, suite, entry)? {
                 intact.insert(&entry.path);
                 for path in release.by_hash(entry) {
-                    self.check_if_present(
-                        &index,
-                        suite,
-                        &Entry {
-                            path,
-                            ..entry.clone()
-                        },
-                    )?;
+                    self.check_if_present(&index, suite, &Entry { path, ..entry.clone() })?;
                 }
             }
         }

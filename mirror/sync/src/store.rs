@@ -151,12 +151,7 @@ impl Store {
 
     /// Atomically replaces a file in the work directory.
     pub fn write(&self, name: &str, bytes: &[u8]) -> Result<()> {
-        durable::replace(
-            &stead_runtime::Mirror::NONE,
-            &self.work.join(name),
-            durable::DEFAULT,
-            bytes,
-        )
+        durable::replace(&stead_runtime::Mirror::NONE, &self.work.join(name), durable::DEFAULT, bytes)
     }
 
     /// Replaces the published tree with the stage.
@@ -192,11 +187,7 @@ impl Store {
             Err(error) => Err(error),
         };
         if is_new(&self.stage)? {
-            let flags = if self.live.try_exists()? {
-                RenameFlags::EXCHANGE
-            } else {
-                RenameFlags::empty()
-            };
+            let flags = if self.live.try_exists()? { RenameFlags::EXCHANGE } else { RenameFlags::empty() };
             renameat_with(CWD, &self.stage, CWD, &self.live, flags)?;
         }
         if is_new(&self.live)? {
@@ -292,9 +283,7 @@ impl Store {
         // A killed rsync leaves `.NAME.XXXXXX`. Its `--temp-dir` would collect those, but makes downloads much slower.
         for entry in walkdir::WalkDir::new(&self.source).into_iter().flatten() {
             if let [b'.', .., b'.', _, _, _, _, _, _] = entry.file_name().as_encoded_bytes()
-                && entry
-                    .metadata()
-                    .is_ok_and(|file| file.is_file() && file.nlink() == 1)
+                && entry.metadata().is_ok_and(|file| file.is_file() && file.nlink() == 1)
             {
                 remove(entry.path())?;
             }
@@ -371,12 +360,7 @@ pub fn remove(path: &Path) -> Result<()> {
 /// Removes a file, and the empty directories above it that `source` lacks too.
 pub fn remove_with_empty_parents(root: &Path, path: &Path, source: &Path) -> Result<()> {
     // In an earlier tree, the path may lead through a link to another file.
-    if parents(path).any(|parent| {
-        !root
-            .join(parent)
-            .symlink_metadata()
-            .is_ok_and(|found| found.is_dir())
-    }) {
+    if parents(path).any(|parent| !root.join(parent).symlink_metadata().is_ok_and(|found| found.is_dir())) {
         return Ok(());
     }
     remove(&root.join(path))?;
@@ -413,10 +397,7 @@ mod tests {
     fn stage(store: &Store, generation: u64) -> Tree {
         fs::create_dir_all(&store.stage).unwrap();
         fs::write(store.stage.join("index"), generation.to_string()).unwrap();
-        Tree {
-            generation,
-            ..Tree::default()
-        }
+        Tree { generation, ..Tree::default() }
     }
 
     fn published() -> (tempfile::TempDir, Store) {
@@ -440,10 +421,7 @@ mod tests {
             let mut store = Store::open(root.path(), "demo");
             store.recover().unwrap();
             assert_eq!(store.generation(), expected);
-            assert_eq!(
-                fs::read_to_string(store.live.join("index")).unwrap(),
-                expected.to_string()
-            );
+            assert_eq!(fs::read_to_string(store.live.join("index")).unwrap(), expected.to_string());
         }
     }
 

@@ -73,30 +73,21 @@ impl Supervisor {
 
     /// Notes a response from the cluster that changes no turn. Without responses, syncs stop waiting.
     pub fn confirm_turns(&self) {
-        self.0
-            .turns
-            .send_modify(|turns| turns.iter_mut().for_each(|turns| turns.received = Instant::now()));
+        self.0.turns.send_modify(|turns| turns.iter_mut().for_each(|turns| turns.received = Instant::now()));
     }
 
     /// Sets the projects, sync requests and confirmations. An empty assignment stops all syncs and keeps all files.
     pub fn apply(&self, assignment: &Assignment) {
         self.0.assignment.send_replace(Arc::new(assignment.clone()));
         // A project that is only on disk needs a worker to delete it.
-        let entries = fs::read_dir(self.0.root.join("work"))
-            .into_iter()
-            .flatten()
-            .flatten();
+        let entries = fs::read_dir(self.0.root.join("work")).into_iter().flatten().flatten();
         let on_disk = entries.filter_map(|entry| entry.file_name().into_string().ok());
         let mut statuses = self.0.statuses.lock();
         for name in assignment.projects.keys().cloned().chain(on_disk) {
             if Path::new(&name).file_name() == Some(name.as_ref()) {
                 statuses.entry(name).or_insert_with_key(|name| {
                     let (worker, status) = Worker::new(self.0.clone(), name);
-                    self.0.tasks.spawn(
-                        TaskKind::Background,
-                        &format!("mirror project {name}"),
-                        worker.run(),
-                    );
+                    self.0.tasks.spawn(TaskKind::Background, &format!("mirror project {name}"), worker.run());
                     status
                 });
             }
@@ -198,11 +189,7 @@ impl Supervisor {
             Some(record) if record.version() == version => return record.sha256.map(Recorded::Current),
             Some(record) => record.sha256.map(Recorded::Unverified),
             None => settled_tree
-                .filter(|tree| {
-                    tree.manifest
-                        .as_ref()
-                        .is_some_and(|own| own.lacks(listing, &found))
-                })
+                .filter(|tree| tree.manifest.as_ref().is_some_and(|own| own.lacks(listing, &found)))
                 .map(|_| Recorded::Stray),
         };
         self.request_check(project, path);
@@ -281,10 +268,7 @@ impl Shared {
             .filter_map(|other| statuses.get(other))
             .fold(0, |sum, status| status.reserved.saturating_add(sum));
         if let Some(status) = statuses.get_mut(name).filter(|status| bytes > status.reserved) {
-            if let Some(budget) = assignment
-                .node
-                .disk
-                .filter(|budget| used.saturating_add(bytes) > budget.0)
+            if let Some(budget) = assignment.node.disk.filter(|budget| used.saturating_add(bytes) > budget.0)
             {
                 let [needed, used, budget] = [Size(bytes), Size(used), budget].map(Size::rounded);
                 bail!(

@@ -20,10 +20,7 @@ const RFC_2822: &str = "%a, %d %b %Y %H:%M:%S +0000";
 const FIRST_LINE: &str = "%a %b %e %H:%M:%S UTC %Y\n";
 
 pub fn is_trace(path: &Path) -> bool {
-    let rest = path
-        .as_os_str()
-        .as_encoded_bytes()
-        .strip_prefix(DIRECTORY.as_bytes());
+    let rest = path.as_os_str().as_encoded_bytes().strip_prefix(DIRECTORY.as_bytes());
     rest.is_some_and(|rest| rest.starts_with(b"/"))
 }
 
@@ -45,12 +42,7 @@ impl Trace<'_> {
     fn host(&self) -> String {
         let own = Some(self.assignment.node.hostname.clone()).filter(|name| !name.is_empty());
         let name = own.or_else(|| host_of(self.assignment.site.url.as_ref()?));
-        name.unwrap_or_else(|| {
-            rustix::system::uname()
-                .nodename()
-                .to_string_lossy()
-                .replace('/', "-")
-        })
+        name.unwrap_or_else(|| rustix::system::uname().nodename().to_string_lossy().replace('/', "-"))
     }
 
     /// The node's own trace file, and the lists of mirrors that it extends.
@@ -63,10 +55,7 @@ impl Trace<'_> {
 
     /// Writes the files to [`Store::generated`], and adds them to `listing`.
     pub fn add(&self, store: &Store, source: &Listing, listing: &mut Listing) -> Result {
-        let source = View {
-            listing: source,
-            origins: &[&store.source],
-        };
+        let source = View { listing: source, origins: &[&store.source] };
         let read = |name: &str| -> Result<String> {
             let mut bytes = Vec::new();
             if let Some(file) = source.file(&Path::new(DIRECTORY).join(name))? {
@@ -76,13 +65,8 @@ impl Trace<'_> {
         };
         let (host, upstream) = (self.host(), host_of(self.url).unwrap_or_default());
         let extend = |text: String, line: String| {
-            let others = text
-                .lines()
-                .filter(|other| other.split(' ').next() != Some(&host));
-            others
-                .chain([line.as_str()])
-                .flat_map(|line| [line, "\n"])
-                .collect::<String>()
+            let others = text.lines().filter(|other| other.split(' ').next() != Some(&host));
+            others.chain([line.as_str()]).flat_map(|line| [line, "\n"]).collect::<String>()
         };
         let hierarchy = extend(read("_hierarchy")?, format!("{host} {host} {host} {upstream}"));
         let texts = [
@@ -112,19 +96,10 @@ impl Trace<'_> {
         let mut architectures = BTreeSet::new();
         for row in listing.below("dists".as_ref()) {
             let (path, record) = row?;
-            let name = path
-                .file_name()
-                .and_then(|name| name.to_str())
-                .filter(|_| record.is_dir());
-            let found = name.and_then(|name| {
-                name.strip_prefix("binary-")
-                    .or((name == "source").then_some(name))
-            });
-            architectures.extend(
-                found
-                    .filter(|name| !name.contains(char::is_control))
-                    .map(String::from),
-            );
+            let name = path.file_name().and_then(|name| name.to_str()).filter(|_| record.is_dir());
+            let found =
+                name.and_then(|name| name.strip_prefix("binary-").or((name == "source").then_some(name)));
+            architectures.extend(found.filter(|name| !name.contains(char::is_control)).map(String::from));
         }
         let architectures = Vec::from_iter(architectures).join(" ");
         let configuration = match project.exclude.is_empty() && self.job.selection.is_whole() {
@@ -135,17 +110,12 @@ impl Trace<'_> {
             Some(url) => format!("{name} <{url}>"),
             None => name.clone(),
         });
-        let serial = master
-            .lines()
-            .find_map(|line| line.strip_prefix("Archive serial:"));
+        let serial = master.lines().find_map(|line| line.strip_prefix("Archive serial:"));
         let fields = [
             ("Date", Some(date(self.now, RFC_2822))),
             ("Date-Started", Some(date(self.started, RFC_2822))),
             ("Archive serial", serial.map(|serial| serial.trim().into())),
-            (
-                "Creator",
-                Some(concat!("stead ", env!("CARGO_PKG_VERSION")).into()),
-            ),
+            ("Creator", Some(concat!("stead ", env!("CARGO_PKG_VERSION")).into())),
             ("Running on host", Some(self.host())),
             ("Maintainer", self.assignment.site.contact.clone()),
             ("Sponsor", sponsor),
@@ -155,9 +125,7 @@ impl Trace<'_> {
             ("Architectures-Configuration", Some(configuration)),
             ("Upstream-mirror", Some(upstream.into())),
         ];
-        let lines = fields
-            .into_iter()
-            .filter_map(|(name, value)| Some(format!("{name}: {}\n", value?)));
+        let lines = fields.into_iter().filter_map(|(name, value)| Some(format!("{name}: {}\n", value?)));
         Ok(std::iter::once(date(self.now, FIRST_LINE)).chain(lines).collect())
     }
 }

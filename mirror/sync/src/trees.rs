@@ -57,12 +57,7 @@ impl Trees {
                 tracing::warn!(?work, "cannot load the checkpoint; hashing all files again");
             }
             let empty = Listing::default();
-            Self {
-                source: empty.clone(),
-                live: empty.clone(),
-                stage: empty,
-                ..Self::default()
-            }
+            Self { source: empty.clone(), live: empty.clone(), stage: empty, ..Self::default() }
         })
     }
 
@@ -81,14 +76,7 @@ impl Trees {
             }
             listing
         });
-        Some(Self {
-            source,
-            live,
-            stage,
-            hashes,
-            id: Some(id),
-            is_current: false,
-        })
+        Some(Self { source, live, stage, hashes, id: Some(id), is_current: false })
     }
 
     /// Saves the listings, and returns the hash of the checkpoint.
@@ -106,9 +94,7 @@ impl Trees {
         }
         let changes = [&self.source, &self.live, &self.stage].map(|listing| {
             let changes = listing.changes.iter();
-            changes
-                .map(|(path, record)| (StoredPath(path.clone()), record.as_deref().cloned()))
-                .collect()
+            changes.map(|(path, record)| (StoredPath(path.clone()), record.as_deref().cloned())).collect()
         });
         let index = self.live.base.index.clone();
         let current = manifest_name(&index);

@@ -72,10 +72,7 @@ impl Worker {
             store.state.error = Some(Error::from(error).into());
         }
         // A time in the future means that the clock is wrong, so the age is unknown.
-        let age = store
-            .state
-            .succeeded_at
-            .and_then(|time| u64::try_from(shared.now() - time).ok());
+        let age = store.state.succeeded_at.and_then(|time| u64::try_from(shared.now() - time).ok());
         let mut status = Status::default();
         status.succeeded = age.and_then(|age| Instant::now().checked_sub(Duration::from_secs(age)));
         status.load(&store.state);
@@ -118,10 +115,7 @@ impl Worker {
             self.repairs = needs_repair.then_some(self.repairs.unwrap_or(0));
             let is_unassigned = job.is_none() && !assignment.projects.is_empty();
             if is_unassigned && delete_at.is_none() && self.store.lock().state.tree.is_some() {
-                tracing::warn!(
-                    project = self.name,
-                    "the project is not assigned; deleting it in 24 hours"
-                );
+                tracing::warn!(project = self.name, "the project is not assigned; deleting it in 24 hours");
             }
             delete_at = is_unassigned.then(|| delete_at.unwrap_or(Instant::now() + UNASSIGNED_RETENTION));
             let due = job.and_then(|job| self.due(job));
@@ -249,10 +243,7 @@ impl Worker {
         let cancel = CancellationToken::new();
         let _cancel_on_shutdown = cancel.clone().drop_guard();
         let attempt = self.new_attempt(job, &cancel);
-        let error = self
-            .on_thread(move |store| attempt.adopt(store))
-            .await
-            .unwrap_or_else(Some);
+        let error = self.on_thread(move |store| attempt.adopt(store)).await.unwrap_or_else(Some);
         if let Some(error) = &error {
             tracing::warn!(project = self.name, %error, "adoption failed");
         }
@@ -276,10 +267,7 @@ impl Worker {
             return now;
         }
         // Each attempt downloads the discarded files again, so retry early only once, after space is reclaimed.
-        let lacks_space = state
-            .error
-            .as_ref()
-            .is_some_and(|error| error.code == NO_SPACE.code.0);
+        let lacks_space = state.error.as_ref().is_some_and(|error| error.code == NO_SPACE.code.0);
         let failures =
             if (lacks_space && self.failures > 1) || (self.is_partial && self.failures > PARTIAL_RETRIES) {
                 0
@@ -340,11 +328,7 @@ impl Worker {
             (status.ended, status.due) = (Some(now), due);
         });
         if published != generation {
-            tracing::info!(
-                project = self.name,
-                generation = published,
-                "published a new tree"
-            );
+            tracing::info!(project = self.name, generation = published, "published a new tree");
             self.expiries.push_back((published, now + GRACE_PERIOD));
         }
         if self.expiries.len() > MAX_RETAINED_GENERATIONS {
@@ -378,15 +362,11 @@ impl Worker {
             let mut attempt = self.new_attempt(job, cancel);
             attempt.verdict = verdict;
             let sibling = turn.sibling.clone();
-            self.on_thread(move |store| attempt.run(store, sibling.as_ref()))
-                .await
+            self.on_thread(move |store| attempt.run(store, sibling.as_ref())).await
         });
         let mut assignments = self.shared.assignment.subscribe();
-        let is_obsolete = |new: &Arc<Assignment>| {
-            new.projects
-                .get(&self.name)
-                .is_none_or(|new| !same_settings(new, job))
-        };
+        let is_obsolete =
+            |new: &Arc<Assignment>| new.projects.get(&self.name).is_none_or(|new| !same_settings(new, job));
         tokio::select! {
             result = &mut running => return result,
             _ = assignments.wait_for(is_obsolete) => cancel.cancel(),
@@ -443,16 +423,12 @@ impl Worker {
     ) -> Result<T> {
         let (store, (sender, receiver)) = (self.store.clone(), oneshot::channel());
         let shared = self.shared.clone();
-        self.shared
-            .tasks
-            .thread(TaskKind::Background, "mirror sync", move || {
-                let checked = shared.directory.check().map_err(Error::from);
-                let result = checked.and_then(|()| work(&mut store.lock()));
-                let _ = sender.send(result);
-            })?;
-        receiver
-            .await
-            .map_err(|_| Error::new(&LOCAL, "the sync thread panicked"))?
+        self.shared.tasks.thread(TaskKind::Background, "mirror sync", move || {
+            let checked = shared.directory.check().map_err(Error::from);
+            let result = checked.and_then(|()| work(&mut store.lock()));
+            let _ = sender.send(result);
+        })?;
+        receiver.await.map_err(|_| Error::new(&LOCAL, "the sync thread panicked"))?
     }
 }
 
@@ -460,12 +436,7 @@ impl Worker {
 fn same_settings(a: &AssignedProject, b: &AssignedProject) -> bool {
     let settings = |job: &AssignedProject| {
         let project = &job.project;
-        (
-            settings_hash(job),
-            project.bandwidth_limit,
-            project.timeout,
-            project.max_delete_percent,
-        )
+        (settings_hash(job), project.bandwidth_limit, project.timeout, project.max_delete_percent)
     };
     settings(a) == settings(b)
 }

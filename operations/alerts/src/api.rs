@@ -46,28 +46,16 @@ pub(crate) struct AlertDelivery {
 pub(crate) fn routes() -> [Endpoint; 4] {
     let receiver = "/api/v1/alerts/receivers/{name}";
     [
-        get(
-            "/api/v1/alerts",
-            "alerts",
-            "Lists receivers and firing alerts",
-            list,
-        )
-        .access(Access::Monitor)
-        .allow_stale()
-        .json::<AlertList>(),
-        put(receiver, "alerts", "Adds or replaces a receiver", set)
-            .takes::<Destination>()
-            .status(204),
+        get("/api/v1/alerts", "alerts", "Lists receivers and firing alerts", list)
+            .access(Access::Monitor)
+            .allow_stale()
+            .json::<AlertList>(),
+        put(receiver, "alerts", "Adds or replaces a receiver", set).takes::<Destination>().status(204),
         delete(receiver, "alerts", "Removes a receiver", remove).status(204),
-        post(
-            "/api/v1/alerts/test",
-            "alerts",
-            "Sends a test message from this node",
-            test,
-        )
-        .allow_stale()
-        .takes::<AlertTest>()
-        .json::<Vec<AlertDelivery>>(),
+        post("/api/v1/alerts/test", "alerts", "Sends a test message from this node", test)
+            .allow_stale()
+            .takes::<AlertTest>()
+            .json::<Vec<AlertDelivery>>(),
     ]
 }
 
@@ -91,12 +79,7 @@ async fn list(Service(alerts): Service<Alerts>) -> Result<Json<AlertList>, ApiEr
         });
     }
     // Without receivers, no node updates the ledger.
-    let alerts = state
-        .ledger
-        .firing()
-        .filter(|_| !receivers.is_empty())
-        .cloned()
-        .collect();
+    let alerts = state.ledger.firing().filter(|_| !receivers.is_empty()).cloned().collect();
     Ok(Json(AlertList { receivers, alerts }))
 }
 
@@ -138,10 +121,7 @@ async fn test(
         if let Some(error) = &error {
             tracing::warn!(receiver = receiver.name, %error, "cannot deliver a test alert");
         }
-        AlertDelivery {
-            error,
-            receiver: receiver.name,
-        }
+        AlertDelivery { error, receiver: receiver.name }
     });
     Ok(Json(futures::future::join_all(deliveries).await))
 }

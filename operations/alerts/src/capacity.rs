@@ -30,11 +30,7 @@ fn check(path: &Path, free: u64, total: u64, min_percent: u64) -> Check {
     let free = size(free);
     let message = format!("{}: {free} free ({percent}%)", path.display());
     match percent < min_percent {
-        true => health::warn(
-            NAME,
-            message,
-            "add a disk or delete data, or lower alerts.min_free_percent",
-        ),
+        true => health::warn(NAME, message, "add a disk or delete data, or lower alerts.min_free_percent"),
         false => health::ok(NAME, message),
     }
 }

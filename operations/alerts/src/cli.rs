@@ -83,10 +83,7 @@ pub(crate) async fn run(global: &Global, Command::Alert(action): Command) -> Res
         Action::Add(receiver) => add(global, receiver).await?,
         Action::List => list(global).await?,
         Action::Remove { name } => {
-            find(global, Needs::Node)
-                .await?
-                .call(Method::DELETE, receiver_url(&name))
-                .await?;
+            find(global, Needs::Node).await?.call(Method::DELETE, receiver_url(&name)).await?;
             match global.json {
                 true => output::json(&json!({ "name": name, "removed": true })),
                 false => output::line(format_args!("Removed receiver {name}.")),
@@ -118,24 +115,16 @@ async fn add(global: &Global, args: Add) -> Result<(), Failure> {
         },
     };
     let name = args.name;
-    find(global, Needs::Node)
-        .await?
-        .put(receiver_url(&name), &destination)
-        .await?;
+    find(global, Needs::Node).await?.put(receiver_url(&name), &destination).await?;
     match global.json {
         true => output::json(&json!({ "name": name, "saved": true })),
-        false => output::line(format_args!(
-            "Saved receiver {name}. Test it with `stead alert test {name}`."
-        )),
+        false => output::line(format_args!("Saved receiver {name}. Test it with `stead alert test {name}`.")),
     }
     Ok(())
 }
 
 async fn list(global: &Global) -> Result<(), Failure> {
-    let list: AlertList = find(global, Needs::Node)
-        .await?
-        .get(Url::new("/api/v1/alerts"))
-        .await?;
+    let list: AlertList = find(global, Needs::Node).await?.get(Url::new("/api/v1/alerts")).await?;
     if global.json {
         output::json(&list);
         return Ok(());
@@ -143,12 +132,7 @@ async fn list(global: &Global) -> Result<(), Failure> {
     let columns = ["RECEIVER", "TYPE", "SERVER", "PENDING"].map(|name| (name, Align::Left));
     let mut table = Table::new(&columns).or("No receivers. Add one with `stead alert add`.");
     for receiver in list.receivers {
-        table.row([
-            receiver.name,
-            receiver.kind,
-            receiver.server,
-            receiver.pending.to_string(),
-        ]);
+        table.row([receiver.name, receiver.kind, receiver.server, receiver.pending.to_string()]);
     }
     table.print();
     for alert in &list.alerts {
@@ -159,9 +143,8 @@ async fn list(global: &Global) -> Result<(), Failure> {
 
 async fn test(global: &Global, receiver: Option<String>) -> Result<(), Failure> {
     let client = find(global, Needs::Node).await?;
-    let deliveries: Vec<AlertDelivery> = client
-        .post(Url::new("/api/v1/alerts/test"), &AlertTest { receiver })
-        .await?;
+    let deliveries: Vec<AlertDelivery> =
+        client.post(Url::new("/api/v1/alerts/test"), &AlertTest { receiver }).await?;
     if global.json {
         output::json(&json!({ "deliveries": deliveries }));
     }

@@ -29,17 +29,9 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 #[serde(tag = "type", rename_all = "lowercase", deny_unknown_fields)]
 #[schemars(rename = "AlertDestination")]
 pub(crate) enum Destination {
-    Webhook {
-        url: String,
-    },
-    Ntfy {
-        url: String,
-    },
-    Smtp {
-        url: String,
-        from: String,
-        to: Vec<String>,
-    },
+    Webhook { url: String },
+    Ntfy { url: String },
+    Smtp { url: String, from: String, to: Vec<String> },
 }
 
 impl Destination {
@@ -65,19 +57,16 @@ impl Destination {
         if text.len() > MAX_URL_BYTES {
             return Err(format!("the URL exceeds {MAX_URL_BYTES} bytes"));
         }
-        if let Some(found) = text
-            .chars()
-            .find(|c| c.is_whitespace() || c.is_control() || *c == '#')
-        {
+        if let Some(found) = text.chars().find(|c| c.is_whitespace() || c.is_control() || *c == '#') {
             return Err(format!("the URL contains {found:?}; remove or percent-encode it"));
         }
         let expected = format!("expected {}://HOST or {}://HOST", schemes[0], schemes[1]);
         match Url::parse(text) {
             Ok(url) if schemes.contains(&url.scheme()) && url.has_host() => Ok(url),
             Ok(_) => Err(format!("invalid URL: {expected}")),
-            Err(error) => Err(format!(
-                "invalid URL ({error}): {expected}, with any password percent-encoded"
-            )),
+            Err(error) => {
+                Err(format!("invalid URL ({error}): {expected}, with any password percent-encoded"))
+            }
         }
     }
 
@@ -91,9 +80,7 @@ impl Destination {
                 Err(format!("email needs 1 to {MAX_RECIPIENTS} recipients"))
             }
             Self::Smtp { from, to, .. } => {
-                to.iter()
-                    .chain([from])
-                    .try_for_each(|address| mailbox(address).map(drop))?;
+                to.iter().chain([from]).try_for_each(|address| mailbox(address).map(drop))?;
                 smtp_transport(&url).map(drop).map_err(|error| error.to_string())
             }
             _ => Ok(()),
@@ -116,24 +103,13 @@ impl Destination {
         }
         let request = match self {
             Self::Smtp { from, to, .. } => return send_email(&url, from, to, message).await,
-            Self::Webhook { .. } => request
-                .header(CONTENT_TYPE, "application/json")
-                .body(serde_json::to_string(message)?.into()),
+            Self::Webhook { .. } => {
+                request.header(CONTENT_TYPE, "application/json").body(serde_json::to_string(message)?.into())
+            }
             Self::Ntfy { .. } => request
                 .header("title", &message.title)
-                .header(
-                    "priority",
-                    if message.is_critical() {
-                        "urgent"
-                    } else {
-                        "default"
-                    },
-                )
-                .body(
-                    message.text[..message.text.floor_char_boundary(NTFY_MAX_BYTES)]
-                        .to_owned()
-                        .into(),
-                ),
+                .header("priority", if message.is_critical() { "urgent" } else { "default" })
+                .body(message.text[..message.text.floor_char_boundary(NTFY_MAX_BYTES)].to_owned().into()),
         };
         let mut endpoint = TcpEndpoint::new(authority(&url));
         endpoint.tls = url.scheme() == "https";
@@ -156,9 +132,7 @@ fn credentials(url: &Url) -> Option<(String, String)> {
 }
 
 fn mailbox(address: &str) -> Result<Mailbox, String> {
-    address
-        .parse()
-        .map_err(|_| format!("{address:?} is not an email address"))
+    address.parse().map_err(|_| format!("{address:?} is not an email address"))
 }
 
 fn smtp_transport(url: &Url) -> Result<Smtp, Error> {

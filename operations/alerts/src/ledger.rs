@@ -77,10 +77,7 @@ impl Ledger {
     }
 
     pub fn firing(&self) -> impl Iterator<Item = &Alert> {
-        self.0
-            .values()
-            .filter(|entry| entry.is_firing())
-            .map(|entry| &entry.alert)
+        self.0.values().filter(|entry| entry.is_firing()).map(|entry| &entry.alert)
     }
 
     /// The entries that a receiver still needs, marked as delivered. Merge them back once it has accepted them.

@@ -65,11 +65,7 @@ impl Module for AlertsModule {
             .error_page(smart::PROBLEM)
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Monitoring))
             .declare(ConsoleNeeds("may_manage_cluster"))
-            .declare(ConsolePage {
-                title: "Alerts",
-                icon: "warn",
-                script: include_str!("../console.js"),
-            })
+            .declare(ConsolePage { title: "Alerts", icon: "warn", script: include_str!("../console.js") })
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {

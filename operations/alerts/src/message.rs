@@ -33,9 +33,7 @@ impl Message {
     }
 
     pub fn is_critical(&self) -> bool {
-        self.alerts
-            .iter()
-            .any(|alert| alert.status == Status::Firing && alert.severity == Severity::Critical)
+        self.alerts.iter().any(|alert| alert.status == Status::Firing && alert.severity == Severity::Critical)
     }
 }
 
@@ -55,10 +53,9 @@ pub(crate) fn paragraph(alert: &Alert) -> String {
     let (heading, message) = (heading(alert), escape_line(&alert.message));
     let since = stead_module::text::moment(alert.since);
     match alert.status {
-        Status::Firing => format!(
-            "{heading}\n{message}\nSince: {since}\nNext step: {}",
-            escape_line(&alert.next)
-        ),
+        Status::Firing => {
+            format!("{heading}\n{message}\nSince: {since}\nNext step: {}", escape_line(&alert.next))
+        }
         Status::Resolved => format!("{heading}\nThe problem was: {message}\nIt began: {since}"),
     }
 }

@@ -79,16 +79,12 @@ pub(crate) async fn check(
         |message: String| Failure::new(codes::INVALID, message).next("see `stead alert add --help`");
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
     if !(1..=64).contains(&name.len()) || !name.bytes().all(is_allowed) {
-        return Err(invalid(
-            "a receiver's name has 1 to 64 letters, digits, hyphens or underscores".into(),
-        ));
+        return Err(invalid("a receiver's name has 1 to 64 letters, digits, hyphens or underscores".into()));
     }
     destination.validate().map_err(invalid)?;
     let existing = list(&host.state().read(caller).await?)?;
     if existing.iter().filter(|other| other.name != name).count() >= MAX_RECEIVERS {
-        return Err(invalid(format!(
-            "the limit of {MAX_RECEIVERS} receivers is reached"
-        )));
+        return Err(invalid(format!("the limit of {MAX_RECEIVERS} receivers is reached")));
     }
     Ok(())
 }
@@ -102,10 +98,7 @@ pub(crate) async fn set(
 ) -> Result<(), Failure> {
     check(host, caller, name, destination).await?;
     let json = serde_json::to_string(destination).map_err(StateError::invalid)?;
-    let sealed = host
-        .context()
-        .secrets
-        .seal(&purpose(name), &json, &host.context().rng);
+    let sealed = host.context().secrets.seal(&purpose(name), &json, &host.context().rng);
     let mut transaction = host.state().transaction(caller);
     transaction.append(name, &Set { sealed })?;
     transaction.commit().await?;

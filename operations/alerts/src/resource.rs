@@ -8,14 +8,14 @@ use stead_module::resources::{
     Change, Item, Kind, Plan, Resource, Result, Scope, Stage, Value, View, normalize,
 };
 
-#[rustfmt::skip]
 pub fn declare(manifest: Manifest) -> Manifest {
-    manifest
-        .resource(Kind::new("alert", Stage::Consumer, Receivers).secrets(&["url"]))
-        .sentences("alert/{subject}", &[
+    manifest.resource(Kind::new("alert", Stage::Consumer, Receivers).secrets(&["url"])).sentences(
+        "alert/{subject}",
+        &[
             ("receiver-set", "set alert receiver {subject}"),
             ("receiver-removed", "removed alert receiver {subject}"),
-        ])
+        ],
+    )
 }
 
 struct Receivers;

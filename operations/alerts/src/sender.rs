@@ -25,10 +25,7 @@ pub(crate) async fn run(alerts: Arc<Alerts>) {
         let position = alerts.load_receivers();
         alerts.save().await;
         let receivers = alerts.state.lock().receivers.clone();
-        let outranked = alerts
-            .outranked
-            .lock()
-            .is_some_and(|at| at.elapsed() < TAKEOVER_TIMEOUT);
+        let outranked = alerts.outranked.lock().is_some_and(|at| at.elapsed() < TAKEOVER_TIMEOUT);
         if receivers.is_empty() || outranked || alerts.host.cluster().is_removed() {
             election.withdraw();
             sender = None;
@@ -54,9 +51,7 @@ async fn poll(alerts: &Alerts, election: &Election, sender: &mut Option<Sender>,
             .filter(|(id, _)| **id != context.node)
             .filter_map(|(id, report)| Some((id, report.as_ref()?)))
     };
-    let candidates = peers()
-        .filter(|(_, report)| report.has_receivers)
-        .map(|(id, _)| id);
+    let candidates = peers().filter(|(_, report)| report.has_receivers).map(|(id, _)| id);
     if election.elect(candidates.chain([&context.node])) != Some(&context.node) {
         *sender = None;
         return;
@@ -74,11 +69,7 @@ async fn poll(alerts: &Alerts, election: &Election, sender: &mut Option<Sender>,
         let offline = !reports.contains_key(&node.node) && node.up != Some(true) && !node.asleep;
         let report = reports.remove(&node.node).flatten();
         Member {
-            name: if node.label.is_empty() {
-                node.node.short().to_string()
-            } else {
-                node.label
-            },
+            name: if node.label.is_empty() { node.node.short().to_string() } else { node.label },
             id: node.node,
             leader: node.leader,
             offline,
@@ -93,9 +84,7 @@ async fn poll(alerts: &Alerts, election: &Election, sender: &mut Option<Sender>,
         newest_receiver: receivers.iter().map(|receiver| receiver.id).max().unwrap_or(0),
     };
     let settings = alerts.host.settings().unwrap_or_default();
-    sender
-        .tracker
-        .update(&mut alerts.state.lock().ledger, &round, &settings);
+    sender.tracker.update(&mut alerts.state.lock().ledger, &round, &settings);
     // Just after a restart, members with a newer ledger may not be connected yet.
     if round.elapsed >= POLL_INTERVAL {
         sender.deliver(alerts, receivers).await;
@@ -118,10 +107,7 @@ struct Retry {
 
 impl Sender {
     fn errors(&self) -> BTreeMap<String, String> {
-        self.retries
-            .iter()
-            .map(|(name, retry)| (name.clone(), retry.error.clone()))
-            .collect()
+        self.retries.iter().map(|(name, retry)| (name.clone(), retry.error.clone())).collect()
     }
 
     async fn deliver(&mut self, alerts: &Alerts, receivers: &[Receiver]) {
@@ -139,10 +125,7 @@ async fn notify(alerts: &Alerts, receiver: &Receiver, retry: Option<Retry>) -> O
     if pending.0.is_empty() {
         return None;
     }
-    if retry
-        .as_ref()
-        .is_some_and(|retry| retry.failed_at.elapsed() < retry.backoff)
-    {
+    if retry.as_ref().is_some_and(|retry| retry.failed_at.elapsed() < retry.backoff) {
         return retry;
     }
     let message = Message::new(pending.0.values().map(|entry| entry.alert.clone()).collect());

@@ -84,11 +84,7 @@ impl Alerts {
         });
         host.context().metrics.register(host.name(), |registry| {
             registry.register("notifications", "Notifications delivered", alerts.sent.clone());
-            registry.register(
-                "delivery_failures",
-                "Failed delivery attempts",
-                alerts.failed.clone(),
-            );
+            registry.register("delivery_failures", "Failed delivery attempts", alerts.failed.clone());
         });
         let checked = alerts.clone();
         host.handle(&alerts, Self::handle_sync);
@@ -123,10 +119,8 @@ impl Alerts {
 
     /// Exchanges ledgers with all members. A member that is reachable but cannot report maps to `None`.
     pub async fn sync(&self) -> BTreeMap<NodeId, Option<Report>> {
-        let request = AlertsSync {
-            from: self.host.context().node.clone(),
-            ledger: self.state.lock().ledger.clone(),
-        };
+        let request =
+            AlertsSync { from: self.host.context().node.clone(), ledger: self.state.lock().ledger.clone() };
         let mut reports = BTreeMap::new();
         for (node, mut report) in self.host.request_all(&request, RPC_TIMEOUT).await {
             if report.as_ref().is_err_and(MemberError::is_absent) {
@@ -150,11 +144,7 @@ impl Alerts {
     }
 
     async fn handle_reload(self: Arc<Self>, _: AlertsReload) -> Result<Report, String> {
-        self.host
-            .context()
-            .caught_up()
-            .await
-            .map_err(|error| error.to_string())?;
+        self.host.context().caught_up().await.map_err(|error| error.to_string())?;
         self.state.lock().position = 0;
         self.load_receivers();
         self.save_and_report().await
@@ -181,19 +171,16 @@ impl Alerts {
             return;
         }
         let this = self.clone();
-        let task = self
-            .host
-            .tasks()
-            .spawn(stead_runtime::TaskKind::Background, "alerts-save", async move {
-                let mut saved = this.saved.lock().await;
-                let (state, path) = (this.state.lock().clone(), this.host.data().join(FILE));
-                let json = serde_json::to_vec(&state);
-                let mirror = this.host.mirror().clone();
-                match stead_runtime::blocking(move || files::write_private(&mirror, &path, &json?)).await {
-                    Ok(()) => *saved = state,
-                    Err(error) => tracing::debug!(%error, "cannot save {FILE}"),
-                }
-            });
+        let task = self.host.tasks().spawn(stead_runtime::TaskKind::Background, "alerts-save", async move {
+            let mut saved = this.saved.lock().await;
+            let (state, path) = (this.state.lock().clone(), this.host.data().join(FILE));
+            let json = serde_json::to_vec(&state);
+            let mirror = this.host.mirror().clone();
+            match stead_runtime::blocking(move || files::write_private(&mirror, &path, &json?)).await {
+                Ok(()) => *saved = state,
+                Err(error) => tracing::debug!(%error, "cannot save {FILE}"),
+            }
+        });
         _ = tokio::time::timeout(RPC_TIMEOUT / 2, task).await;
     }
 
@@ -203,27 +190,14 @@ impl Alerts {
         };
         let (at, checks) = &*latest.0.borrow();
         if at.elapsed() < MAX_CHECK_AGE {
-            return (
-                checks.iter().cloned().map(health::without_names).collect(),
-                !checks.is_empty(),
-            );
+            return (checks.iter().cloned().map(health::without_names).collect(), !checks.is_empty());
         }
         let message = format!("the health checks have not finished for {MAX_CHECK_AGE:?}");
-        (
-            vec![health::fail(
-                "health",
-                message,
-                "check the kernel log for disk errors",
-            )],
-            false,
-        )
+        (vec![health::fail("health", message, "check the kernel log for disk errors")], false)
     }
 
     pub async fn send(&self, receiver: &Receiver, message: &Message) -> Result<(), String> {
-        let result = receiver
-            .destination(&self.host)?
-            .send(message, self.host.tasks())
-            .await;
+        let result = receiver.destination(&self.host)?.send(message, self.host.tasks()).await;
         if result.is_ok() { &self.sent } else { &self.failed }.inc();
         result
     }
@@ -232,19 +206,13 @@ impl Alerts {
         if self.state.lock().receivers.is_empty() {
             return Vec::new();
         }
-        let errors: Vec<_> = self
-            .errors
-            .lock()
-            .iter()
-            .map(|(name, error)| format!("cannot notify {name}: {error}"))
-            .collect();
+        let errors: Vec<_> =
+            self.errors.lock().iter().map(|(name, error)| format!("cannot notify {name}: {error}")).collect();
         let delivery = match errors.is_empty() {
             true => health::ok("alerts", "no failed deliveries are waiting on this node"),
             false => health::warn("alerts", errors.join("; "), DELIVERY_FAILED.next),
         };
-        let capacity = capacity::checks(&self.host)
-            .into_iter()
-            .map(|check| (codes::DISK_FULL, check));
+        let capacity = capacity::checks(&self.host).into_iter().map(|check| (codes::DISK_FULL, check));
         capacity.chain([(DELIVERY_FAILED.code, delivery)]).collect()
     }
 }

@@ -17,23 +17,12 @@ const FIX_ACCESS: &str =
 /// The exit status that `--nocheck` is told to use. smartctl cannot otherwise set both of these bits.
 const STANDBY: u64 = 3;
 /// ATA attributes whose raw value should be zero.
-const ATA_COUNTERS: [(u64, &str); 3] = [
-    (5, "reallocated sectors"),
-    (197, "pending sectors"),
-    (198, "uncorrectable sectors"),
-];
+const ATA_COUNTERS: [(u64, &str); 3] =
+    [(5, "reallocated sectors"), (197, "pending sectors"), (198, "uncorrectable sectors")];
 /// NVMe and SCSI values, and the level at which each warns.
 const LIMITS: [(&str, &str, u64); 3] = [
-    (
-        "/nvme_smart_health_information_log/media_errors",
-        "media errors",
-        1,
-    ),
-    (
-        "/nvme_smart_health_information_log/percentage_used",
-        "percent of endurance used",
-        90,
-    ),
+    ("/nvme_smart_health_information_log/media_errors", "media errors", 1),
+    ("/nvme_smart_health_information_log/percentage_used", "percent of endurance used", 90),
     ("/scsi_grown_defect_list", "grown defects", 1),
 ];
 
@@ -95,26 +84,10 @@ async fn check_all(settings: &Settings, disks: &mut Disks) -> Vec<Check> {
     }
     for ((path, kind), last) in disks.iter_mut() {
         // Disks behind a RAID controller share a path, and have types such as `megaraid,1`.
-        let name = if kind.contains(',') {
-            format!("{NAME} {path} {kind}")
-        } else {
-            format!("{NAME} {path}")
-        };
-        let skip = if last.is_some() {
-            format!("standby,{STANDBY}")
-        } else {
-            "never".to_owned()
-        };
-        let arguments = [
-            "--health",
-            "--attributes",
-            "--nocheck",
-            &skip,
-            "--device",
-            kind,
-            "--",
-            path,
-        ];
+        let name =
+            if kind.contains(',') { format!("{NAME} {path} {kind}") } else { format!("{NAME} {path}") };
+        let skip = if last.is_some() { format!("standby,{STANDBY}") } else { "never".to_owned() };
+        let arguments = ["--health", "--attributes", "--nocheck", &skip, "--device", kind, "--", path];
         match smartctl(settings, &arguments).await {
             Ok(report) if last.is_some() && report["smartctl"]["exit_status"] == STANDBY => {}
             Ok(report) => *last = Some(evaluate(&name, &report)),
@@ -126,37 +99,20 @@ async fn check_all(settings: &Settings, disks: &mut Disks) -> Vec<Check> {
 
 async fn scan(settings: &Settings) -> Result<Disks, String> {
     if !settings.devices.is_empty() {
-        return Ok(settings
-            .devices
-            .iter()
-            .map(|path| ((path.clone(), "auto".into()), None))
-            .collect());
+        return Ok(settings.devices.iter().map(|path| ((path.clone(), "auto".into()), None)).collect());
     }
     let report = smartctl(settings, &["--scan-open"]).await?;
-    let disk = |device: &Value| {
-        Some((
-            (device["name"].as_str()?.into(), device["type"].as_str()?.into()),
-            None,
-        ))
-    };
+    let disk =
+        |device: &Value| Some(((device["name"].as_str()?.into(), device["type"].as_str()?.into()), None));
     let disks: Disks = items(&report["devices"]).filter_map(disk).collect();
-    if disks.is_empty() {
-        Err("smartctl found no disks".into())
-    } else {
-        Ok(disks)
-    }
+    if disks.is_empty() { Err("smartctl found no disks".into()) } else { Ok(disks) }
 }
 
 /// Ignores the exit status, which is also nonzero for a failing disk.
 async fn smartctl(settings: &Settings, arguments: &[&str]) -> Result<Value, String> {
     let (program, prefix) = settings.command.split_first().ok_or("smart.command is empty")?;
     let mut command = tokio::process::Command::new(program);
-    command
-        .args(prefix)
-        .arg("--json")
-        .args(arguments)
-        .stdin(Stdio::null())
-        .kill_on_drop(true);
+    command.args(prefix).arg("--json").args(arguments).stdin(Stdio::null()).kill_on_drop(true);
     let output = tokio::time::timeout(TIMEOUT, command.output())
         .await
         .map_err(|_| format!("{program} did not finish within {TIMEOUT:?}"))?
@@ -183,9 +139,7 @@ fn evaluate(name: &str, report: &Value) -> Check {
         .iter()
         .filter_map(|(path, label, limit)| Some((label, report.pointer(path)?.as_u64()?, *limit)));
     let exceeded = ata.chain(other).filter(|(_, value, limit)| value >= limit);
-    let findings: Vec<_> = exceeded
-        .map(|(label, value, _)| format!("{label}: {value}"))
-        .collect();
+    let findings: Vec<_> = exceeded.map(|(label, value, _)| format!("{label}: {value}")).collect();
     match report["smart_status"]["passed"].as_bool() {
         Some(false) => health::fail(name, "the disk's self-assessment failed", PROBLEM.next),
         _ if !findings.is_empty() => health::warn(name, findings.join(", "), PROBLEM.next),

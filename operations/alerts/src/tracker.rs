@@ -39,9 +39,7 @@ impl Member {
     }
 
     fn failures(&self) -> impl Iterator<Item = &Check> {
-        self.checks
-            .iter()
-            .filter(|check| check.verdict != Verdict::Ok && check.name != PEERS)
+        self.checks.iter().filter(|check| check.verdict != Verdict::Ok && check.name != PEERS)
     }
 }
 
@@ -58,14 +56,10 @@ pub(crate) struct Round {
 impl Round {
     /// The alert for a check, if it fails on any member.
     fn problem(&self, name: &str) -> Option<Entry> {
-        let failures = self
-            .members
-            .iter()
-            .flat_map(|member| member.failures().map(move |check| (member, check)));
+        let failures =
+            self.members.iter().flat_map(|member| member.failures().map(move |check| (member, check)));
         let failures: Vec<_> = failures.filter(|(_, check)| check.name == name).collect();
-        let (_, worst) = failures
-            .iter()
-            .max_by_key(|(member, check)| (check.verdict, member.leader))?;
+        let (_, worst) = failures.iter().max_by_key(|(member, check)| (check.verdict, member.leader))?;
         let cluster_wide = CLUSTER_WIDE.contains(&name);
         let affected = self.members.iter().filter(|member| match name {
             NODES => member.offline,
@@ -73,9 +67,7 @@ impl Round {
         });
         let mut message = worst.message.clone();
         if !cluster_wide && failures.iter().any(|(_, check)| check.message != message) {
-            let lines = failures
-                .iter()
-                .map(|(member, check)| format!("{}: {}", member.name, check.message));
+            let lines = failures.iter().map(|(member, check)| format!("{}: {}", member.name, check.message));
             message = lines.collect::<Vec<_>>().join("; ");
         }
         message.truncate(message.floor_char_boundary(MAX_MESSAGE_BYTES));
@@ -84,11 +76,7 @@ impl Round {
             alert: Alert {
                 check: name.to_owned(),
                 status: Status::Firing,
-                severity: if worst.verdict == Verdict::Fail {
-                    Severity::Critical
-                } else {
-                    Severity::Warning
-                },
+                severity: if worst.verdict == Verdict::Fail { Severity::Critical } else { Severity::Warning },
                 nodes: affected.clone().map(|member| member.name.clone()).collect(),
                 message,
                 next: worst.next.clone(),
@@ -96,14 +84,8 @@ impl Round {
             },
             affected: affected.map(|member| member.id.clone()).collect(),
             follows_leader: !cluster_wide
-                && self
-                    .members
-                    .iter()
-                    .any(|member| member.complete && !member.leader)
-                && self
-                    .members
-                    .iter()
-                    .all(|member| member.runs(name) == member.leader),
+                && self.members.iter().any(|member| member.complete && !member.leader)
+                && self.members.iter().all(|member| member.runs(name) == member.leader),
             newest_receiver: self.newest_receiver,
             delivered: BTreeSet::new(),
         })
@@ -111,9 +93,7 @@ impl Round {
 
     /// Whether a member's silence hides the result of a check. A removed member hides nothing.
     fn is_unknown(&self, id: &NodeId, name: &str) -> bool {
-        self.members
-            .iter()
-            .any(|member| member.id == *id && !member.complete && name != NODES)
+        self.members.iter().any(|member| member.id == *id && !member.complete && name != NODES)
     }
 
     /// The evidence that an alert is over, given that no member reports its problem.
@@ -122,13 +102,9 @@ impl Round {
         let members = || self.members.iter();
         let (passes, known) = if CLUSTER_WIDE.contains(&name) {
             // One failing cluster-wide check can prevent the others from running.
-            let blocked = members()
-                .flat_map(Member::failures)
-                .any(|check| CLUSTER_WIDE.contains(&&*check.name));
-            (
-                members().any(|member| member.runs(name)),
-                !blocked && members().any(|member| member.complete),
-            )
+            let blocked =
+                members().flat_map(Member::failures).any(|check| CLUSTER_WIDE.contains(&&*check.name));
+            (members().any(|member| member.runs(name)), !blocked && members().any(|member| member.complete))
         } else {
             let known = !entry.affected.iter().any(|id| self.is_unknown(id, name));
             if entry.follows_leader {
@@ -139,9 +115,7 @@ impl Round {
                 (affected.all(|member| member.runs(name)), known)
             }
         };
-        passes
-            .then_some(Change::Passed)
-            .or(known.then_some(Change::Absent))
+        passes.then_some(Change::Passed).or(known.then_some(Change::Absent))
     }
 
     /// The next state of a check's entry, if it differs from the active one.
@@ -159,11 +133,8 @@ impl Round {
         next.alert.since = active.alert.since;
         let moved = active.follows_leader && next.follows_leader;
         let spread = !moved && !next.affected.is_subset(&active.affected);
-        let silent: Vec<_> = active
-            .affected
-            .iter()
-            .filter(|id| !moved && self.is_unknown(id, name))
-            .collect();
+        let silent: Vec<_> =
+            active.affected.iter().filter(|id| !moved && self.is_unknown(id, name)).collect();
         if !silent.is_empty() {
             next.affected.extend(silent.into_iter().cloned());
             next.alert.severity = next.alert.severity.max(active.alert.severity);
@@ -198,18 +169,10 @@ pub(crate) struct Tracker {
 
 impl Tracker {
     pub fn update(&mut self, ledger: &mut Ledger, round: &Round, settings: &Settings) {
-        let failing = round
-            .members
-            .iter()
-            .flat_map(Member::failures)
-            .map(|check| &check.name);
-        let names: BTreeSet<_> = failing
-            .chain(ledger.firing().map(|alert| &alert.check))
-            .cloned()
-            .collect();
+        let failing = round.members.iter().flat_map(Member::failures).map(|check| &check.name);
+        let names: BTreeSet<_> = failing.chain(ledger.firing().map(|alert| &alert.check)).cloned().collect();
         let waiting = std::mem::take(&mut self.waiting);
-        self.flaps
-            .retain(|name, (_, last)| names.contains(name) || round.elapsed - *last < FLAP_WINDOW);
+        self.flaps.retain(|name, (_, last)| names.contains(name) || round.elapsed - *last < FLAP_WINDOW);
         for name in names {
             let previous = ledger.0.get(&name);
             let Some((change, mut entry)) = round.change(&name, previous.filter(|entry| entry.is_firing()))

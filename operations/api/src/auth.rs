@@ -39,11 +39,9 @@ pub(crate) fn caller(
         let caller = match context.authenticate(key, secret, via.clone()) {
             Err(ObjectError::Denied { .. }) => {
                 let message = "the access key or its secret is wrong";
-                return Err(
-                    ApiError::new(StatusCode::UNAUTHORIZED, codes::ACCESS_DENIED, message).next(
-                        "send `Authorization: Bearer ACCESS_KEY:SECRET_KEY` with a key that is not revoked",
-                    ),
-                );
+                return Err(ApiError::new(StatusCode::UNAUTHORIZED, codes::ACCESS_DENIED, message).next(
+                    "send `Authorization: Bearer ACCESS_KEY:SECRET_KEY` with a key that is not revoked",
+                ));
             }
             caller => caller?,
         };
@@ -56,10 +54,7 @@ pub(crate) fn caller(
     } else {
         (signed(request, context, keys, &via)?, None)
     };
-    Ok((
-        Caller::for_request(&identity, via, stead_module::api::conditions(request)),
-        until,
-    ))
+    Ok((Caller::for_request(&identity, via, stead_module::api::conditions(request)), until))
 }
 
 fn bearer(request: &Parts) -> Option<&str> {
@@ -112,18 +107,15 @@ fn signed(
         return Err(AuthError::Malformed("the service in its scope must be `stead`").into());
     }
     context.check_throttle(&claim.access_key, via)?;
-    let verified = context
-        .credentials()
-        .find_in_any_tenant(&claim.access_key)
-        .map_err(ApiError::from)
-        .and_then(|identity| {
-            sigv4::verify(&signable, &claim, identity.secret(), context.system_now(), keys)?;
-            Ok(identity)
-        });
+    let verified =
+        context.credentials().find_in_any_tenant(&claim.access_key).map_err(ApiError::from).and_then(
+            |identity| {
+                sigv4::verify(&signable, &claim, identity.secret(), context.system_now(), keys)?;
+                Ok(identity)
+            },
+        );
     let is_wrong = |error: &ApiError| {
-        [codes::SIGNATURE, codes::UNKNOWN_KEY]
-            .iter()
-            .any(|code| error.body.code == code.to_string())
+        [codes::SIGNATURE, codes::UNKNOWN_KEY].iter().any(|code| error.body.code == code.to_string())
     };
     if verified.as_ref().err().is_none_or(is_wrong) {
         context.record_attempt(&claim.access_key, via, verified.is_ok());
@@ -133,10 +125,7 @@ fn signed(
 
 /// Over the socket the owner says who acts; it is a name for the log, not a right.
 fn actor(headers: &HeaderMap) -> String {
-    let told = headers
-        .get(ACTOR_HEADER)
-        .and_then(|value| value.to_str().ok())
-        .unwrap_or_default();
+    let told = headers.get(ACTOR_HEADER).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let name = percent_decode_str(told).decode_utf8_lossy();
     let name: String = name.chars().filter(|c| !c.is_control()).take(64).collect();
     if name.is_empty() { "owner".to_owned() } else { name }

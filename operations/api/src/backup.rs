@@ -31,29 +31,16 @@ const PAGE: usize = 1024;
 
 pub(crate) fn routes() -> Vec<Route> {
     let routes = [
-        get(
-            "/api/v1/backup/state",
-            "backup",
-            "Log heads and roots at one position",
-            state,
-        )
-        .bytes(NDJSON),
-        get("/api/v1/backup/log", "backup", "Log lines, byte for byte", log)
-            .query::<Lines>()
-            .bytes(NDJSON),
+        get("/api/v1/backup/state", "backup", "Log heads and roots at one position", state).bytes(NDJSON),
+        get("/api/v1/backup/log", "backup", "Log lines, byte for byte", log).query::<Lines>().bytes(NDJSON),
         // Blocks never change, and a long backup must survive an election.
         get("/api/v1/backup/block", "backup", "A block from any node", block)
             .allow_stale()
             .query::<Block>()
             .bytes("application/octet-stream"),
-        put(
-            "/api/v1/backup/last",
-            "backup",
-            "Records a backup's outcome",
-            record,
-        )
-        .takes::<LastBackup>()
-        .status(204),
+        put("/api/v1/backup/last", "backup", "Records a backup's outcome", record)
+            .takes::<LastBackup>()
+            .status(204),
     ];
     routes.map(|route| route.label("Backup")).into()
 }
@@ -63,10 +50,8 @@ fn authorize(caller: &Caller) -> Result<(), ApiError> {
         return Ok(());
     }
     let message = "backups are only available through the node's local socket";
-    Err(
-        ApiError::new(StatusCode::FORBIDDEN, codes::ACCESS_DENIED, message)
-            .next("run `stead backup create DIR` on a member"),
-    )
+    Err(ApiError::new(StatusCode::FORBIDDEN, codes::ACCESS_DENIED, message)
+        .next("run `stead backup create DIR` on a member"))
 }
 
 /// A stopped node frees nothing, so its lease has no effect.
@@ -81,14 +66,8 @@ async fn state(
     authorize(&caller)?;
     shared.api.registry().require_promoted("make backups")?;
     shared.node().check_backup_keys()?;
-    let missing = stead_module::backup::prepare(shared.api.registry())
-        .await
-        .into_iter();
-    let missing = missing.map(|(name, cid)| BackupLine::Root {
-        cid: cid.to_string(),
-        name,
-        partial: false,
-    });
+    let missing = stead_module::backup::prepare(shared.api.registry()).await.into_iter();
+    let missing = missing.map(|(name, cid)| BackupLine::Root { cid: cid.to_string(), name, partial: false });
     let views = &shared.context().views;
     // One read transaction provides both the heads and the roots.
     let names = Arc::new(views.names()?);
@@ -99,18 +78,10 @@ async fn state(
             format!("backup refused: {reason}"),
         ));
     }
-    lease(&shared).acquire(
-        shared
-            .context()
-            .store
-            .guard(stead_module::bucket_history::backup_roots(&names)?),
-    );
+    lease(&shared).acquire(shared.context().store.guard(stead_module::bucket_history::backup_roots(&names)?));
     let mut heads = Vec::new();
     for (tenant, head) in names.heads()? {
-        heads.extend(
-            head.cid
-                .map(|cid| (tenant.to_string(), head.seq, cid.to_string())),
-        );
+        heads.extend(head.cid.map(|cid| (tenant.to_string(), head.seq, cid.to_string())));
     }
     let pages = stream::try_unfold(Some(ReferenceCursor::default()), move |cursor| {
         let names = names.clone();
@@ -180,9 +151,7 @@ async fn block(
 ) -> Result<Bytes, ApiError> {
     authorize(&caller)?;
     lease(&shared).renew();
-    let cid: Cid = cid
-        .parse()
-        .map_err(|_| ApiError::invalid("cid is not a valid CID"))?;
+    let cid: Cid = cid.parse().map_err(|_| ApiError::invalid("cid is not a valid CID"))?;
     let store = shared.context().store.clone();
     let local = blocking(move || store.read_local(&cid)).await;
     let read = shared.context().store.or_fetch(&cid, local).await;

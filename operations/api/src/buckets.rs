@@ -33,12 +33,7 @@ pub(crate) async fn list(
 ) -> Result<Json<wire::Page<wire::Bucket>>, ApiError> {
     let all = visible_buckets(shared.context(), &caller.identity, usize::MAX)?;
     let after = paging::parse_cursor(paging.cursor.as_deref())?;
-    Ok(Json(page(
-        all,
-        |bucket| &bucket.name,
-        after,
-        paging::limit(paging.limit),
-    )))
+    Ok(Json(page(all, |bucket| &bucket.name, after, paging::limit(paging.limit))))
 }
 
 /// `PUT /api/v1/buckets/{bucket}?versioned=`
@@ -50,14 +45,10 @@ pub(crate) async fn create(
     Query(query): Query<Create>,
 ) -> Result<StatusCode, ApiError> {
     let objects = shared.objects()?;
-    objects
-        .create_bucket(&bucket, Default::default(), caller.clone())
-        .await?;
+    objects.create_bucket(&bucket, Default::default(), caller.clone()).await?;
     if query.versioned {
         may.bucket(Action::PutBucketVersioning, &bucket)?;
-        objects
-            .set_versioning(&bucket, Versioning::Enabled, caller)
-            .await?;
+        objects.set_versioning(&bucket, Versioning::Enabled, caller).await?;
     }
     Ok(StatusCode::CREATED)
 }
@@ -82,19 +73,14 @@ pub(crate) async fn copies(
             return Err(ApiError::invalid(why));
         }
         (Some(_), Some(_)) => {
-            return Err(ApiError::invalid(
-                "a bucket uses either replicas or erasure coding, not both",
-            ));
+            return Err(ApiError::invalid("a bucket uses either replicas or erasure coding, not both"));
         }
     };
     let keep = keep.map(|text| text.parse::<Redundancy>()).transpose();
     let keep = keep.map_err(|error| ApiError::invalid(error.to_string()))?;
     if let Some(Redundancy::Erasure(scheme)) = keep {
         let nodes = shared.node().cluster().await?.nodes;
-        let holding = nodes
-            .iter()
-            .filter(|node| !node.witness && !node.draining)
-            .count();
+        let holding = nodes.iter().filter(|node| !node.witness && !node.draining).count();
         if holding < scheme.pieces() {
             let pieces = scheme.pieces();
             let why = format!("{pieces} shards require {pieces} storage nodes; the cluster has {holding}");

@@ -29,9 +29,7 @@ pub(crate) async fn history(
     let limit = paging::limit(asked.limit);
     let below: Option<u64> = paging::parse_cursor(asked.cursor.as_deref())?;
     let found = shared.context().views.config()?.history(below, limit)?;
-    let next = found
-        .last()
-        .filter(|last| found.len() == limit && last.revision > 1);
+    let next = found.last().filter(|last| found.len() == limit && last.revision > 1);
     Ok(Json(wire::Page {
         next: next.map(|last| paging::cursor(&last.revision)),
         items: found.into_iter().map(revision).collect(),

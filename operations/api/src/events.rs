@@ -86,10 +86,7 @@ impl Ring {
     /// The batch with a position, where it is still (or already) here.
     fn with(&self, position: Position) -> Option<Arc<Batch>> {
         let at = self.batches.partition_point(|batch| batch.behind() <= position);
-        self.batches
-            .get(at)
-            .filter(|batch| batch.first <= position)
-            .cloned()
+        self.batches.get(at).filter(|batch| batch.first <= position).cloned()
     }
 }
 
@@ -112,12 +109,7 @@ impl Hubs {
         let new = || {
             let lines = Lines::new(context, tenant, Filter::default());
             let head = watch::Sender::new(lines.head());
-            Arc::new(Hub {
-                lines,
-                ring: Mutex::default(),
-                head,
-                subscribers: AtomicUsize::new(0),
-            })
+            Arc::new(Hub { lines, ring: Mutex::default(), head, subscribers: AtomicUsize::new(0) })
         };
         hubs.entry(tenant.clone()).or_insert_with(new).clone()
     }
@@ -136,9 +128,7 @@ impl Hub {
             let from = self.lines.head() + 1;
             self.head.send_replace(from - 1);
             let context = &self.lines.context;
-            context
-                .tasks
-                .spawn(TaskKind::Background, "events", self.clone().encode(from));
+            context.tasks.spawn(TaskKind::Background, "events", self.clone().encode(from));
         }
     }
 
@@ -173,10 +163,7 @@ impl Hub {
                     // Some were archived just now. A batch has no gaps, so the subscribers read the log themselves.
                     Ok((lines, next)) if lines.len() as u64 != next - from => {
                         let mut ring = self.ring();
-                        *ring = Ring {
-                            running: true,
-                            ..Ring::default()
-                        };
+                        *ring = Ring { running: true, ..Ring::default() };
                         from = next;
                     }
                     Ok((lines, next)) => {
@@ -205,11 +192,7 @@ fn encoded(first: Position, lines: &[crate::log::Raw]) -> Batch {
         event(&mut text, line);
         marks.push((text.len(), line.bytes.len(), Top::of(&line.bytes)));
     }
-    Batch {
-        first,
-        text: text.freeze(),
-        marks,
-    }
+    Batch { first, text: text.freeze(), marks }
 }
 
 fn event(text: &mut BytesMut, line: &crate::log::Raw) {
@@ -247,13 +230,7 @@ impl Subscriber {
         hub.join();
         let next = from.unwrap_or_else(|| hub.lines.head() + 1).max(1);
         let head = hub.head.subscribe();
-        Self {
-            hub,
-            filter,
-            next,
-            head,
-            greeted: false,
-        }
+        Self { hub, filter, next, head, greeted: false }
     }
 
     /// What can be told at once; `None` where there is nothing new.

@@ -11,11 +11,7 @@ use stead_codes as codes;
 
 /// `GET /api/v1/openapi.json`
 pub(crate) async fn openapi(Extension(document): Extension<Arc<Document>>) -> Response {
-    (
-        [(http::header::CONTENT_TYPE, "application/json")],
-        document.json(),
-    )
-        .into_response()
+    ([(http::header::CONTENT_TYPE, "application/json")], document.json()).into_response()
 }
 
 /// `GET /api/v1/explain/{code}`

@@ -37,8 +37,7 @@ pub(crate) struct Filter {
 fn moment(text: Option<&str>) -> Result<Option<Timestamp>, ApiError> {
     text.filter(|text| !text.is_empty())
         .map(|text| {
-            text.parse()
-                .map_err(|_| ApiError::invalid(format!("{text:?} is not an RFC 3339 timestamp")))
+            text.parse().map_err(|_| ApiError::invalid(format!("{text:?} is not an RFC 3339 timestamp")))
         })
         .transpose()
 }
@@ -65,18 +64,12 @@ impl Filter {
 
     /// Only what is about `stream`.
     pub(crate) fn of_stream(stream: &str) -> Self {
-        Self {
-            stream: Some(stream.to_owned()),
-            ..Self::default()
-        }
+        Self { stream: Some(stream.to_owned()), ..Self::default() }
     }
 
     /// Also hides, in a bucket's stream, the events of objects that the policy denies the caller.
     pub(crate) fn visible_to(self, may: &Authorizer) -> Self {
-        Self {
-            reader: Some(may.clone()),
-            ..self
-        }
+        Self { reader: Some(may.clone()), ..self }
     }
 
     /// The only bucket that it lets through, where it is one.
@@ -109,11 +102,7 @@ impl Filter {
             && self.actor.as_deref().is_none_or(|actor| *actor == *top.actor)
             && self.since.is_none_or(|since| top.at >= since)
             && self.until.is_none_or(|until| top.at <= until)
-            && self
-                .reader
-                .as_ref()
-                .zip(self.bucket())
-                .is_none_or(|(may, bucket)| may.sees_line(bucket, line))
+            && self.reader.as_ref().zip(self.bucket()).is_none_or(|(may, bucket)| may.sees_line(bucket, line))
     }
 
     /// Whether a line is wanted. A line that cannot be read is not.

@@ -30,17 +30,8 @@ pub(crate) struct Shared {
 
 impl Shared {
     fn new(api: ApiContext, figures: Figures, hubs: Arc<Hubs>) -> Arc<Self> {
-        let (reader, writer) = (
-            Reader::new(api.read().clone()),
-            api.write().cloned().map(IpfsService::new),
-        );
-        Arc::new(Self {
-            api,
-            reader,
-            writer,
-            figures,
-            hubs,
-        })
+        let (reader, writer) = (Reader::new(api.read().clone()), api.write().cloned().map(IpfsService::new));
+        Arc::new(Self { api, reader, writer, figures, hubs })
     }
 
     /// The state for a request in the tenant of `api`.
@@ -117,10 +108,7 @@ impl Api {
         let id = hex::encode(inner.context.rng.bytes::<8>());
         let (parts, body) = request.into_parts();
         let secret_url = auth::token_in_url(&parts);
-        let (operation, mut response) = inner
-            .router
-            .call(peer, &id, Request::from_parts(parts, body))
-            .await;
+        let (operation, mut response) = inner.router.call(peer, &id, Request::from_parts(parts, body)).await;
         if let Ok(value) = HeaderValue::from_str(&id) {
             response.headers_mut().insert(REQUEST_HEADER, value);
         }
@@ -132,19 +120,8 @@ impl Api {
         }
         let status = response.status().as_u16();
         let took = inner.context.clock.instant().saturating_duration_since(began);
-        inner.context.metrics.record_request(CompletedRequest {
-            gateway: "api",
-            operation,
-            status,
-            took,
-        });
-        tracing::debug!(
-            request = id,
-            operation,
-            status,
-            micros = took.as_micros() as u64,
-            "answered"
-        );
+        inner.context.metrics.record_request(CompletedRequest { gateway: "api", operation, status, took });
+        tracing::debug!(request = id, operation, status, micros = took.as_micros() as u64, "answered");
         response.map(ApiBody::new)
     }
 }

@@ -25,9 +25,7 @@ pub(crate) async fn one(
             Some(meant) => format!("did you mean {meant:?}? /api/v1/guides lists them"),
             None => "/api/v1/guides lists them".to_owned(),
         };
-        return Err(ApiError::invalid("unknown guide")
-            .status(StatusCode::NOT_FOUND)
-            .next(next));
+        return Err(ApiError::invalid("unknown guide").status(StatusCode::NOT_FOUND).next(next));
     };
     let mut blocks = stead_guide::blocks(guide.page);
     let mut live = None;
@@ -38,9 +36,5 @@ pub(crate) async fn one(
         blocks = stead_guide::with_present_first(blocks, &now);
         live = Some(now);
     }
-    Ok(Json(wire::Guide {
-        about: guide.about,
-        blocks,
-        live,
-    }))
+    Ok(Json(wire::Guide { about: guide.about, blocks, live }))
 }

@@ -40,16 +40,11 @@ pub(crate) async fn list(
     Permission::ManageUsers.require(&caller.identity)?;
     let tenant = paging.tenant.as_ref().unwrap_or(shared.tenant());
     let is_main = shared.context().is_main() && tenant == shared.tenant();
-    let records = if is_main {
-        shared.context().views.keys()?.keys()?
-    } else {
-        Vec::new()
-    };
+    let records = if is_main { shared.context().views.keys()?.keys()? } else { Vec::new() };
     let directory = Directory::open(&shared.context().views).ok();
     let follows_roles = |key: &KeyRecord| {
-        let account = directory
-            .as_ref()
-            .and_then(|rows| rows.of_tenant::<Account>(tenant, &key.canonical_id).ok()?);
+        let account =
+            directory.as_ref().and_then(|rows| rows.of_tenant::<Account>(tenant, &key.canonical_id).ok()?);
         account.is_some_and(|account| !account.earlier_keys.contains(&key.access_key))
     };
     let users = shared.context().access().users()?;
@@ -71,21 +66,12 @@ pub(crate) async fn list(
     }
     keys.sort_by(|a, b| a.access_key.cmp(&b.access_key));
     let after = paging::parse_cursor(paging.cursor.as_deref())?;
-    Ok(Json(page(
-        keys,
-        |key: &wire::Key| &key.access_key,
-        after,
-        paging::limit(paging.limit),
-    )))
+    Ok(Json(page(keys, |key: &wire::Key| &key.access_key, after, paging::limit(paging.limit))))
 }
 
 /// Describes a key's permissions for the console and the command line.
 fn permissions(key: &KeyRecord, users: &Users, follows_roles: bool) -> String {
-    let verb = if key.scope.read_only {
-        "read"
-    } else {
-        "read and write"
-    };
+    let verb = if key.scope.read_only { "read" } else { "read and write" };
     let administrator = key.name == ADMINISTRATOR;
     match key.scope.buckets.as_slice() {
         [] if follows_roles => format!("{verb} as its user's roles allow"),
@@ -109,24 +95,13 @@ pub(crate) async fn create(
     let wanted: wire::CreateKey = body::json(&headers, body).await?;
     let tenant = query.tenant.as_ref().unwrap_or(shared.tenant());
     if *tenant != Tenant::main() {
-        let key = shared
-            .api
-            .service::<Box<dyn AccountKeys>>()?
-            .create(&caller, tenant, wanted)
-            .await?;
+        let key = shared.api.service::<Box<dyn AccountKeys>>()?.create(&caller, tenant, wanted).await?;
         return Ok((StatusCode::CREATED, Json(key)));
     }
-    let request = KeyRequest {
-        name: wanted.name,
-        scope: wanted.scope,
-        given: None,
-    };
+    let request = KeyRequest { name: wanted.name, scope: wanted.scope, given: None };
     let done = shared.objects()?.create_key(request, caller).await?;
-    let key = wire::NewKey {
-        access_key: done.access_key,
-        secret_key: done.secret_key,
-        id: done.canonical_id,
-    };
+    let key =
+        wire::NewKey { access_key: done.access_key, secret_key: done.secret_key, id: done.canonical_id };
     Ok((StatusCode::CREATED, Json(key)))
 }
 

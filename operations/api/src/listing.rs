@@ -120,10 +120,7 @@ fn versions(
     let items = page.versions.iter();
     Ok(wire::Listing {
         items: items
-            .map(|entry| wire::Object {
-                latest: Some(entry.latest),
-                ..item(&entry.key, &entry.record)
-            })
+            .map(|entry| wire::Object { latest: Some(entry.latest), ..item(&entry.key, &entry.record) })
             .collect(),
         prefixes: page.prefixes,
         next: page.next.map(|last| paging::cursor(&last)),

@@ -91,11 +91,7 @@ pub(crate) struct Lines {
 
 impl Lines {
     pub(crate) fn new(context: &ReadContext, tenant: &Tenant, filter: Filter) -> Self {
-        Self {
-            context: context.clone(),
-            tenant: tenant.clone(),
-            filter,
-        }
+        Self { context: context.clone(), tenant: tenant.clone(), filter }
     }
 
     /// The end of the log.
@@ -112,10 +108,7 @@ impl Lines {
         let matching = lines
             .into_iter()
             .filter(|line| self.filter.wants(&line.bytes))
-            .map(|line| Raw {
-                seq: line.seq,
-                bytes: line.bytes,
-            })
+            .map(|line| Raw { seq: line.seq, bytes: line.bytes })
             .collect();
         Ok((matching, next))
     }
@@ -183,14 +176,10 @@ pub(crate) async fn read(
     let filter =
         Filter::new(range.stream, range.kind.as_deref(), range.actor, since, until)?.visible_to(&may);
     let first = allowed(&shared, &may, &tenant, &filter)?.max(1);
-    let raw = headers
-        .get(header::ACCEPT)
-        .is_some_and(|accept| accept.as_bytes().starts_with(NDJSON.as_bytes()));
+    let raw =
+        headers.get(header::ACCEPT).is_some_and(|accept| accept.as_bytes().starts_with(NDJSON.as_bytes()));
     let most = if raw { MOST_TEXT } else { paging::MAX_LIMIT };
-    let limit = range
-        .limit
-        .unwrap_or(if raw { most } else { paging::DEFAULT_LIMIT })
-        .clamp(1, most);
+    let limit = range.limit.unwrap_or(if raw { most } else { paging::DEFAULT_LIMIT }).clamp(1, most);
     let mut from = paging::parse_cursor(range.cursor.as_deref())?.or(range.from);
     if let (None, Some(since), true) = (from, filter.since(), tenant == *shared.tenant()) {
         from = Some(shared.context().views.position_at(since.plus_secs(-1))?.max(1));
@@ -208,10 +197,7 @@ pub(crate) async fn read(
     };
     let local_start = local_start(shared.context(), &tenant);
     let mut response = if raw {
-        text(
-            &found,
-            next.unwrap_or_else(|| found.last().map_or(end, |line| end.max(line.seq + 1))),
-        )
+        text(&found, next.unwrap_or_else(|| found.last().map_or(end, |line| end.max(line.seq + 1))))
     } else {
         let page = wire::LogPage {
             items: found.iter().map(line).collect::<Result<Vec<_>, _>>()?,
@@ -284,13 +270,8 @@ pub(crate) async fn live(
     let tenant = resolve_tenant(shared.context(), live.tenant)?;
     let filter = Filter::new(live.stream, live.kind.as_deref(), live.actor, None, None)?.visible_to(&may);
     let first = allowed(&shared, &may, &tenant, &filter)?.max(1);
-    let seen = headers
-        .get("last-event-id")
-        .and_then(|id| id.to_str().ok()?.parse::<u64>().ok());
-    let from = seen
-        .map(|seen| seen.saturating_add(1))
-        .or(live.from)
-        .map(|from| from.max(first));
+    let seen = headers.get("last-event-id").and_then(|id| id.to_str().ok()?.parse::<u64>().ok());
+    let from = seen.map(|seen| seen.saturating_add(1)).or(live.from).map(|from| from.max(first));
     if let Some(from) = from {
         check_local(shared.context(), &tenant, from)?;
     }
@@ -298,10 +279,7 @@ pub(crate) async fn live(
     let check = move |may: &Authorizer| allowed(&shared, may, &tenant, &filter).map(drop);
     let mut response = may.guard_events(Body::from_stream(subscriber.stream()), check);
     let headers = response.headers_mut();
-    headers.insert(
-        header::CONTENT_TYPE,
-        HeaderValue::from_static("text/event-stream"),
-    );
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
     Ok(response)
@@ -313,11 +291,8 @@ pub(crate) fn check_local(context: &ReadContext, tenant: &Tenant, from: Position
         return Ok(());
     };
     let message = format!("position {from} was archived or dropped; the local log starts at {start}");
-    Err(
-        ApiError::new(http::StatusCode::GONE, stead_codes::FORGOTTEN, message).next(format!(
-            "read the present state again, and subscribe from position {start} or later"
-        )),
-    )
+    Err(ApiError::new(http::StatusCode::GONE, stead_codes::FORGOTTEN, message)
+        .next(format!("read the present state again, and subscribe from position {start} or later")))
 }
 
 /// The event at a position.

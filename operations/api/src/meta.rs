@@ -77,9 +77,7 @@ fn page(
     before: Option<Position>,
     limit: usize,
 ) -> wire::Page<wire::State> {
-    let mut rest = newest_first
-        .iter()
-        .filter(|state| before.is_none_or(|before| state.seq < before));
+    let mut rest = newest_first.iter().filter(|state| before.is_none_or(|before| state.seq < before));
     let items: Vec<_> = rest
         .by_ref()
         .take(limit)
@@ -91,10 +89,7 @@ fn page(
         })
         .collect();
     let more = rest.next().is_some();
-    let next = items
-        .last()
-        .filter(|_| more)
-        .map(|last| paging::cursor(&last.object.position));
+    let next = items.last().filter(|_| more).map(|last| paging::cursor(&last.object.position));
     wire::Page { items, next }
 }
 
@@ -110,16 +105,11 @@ fn whole(bucket: &str, key: &str, record: &ObjectRecord, versions: wire::Page<wi
         parts: record
             .parts
             .iter()
-            .map(|part| wire::PartSize {
-                number: part.number,
-                size: part.size,
-            })
+            .map(|part| wire::PartSize { number: part.number, size: part.size })
             .collect(),
         source: record.source.clone(),
         upload: record.upload.clone(),
-        superseded: record
-            .superseded
-            .map(|(position, time)| wire::Moment { position, time }),
+        superseded: record.superseded.map(|(position, time)| wire::Moment { position, time }),
         versions,
     }
 }

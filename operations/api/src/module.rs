@@ -14,10 +14,7 @@ pub struct ApiModule;
 #[async_trait]
 impl Module for ApiModule {
     fn manifest(&self) -> Manifest {
-        Manifest::new("api", "HTTP API and metrics")
-            .always_on()
-            .listen("http", 7301)
-            .control_socket()
+        Manifest::new("api", "HTTP API and metrics").always_on().listen("http", 7301).control_socket()
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {

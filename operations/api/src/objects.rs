@@ -53,9 +53,7 @@ pub(crate) fn position(shared: &Shared, at: Option<&str>) -> Result<Option<Posit
             return Err(ApiError::invalid(format!(
                 "position {position} does not exist yet; the log is at {reached}"
             ))
-            .next(format!(
-                "specify a position from 0 to {reached}, or a time in the past"
-            )));
+            .next(format!("specify a position from 0 to {reached}, or a time in the past")));
         }
         return Ok(Some(position));
     }
@@ -65,10 +63,8 @@ pub(crate) fn position(shared: &Shared, at: Option<&str>) -> Result<Option<Posit
     })?;
     let now = shared.context().now();
     if moment > now.plus_secs(SKEW_SECS) {
-        return Err(
-            ApiError::invalid(format!("{moment} is in the future; the node's time is {now}"))
-                .next("specify a time in the past, or correct the node's clock"),
-        );
+        return Err(ApiError::invalid(format!("{moment} is in the future; the node's time is {now}"))
+            .next("specify a time in the past, or correct the node's clock"));
     }
     Ok(Some(views.position_at(moment)?))
 }
@@ -119,15 +115,12 @@ pub(crate) async fn get(
     let mut response = Response::new(Body::empty());
     tell(response.headers_mut(), &record);
     if method == Method::HEAD {
-        response
-            .headers_mut()
-            .insert(header::CONTENT_LENGTH, record.size.into());
+        response.headers_mut().insert(header::CONTENT_LENGTH, record.size.into());
         return Ok(response);
     }
     // What is being resumed must still be the same object.
-    let same = headers
-        .get(header::IF_MATCH)
-        .is_none_or(|etag| etag.as_bytes() == quoted(&record.etag).as_bytes());
+    let same =
+        headers.get(header::IF_MATCH).is_none_or(|etag| etag.as_bytes() == quoted(&record.etag).as_bytes());
     if !same {
         return Err(stead_objects::ObjectError::Precondition(format!("{bucket}/{key} has changed")).into());
     }
@@ -139,9 +132,7 @@ pub(crate) async fn get(
         let told = format!("bytes {}-{last}/{}", opened.range.start, opened.size);
         insert(response.headers_mut(), header::CONTENT_RANGE, &told);
     }
-    response
-        .headers_mut()
-        .insert(header::CONTENT_LENGTH, length.into());
+    response.headers_mut().insert(header::CONTENT_LENGTH, length.into());
     shared.context().metrics.sent("api", length);
     let check = may.read_check(&request, record);
     *response.body_mut() = Body::new(Guarded::new(shared.context(), opened.body, check));
@@ -167,11 +158,7 @@ fn tell(headers: &mut HeaderMap, record: &ObjectRecord) {
     }
     for (name, value) in &record.metadata {
         if let Ok(name) = HeaderName::try_from(format!("{META}{name}")) {
-            insert(
-                headers,
-                name,
-                &utf8_percent_encode(value, NON_ALPHANUMERIC).to_string(),
-            );
+            insert(headers, name, &utf8_percent_encode(value, NON_ALPHANUMERIC).to_string());
         }
     }
     insert(headers, header::ETAG, &quoted(&record.etag));
@@ -179,21 +166,9 @@ fn tell(headers: &mut HeaderMap, record: &ObjectRecord) {
     if let Some(cid) = record.cid {
         insert(headers, HeaderName::from_static("x-stead-cid"), &cid.to_string());
     }
-    insert(
-        headers,
-        HeaderName::from_static("x-stead-position"),
-        &record.seq.to_string(),
-    );
-    insert(
-        headers,
-        HeaderName::from_static("x-stead-version"),
-        record.version_id(),
-    );
-    insert(
-        headers,
-        HeaderName::from_static("x-stead-at"),
-        &record.at.to_string(),
-    );
+    insert(headers, HeaderName::from_static("x-stead-position"), &record.seq.to_string());
+    insert(headers, HeaderName::from_static("x-stead-version"), record.version_id());
+    insert(headers, HeaderName::from_static("x-stead-at"), &record.at.to_string());
 }
 
 fn range(value: &HeaderValue) -> Result<ByteRange, ApiError> {
@@ -207,10 +182,8 @@ fn range(value: &HeaderValue) -> Result<ByteRange, ApiError> {
 /// The headers and the metadata that a request wants kept.
 pub(crate) fn kept(headers: &HeaderMap) -> (TextMap, TextMap) {
     let text = |value: &HeaderValue| value.to_str().ok().map(str::to_owned);
-    let content = KEPT
-        .iter()
-        .filter_map(|name| Some((name.as_str().to_owned(), text(headers.get(name)?)?)))
-        .collect();
+    let content =
+        KEPT.iter().filter_map(|name| Some((name.as_str().to_owned(), text(headers.get(name)?)?))).collect();
     let metadata = headers
         .iter()
         .filter_map(|(name, value)| {
@@ -224,9 +197,7 @@ pub(crate) fn kept(headers: &HeaderMap) -> (TextMap, TextMap) {
 
 /// What a request claims about its body.
 pub(crate) fn claims(headers: &HeaderMap) -> Result<Verify, ApiError> {
-    let length = headers
-        .get(header::CONTENT_LENGTH)
-        .and_then(|value| value.to_str().ok());
+    let length = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok());
     Ok(Verify {
         content_length: length.and_then(|text| text.parse().ok()),
         md5: None,
@@ -245,9 +216,7 @@ pub(crate) fn precondition(headers: &HeaderMap) -> Result<Option<Expect>, ApiErr
             let etag = String::from_utf8_lossy(etag.as_bytes());
             Ok(Some(Expect::ETag(etag.trim_matches('"').to_owned())))
         }
-        _ => Err(ApiError::invalid(
-            "a write takes either `If-None-Match: *` or `If-Match` with one ETag",
-        )),
+        _ => Err(ApiError::invalid("a write takes either `If-None-Match: *` or `If-Match` with one ETag")),
     }
 }
 
@@ -272,9 +241,7 @@ pub(crate) async fn put(
         expect: precondition(&headers)?,
         caller,
     };
-    let done = fenced(&shared, &headers)?
-        .put(request, body::stream(body), claims(&headers)?)
-        .await?;
+    let done = fenced(&shared, &headers)?.put(request, body::stream(body), claims(&headers)?).await?;
     shared.context().metrics.received("api", done.size);
     Ok(Json(stored(done)))
 }
@@ -297,24 +264,9 @@ pub(crate) async fn delete(
     Query(which): Query<Which>,
     headers: HeaderMap,
 ) -> Result<Json<wire::Deleted>, ApiError> {
-    let target = DeleteTarget {
-        key,
-        version: which.version,
-        expect: precondition(&headers)?,
-        bypass: false,
-    };
-    let done = fenced(&shared, &headers)?
-        .delete(DeleteRequest {
-            bucket,
-            target,
-            caller,
-        })
-        .await?;
-    Ok(Json(wire::Deleted {
-        position: done.position,
-        marker: done.marker,
-        version: done.version,
-    }))
+    let target = DeleteTarget { key, version: which.version, expect: precondition(&headers)?, bypass: false };
+    let done = fenced(&shared, &headers)?.delete(DeleteRequest { bucket, target, caller }).await?;
+    Ok(Json(wire::Deleted { position: done.position, marker: done.marker, version: done.version }))
 }
 
 /// `POST /api/v1/copy`
@@ -382,17 +334,8 @@ fn may_copy(
         None => may.object(Action::GetObject, bucket, key, version)?,
     }
     may.object(Action::PutObject, &wanted.bucket, &wanted.key, None)?;
-    let source = may.find(
-        &shared.reader,
-        &GetRequest {
-            who: &caller.identity,
-            bucket,
-            key,
-            version,
-            at,
-            range: None,
-        },
-    )?;
+    let source = may
+        .find(&shared.reader, &GetRequest { who: &caller.identity, bucket, key, version, at, range: None })?;
     if !source.tags.is_empty() {
         if at.is_none() {
             may.object(Action::GetObjectTagging, bucket, key, version)?;
@@ -407,9 +350,7 @@ fn may_copy(
 /// The object service, fenced by the lock and token in the `x-stead-lock` header.
 fn fenced(shared: &Shared, headers: &HeaderMap) -> Result<stead_ipfs::IpfsService, ApiError> {
     let fence = headers.get("x-stead-lock").map(|value| {
-        let text = value
-            .to_str()
-            .map_err(|_| ApiError::invalid("x-stead-lock is not valid text"))?;
+        let text = value.to_str().map_err(|_| ApiError::invalid("x-stead-lock is not valid text"))?;
         Ok::<_, ApiError>(stead_objects::Fence::parse(text)?)
     });
     Ok(shared.objects()?.fenced(fence.transpose()?))

@@ -28,11 +28,7 @@ pub(crate) async fn overview(
     let (free, total) = context.store.space();
     Ok(Json(wire::Overview {
         node: shared.node().facts(),
-        space: wire::Space {
-            total,
-            free,
-            used: context.store.stat().disk_bytes,
-        },
+        space: wire::Space { total, free, used: context.store.stat().disk_bytes },
         buckets: visible_buckets(shared.context(), &caller.identity, BUCKETS)?,
         position: context.views.position(shared.tenant()),
         health: caller.identity.may_monitor().then(|| wire::Health::of(&warnings)),

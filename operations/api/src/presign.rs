@@ -23,11 +23,7 @@ const USUAL: u64 = 3600;
 /// The longest, in seconds.
 const LONGEST: u64 = 7 * 24 * 3600;
 /// All but what RFC 3986 §2.3 leaves alone.
-const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'_')
-    .remove(b'.')
-    .remove(b'~');
+const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 /// The same, for keys: a slash stays one.
 const KEY: &AsciiSet = &SEGMENT.remove(b'/');
 
@@ -55,9 +51,7 @@ pub(crate) async fn presign(
     may.object(action, &wanted.bucket, &wanted.key, wanted.version.as_deref())?;
     let mut seconds = wanted.expires_s.unwrap_or(USUAL);
     if !(1..=LONGEST).contains(&seconds) {
-        return Err(ApiError::invalid(
-            "the lifetime of a presigned URL must be 1 second to 7 days",
-        ));
+        return Err(ApiError::invalid("the lifetime of a presigned URL must be 1 second to 7 days"));
     }
     let now = shared.context().system_now();
     if let Some(Extension(Until(until))) = until.filter(|_| !reads) {
@@ -71,11 +65,7 @@ pub(crate) async fn presign(
     let endpoint = match &wanted.endpoint {
         Some(endpoint) => endpoint.clone(),
         None => shared.api.registry().cluster_url("s3").ok_or_else(|| {
-            ApiError::new(
-                StatusCode::SERVICE_UNAVAILABLE,
-                codes::NOT_RUNNING,
-                "no S3 endpoint is listening",
-            )
+            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, codes::NOT_RUNNING, "no S3 endpoint is listening")
         })?,
     };
     let endpoint = endpoint.trim_end_matches('/');
@@ -104,17 +94,13 @@ fn method(name: Option<&str>) -> Result<Method, ApiError> {
         "HEAD" => Ok(Method::HEAD),
         "PUT" => Ok(Method::PUT),
         "DELETE" => Ok(Method::DELETE),
-        other => Err(ApiError::invalid(format!(
-            "cannot presign {other:?}: use GET, HEAD, PUT or DELETE"
-        ))),
+        other => Err(ApiError::invalid(format!("cannot presign {other:?}: use GET, HEAD, PUT or DELETE"))),
     }
 }
 
 /// `HOST[:PORT]` of an endpoint.
 fn host(endpoint: &str) -> Result<&str, ApiError> {
-    let rest = endpoint
-        .strip_prefix("http://")
-        .or_else(|| endpoint.strip_prefix("https://"));
+    let rest = endpoint.strip_prefix("http://").or_else(|| endpoint.strip_prefix("https://"));
     rest.filter(|host| !host.is_empty() && !host.contains(['/', '?', '#', '@', ' ']))
         .ok_or_else(|| ApiError::invalid(format!("{endpoint:?} is not http://HOST:PORT")))
 }

@@ -17,9 +17,7 @@ const READY: Duration = Duration::from_secs(2);
 pub(crate) async fn healthz(State(shared): State<Arc<Shared>>) -> Response {
     match shared.context().views.names() {
         Ok(_) => (StatusCode::OK, "ok\n").into_response(),
-        Err(error) => ApiError::from(error)
-            .status(StatusCode::SERVICE_UNAVAILABLE)
-            .into_response(),
+        Err(error) => ApiError::from(error).status(StatusCode::SERVICE_UNAVAILABLE).into_response(),
     }
 }
 

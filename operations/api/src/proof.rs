@@ -27,10 +27,7 @@ pub(crate) async fn proven(
     let lines = Lines::new(shared.context(), &tenant, Filter::default());
     let head = shared.context().tail.head(&tenant);
     if position == 0 || position > head.seq {
-        let message = format!(
-            "the log of {tenant} has no position {position}; it ends at {}",
-            head.seq
-        );
+        let message = format!("the log of {tenant} has no position {position}; it ends at {}", head.seq);
         return Err(ApiError::new(StatusCode::NOT_FOUND, codes::INVALID, message));
     }
     let mut around = Vec::new();
@@ -66,10 +63,7 @@ pub(crate) async fn proven(
         sha256: hex::encode(cids::digest(&cid).unwrap_or_default()),
         previous: previous.map(text),
         next_ok,
-        head: wire::Head {
-            position: head.seq,
-            cid: head.cid.map(text),
-        },
+        head: wire::Head { position: head.seq, cid: head.cid.map(text) },
         check: place.as_ref().map(command),
         place,
     };
@@ -98,8 +92,5 @@ fn text(cid: Cid) -> String {
 fn command(place: &wire::Place) -> String {
     let file = place.file.replace('\'', r"'\''");
     let print = if file.ends_with(".zst") { "zstdcat" } else { "cat" };
-    format!(
-        "{print} '{file}' | sed -n '{}p' | tr -d '\\n' | sha256sum",
-        place.line
-    )
+    format!("{print} '{file}' | sed -n '{}p' | tr -d '\\n' | sha256sum", place.line)
 }

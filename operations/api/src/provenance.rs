@@ -45,9 +45,7 @@ async fn archive(shared: &Shared, may: &Authorizer, flag: Option<&str>) -> Resul
         return Ok(None);
     }
     may.read_log()?;
-    Archive::open(shared.api.registry(), shared.context(), shared.tenant())
-        .await
-        .map(Some)
+    Archive::open(shared.api.registry(), shared.context(), shared.tenant()).await.map(Some)
 }
 
 fn depth_of(archive: Option<&Archive>) -> log_archive::Depth<'_> {
@@ -62,18 +60,8 @@ pub(crate) async fn bucket_history(
     Query(depth): Query<Depth>,
 ) -> Result<Json<wire::History>, ApiError> {
     let since = may.history_start(&bucket)?;
-    let lines = Lines::new(
-        shared.context(),
-        shared.tenant(),
-        Filter::of_stream(&format!("bucket/{bucket}")),
-    );
-    let mut facts = search(
-        &shared,
-        &lines,
-        log_archive::Depth::Indexed,
-        b"\"kind\":\"bucket.",
-        |_| true,
-    )?;
+    let lines = Lines::new(shared.context(), shared.tenant(), Filter::of_stream(&format!("bucket/{bucket}")));
+    let mut facts = search(&shared, &lines, log_archive::Depth::Indexed, b"\"kind\":\"bucket.", |_| true)?;
     let first = may.first_event(&bucket)?;
     // Every caller sees the bucket's creation.
     facts.retain(|fact| fact.position == since || fact.position >= first);
@@ -157,10 +145,7 @@ fn page(mut facts: Vec<wire::Fact>, depth: &Depth) -> Result<(Vec<wire::Fact>, O
     let limit = paging::limit(Some(depth.limit.unwrap_or(paging::MAX_LIMIT)));
     let more = facts.len() > limit;
     facts.truncate(limit);
-    let next = facts
-        .last()
-        .filter(|_| more)
-        .map(|last| paging::cursor(&last.position));
+    let next = facts.last().filter(|_| more).map(|last| paging::cursor(&last.position));
     Ok((facts, next))
 }
 
@@ -184,13 +169,10 @@ pub(crate) async fn why(
 ) -> Result<Json<wire::Why>, ApiError> {
     match (about.path, about.cid) {
         (Some(path), None) => {
-            let (bucket, key) = path
-                .split_once('/')
-                .filter(|(_, key)| !key.is_empty())
-                .ok_or_else(|| {
-                    ApiError::invalid(format!("{path:?} is not BUCKET/KEY"))
-                        .next("use a path such as photos/2026/a.jpg")
-                })?;
+            let (bucket, key) = path.split_once('/').filter(|(_, key)| !key.is_empty()).ok_or_else(|| {
+                ApiError::invalid(format!("{path:?} is not BUCKET/KEY"))
+                    .next("use a path such as photos/2026/a.jpg")
+            })?;
             may.history(Action::GetObjectVersion, bucket, Some(key))?;
             why_key(&shared, &may, bucket, key, &about.which).map(Json)
         }
@@ -218,11 +200,7 @@ fn why_key(
     let at = position(shared, which.at.as_deref())?;
     let names = shared.context().views.names()?;
     // History moves with a renamed folder.
-    let moved = match at
-        .map(|at| names.locations(bucket, Some(at)))
-        .transpose()?
-        .flatten()
-    {
+    let moved = match at.map(|at| names.locations(bucket, Some(at))).transpose()?.flatten() {
         Some(past) => past.at(Position::MAX).key(&past.locate(key)?)?,
         None => key.to_owned(),
     };
@@ -242,22 +220,10 @@ fn why_key(
         if let Some(at) = at {
             check_bucket_kept(&names, bucket, at, &format!("{bucket}/{key}"))?;
         }
-        return Err(ObjectError::NoSuchKey {
-            bucket: bucket.to_owned(),
-            key: key.to_owned(),
-        }
-        .into());
+        return Err(ObjectError::NoSuchKey { bucket: bucket.to_owned(), key: key.to_owned() }.into());
     };
-    let older: Vec<_> = versions
-        .iter()
-        .filter(|record| record.seq < chosen.seq)
-        .cloned()
-        .collect();
-    let newer: Vec<_> = versions
-        .iter()
-        .filter(|record| record.seq > chosen.seq)
-        .cloned()
-        .collect();
+    let older: Vec<_> = versions.iter().filter(|record| record.seq < chosen.seq).cloned().collect();
+    let newer: Vec<_> = versions.iter().filter(|record| record.seq > chosen.seq).cloned().collect();
     let mut after = with_versions(states(shared, &newer)?, &names, bucket, &newer)?;
     after.extend(renames(shared, may, &names, (bucket, &moved), chosen.seq)?);
     after.sort_by_key(|fact| fact.position);
@@ -299,11 +265,7 @@ fn why_cid(shared: &Shared, archive: Option<&Archive>, cid: &Cid) -> Result<wire
         if let Some(start) = local_start(shared.context(), shared.tenant()) {
             message += &format!("; the local log starts at position {start}");
         }
-        return Err(ApiError::new(
-            http::StatusCode::NOT_FOUND,
-            stead_codes::NO_SUCH_KEY,
-            message,
-        ));
+        return Err(ApiError::new(http::StatusCode::NOT_FOUND, stead_codes::NO_SUCH_KEY, message));
     }
     let fact = facts.remove(0);
     Ok(wire::Why {
@@ -345,11 +307,7 @@ fn renames(
         return Ok(Vec::new());
     };
     let mut facts = Vec::new();
-    for position in locations
-        .renames("", key)?
-        .into_iter()
-        .filter(|position| *position > after)
-    {
+    for position in locations.renames("", key)?.into_iter().filter(|position| *position > after) {
         if may.event(bucket, &event_at(shared, position)?).is_ok() {
             facts.push(fact_at(shared, position)?);
         }
@@ -359,11 +317,7 @@ fn renames(
 
 /// The events that made these states, oldest first.
 fn states(shared: &Shared, newest_first: &[ObjectRecord]) -> Result<Vec<wire::Fact>, ApiError> {
-    newest_first
-        .iter()
-        .rev()
-        .map(|record| fact_at(shared, record.seq))
-        .collect()
+    newest_first.iter().rev().map(|record| fact_at(shared, record.seq)).collect()
 }
 
 /// Names the version that each event made, where the bucket has or had versions and it is still listed.
@@ -377,11 +331,8 @@ fn with_versions(
     if kept.is_none_or(|versioning| versioning == Versioning::Off) {
         return Ok(facts);
     }
-    let ids: HashMap<Position, &str> = known
-        .iter()
-        .filter(|record| record.listed)
-        .map(|record| (record.seq, record.version_id()))
-        .collect();
+    let ids: HashMap<Position, &str> =
+        known.iter().filter(|record| record.listed).map(|record| (record.seq, record.version_id())).collect();
     for fact in &mut facts {
         fact.version = ids.get(&fact.position).map(|id| (*id).to_owned());
     }
@@ -414,20 +365,14 @@ fn whole_history(
         shared.tenant(),
         Filter::of_stream(&format!("bucket/{bucket}")).visible_to(may),
     );
-    search(
-        shared,
-        &lines,
-        depth_of(archive),
-        &field("key", key),
-        |event| match &event.body {
-            Body::ObjectPut(body) => body.key == key,
-            Body::ObjectDeleted(body) => body.key == key,
-            Body::ObjectTagged(body) => body.key == key,
-            Body::UploadStarted(body) => body.key == key,
-            Body::UploadAborted(body) => body.key == key,
-            _ => false,
-        },
-    )
+    search(shared, &lines, depth_of(archive), &field("key", key), |event| match &event.body {
+        Body::ObjectPut(body) => body.key == key,
+        Body::ObjectDeleted(body) => body.key == key,
+        Body::ObjectTagged(body) => body.key == key,
+        Body::UploadStarted(body) => body.key == key,
+        Body::UploadAborted(body) => body.key == key,
+        _ => false,
+    })
 }
 
 /// Events whose line holds `needle` and that `wanted` takes, oldest first.
@@ -466,19 +411,14 @@ fn line_at(shared: &Shared, seq: Position) -> Result<Raw, ApiError> {
     let (batch, _) = lines.batch(seq, 1)?;
     match batch.into_iter().next() {
         Some(line) if line.seq == seq => Ok(line),
-        _ => Err(ApiError::log_damaged(format_args!(
-            "the log has no position {seq}"
-        ))),
+        _ => Err(ApiError::log_damaged(format_args!("the log has no position {seq}"))),
     }
 }
 
 fn fact(shared: &Shared, seq: Position, line: &[u8]) -> Result<wire::Fact, ApiError> {
     let event: serde_json::Value = serde_json::from_slice(line)
         .map_err(|e| ApiError::log_damaged(format_args!("position {seq}: {e}")))?;
-    let prev = event
-        .pointer("/prev/~1")
-        .and_then(|cid| cid.as_str())
-        .map(str::to_owned);
+    let prev = event.pointer("/prev/~1").and_then(|cid| cid.as_str()).map(str::to_owned);
     Ok(wire::Fact {
         tenant: shared.tenant().to_string(),
         position: seq,

@@ -54,10 +54,7 @@ pub(crate) async fn undelete(
         let version = marker.version_id().to_owned();
         let object = unmark(&shared, caller.clone(), bucket.clone(), key.clone(), version).await?;
         undeleted::announce(&shared, &caller, &bucket, &key).await;
-        return Ok(Json(undeleted::Undeleted {
-            object,
-            from_snapshot: false,
-        }));
+        return Ok(Json(undeleted::Undeleted { object, from_snapshot: false }));
     }
     let Some(last) = states.iter().find(|state| !state.marker) else {
         return Err(ObjectError::NoSuchKey { bucket, key }.into());
@@ -81,10 +78,7 @@ pub(crate) async fn undelete(
         version: done.version.unwrap_or_else(|| "null".to_owned()),
         marker_removed: false,
     };
-    Ok(Json(undeleted::Undeleted {
-        object,
-        from_snapshot,
-    }))
+    Ok(Json(undeleted::Undeleted { object, from_snapshot }))
 }
 
 async fn unmark(
@@ -94,17 +88,8 @@ async fn unmark(
     key: String,
     marker: String,
 ) -> Result<wire::Undeleted, ApiError> {
-    let target = DeleteTarget {
-        key: key.clone(),
-        version: Some(marker),
-        expect: None,
-        bypass: false,
-    };
-    let request = DeleteRequest {
-        bucket: bucket.clone(),
-        target,
-        caller,
-    };
+    let target = DeleteTarget { key: key.clone(), version: Some(marker), expect: None, bypass: false };
+    let request = DeleteRequest { bucket: bucket.clone(), target, caller };
     let done = shared.objects()?.delete(request).await?;
     let now = shared.context().views.names()?.object(&bucket, &key)?;
     Ok(wire::Undeleted {
@@ -131,9 +116,7 @@ pub(crate) struct DeletedQuery {
 
 /// Whether a key is the name under which a mount keeps a deleted file until it is closed.
 fn is_unlinked_name(key: &str) -> bool {
-    key.rsplit('/')
-        .next()
-        .is_some_and(|name| name.starts_with(".fuse_hidden"))
+    key.rsplit('/').next().is_some_and(|name| name.starts_with(".fuse_hidden"))
 }
 
 /// Whether the query omits a deleted key as the old name of a renamed object.
@@ -171,13 +154,9 @@ pub(crate) async fn deleted(
     Path(bucket): Path<String>,
     Query(query): Query<DeletedQuery>,
 ) -> Result<Json<wire::Page<wire::Object>>, ApiError> {
-    let (names, after) = (
-        shared.context().views.names()?,
-        paging::parse_cursor::<String>(query.cursor.as_deref())?,
-    );
-    names
-        .bucket(&bucket)?
-        .ok_or_else(|| ObjectError::NoSuchBucket(bucket.clone()))?;
+    let (names, after) =
+        (shared.context().views.names()?, paging::parse_cursor::<String>(query.cursor.as_deref())?);
+    names.bucket(&bucket)?.ok_or_else(|| ObjectError::NoSuchBucket(bucket.clone()))?;
     let (mut items, mut next) = (Vec::new(), after);
     // The cursor is the last visible key, because it must not reveal a hidden one.
     loop {

@@ -22,9 +22,7 @@ pub(crate) struct Document {
 
 impl Document {
     pub(crate) fn json(&self) -> Bytes {
-        self.json
-            .get_or_init(|| self.table.openapi().to_string().into())
-            .clone()
+        self.json.get_or_init(|| self.table.openapi().to_string().into()).clone()
     }
 }
 
@@ -71,15 +69,8 @@ impl Router {
             }
             router = router.route(path, methods);
         }
-        let document = Arc::new(Document {
-            table,
-            json: OnceLock::new(),
-        });
-        Self(router.with_state(Arc::new(Dispatcher {
-            api,
-            keys: SigningKeys::default(),
-            document,
-        })))
+        let document = Arc::new(Document { table, json: OnceLock::new() });
+        Self(router.with_state(Arc::new(Dispatcher { api, keys: SigningKeys::default(), document })))
     }
 
     /// Returns the route's metrics label and its response.
@@ -89,17 +80,11 @@ impl Router {
         request_id: &str,
         mut request: Request,
     ) -> (&'static str, Response) {
-        request.extensions_mut().insert(Origin {
-            peer,
-            request_id: request_id.to_owned(),
-        });
+        request.extensions_mut().insert(Origin { peer, request_id: request_id.to_owned() });
         // A router is always ready, so it need not be polled first.
         let call = tower_service::Service::call(&mut self.0.clone(), request);
         let Ok(mut response) = in_request(request_id, call).await;
-        let label = response
-            .extensions_mut()
-            .remove()
-            .map_or("Other", |Label(label)| label);
+        let label = response.extensions_mut().remove().map_or("Other", |Label(label)| label);
         // Applied after axum has derived Content-Length from the original body.
         if let Some(may) = response.extensions_mut().remove::<Authorizer>() {
             response = may.guard_response(response);
@@ -131,25 +116,14 @@ impl Dispatcher {
         request.extensions_mut().insert(self.document.clone());
         if route.access_rule() == Access::Public {
             let via = auth::via(origin.peer, request.headers(), &origin.request_id);
-            let protocol = if request.extensions().get::<Vouched>().is_some() {
-                "web".into()
-            } else {
-                via.protocol
-            };
-            request
-                .extensions_mut()
-                .insert(stead_event::Via { protocol, ..via });
+            let protocol =
+                if request.extensions().get::<Vouched>().is_some() { "web".into() } else { via.protocol };
+            request.extensions_mut().insert(stead_event::Via { protocol, ..via });
             return route.call(request, self.api.clone()).await;
         }
         let (mut parts, body) = request.into_parts();
-        let (caller, expiry) = auth::caller(
-            route,
-            origin.peer,
-            &parts,
-            self.api.read(),
-            &self.keys,
-            &origin.request_id,
-        )?;
+        let (caller, expiry) =
+            auth::caller(route, origin.peer, &parts, self.api.read(), &self.keys, &origin.request_id)?;
         let caller = route.delegate(caller, parts.uri.path());
         let (api, who) = (self.api.of(&caller).await?, caller.identity.clone());
         let context = api.read();
@@ -174,11 +148,7 @@ async fn not_found(request: Request) -> ApiError {
 }
 
 async fn wrong_method(request: Request) -> ApiError {
-    ApiError::invalid(format!(
-        "{} does not support {}",
-        request.uri().path(),
-        request.method()
-    ))
-    .status(StatusCode::METHOD_NOT_ALLOWED)
-    .next("see /api/v1/openapi.json for the supported methods")
+    ApiError::invalid(format!("{} does not support {}", request.uri().path(), request.method()))
+        .status(StatusCode::METHOD_NOT_ALLOWED)
+        .next("see /api/v1/openapi.json for the supported methods")
 }

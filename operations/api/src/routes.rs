@@ -29,12 +29,6 @@ pub(crate) fn all() -> impl Iterator<Item = Route> {
     .into_iter()
     .flatten()
     // These handlers see only the caller's tenant.
-    .map(|route| {
-        if route.access_rule() == Access::Authenticated {
-            route.for_tenants()
-        } else {
-            route
-        }
-    })
+    .map(|route| if route.access_rule() == Access::Authenticated { route.for_tenants() } else { route })
     .chain(access::keys().into_iter().map(Route::for_tenants))
 }

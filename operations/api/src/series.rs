@@ -33,46 +33,18 @@ const fn figure(name: &'static str, unit: &'static str, what: &'static str) -> F
 
 /// In the order of a step's values.
 pub(crate) const FIGURES: [Figure; 12] = [
-    figure(
-        "requests",
-        "1/s",
-        "requests to all gateways, averaged over the step",
-    ),
-    figure(
-        "bytes_in",
-        "B/s",
-        "request body bytes received, averaged over the step",
-    ),
-    figure(
-        "bytes_out",
-        "B/s",
-        "response body bytes sent, averaged over the step",
-    ),
-    figure(
-        "errors",
-        "1/s",
-        "responses with a status of 500 or above, averaged over the step",
-    ),
+    figure("requests", "1/s", "requests to all gateways, averaged over the step"),
+    figure("bytes_in", "B/s", "request body bytes received, averaged over the step"),
+    figure("bytes_out", "B/s", "response body bytes sent, averaged over the step"),
+    figure("errors", "1/s", "responses with a status of 500 or above, averaged over the step"),
     figure("put_p50_ms", "ms", "median PUT latency during the step"),
     figure("get_p50_ms", "ms", "median GET latency during the step"),
-    figure(
-        "rss_bytes",
-        "B",
-        "resident memory of this process, from /proc/self/statm",
-    ),
-    figure(
-        "space_free",
-        "B",
-        "free space on the data directory's file system",
-    ),
+    figure("rss_bytes", "B", "resident memory of this process, from /proc/self/statm"),
+    figure("space_free", "B", "free space on the data directory's file system"),
     figure("log_position", "", "the last position of the log"),
     figure("block_bytes", "B", "bytes of the blocks in the local store"),
     figure("scrub_blocks", "", "blocks verified by the last scrub"),
-    figure(
-        "power_watts",
-        "W",
-        "total power reported by this node's meters, if any",
-    ),
+    figure("power_watts", "W", "total power reported by this node's meters, if any"),
 ];
 
 type Values = [f64; FIGURES.len()];
@@ -124,8 +96,7 @@ impl Figures {
                 if kept.steps.len() >= KEPT {
                     kept.steps.pop_front();
                 }
-                kept.steps
-                    .push_back((context.now().as_micros() / 1_000_000, values));
+                kept.steps.push_back((context.now().as_micros() / 1_000_000, values));
             }
         }
     }

@@ -45,20 +45,14 @@ pub(crate) async fn timeline(
     let position = names.position()?;
     let time = event_at(shared.context(), shared.tenant(), position)?.at;
     let first = match may.first_snapshot()? {
-        position if position > record.id => wire::Moment {
-            position,
-            time: event_at(shared.context(), shared.tenant(), position)?.at,
-        },
-        _ => wire::Moment {
-            position: record.id,
-            time: record.created,
-        },
+        position if position > record.id => {
+            wire::Moment { position, time: event_at(shared.context(), shared.tenant(), position)?.at }
+        }
+        _ => wire::Moment { position: record.id, time: record.created },
     };
     Ok(Json(wire::Timeline {
         first,
         last: wire::Moment { position, time },
-        kept_since: names
-            .pruned_before()?
-            .max(discarded_until(&names, record.id, record.id)?),
+        kept_since: names.pruned_before()?.max(discarded_until(&names, record.id, record.id)?),
     }))
 }

@@ -28,9 +28,7 @@ pub(crate) async fn create(
     let wanted: wire::CreateToken = body::json(&headers, body).await?;
     let seconds = wanted.expires_s.unwrap_or(USUAL);
     if !(1..=LONGEST).contains(&seconds) {
-        return Err(ApiError::invalid(
-            "the lifetime of a token must be 1 second to 12 hours",
-        ));
+        return Err(ApiError::invalid("the lifetime of a token must be 1 second to 12 hours"));
     }
     let context = shared.context();
     let mut expires = context.now().plus_secs(seconds as i64);

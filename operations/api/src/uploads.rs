@@ -47,12 +47,7 @@ pub(crate) async fn start(
         caller,
     };
     let (upload, _) = shared.objects()?.start_upload(request).await?;
-    let answer = wire::Upload {
-        bucket: wanted.bucket,
-        key: wanted.key,
-        upload,
-        parts: Vec::new(),
-    };
+    let answer = wire::Upload { bucket: wanted.bucket, key: wanted.key, upload, parts: Vec::new() };
     Ok((StatusCode::CREATED, Json(answer)))
 }
 
@@ -65,9 +60,7 @@ pub(crate) async fn parts(
 ) -> Result<Json<wire::Upload>, ApiError> {
     let Target { bucket, key } = &target;
     let max = shared.context().limits.parts as usize;
-    let (_, records) = shared
-        .reader
-        .list_parts(&caller.identity, bucket, key, &upload, 0, max)?;
+    let (_, records) = shared.reader.list_parts(&caller.identity, bucket, key, &upload, 0, max)?;
     let parts = records
         .into_iter()
         .map(|part| wire::Part {
@@ -77,12 +70,7 @@ pub(crate) async fn parts(
             cid: part.cid.to_string(),
         })
         .collect();
-    Ok(Json(wire::Upload {
-        bucket: target.bucket,
-        key: target.key,
-        upload,
-        parts,
-    }))
+    Ok(Json(wire::Upload { bucket: target.bucket, key: target.key, upload, parts }))
 }
 
 /// `PUT /api/v1/uploads/{upload}/{number}?bucket=&key=`
@@ -96,25 +84,11 @@ pub(crate) async fn part(
     body: Body,
 ) -> Result<Json<wire::Part>, ApiError> {
     may.upload(Action::PutObject, &target.bucket, &target.key, &upload)?;
-    let request = PartRequest {
-        customer_key: None,
-        bucket: target.bucket,
-        key: target.key,
-        upload,
-        number,
-        caller,
-    };
-    let done = shared
-        .objects()?
-        .put_part(request, body::stream(body), claims(&headers)?)
-        .await?;
+    let request =
+        PartRequest { customer_key: None, bucket: target.bucket, key: target.key, upload, number, caller };
+    let done = shared.objects()?.put_part(request, body::stream(body), claims(&headers)?).await?;
     shared.context().metrics.received("api", done.size);
-    Ok(Json(wire::Part {
-        number,
-        size: done.size,
-        etag: done.etag,
-        cid: done.cid.to_string(),
-    }))
+    Ok(Json(wire::Part { number, size: done.size, etag: done.etag, cid: done.cid.to_string() }))
 }
 
 /// `POST /api/v1/uploads/{upload}?bucket=&key=`: joins the parts.
@@ -131,11 +105,7 @@ pub(crate) async fn complete(
     let parts = wanted
         .parts
         .into_iter()
-        .map(|(number, etag)| CompletedPart {
-            number,
-            etag,
-            checksum: None,
-        })
+        .map(|(number, etag)| CompletedPart { number, etag, checksum: None })
         .collect();
     may.upload(Action::PutObject, &target.bucket, &target.key, &upload)?;
     let request = CompleteRequest {
@@ -158,9 +128,6 @@ pub(crate) async fn abort(
     Path(upload): Path<String>,
     Query(target): Query<Target>,
 ) -> Result<StatusCode, ApiError> {
-    shared
-        .objects()?
-        .abort_upload(&target.bucket, &target.key, &upload, caller)
-        .await?;
+    shared.objects()?.abort_upload(&target.bucket, &target.key, &upload, caller).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -55,9 +55,7 @@ impl System {
             return self.mapping(name, &label, &lower, below());
         }
         if let Some(file) = self.attribute(name, "loop/backing_file") {
-            return self
-                .file(Path::new(&file), depth + 1)
-                .under(&format!("{name} ({file})"));
+            return self.file(Path::new(&file), depth + 1).under(&format!("{name} ({file})"));
         }
         match name.trim_end_matches(|c: char| c.is_ascii_digit()) {
             "nbd" | "rbd" | "drbd" => Finding::unknown(format!("{name}, a network device; check its server")),
@@ -76,15 +74,10 @@ impl System {
     /// it.
     fn mapping(&self, name: &str, label: &str, lower: &[String], below: Finding) -> Finding {
         let uuid = self.attribute(name, "dm/uuid").unwrap_or_default();
-        let kind = uuid
-            .strip_prefix("CRYPT-")
-            .and_then(|rest| rest.split('-').next());
+        let kind = uuid.strip_prefix("CRYPT-").and_then(|rest| rest.split('-').next());
         if let Some(kind) = kind.filter(|kind| CIPHERS.contains(kind)) {
             let overlay = Some(format!("{label}-overlay"));
-            return match lower
-                .iter()
-                .any(|lower| self.attribute(lower, "dm/name") == overlay)
-            {
+            return match lower.iter().any(|lower| self.attribute(lower, "dm/name") == overlay) {
                 true => Finding::unknown(format!("{label}, which `cryptsetup reencrypt` is converting")),
                 false => Finding::new(State::Encrypted, format!("{label} ({kind})")),
             };

@@ -60,11 +60,7 @@ impl Module for EncryptionModule {
     async fn start(&self, host: &Host) -> Result<(), Failure> {
         let states = Family::<[(&str, String); 2], Gauge>::default();
         host.context().metrics.register(host.name(), |registry| {
-            registry.register(
-                "state",
-                "1 for the state of each directory, and of swap",
-                states.clone(),
-            );
+            registry.register("state", "1 for the state of each directory, and of swap", states.clone());
         });
         let latest = Arc::new(Mutex::new(inspect(host).await));
         let (node, items) = (host.clone(), latest.clone());
@@ -73,9 +69,7 @@ impl Module for EncryptionModule {
                 states.clear();
                 for item in items.lock().iter() {
                     let state = item.finding.state.to_string().replace(' ', "_");
-                    states
-                        .get_or_create(&[("path", item.subject.clone()), ("state", state)])
-                        .set(1);
+                    states.get_or_create(&[("path", item.subject.clone()), ("state", state)]).set(1);
                 }
                 tokio::time::sleep(INTERVAL).await;
                 let found = inspect(&node).await;
@@ -84,9 +78,7 @@ impl Module for EncryptionModule {
         });
         let node = host.clone();
         host.health_check(move || {
-            let required = node
-                .settings::<Settings>()
-                .is_ok_and(|settings| settings.required);
+            let required = node.settings::<Settings>().is_ok_and(|settings| settings.required);
             let check = |item: &Item| (NOT_ENCRYPTED.code, item.check(required));
             latest.lock().iter().map(check).collect()
         });

@@ -27,13 +27,9 @@ fn unescape(mut field: &[u8]) -> PathBuf {
     let mut bytes = Vec::new();
     loop {
         let (byte, rest) = match field {
-            [
-                b'\\',
-                high @ b'0'..=b'3',
-                middle @ b'0'..=b'7',
-                low @ b'0'..=b'7',
-                rest @ ..,
-            ] => (((high & 7) << 6) | ((middle & 7) << 3) | (low & 7), rest),
+            [b'\\', high @ b'0'..=b'3', middle @ b'0'..=b'7', low @ b'0'..=b'7', rest @ ..] => {
+                (((high & 7) << 6) | ((middle & 7) << 3) | (low & 7), rest)
+            }
             [byte, rest @ ..] => (*byte, rest),
             [] => return OsString::from_vec(bytes).into(),
         };
@@ -66,19 +62,10 @@ pub fn parse_mounts(mountinfo: &[u8]) -> Vec<Mount> {
 
 pub fn parse_swaps(swaps: &[u8]) -> Vec<Swap> {
     let parse = |line: &[u8]| {
-        let mut fields = line
-            .split(u8::is_ascii_whitespace)
-            .filter(|field| !field.is_empty());
-        Some(Swap {
-            path: unescape(fields.next()?),
-            kind: fields.next().map(text).unwrap_or_default(),
-        })
+        let mut fields = line.split(u8::is_ascii_whitespace).filter(|field| !field.is_empty());
+        Some(Swap { path: unescape(fields.next()?), kind: fields.next().map(text).unwrap_or_default() })
     };
-    swaps
-        .split(|byte| *byte == b'\n')
-        .skip(1)
-        .filter_map(parse)
-        .collect()
+    swaps.split(|byte| *byte == b'\n').skip(1).filter_map(parse).collect()
 }
 
 /// The fuzz target of both parsers.

@@ -37,25 +37,15 @@ impl Item {
     fn new(subject: impl ToString, finding: Finding) -> Self {
         let subject = subject.to_string();
         let name = format!("{CHECK} {subject}");
-        Self {
-            name,
-            subject,
-            finding,
-        }
+        Self { name, subject, finding }
     }
 
     fn of_data(data: &Path, finding: Finding) -> Self {
-        Self {
-            name: CHECK.into(),
-            ..Self::new(data.display(), finding)
-        }
+        Self { name: CHECK.into(), ..Self::new(data.display(), finding) }
     }
 
     pub fn timed_out(data: &Path) -> Self {
-        Self::of_data(
-            data,
-            Finding::unknown("a file system that did not respond, or a block disk did not"),
-        )
+        Self::of_data(data, Finding::unknown("a file system that did not respond, or a block disk did not"))
     }
 
     /// Passes unless encryption is `required`. A passing check with a next step is shown as a note.
@@ -74,10 +64,7 @@ impl Item {
         };
         match required {
             true => health::warn(&self.name, message, next),
-            false => Check {
-                next: next.into(),
-                ..health::ok(&self.name, message)
-            },
+            false => Check { next: next.into(), ..health::ok(&self.name, message) },
         }
     }
 }
@@ -92,10 +79,7 @@ pub fn inspect(system: &System, data: &Path, disks: &[Disk]) -> Vec<Item> {
             items.push(Item::new(part.display(), system.file(&part, 0)));
         }
     }
-    for disk in disks
-        .iter()
-        .filter(|disk| absolute(&disk.path) != data.join("blocks"))
-    {
+    for disk in disks.iter().filter(|disk| absolute(&disk.path) != data.join("blocks")) {
         let finding = match disk.is_online {
             true => system.file(&disk.path, 0),
             false => Finding::unknown("a disk that is offline"),

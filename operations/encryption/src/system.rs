@@ -14,10 +14,7 @@ pub struct System {
 }
 
 pub fn file_name(path: &Path) -> String {
-    path.file_name()
-        .unwrap_or_default()
-        .to_string_lossy()
-        .into_owned()
+    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
 impl System {
@@ -49,10 +46,7 @@ impl System {
         let status = statx(CWD, &real, AtFlags::empty(), StatxFlags::MNT_ID).ok();
         let status = status.filter(|status| status.stx_mask & StatxFlags::MNT_ID.bits() != 0);
         let id = status.map(|status| status.stx_mnt_id);
-        let parents = self
-            .mounts
-            .iter()
-            .filter(|mount| real.starts_with(self.path(&mount.point)));
+        let parents = self.mounts.iter().filter(|mount| real.starts_with(self.path(&mount.point)));
         let mount = match id.filter(|_| self.root == Path::new("/")) {
             Some(id) => self.mounts.iter().find(|mount| mount.id == id),
             None => parents.max_by_key(|mount| mount.point.components().count()),
@@ -66,8 +60,7 @@ impl System {
         if status.is_ok_and(|status| status.stx_attributes.contains(StatxAttributes::ENCRYPTED)) {
             return Finding::new(State::Encrypted, "fscrypt");
         }
-        self.mount_of(path)
-            .map_or_else(|unknown| unknown, |mount| self.file_system(mount, depth))
+        self.mount_of(path).map_or_else(|unknown| unknown, |mount| self.file_system(mount, depth))
     }
 
     fn file_system(&self, mount: &Mount, depth: usize) -> Finding {
@@ -102,10 +95,7 @@ impl System {
             Err(_) => Finding::unknown(format!("device {}, which /sys does not list", mount.device)),
         }];
         // XFS can keep its journal and file contents on further devices.
-        let options = mount
-            .options
-            .split(',')
-            .filter_map(|option| option.split_once('='));
+        let options = mount.options.split(',').filter_map(|option| option.split_once('='));
         let further = options.filter(|(name, _)| ["logdev", "rtdev"].contains(name));
         parts.extend(further.map(|(_, path)| self.device_file(Path::new(path), depth)));
         Finding::combine(parts)

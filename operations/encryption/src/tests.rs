@@ -63,7 +63,6 @@ fn on_device(name: &str, attributes: &[&str]) -> String {
 #[test]
 fn the_recorded_stacks_are_followed_to_their_disks() {
     let (_root, system) = machine("");
-    #[rustfmt::skip]
     let cases = [
         ("/var/lib/stead", "not encrypted: ext4 on vdb1"),
         ("/mnt/lvm/x", "encrypted: ext4 on safe-data on pv1 (LUKS2)"),
@@ -83,10 +82,7 @@ fn the_recorded_stacks_are_followed_to_their_disks() {
 fn file_systems_that_hide_their_disks_are_unknown() {
     for (file_system, reason) in [
         ("zfs tank/stead rw", "zfs get encryption tank/stead"),
-        (
-            "overlay overlay rw,upperdir=/var/lib/docker/x",
-            "container's host",
-        ),
+        ("overlay overlay rw,upperdir=/var/lib/docker/x", "container's host"),
         ("nfs4 nas:/export rw", "network file system"),
         ("virtiofs share rw", "virtual machine"),
         ("fuse.mergerfs a:b rw", "FUSE"),
@@ -106,7 +102,6 @@ fn file_systems_that_hide_their_disks_are_unknown() {
 #[test]
 fn only_mappings_with_a_cipher_count() {
     let (plain, luks) = ("slaves/vdf -> /any", "slaves/dm-0 -> /any");
-    #[rustfmt::skip]
     let cases: [(&str, &[&str], &str); 11] = [
         ("dm-9", &["dm/name = x", "dm/uuid = CRYPT-PLAIN-x", plain], "encrypted"),
         ("dm-9", &["dm/name = x", "dm/uuid = CRYPT-INTEGRITY-x", plain], "not encrypted"),
@@ -143,10 +138,7 @@ fn every_swap_area_counts() {
 #[test]
 fn linked_parts_and_offline_disks_have_their_own_checks() {
     let (_root, system) = machine("/mnt/lvm/x/log -> /var/lib/stead/x\n/mnt/lvm/x/raft/wal =");
-    let disks = [
-        Disk::new("/mnt/lvm/x/blocks".into(), true),
-        Disk::new("/mnt/loop".into(), false),
-    ];
+    let disks = [Disk::new("/mnt/lvm/x/blocks".into(), true), Disk::new("/mnt/loop".into(), false)];
     let items = inspect(&system, Path::new("/mnt/lvm/x"), &disks);
     assert!(items.iter().all(|item| item.check(false).verdict == Verdict::Ok));
     let checks = Vec::from_iter(items.iter().map(|item| item.check(true)));

@@ -36,14 +36,9 @@ pub(crate) fn routes() -> Vec<Endpoint> {
             .query::<Paging>()
             .json::<wire::Page<wire::Lock>>(),
         get("/api/v1/locks/{*name}", "locks", "A lock and its holder", show).json::<wire::Lock>(),
-        post(
-            "/api/v1/locks/{*name}",
-            "locks",
-            "Acquires a lock, optionally waiting for it",
-            acquire,
-        )
-        .takes::<wire::AcquireLock>()
-        .created::<wire::Lock>(),
+        post("/api/v1/locks/{*name}", "locks", "Acquires a lock, optionally waiting for it", acquire)
+            .takes::<wire::AcquireLock>()
+            .created::<wire::Lock>(),
         put("/api/v1/locks/{*name}", "locks", "Renews a lock's lease", renew)
             .takes::<wire::RenewLock>()
             .json::<wire::Lock>(),

@@ -49,11 +49,7 @@ impl Deadlines {
         let mut due = Vec::new();
         for (name, (token, ttl)) in held {
             let lease = known.remove(&name).filter(|lease| lease.token == token);
-            let mut lease = lease.unwrap_or(Lease {
-                token,
-                until: now + ttl + GRACE,
-                ending: false,
-            });
+            let mut lease = lease.unwrap_or(Lease { token, until: now + ttl + GRACE, ending: false });
             if !lease.ending && lease.until <= now {
                 lease.ending = true;
                 due.push((name.clone(), token));
@@ -83,11 +79,7 @@ impl Deadlines {
                 true
             }
             None => {
-                let lease = Lease {
-                    token,
-                    until,
-                    ending: false,
-                };
+                let lease = Lease { token, until, ending: false };
                 self.leases.insert(name, lease);
                 true
             }
@@ -119,10 +111,7 @@ mod tests {
         assert!(leases.due(1, start, held(5)).is_empty());
         assert!(leases.renew(1, after(start, 8), held(5).remove(0)));
         assert!(leases.due(1, after(start, 18), held(5)).is_empty());
-        assert_eq!(
-            leases.due(1, after(start, 20), held(5)),
-            [("backup".to_owned(), 5)]
-        );
+        assert_eq!(leases.due(1, after(start, 20), held(5)), [("backup".to_owned(), 5)]);
         // It is reported once, and cannot be renewed afterwards.
         assert!(leases.due(1, after(start, 21), held(5)).is_empty());
         assert!(!leases.renew(1, after(start, 21), held(5).remove(0)));
@@ -145,9 +134,6 @@ mod tests {
         leases.due(1, start, held(5));
         assert!(leases.due(1, after(start, 60), held(9)).is_empty());
         assert!(leases.due(1, after(start, 70), held(9)).is_empty());
-        assert_eq!(
-            leases.due(1, after(start, 71), held(9)),
-            [("backup".to_owned(), 9)]
-        );
+        assert_eq!(leases.due(1, after(start, 71), held(9)), [("backup".to_owned(), 9)]);
     }
 }

@@ -33,10 +33,7 @@ fn unavailable(error: ViewError) -> LogError {
 
 impl LeaseKeeper {
     pub fn new(context: WriteContext) -> Arc<Self> {
-        Arc::new(Self {
-            context,
-            deadlines: Mutex::default(),
-        })
+        Arc::new(Self { context, deadlines: Mutex::default() })
     }
 
     /// Releases expired locks whenever this node is the leader. Never returns.
@@ -79,10 +76,7 @@ impl LeaseKeeper {
             name: name.to_owned(),
             token,
             why: LockEnd::Expired,
-            via: Via {
-                protocol: "lease".into(),
-                ..Via::default()
-            },
+            via: Via { protocol: "lease".into(), ..Via::default() },
         };
         let draft = Draft {
             actor: Principal::node(),
@@ -117,14 +111,8 @@ impl Leases for LeaseKeeper {
             return Err(not_leader());
         }
 
-        let lock = self
-            .context
-            .views
-            .locks()
-            .and_then(|locks| locks.lock(&renewal.name));
-        let lock = lock
-            .map_err(unavailable)?
-            .filter(|lock| lock.token == renewal.token);
+        let lock = self.context.views.locks().and_then(|locks| locks.lock(&renewal.name));
+        let lock = lock.map_err(unavailable)?.filter(|lock| lock.token == renewal.token);
         let lock = lock.filter(|lock| renewal.of.as_ref().is_none_or(|user| lock.user == *user));
         Ok(lock.is_some_and(|lock| self.deadlines.lock().renew(term, began, held(lock))))
     }

@@ -21,10 +21,7 @@ impl Module for LocksModule {
             .always_on()
             .state(crate::tokens::schema())
             .routes(crate::api::routes())
-            .declare(stead_module::accounts::PolicyActions(&[
-                "locks:Read",
-                "locks:Write",
-            ]))
+            .declare(stead_module::accounts::PolicyActions(&["locks:Read", "locks:Write"]))
             .declare(stead_cli::Commands::new(crate::cli::run))
             .declare(stead_module::ConsolePage {
                 title: "Locks",

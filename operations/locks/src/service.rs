@@ -76,10 +76,7 @@ fn required_holder(identity: &Identity) -> Option<String> {
 }
 
 fn lost(name: &str, token: Position) -> ObjectError {
-    ObjectError::LockLost {
-        name: name.to_owned(),
-        token,
-    }
+    ObjectError::LockLost { name: name.to_owned(), token }
 }
 
 /// The outcome of one attempt to acquire a lock.
@@ -106,8 +103,7 @@ impl LockService {
     }
 
     fn authorize(&self, name: &str, caller: &Caller) -> Result<(), ObjectError> {
-        self.context()
-            .authorize(caller, Operation::write("locks:Write", name))
+        self.context().authorize(caller, Operation::write("locks:Write", name))
     }
 
     /// A caller that may not hold the lock gets the same error as one with a wrong token.
@@ -123,8 +119,7 @@ impl LockService {
     /// # Errors
     /// [`ObjectError::NoSuchLock`] if it is not held.
     pub fn lock(&self, name: &str) -> Result<LockRecord, ObjectError> {
-        self.find(name)?
-            .ok_or_else(|| ObjectError::NoSuchLock(name.to_owned()))
+        self.find(name)?.ok_or_else(|| ObjectError::NoSuchLock(name.to_owned()))
     }
 
     fn find(&self, name: &str) -> Result<Option<LockRecord>, ObjectError> {
@@ -217,11 +212,7 @@ impl LockService {
     ) -> Result<LockRecord, ObjectError> {
         self.authorize_holder(name, token, caller)?;
 
-        let renewal = Renewal {
-            name: name.to_owned(),
-            token,
-            of: required_holder(&caller.identity),
-        };
+        let renewal = Renewal { name: name.to_owned(), token, of: required_holder(&caller.identity) };
         if !self.context().log().renew(renewal).await? {
             return Err(lost(name, token));
         }
@@ -261,19 +252,8 @@ impl LockService {
 
     async fn end(&self, held: LockRecord, why: LockEnd, caller: &Caller) -> Result<(), ObjectError> {
         let LockRecord { name, token, .. } = held;
-        let require = vec![Precondition::LockHeld {
-            name: name.clone(),
-            token,
-        }];
-        let released = LockReleased {
-            name,
-            token,
-            why,
-            via: caller.via.clone(),
-        };
-        self.objects
-            .append_one(&caller.identity, require, released)
-            .await
-            .map(drop)
+        let require = vec![Precondition::LockHeld { name: name.clone(), token }];
+        let released = LockReleased { name, token, why, via: caller.via.clone() };
+        self.objects.append_one(&caller.identity, require, released).await.map(drop)
     }
 }

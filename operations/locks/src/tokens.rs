@@ -31,17 +31,11 @@ pub(crate) struct Tokens {
 
 impl Tokens {
     pub async fn start(host: &Host) {
-        let tokens = Arc::new(Self {
-            host: host.clone(),
-            raised: OnceCell::new(),
-        });
+        let tokens = Arc::new(Self { host: host.clone(), raised: OnceCell::new() });
         host.provide(tokens.clone());
         // A node with a full disk must still start.
         if let Err(failure) = tokens.ready().await {
-            tracing::warn!(
-                failure.message,
-                "cannot raise the fencing tokens; locks are unavailable"
-            );
+            tracing::warn!(failure.message, "cannot raise the fencing tokens; locks are unavailable");
             host.spawn("fencing-tokens", async move {
                 while tokens.ready().await.is_err() {
                     tokio::time::sleep(RETRY).await;
@@ -62,14 +56,9 @@ impl Tokens {
         if !marker.try_exists().map_err(failed)? {
             return Ok(());
         }
-        let via = Via {
-            protocol: self.host.name().into(),
-            ..Via::default()
-        };
-        let mut transaction = self
-            .host
-            .state()
-            .transaction(&Caller::new(Identity::local(self.host.name()), via));
+        let via = Via { protocol: self.host.name().into(), ..Via::default() };
+        let mut transaction =
+            self.host.state().transaction(&Caller::new(Identity::local(self.host.name()), via));
         transaction.append("tokens", &Raised {})?;
         transaction.commit().await?;
         stead_runtime::durable::remove_if_present(self.host.mirror(), &marker).map_err(failed)

@@ -16,10 +16,7 @@ const MAX_BYTES: usize = 1 << 20;
 /// Longer lines are cut.
 const MAX_CHARACTERS: usize = 1000;
 
-static BUFFER: Mutex<Buffer> = Mutex::new(Buffer {
-    entries: VecDeque::new(),
-    bytes: 0,
-});
+static BUFFER: Mutex<Buffer> = Mutex::new(Buffer { entries: VecDeque::new(), bytes: 0 });
 
 #[derive(Clone, Copy, PartialEq, PartialOrd, Serialize, Deserialize, JsonSchema, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
@@ -105,15 +102,7 @@ pub(crate) fn search(query: &NodeLogSearch) -> Vec<Entry> {
             && entry.text.to_lowercase().contains(&query.text)
     };
     let buffer = BUFFER.lock();
-    let mut found = Vec::from_iter(
-        buffer
-            .entries
-            .iter()
-            .rev()
-            .filter(is_match)
-            .take(query.limit)
-            .cloned(),
-    );
+    let mut found = Vec::from_iter(buffer.entries.iter().rev().filter(is_match).take(query.limit).cloned());
     found.reverse();
     found
 }
@@ -140,8 +129,5 @@ pub(crate) fn load(path: &Path) {
     let mut buffer = BUFFER.lock();
     let current = std::mem::take(&mut buffer.entries);
     buffer.bytes = 0;
-    saved
-        .into_iter()
-        .chain(current)
-        .for_each(|entry| buffer.push(entry));
+    saved.into_iter().chain(current).for_each(|entry| buffer.push(entry));
 }

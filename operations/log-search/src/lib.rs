@@ -26,20 +26,14 @@ impl Module for LogsModule {
             .always_on()
             .routes([search::route()])
             .declare(Commands::new(cli::run).group(Group::Monitoring))
-            .declare(ConsolePage {
-                title: "Logs",
-                icon: "log",
-                script: include_str!("../console.js"),
-            })
+            .declare(ConsolePage { title: "Logs", icon: "log", script: include_str!("../console.js") })
             .declare(ConsoleNeeds("may_manage_cluster"))
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
         let path = host.data().join(SAVED_FILE);
         stead_runtime::blocking(move || buffer::load(&path)).await;
-        host.handle(&(), |(), request: search::NodeLogSearch| async move {
-            Ok(buffer::search(&request))
-        });
+        host.handle(&(), |(), request: search::NodeLogSearch| async move { Ok(buffer::search(&request)) });
         host.provide(Arc::new(search::Logs(host.clone())));
         Ok(())
     }

@@ -119,18 +119,8 @@ impl Logs {
         limit: usize,
     ) -> (Vec<LogSearchLine>, Option<MemberError>) {
         let text = filter.text.as_deref().unwrap_or_default().to_lowercase();
-        let own = NodeLogSearch {
-            text: text.clone(),
-            level: filter.level,
-            since_micros,
-            limit,
-        };
-        let workloads = WorkloadLogSearch {
-            text,
-            app: filter.app.clone(),
-            since_micros,
-            limit,
-        };
+        let own = NodeLogSearch { text: text.clone(), level: filter.level, since_micros, limit };
+        let workloads = WorkloadLogSearch { text, app: filter.app.clone(), since_micros, limit };
         let own = async {
             match filter.app {
                 None => self.0.request(node, &own, TIMEOUT).await,
@@ -157,10 +147,10 @@ impl Logs {
             instance: None,
             text,
         };
-        let own = own.into_iter().flatten().map(|entry| LogSearchLine {
-            level: Some(entry.level),
-            ..line(entry.micros, entry.text)
-        });
+        let own = own
+            .into_iter()
+            .flatten()
+            .map(|entry| LogSearchLine { level: Some(entry.level), ..line(entry.micros, entry.text) });
         let workloads = workloads.into_iter().flatten().map(|entry| LogSearchLine {
             app: Some(entry.app),
             instance: Some(entry.instance),
@@ -178,19 +168,11 @@ async fn search(
     if !(1..=MAX_LIMIT).contains(&limit) {
         return Err(invalid(format!("the limit must be 1 to {MAX_LIMIT} lines")));
     }
-    if filter
-        .text
-        .as_ref()
-        .is_some_and(|text| text.len() > MAX_TEXT_BYTES)
-    {
-        return Err(invalid(format!(
-            "the text must be at most {MAX_TEXT_BYTES} bytes"
-        )));
+    if filter.text.as_ref().is_some_and(|text| text.len() > MAX_TEXT_BYTES) {
+        return Err(invalid(format!("the text must be at most {MAX_TEXT_BYTES} bytes")));
     }
     if filter.app.is_some() && filter.level.is_some() {
-        return Err(invalid(
-            "the output of an app has no level, so give only one of the two",
-        ));
+        return Err(invalid("the output of an app has no level, so give only one of the two"));
     }
     let since = filter.since.as_deref().map(|since| logs.since_micros(since));
     let (since, mut members) = (since.transpose()?.unwrap_or(0), logs.0.cluster().nodes().await);

@@ -31,12 +31,9 @@ impl FromStr for Server {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let parsed = text.split_once('@').and_then(|(key, address)| {
-            Some(Self {
-                key: key.into(),
-                address: address.parse().ok()?,
-            })
-        });
+        let parsed = text
+            .split_once('@')
+            .and_then(|(key, address)| Some(Self { key: key.into(), address: address.parse().ok()? }));
         parsed.ok_or_else(|| "stead.server must be KEY@ADDRESS:PORT".into())
     }
 }

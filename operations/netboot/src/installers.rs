@@ -49,16 +49,12 @@ stead_module::requests! {
 
 pub fn start(netboot: &Arc<Netboot>) {
     let host = &netboot.host;
-    host.handle(netboot, |netboot, NetbootInstallers| async move {
-        Ok(netboot.local_installers())
-    });
+    host.handle(netboot, |netboot, NetbootInstallers| async move { Ok(netboot.local_installers()) });
     host.handle(netboot, |netboot, NetbootOrder { node, mut order }| async move {
         // The installer can reach this member, which may not be true of the one that took the approval.
         order.ticket = joining::ticket(&netboot.host).await?;
         let mut installers = netboot.installers.lock();
-        let entry = installers
-            .get_mut(&node)
-            .ok_or("the installer has stopped reporting")?;
+        let entry = installers.get_mut(&node).ok_or("the installer has stopped reporting")?;
         if entry.installer.is_busy() {
             return Err("the machine is already being installed".into());
         }
@@ -72,12 +68,7 @@ pub fn start(netboot: &Arc<Netboot>) {
 pub async fn all(host: &Host) -> Vec<(NodeId, Installer)> {
     let mut all = Vec::new();
     for (member, installers) in host.request_all(&NetbootInstallers, RPC_TIMEOUT).await {
-        all.extend(
-            installers
-                .into_iter()
-                .flatten()
-                .map(|installer| (member.clone(), installer)),
-        );
+        all.extend(installers.into_iter().flatten().map(|installer| (member.clone(), installer)));
     }
     all.sort_by_key(|(_, installer)| installer.idle_ms);
     all
@@ -116,12 +107,7 @@ impl Netboot {
                 machine.name
             )));
         }
-        Ok(self.record(Installer {
-            node: node.into(),
-            machine: machine.name.clone(),
-            report,
-            idle_ms: 0,
-        }))
+        Ok(self.record(Installer { node: node.into(), machine: machine.name.clone(), report, idle_ms: 0 }))
     }
 
     fn record(&self, mut installer: Installer) -> Reply {
@@ -137,18 +123,9 @@ impl Netboot {
         if order.is_some() {
             installer.report.phase = Phase::Installing("starting".into());
         }
-        let reply = order
-            .clone()
-            .map_or(Reply::Wait, |order| Reply::Install(Box::new(order)));
+        let reply = order.clone().map_or(Reply::Wait, |order| Reply::Install(Box::new(order)));
         let seen = Instant::now();
-        installers.insert(
-            installer.node.clone(),
-            Entry {
-                installer,
-                seen,
-                order,
-            },
-        );
+        installers.insert(installer.node.clone(), Entry { installer, seen, order });
         reply
     }
 }

@@ -12,22 +12,14 @@ const POLL: Duration = Duration::from_secs(2);
 
 /// Calls the routes of `stead ticket` and `stead approve`, which also record that a single node has formed a cluster.
 async fn call(host: &Host, route: &str, body: Value) -> Result<Value, String> {
-    let api = host
-        .require::<Box<dyn InProcessApi>>()
-        .map_err(|failure| failure.message)?;
+    let api = host.require::<Box<dyn InProcessApi>>().map_err(|failure| failure.message)?;
     let request = http::Request::post(format!("/api/v1/cluster/{route}"))
         .header(http::header::CONTENT_TYPE, "application/json")
         .body(Body::from(body.to_string()))
         .map_err(|error| error.to_string())?;
-    let response = api
-        .call(own_caller().identity, Peer { remote: None }, request)
-        .await;
+    let response = api.call(own_caller().identity, Peer { remote: None }, request).await;
     let (head, body) = response.into_parts();
-    let body = body
-        .collect()
-        .await
-        .map_err(|error| error.to_string())?
-        .to_bytes();
+    let body = body.collect().await.map_err(|error| error.to_string())?.to_bytes();
     match head.status.is_success() {
         true => serde_json::from_slice(&body).map_err(|error| error.to_string()),
         false => Err(String::from_utf8_lossy(&body).into_owned()),
@@ -36,10 +28,7 @@ async fn call(host: &Host, route: &str, body: Value) -> Result<Value, String> {
 
 pub async fn ticket(host: &Host) -> Result<String, String> {
     let response = call(host, "ticket", json!({})).await?;
-    Ok(response["ticket"]
-        .as_str()
-        .ok_or("the response has no ticket")?
-        .to_owned())
+    Ok(response["ticket"].as_str().ok_or("the response has no ticket")?.to_owned())
 }
 
 /// Runs on every member, because the leader may not have the module. Each admission is idempotent.
@@ -66,24 +55,12 @@ async fn admit(host: &Host) -> Result<(), String> {
     let requests = host.cluster().pending_joins().await;
     let state = Snapshot::read(host).await.map_err(|error| error.to_string())?;
     // A machine that lost power before its last report is only approved, but can boot from its disk.
-    for machine in state
-        .machines
-        .iter()
-        .filter(|machine| machine.stage != Stage::Joined)
-    {
-        if let Some(request) = requests
-            .iter()
-            .find(|request| machine.is_approved_for(&request.node.0))
-        {
+    for machine in state.machines.iter().filter(|machine| machine.stage != Stage::Joined) {
+        if let Some(request) = requests.iter().find(|request| machine.is_approved_for(&request.node.0)) {
             call(host, "approve", json!({ "code": request.code })).await?;
         }
         // Once this is recorded, a node that is removed later needs a new approval.
-        if host
-            .cluster()
-            .peer_ids()
-            .iter()
-            .any(|(peer, _)| machine.is_approved_for(&peer.0))
-        {
+        if host.cluster().peer_ids().iter().any(|(peer, _)| machine.is_approved_for(&peer.0)) {
             let recorded = state.advance(host, machine, Stage::Joined).await;
             return recorded.map_err(|error| error.to_string());
         }

@@ -92,11 +92,7 @@ impl Module for NetbootModule {
             ignored: Counter::default(),
         });
         host.context().metrics.register(NAME, |registry| {
-            registry.register(
-                "offers",
-                "Boot offers sent to listed machines",
-                netboot.offers.clone(),
-            );
+            registry.register("offers", "Boot offers sent to listed machines", netboot.offers.clone());
             registry.register(
                 "ignored_requests",
                 "Boot requests of machines that are unlisted or installed",
@@ -106,10 +102,7 @@ impl Module for NetbootModule {
         installers::start(&netboot);
         boot::refusals::start(&netboot);
         let http = boot::http::Http(netboot.clone());
-        host.serve(
-            NAME,
-            net::serve(listener, http, host.listen_options(), host.runtime()),
-        );
+        host.serve(NAME, net::serve(listener, http, host.listen_options(), host.runtime()));
         host.spawn("netboot-udp", boot::run(netboot.clone()));
         host.spawn("netboot-joins", joining::run(host.clone()));
         host.provide(netboot.clone());
@@ -128,11 +121,7 @@ impl Netboot {
         }
         if let Some((mac, reason)) = self.local_refusals().first_key_value() {
             let message = format!("the listed machine {mac} cannot boot the installer: {reason}");
-            return health::warn(
-                NAME,
-                message,
-                "install it that way, or run `stead netboot remove NAME`",
-            );
+            return health::warn(NAME, message, "install it that way, or run `stead netboot remove NAME`");
         }
         match self.status.lock().clone() {
             Status::Idle => health::ok(NAME, "idle: there is no image, or no machine to install"),

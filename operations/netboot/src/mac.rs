@@ -65,13 +65,7 @@ mod tests {
         ] {
             assert_eq!(text.parse::<Mac>().unwrap().to_string(), "52:54:00:ab:cd:ef");
         }
-        for text in [
-            "",
-            "52:54:00:ab:cd",
-            "ff:ff:ff:ff:ff:ff",
-            "00:00:00:00:00:00",
-            "52:54:00:ab:cd:eé",
-        ] {
+        for text in ["", "52:54:00:ab:cd", "ff:ff:ff:ff:ff:ff", "00:00:00:00:00:00", "52:54:00:ab:cd:eé"] {
             assert!(text.parse::<Mac>().is_err(), "{text}");
         }
     }

@@ -42,9 +42,7 @@ impl Disk {
         }
         match self.sector_bytes {
             512 => Ok(()),
-            bytes => Err(format!(
-                "disk {self} has sectors of {bytes} bytes; the boot loaders need 512"
-            )),
+            bytes => Err(format!("disk {self} has sectors of {bytes} bytes; the boot loaders need 512")),
         }
     }
 }
@@ -138,9 +136,7 @@ pub enum Reply {
 
 /// The approval code of an installer's public key.
 pub fn code(key: &str) -> String {
-    let digest = Sha256::new_with_prefix("stead netboot code")
-        .chain_update(key)
-        .finalize();
+    let digest = Sha256::new_with_prefix("stead netboot code").chain_update(key).finalize();
     let letter =
         |pair: &[u8]| char::from(LETTERS[(usize::from(pair[0]) << 8 | usize::from(pair[1])) % LETTERS.len()]);
     let groups = digest[..2 * CODE_LETTERS].chunks(8);
@@ -165,9 +161,7 @@ pub fn is_valid_passphrase(text: &str) -> bool {
 pub fn recovery_key(random: [u8; 16]) -> String {
     let letters =
         |byte: &u8| [byte >> 4, byte & 15].map(|half| char::from(RECOVERY_LETTERS[usize::from(half)]));
-    let groups = random
-        .chunks(4)
-        .map(|group| String::from_iter(group.iter().flat_map(letters)));
+    let groups = random.chunks(4).map(|group| String::from_iter(group.iter().flat_map(letters)));
     Vec::from_iter(groups).join("-")
 }
 
@@ -178,9 +172,7 @@ pub fn is_host_name(name: &str) -> bool {
 
 /// The one disk that has this whole serial number, if it can hold a node.
 pub fn choose<'a>(disks: &'a [Disk], serial: &str) -> Result<&'a Disk, String> {
-    let matching = disks
-        .iter()
-        .filter(|disk| !serial.is_empty() && disk.serial == serial);
+    let matching = disks.iter().filter(|disk| !serial.is_empty() && disk.serial == serial);
     match Vec::from_iter(matching)[..] {
         [disk] => disk.check().map(|()| disk),
         [] if disks.is_empty() => Err("the machine has no writable disk".into()),
@@ -189,8 +181,6 @@ pub fn choose<'a>(disks: &'a [Disk], serial: &str) -> Result<&'a Disk, String> {
             format!("{serial:.80}"),
             Vec::from_iter(disks.iter().map(Disk::to_string)).join(", ")
         )),
-        _ => Err(format!(
-            "several disks have the serial number {serial:?}; disconnect all but one"
-        )),
+        _ => Err(format!("several disks have the serial number {serial:?}; disconnect all but one")),
     }
 }

@@ -20,16 +20,10 @@ const IMAGES: Table<Image> = Table::new("image");
 
 pub const SENTENCES: Rules = &[
     ("machine?stage=listed", "listed machine {name} for installation"),
-    (
-        "machine?stage=approved",
-        "approved erasing disk {approval.disk} of machine {name}",
-    ),
+    ("machine?stage=approved", "approved erasing disk {approval.disk} of machine {name}"),
     ("machine?stage=installed", "installed machine {name}"),
     ("machine", "admitted the installed machine {name}"),
-    (
-        "machine-removed",
-        "removed machine {name} from the installation list",
-    ),
+    ("machine-removed", "removed machine {name} from the installation list"),
     ("image", "stored an installer image"),
     ("image-removed", "removed the installer image"),
 ];
@@ -67,9 +61,7 @@ impl Machine {
     }
 
     pub fn is_approved_for(&self, node: &str) -> bool {
-        self.approval
-            .as_ref()
-            .is_some_and(|approval| approval.node == node)
+        self.approval.as_ref().is_some_and(|approval| approval.node == node)
     }
 }
 
@@ -130,10 +122,7 @@ impl Snapshot {
 
     /// The image, if this machine may load it.
     pub fn image_for(&self, mac: Mac) -> Option<&Image> {
-        let is_listed = self
-            .machines
-            .iter()
-            .any(|machine| machine.mac == mac && machine.may_boot());
+        let is_listed = self.machines.iter().any(|machine| machine.mac == mac && machine.may_boot());
         self.image.as_ref().filter(|_| is_listed)
     }
 
@@ -151,17 +140,12 @@ impl Snapshot {
     }
 
     pub async fn advance(&self, host: &Host, machine: &Machine, stage: Stage) -> Result<(), StateError> {
-        let machine = Machine {
-            stage,
-            ..machine.clone()
-        };
+        let machine = Machine { stage, ..machine.clone() };
         self.commit(host, &own_caller(), &machine).await
     }
 }
 
 /// Returns when the list of machines has changed on this node since `snapshot`.
 pub async fn changed(host: &Host, snapshot: &Snapshot) {
-    host.state()
-        .changed(&own_caller(), MACHINE_LIST, snapshot.revision)
-        .await;
+    host.state().changed(&own_caller(), MACHINE_LIST, snapshot.revision).await;
 }

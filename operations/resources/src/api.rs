@@ -125,17 +125,8 @@ async fn list(
     let scope = this.scope(&caller, query.tenant).await?;
     let (inventory, view) = (Inventory::read(&scope).await?, scope.view());
     let all = inventory.resources().map(|(kind, item)| {
-        let owner = item
-            .owner
-            .as_deref()
-            .map(|id| view.user_name(id))
-            .transpose()?
-            .flatten();
-        Ok(ResourceInfo {
-            resource: format!("{}/{}", kind.name, item.name),
-            owner,
-            size_bytes: item.bytes,
-        })
+        let owner = item.owner.as_deref().map(|id| view.user_name(id)).transpose()?.flatten();
+        Ok(ResourceInfo { resource: format!("{}/{}", kind.name, item.name), owner, size_bytes: item.bytes })
     });
     all.collect::<Result<_>>().map(Json)
 }
@@ -167,9 +158,7 @@ async fn list_trash(
     caller: Caller,
     Query(query): Query<TenantQuery>,
 ) -> Result<Json<TrashList>> {
-    trash::list(&this.scope(&caller, query.tenant).await?)
-        .await
-        .map(Json)
+    trash::list(&this.scope(&caller, query.tenant).await?).await.map(Json)
 }
 
 async fn restore(
@@ -178,14 +167,9 @@ async fn restore(
     Query(query): Query<TenantQuery>,
     JsonBody(request): JsonBody<TrashRestore>,
 ) -> Result<Json<TrashChanged>> {
-    trash::restore(
-        &this.scope(&caller, query.tenant).await?,
-        &request.resource,
-        request.id,
-        request.r#as,
-    )
-    .await
-    .map(Json)
+    trash::restore(&this.scope(&caller, query.tenant).await?, &request.resource, request.id, request.r#as)
+        .await
+        .map(Json)
 }
 
 async fn purge(
@@ -196,9 +180,7 @@ async fn purge(
 ) -> Result<Json<TrashChanged>> {
     let resource =
         Some(request.resource.as_str()).filter(|resource| *resource != "*" || request.id.is_some());
-    trash::purge(&this.scope(&caller, query.tenant).await?, resource, request.id)
-        .await
-        .map(Json)
+    trash::purge(&this.scope(&caller, query.tenant).await?, resource, request.id).await.map(Json)
 }
 
 async fn usage(
@@ -206,31 +188,19 @@ async fn usage(
     caller: Caller,
     Query(query): Query<UsageQuery>,
 ) -> Result<Json<DiskUsage>> {
-    let own = this
-        .scope(&caller, query.tenant)
-        .await?
-        .host
-        .require::<Resources>()?;
+    let own = this.scope(&caller, query.tenant).await?.host.require::<Resources>()?;
     let tenant = own.host.context().tenant.clone();
-    if query.estimate {
-        own.estimate().await
-    } else {
-        own.disk_usage(query.exact).await
-    }
-    .map(|usage| Json(usage.visible_to(&caller, &tenant)))
+    if query.estimate { own.estimate().await } else { own.disk_usage(query.exact).await }
+        .map(|usage| Json(usage.visible_to(&caller, &tenant)))
 }
 
 async fn dump(Service(this): This, caller: Caller, Query(query): Query<DumpQuery>) -> Result<Json<Dump>> {
     if query.secrets && !(caller.identity.is_local() && caller.via.remote.is_none()) {
         let message = "the values of secrets are only available through the node's local socket";
-        return Err(
-            ApiError::new(StatusCode::FORBIDDEN, codes::ACCESS_DENIED, message)
-                .next("run the command on a member"),
-        );
+        return Err(ApiError::new(StatusCode::FORBIDDEN, codes::ACCESS_DENIED, message)
+            .next("run the command on a member"));
     }
-    dump::run(&this.scope(&caller, query.tenant).await?, query.secrets)
-        .await
-        .map(Json)
+    dump::run(&this.scope(&caller, query.tenant).await?, query.secrets).await.map(Json)
 }
 
 async fn apply(

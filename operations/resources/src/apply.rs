@@ -69,10 +69,7 @@ fn resource(kind: &Kind, name: &str) -> String {
 
 /// Names the resource in an error.
 fn locate(kind: &Kind, name: &str, mut error: ApiError) -> ApiError {
-    let key = kind
-        .part()
-        .map(|(_, key)| format!("`{key}`: "))
-        .unwrap_or_default();
+    let key = kind.part().map(|(_, key)| format!("`{key}`: ")).unwrap_or_default();
     error.body.detail = format!("{:.200}: {key}{}", resource(kind, name), error.body.detail);
     match error.body.next == ApiError::invalid("").body.next {
         true => error.next("correct the file; `stead dump` shows the format"),
@@ -103,11 +100,7 @@ impl Step<'_> {
             Some((parent, key)) => (parent, json!({ key: values })),
             None => (kind.name, values),
         };
-        Proposal::Define {
-            kind: kind.to_owned(),
-            name: change.name.clone(),
-            values,
-        }
+        Proposal::Define { kind: kind.to_owned(), name: change.name.clone(), values }
     }
 
     /// Whether a schedule of snapshots or backups stays, but with a lower count to keep.
@@ -117,10 +110,7 @@ impl Step<'_> {
         current.iter().any(|(path, old)| {
             let pointer = path.pointer();
             let (table, key) = pointer.rsplit_once('/').unwrap_or_default();
-            let schedule = change
-                .wanted
-                .pointer(table)
-                .filter(|schedule| schedule.is_object());
+            let schedule = change.wanted.pointer(table).filter(|schedule| schedule.is_object());
             ["keep", "keep_daily", "keep_weekly", "keep_monthly"].contains(&key)
                 && schedule.is_some_and(|schedule| schedule[key].as_u64() < old.as_u64())
         })
@@ -128,26 +118,16 @@ impl Step<'_> {
 
     fn diff(&self) -> Vec<String> {
         let (Self(kind, change), mut lines) = (self, BTreeMap::new());
-        let (old, new) = (
-            leaves(change.current.as_ref().unwrap_or(&Value::Null), &[]),
-            leaves(&change.wanted, &[]),
-        );
+        let (old, new) =
+            (leaves(change.current.as_ref().unwrap_or(&Value::Null), &[]), leaves(&change.wanted, &[]));
         for (is_added, own, other) in [(false, &old, &new), (true, &new, &old)] {
-            for (path, value) in own
-                .iter()
-                .filter(|(path, value)| !value.is_null() && other.get(*path) != Some(*value))
+            for (path, value) in
+                own.iter().filter(|(path, value)| !value.is_null() && other.get(*path) != Some(*value))
             {
                 let keys = Vec::from_iter(
-                    kind.part()
-                        .map(|(_, key)| key)
-                        .into_iter()
-                        .chain(path.0.iter().map(String::as_str)),
+                    kind.part().map(|(_, key)| key).into_iter().chain(path.0.iter().map(String::as_str)),
                 );
-                let text = if path.matches(kind.secrets) {
-                    "(secret)".to_owned()
-                } else {
-                    value.to_string()
-                };
+                let text = if path.matches(kind.secrets) { "(secret)".to_owned() } else { value.to_string() };
                 let is_default = is_empty(value)
                     && !value.is_number()
                     && kind.part().is_none()
@@ -172,10 +152,7 @@ fn resolve(kind: &Kind, written: &Value, current: Option<&Value>, request: &Appl
         .filter(|(path, value)| path.matches(kind.secrets) && !value.is_string())
     {
         let name = variable(value).ok_or_else(|| {
-            ApiError::invalid(format!(
-                "`{}` must be text or {{ env = \"VARIABLE\" }}",
-                path.0.join(".")
-            ))
+            ApiError::invalid(format!("`{}` must be text or {{ env = \"VARIABLE\" }}", path.0.join(".")))
         })?;
         let value = request
             .secrets
@@ -192,15 +169,11 @@ fn resolve(kind: &Kind, written: &Value, current: Option<&Value>, request: &Appl
         && !request.prune
         && kind.part().is_none()
     {
-        current
-            .iter()
-            .for_each(|(key, value)| _ = wanted.entry(key).or_insert_with(|| value.clone()));
+        current.iter().for_each(|(key, value)| _ = wanted.entry(key).or_insert_with(|| value.clone()));
     }
     let normalized = kind.resource.normalize(wanted)?;
     // Types that ignore unknown keys would otherwise hide a typing mistake.
-    let mut keys = leaves(written, kind.secrets)
-        .into_iter()
-        .filter(|(_, value)| !is_empty(value));
+    let mut keys = leaves(written, kind.secrets).into_iter().filter(|(_, value)| !is_empty(value));
     let is_unknown = |path: &document::Path| {
         path.0.last().is_some_and(|key| key.parse::<usize>().is_err())
             && normalized.pointer(&path.pointer()).is_none()
@@ -219,38 +192,18 @@ fn updates<'a>(
 ) -> Result<Vec<Step<'a>>> {
     let mut steps = Vec::new();
     for (kind, items) in &inventory.0 {
-        let is_part = |key: &str| {
-            inventory
-                .0
-                .iter()
-                .any(|(part, _)| part.part() == Some((kind.name, key)))
-        };
-        for (name, table) in document
-            .get(kind.part().map_or(kind.name, |(parent, _)| parent))
-            .into_iter()
-            .flatten()
+        let is_part = |key: &str| inventory.0.iter().any(|(part, _)| part.part() == Some((kind.name, key)));
+        for (name, table) in
+            document.get(kind.part().map_or(kind.name, |(parent, _)| parent)).into_iter().flatten()
         {
             let written = match kind.part() {
                 Some((_, key)) => table.get(key).cloned(),
-                None => Some(
-                    table
-                        .clone()
-                        .into_iter()
-                        .filter(|(key, _)| !is_part(key))
-                        .collect(),
-                ),
+                None => Some(table.clone().into_iter().filter(|(key, _)| !is_part(key)).collect()),
             };
-            let undeclarable = || {
-                locate(
-                    kind,
-                    name,
-                    ApiError::invalid("a file cannot declare this resource"),
-                )
-            };
-            let current = items
-                .get(name)
-                .map(|item| item.definition.clone().ok_or_else(undeclarable))
-                .transpose()?;
+            let undeclarable =
+                || locate(kind, name, ApiError::invalid("a file cannot declare this resource"));
+            let current =
+                items.get(name).map(|item| item.definition.clone().ok_or_else(undeclarable)).transpose()?;
             let wanted = match written {
                 Some(written) => resolve(kind, &written, current.as_ref(), request)
                     .map_err(|error| locate(kind, name, error))?,
@@ -270,16 +223,10 @@ fn deletions<'a>(inventory: &'a Inventory, document: &Document, prune: bool) -> 
     let is_declared =
         |(kind, name): (&str, &str)| document.get(kind).is_some_and(|items| items.contains_key(name));
     let kinds = inventory.resources().map(|(kind, _)| kind);
-    let stores_data = BTreeSet::from_iter(
-        kinds
-            .filter(|kind| kind.stage == Stage::Data)
-            .map(|kind| kind.name),
-    );
+    let stores_data =
+        BTreeSet::from_iter(kinds.filter(|kind| kind.stage == Stage::Data).map(|kind| kind.name));
     let (managers, mut steps, mut kept) = (inventory.managers(), Vec::new(), Vec::new());
-    for (kind, item) in inventory
-        .resources()
-        .filter(|(_, item)| item.definition.is_some())
-    {
+    for (kind, item) in inventory.resources().filter(|(_, item)| item.definition.is_some()) {
         let name = resource(kind, &item.name);
         // An app leaves its volumes behind, but a database that is stored in some deletes them with itself.
         let is_kept = |manager: (&str, &str)| is_declared(manager) || stores_data.contains(manager.0);
@@ -300,15 +247,10 @@ fn deletions<'a>(inventory: &'a Inventory, document: &Document, prune: bool) -> 
 async fn validate(scope: &Scope, steps: &[Step<'_>]) -> Result {
     let mut plan = Plan::new(scope);
     for step @ Step(kind, change) in steps {
-        plan.insert(
-            kind.name,
-            &change.name,
-            (!step.deletes()).then(|| change.wanted.clone()),
-        );
+        plan.insert(kind.name, &change.name, (!step.deletes()).then(|| change.wanted.clone()));
     }
-    let needs_trash = steps
-        .iter()
-        .any(|step| step.deletes() && step.0.part().is_none() && step.0.stage != Stage::Settings);
+    let needs_trash =
+        steps.iter().any(|step| step.deletes() && step.0.part().is_none() && step.0.stage != Stage::Settings);
     let disables_trash = plan
         .changes("settings")
         .any(|(section, values)| section == "trash" && json!(values)["keep_days"] == 0);
@@ -317,11 +259,7 @@ async fn validate(scope: &Scope, steps: &[Step<'_>]) -> Result {
     }
     for step @ Step(kind, change) in steps {
         let checked = match step.deletes() {
-            true => {
-                kind.resource
-                    .check_delete(&scope.of(kind), &change.name, &plan)
-                    .await
-            }
+            true => kind.resource.check_delete(&scope.of(kind), &change.name, &plan).await,
             false => kind.resource.check(&scope.of(kind), change, &plan).await,
         };
         checked.map_err(|error| locate(kind, &change.name, error))?;
@@ -333,21 +271,15 @@ async fn validate(scope: &Scope, steps: &[Step<'_>]) -> Result {
 fn describe(steps: &[Step<'_>]) -> Vec<ResourceChange> {
     let (mut changes, mut indexes) = (Vec::new(), BTreeMap::new());
     for step @ Step(kind, change) in steps {
-        let index = *indexes
-            .entry(resource(kind, &change.name))
-            .or_insert_with_key(|resource| {
-                let action = match kind.part() {
-                    None if step.deletes() => Action::Delete,
-                    None if change.is_new() => Action::Create,
-                    _ => Action::Update,
-                };
-                changes.push(ResourceChange {
-                    resource: resource.clone(),
-                    action,
-                    diff: Vec::new(),
-                });
-                changes.len() - 1
-            });
+        let index = *indexes.entry(resource(kind, &change.name)).or_insert_with_key(|resource| {
+            let action = match kind.part() {
+                None if step.deletes() => Action::Delete,
+                None if change.is_new() => Action::Create,
+                _ => Action::Update,
+            };
+            changes.push(ResourceChange { resource: resource.clone(), action, diff: Vec::new() });
+            changes.len() - 1
+        });
         changes[index].diff.extend(step.diff());
     }
     changes
@@ -392,9 +324,8 @@ fn warnings(scope: &Scope, steps: &[Step<'_>]) -> Result<Vec<String>> {
             ));
         }
         if name == "settings/trash" {
-            let days = change.wanted["keep_days"]
-                .as_u64()
-                .unwrap_or(crate::trash::Settings::default().keep_days);
+            let days =
+                change.wanted["keep_days"].as_u64().unwrap_or(crate::trash::Settings::default().keep_days);
             if days * 86_400 < periods(&scope.host)?.trash.configured_secs {
                 warnings.push(format!(
                     "deleted resources will be permanently destroyed after {}; those in the trash keep their expiry",
@@ -416,16 +347,12 @@ pub async fn run(scope: &Scope, request: &ApplyRequest, progress: Progress) -> R
     let document = document::parse(&request.document)?;
     document.keys().try_for_each(|kind| scope.kind(kind).map(drop))?;
     if request.prune && document.is_empty() {
-        return Err(
-            ApiError::invalid("the file is empty, so --prune would delete everything")
-                .next("check that it was saved completely"),
-        );
+        return Err(ApiError::invalid("the file is empty, so --prune would delete everything")
+            .next("check that it was saved completely"));
     }
     let inventory = Inventory::read(scope).await?;
-    let (mut steps, (deleted, kept)) = (
-        updates(&inventory, &document, request)?,
-        deletions(&inventory, &document, request.prune),
-    );
+    let (mut steps, (deleted, kept)) =
+        (updates(&inventory, &document, request)?, deletions(&inventory, &document, request.prune));
     steps.extend(deleted);
     validate(scope, &steps).await?;
     let changes = describe(&steps);
@@ -441,44 +368,25 @@ pub async fn run(scope: &Scope, request: &ApplyRequest, progress: Progress) -> R
     }
     warnings.extend(tenant_mismatch(scope, request));
     let digest = stead_event::cids::raw(json!(changes).to_string().as_bytes()).to_string();
-    if request
-        .expect
-        .as_ref()
-        .is_some_and(|expected| *expected != digest)
-    {
+    if request.expect.as_ref().is_some_and(|expected| *expected != digest) {
         return Err(conflict(
             "the cluster has changed since the diff; nothing was applied",
             "repeat the command",
         ));
     }
     for (done, step @ Step(kind, change)) in
-        steps
-            .iter()
-            .enumerate()
-            .take(if request.dry_run { 0 } else { usize::MAX })
+        steps.iter().enumerate().take(if request.dry_run { 0 } else { usize::MAX })
     {
-        progress(wire::Progress {
-            done: done as u64,
-            total: steps.len() as u64,
-        });
+        progress(wire::Progress { done: done as u64, total: steps.len() as u64 });
         let result = match step.deletes() {
             true => kind.resource.delete(&scope.of(kind), &change.name).await,
             false => kind.resource.apply(&scope.of(kind), change).await,
         };
         if let Err(mut error) = result {
-            error.body.detail += &format!(
-                " ({done} of {} steps were applied; repeating the command continues)",
-                steps.len()
-            );
+            error.body.detail +=
+                &format!(" ({done} of {} steps were applied; repeating the command continues)", steps.len());
             return Err(locate(kind, &change.name, error));
         }
     }
-    Ok(ApplyResult {
-        changes,
-        kept,
-        warnings,
-        losses,
-        digest,
-        applied: !request.dry_run,
-    })
+    Ok(ApplyResult { changes, kept, warnings, losses, digest, applied: !request.dry_run })
 }

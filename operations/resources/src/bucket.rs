@@ -59,14 +59,8 @@ stead_module::events! {
 }
 
 fn copies(definition: Value) -> Result<Value> {
-    let text = definition
-        .as_str()
-        .map_or_else(|| definition.to_string(), str::to_owned);
-    Ok(text
-        .parse::<Redundancy>()
-        .map_err(|error| ApiError::invalid(error.to_string()))?
-        .to_string()
-        .into())
+    let text = definition.as_str().map_or_else(|| definition.to_string(), str::to_owned);
+    Ok(text.parse::<Redundancy>().map_err(|error| ApiError::invalid(error.to_string()))?.to_string().into())
 }
 
 fn writes(definition: Value) -> Result<Value> {
@@ -92,14 +86,8 @@ struct Definition {
 
 fn check_new(scope: &Scope, name: &str) -> Result {
     stead_objects::rules::bucket(name)?;
-    scope
-        .host
-        .context()
-        .authorize_bucket(&scope.caller.identity, Action::CreateBucket, name)?;
-    Ok(scope.host.context().check_tenant_quota(Usage {
-        buckets: 1,
-        ..Usage::default()
-    })?)
+    scope.host.context().authorize_bucket(&scope.caller.identity, Action::CreateBucket, name)?;
+    Ok(scope.host.context().check_tenant_quota(Usage { buckets: 1, ..Usage::default() })?)
 }
 
 /// Takes a bucket out of the trash, unless another request already has. `fill` gets the bucket's id.
@@ -128,43 +116,31 @@ async fn take(scope: &Scope, entry: &trash::Entry, fill: impl Fn(&mut Transactio
 /// The documents that a bucket had when it was deleted. Blocking.
 fn documents(scope: &Scope, entry: &trash::Entry, id: u64, name: &str) -> Result<BTreeMap<String, String>> {
     let mut documents = BTreeMap::new();
-    search(
-        scope.host.context(),
-        scope.tenant(),
-        id,
-        Depth::Local,
-        "\"kind\":\"bucket.",
-        |line| {
-            let event = stead_event::Event::from_line(line).map_err(ApiError::log_damaged)?;
-            let is_own = |bucket: &str| bucket == entry.name && event.seq < entry.id;
-            match event.body {
-                // An owner may read every event of its bucket's name from the bucket's id on.
-                Body::BucketCreated(other)
-                    if other.bucket == name && entry.owner.is_some() && other.owner != entry.owner =>
-                {
-                    return Err(conflict(
-                        format!("another owner has used the name {name} since"),
-                        "choose another name with --as",
-                    ));
-                }
-                Body::BucketCreated(created) if is_own(&created.bucket) => documents.clear(),
-                Body::BucketConfigured(set) if is_own(&set.bucket) => {
-                    drop(documents.insert(set.name, set.document))
-                }
-                _ => {}
+    search(scope.host.context(), scope.tenant(), id, Depth::Local, "\"kind\":\"bucket.", |line| {
+        let event = stead_event::Event::from_line(line).map_err(ApiError::log_damaged)?;
+        let is_own = |bucket: &str| bucket == entry.name && event.seq < entry.id;
+        match event.body {
+            // An owner may read every event of its bucket's name from the bucket's id on.
+            Body::BucketCreated(other)
+                if other.bucket == name && entry.owner.is_some() && other.owner != entry.owner =>
+            {
+                return Err(conflict(
+                    format!("another owner has used the name {name} since"),
+                    "choose another name with --as",
+                ));
             }
-            Ok(())
-        },
-    )?;
+            Body::BucketCreated(created) if is_own(&created.bucket) => documents.clear(),
+            Body::BucketConfigured(set) if is_own(&set.bucket) => {
+                drop(documents.insert(set.name, set.document))
+            }
+            _ => {}
+        }
+        Ok(())
+    })?;
     // A webhook's later positions may have been archived, and it must not receive all those events again.
     let delivered = archived(&scope.host.context().tail, scope.tenant()).min(entry.id);
-    for (_, cursor) in documents
-        .iter_mut()
-        .filter(|(name, _)| name.starts_with("notification-cursor/"))
-    {
-        *cursor = cursor
-            .as_ref()
-            .map(|text| text.parse().unwrap_or(0).max(delivered).to_string());
+    for (_, cursor) in documents.iter_mut().filter(|(name, _)| name.starts_with("notification-cursor/")) {
+        *cursor = cursor.as_ref().map(|text| text.parse().unwrap_or(0).max(delivered).to_string());
     }
     let documents = documents
         .into_iter()
@@ -176,14 +152,7 @@ fn documents(scope: &Scope, entry: &trash::Entry, id: u64, name: &str) -> Result
     };
     Ok(documents
         .filter_map(|(document, text)| {
-            Some((
-                document.clone(),
-                if document == "policy" {
-                    rename(text?)
-                } else {
-                    text?
-                },
-            ))
+            Some((document.clone(), if document == "policy" { rename(text?) } else { text? }))
         })
         .collect())
 }
@@ -195,24 +164,10 @@ impl Resource for Buckets {
     fn list(&self, view: &View) -> Result<Vec<Item>> {
         let names = view.context.views.names()?;
         let items = names.buckets()?.into_iter().map(|(name, record)| {
-            let owner = record
-                .owner_id
-                .as_deref()
-                .map(|id| view.user_name(id))
-                .transpose()?
-                .flatten();
-            let mut item = Item::defined(
-                &name,
-                Definition {
-                    owner,
-                    versioning: record.versioning,
-                },
-            );
-            (item.bytes, item.created, item.owner) = (
-                names.counts(&name)?.bytes,
-                Some((record.id, record.created)),
-                record.owner_id,
-            );
+            let owner = record.owner_id.as_deref().map(|id| view.user_name(id)).transpose()?.flatten();
+            let mut item = Item::defined(&name, Definition { owner, versioning: record.versioning });
+            (item.bytes, item.created, item.owner) =
+                (names.counts(&name)?.bytes, Some((record.id, record.created)), record.owner_id);
             Ok(item)
         });
         items.collect()
@@ -226,10 +181,7 @@ impl Resource for Buckets {
         let wanted: Definition = change.wanted()?;
         change.require_unchanged(&["owner"])?;
         if change.is_new() {
-            wanted
-                .owner
-                .map(|owner| plan.require("user", &owner))
-                .transpose()?;
+            wanted.owner.map(|owner| plan.require("user", &owner)).transpose()?;
             return check_new(scope, &change.name);
         }
         match wanted.versioning {
@@ -246,14 +198,9 @@ impl Resource for Buckets {
         if change.is_new() {
             check_new(scope, &bucket)?;
             let owner = owner.map(|owner| scope.view().user_id(&owner)).transpose()?;
-            let created = scope.draft(BucketCreated {
-                bucket: bucket.clone(),
-                owner,
-                via: scope.caller.via.clone(),
-            });
-            scope
-                .commit(vec![Precondition::BucketAbsent(bucket.clone())], vec![created])
-                .await?;
+            let created =
+                scope.draft(BucketCreated { bucket: bucket.clone(), owner, via: scope.caller.via.clone() });
+            scope.commit(vec![Precondition::BucketAbsent(bucket.clone())], vec![created]).await?;
         }
         if versioning != Versioning::Off {
             Objects::new(scope.host.context().clone())
@@ -276,24 +223,15 @@ impl Resource for Buckets {
     }
 
     async fn delete(&self, scope: &Scope, name: &str) -> Result {
-        Ok(Objects::new(scope.host.context().clone())
-            .delete_bucket(name, scope.caller.clone())
-            .await?)
+        Ok(Objects::new(scope.host.context().clone()).delete_bucket(name, scope.caller.clone()).await?)
     }
 
     fn trashed(&self, view: &View) -> Result<Vec<trash::Entry>> {
-        let entries = view
-            .context
-            .views
-            .names()?
-            .deleted_buckets()?
-            .into_iter()
-            .map(|(name, record)| {
-                let mut entry = trash::Entry::new("bucket", &name, 0);
-                ((entry.id, entry.deleted), entry.owner) =
-                    (record.deleted.unwrap_or_default(), record.owner_id);
-                entry
-            });
+        let entries = view.context.views.names()?.deleted_buckets()?.into_iter().map(|(name, record)| {
+            let mut entry = trash::Entry::new("bucket", &name, 0);
+            ((entry.id, entry.deleted), entry.owner) = (record.deleted.unwrap_or_default(), record.owner_id);
+            entry
+        });
         Ok(entries.collect())
     }
 
@@ -320,12 +258,7 @@ impl Resource for Buckets {
                     via: via.clone(),
                 })
             }));
-            transaction.append(
-                SUBJECT,
-                &Restored {
-                    name: name.to_owned(),
-                },
-            )?;
+            transaction.append(SUBJECT, &Restored { name: name.to_owned() })?;
             Ok(())
         })
         .await
@@ -334,12 +267,7 @@ impl Resource for Buckets {
     async fn purge(&self, scope: &Scope, entry: &trash::Entry) -> Result {
         take(scope, entry, |transaction, id| {
             transaction.attach([scope.draft(deleted_bucket_body(&entry.name, id, None))]);
-            transaction.append(
-                SUBJECT,
-                &Purged {
-                    name: entry.name.clone(),
-                },
-            )?;
+            transaction.append(SUBJECT, &Purged { name: entry.name.clone() })?;
             Ok(())
         })
         .await

@@ -28,10 +28,7 @@ impl TenantArg {
 #[derive(Subcommand)]
 pub enum Command {
     /// Restore or purge deleted buckets, databases, volumes, apps, VMs and secrets
-    #[command(
-        subcommand,
-        after_help = "Examples:\n  stead trash list\n  stead trash restore db/shop"
-    )]
+    #[command(subcommand, after_help = "Examples:\n  stead trash list\n  stead trash restore db/shop")]
     Trash(trash::Action),
     /// Explain this node's disk usage, by resource
     #[command(after_help = "\
@@ -84,22 +81,16 @@ pub enum ResourceAction {
 }
 
 fn size_or_dash(bytes: u64) -> String {
-    if bytes == 0 {
-        "-".to_owned()
-    } else {
-        output::size(bytes)
-    }
+    if bytes == 0 { "-".to_owned() } else { output::size(bytes) }
 }
 
 pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
     match command {
         Command::Trash(action) => trash::run(global, &client, action).await?,
-        Command::Du {
-            resource,
-            exact,
-            tenant,
-        } => usage::run(global, &client, &tenant, resource, exact).await?,
+        Command::Du { resource, exact, tenant } => {
+            usage::run(global, &client, &tenant, resource, exact).await?
+        }
         Command::Dump { secrets, tenant } => definitions::dump(global, &client, &tenant, secrets).await?,
         Command::Apply(arguments) => definitions::apply(global, &client, arguments).await?,
         Command::Resource(ResourceAction::List(tenant)) => output::report(
@@ -107,11 +98,7 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
             client.get(tenant.url("/api/v1/resources")).await?,
             |all: Vec<ResourceInfo>| {
                 let rows = all.into_iter().map(|own| {
-                    vec![
-                        own.resource,
-                        own.owner.unwrap_or("-".into()),
-                        size_or_dash(own.size_bytes),
-                    ]
+                    vec![own.resource, own.owner.unwrap_or("-".into()), size_or_dash(own.size_bytes)]
                 });
                 output::table(&["RESOURCE", "OWNER", "SIZE"], "No resources.", rows);
             },

@@ -17,9 +17,7 @@ pub type Document = BTreeMap<String, BTreeMap<String, Map<String, Value>>>;
 pub fn parse_toml(text: &str) -> Result<Map<String, Value>> {
     let text = stead_text::strip_bom(text).replace("\r\n", "\n");
     toml::from_str(&text).map_err(|error| {
-        let before = text
-            .get(..error.span().map_or(0, |span| span.start))
-            .unwrap_or_default();
+        let before = text.get(..error.span().map_or(0, |span| span.start)).unwrap_or_default();
         let number = before.split('\n').count();
         let odd = text
             .split('\n')
@@ -28,11 +26,8 @@ pub fn parse_toml(text: &str) -> Result<Map<String, Value>> {
             .flat_map(str::chars)
             .find_map(stead_module::codes::characters::describe);
         let hint = odd.map(|odd| format!("; the line has {odd}")).unwrap_or_default();
-        ApiError::invalid(format!(
-            "invalid TOML in line {number}: {}{hint}",
-            error.message()
-        ))
-        .next("correct the file")
+        ApiError::invalid(format!("invalid TOML in line {number}: {}{hint}", error.message()))
+            .next("correct the file")
     })
 }
 
@@ -63,11 +58,7 @@ pub fn tenant(text: &str) -> Option<&str> {
 
 /// The name in `{ env = "NAME" }`.
 pub fn variable(value: &Value) -> Option<&str> {
-    value
-        .as_object()
-        .filter(|table| table.len() == 1)?
-        .get("env")?
-        .as_str()
+    value.as_object().filter(|table| table.len() == 1)?.get("env")?.as_str()
 }
 
 pub fn is_empty(value: &Value) -> bool {
@@ -77,11 +68,9 @@ pub fn is_empty(value: &Value) -> bool {
 fn children(value: &Value) -> Vec<(String, &Value)> {
     match value {
         Value::Object(table) => table.iter().map(|(key, value)| (key.clone(), value)).collect(),
-        Value::Array(items) => items
-            .iter()
-            .enumerate()
-            .map(|(index, value)| (index.to_string(), value))
-            .collect(),
+        Value::Array(items) => {
+            items.iter().enumerate().map(|(index, value)| (index.to_string(), value)).collect()
+        }
         _ => Vec::new(),
     }
 }
@@ -92,10 +81,7 @@ pub struct Path(pub Vec<String>);
 
 impl Path {
     pub fn pointer(&self) -> String {
-        self.0
-            .iter()
-            .flat_map(|key| ["/".to_owned(), key.replace('~', "~0").replace('/', "~1")])
-            .collect()
+        self.0.iter().flat_map(|key| ["/".to_owned(), key.replace('~', "~0").replace('/', "~1")]).collect()
     }
 
     /// Replaces the value at this path, which must exist.
@@ -118,10 +104,7 @@ impl Path {
     pub fn matches(&self, patterns: &[&str]) -> bool {
         patterns.iter().any(|pattern| {
             pattern.split('.').count() == self.0.len()
-                && pattern
-                    .split('.')
-                    .zip(&self.0)
-                    .all(|(part, key)| part == "*" || part == key)
+                && pattern.split('.').zip(&self.0).all(|(part, key)| part == "*" || part == key)
         })
     }
 }
@@ -135,9 +118,7 @@ pub fn leaves<'a>(value: &'a Value, whole: &[&str]) -> BTreeMap<Path, &'a Value>
             found.insert(path, value);
         } else {
             stack.extend(
-                children
-                    .into_iter()
-                    .map(|(key, child)| (Path([&path.0[..], &[key]].concat()), child)),
+                children.into_iter().map(|(key, child)| (Path([&path.0[..], &[key]].concat()), child)),
             );
         }
     }
@@ -151,9 +132,9 @@ fn inline(value: &Value) -> toml_edit::Value {
         }
         Value::Array(items) => items.iter().map(inline).collect(),
         Value::Bool(flag) => (*flag).into(),
-        Value::Number(number) => number
-            .as_i64()
-            .map_or_else(|| number.as_f64().unwrap_or_default().into(), Into::into),
+        Value::Number(number) => {
+            number.as_i64().map_or_else(|| number.as_f64().unwrap_or_default().into(), Into::into)
+        }
         _ => value.as_str().unwrap_or_default().into(),
     }
 }
@@ -167,11 +148,7 @@ fn table(fields: &Map<String, Value>) -> toml_edit::Table {
             nested.set_implicit(true);
             toml_edit::Item::Table(nested)
         }
-        Value::Array(items)
-            if items
-                .iter()
-                .all(|item| item.is_object() && variable(item).is_none()) =>
-        {
+        Value::Array(items) if items.iter().all(|item| item.is_object() && variable(item).is_none()) => {
             toml_edit::Item::ArrayOfTables(items.iter().filter_map(Value::as_object).map(table).collect())
         }
         _ => inline(value).into(),

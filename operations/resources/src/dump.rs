@@ -14,10 +14,7 @@ impl Inventory {
         let mut all = Vec::new();
         for kind in scope.kinds() {
             let items = scope.view().list(&kind).await?;
-            all.push((
-                kind,
-                items.into_iter().map(|item| (item.name.clone(), item)).collect(),
-            ));
+            all.push((kind, items.into_iter().map(|item| (item.name.clone(), item)).collect()));
         }
         Ok(Self(all))
     }
@@ -32,9 +29,7 @@ impl Inventory {
     pub fn managers(&self) -> BTreeMap<&str, (&str, &str)> {
         self.resources()
             .flat_map(|(kind, item)| {
-                item.manages
-                    .iter()
-                    .map(|managed| (managed.as_str(), (kind.name, item.name.as_str())))
+                item.manages.iter().map(|managed| (managed.as_str(), (kind.name, item.name.as_str())))
             })
             .collect()
     }
@@ -60,15 +55,8 @@ fn variable_name(kind: &Kind, name: &str, path: &document::Path) -> String {
         .filter(|key| !["services", "task", "environment", "location", "value"].contains(key));
     let words = Vec::from_iter([kind.name, name].into_iter().chain(keys)).join("_");
     let cid = stead_event::cids::raw(format!("{name}{}", path.pointer()).as_bytes());
-    let hash = cid
-        .hash()
-        .digest()
-        .first_chunk()
-        .copied()
-        .map_or(0, u32::from_be_bytes);
-    format!("{words}_{hash:08x}")
-        .replace(|c: char| !c.is_ascii_alphanumeric(), "_")
-        .to_ascii_uppercase()
+    let hash = cid.hash().digest().first_chunk().copied().map_or(0, u32::from_be_bytes);
+    format!("{words}_{hash:08x}").replace(|c: char| !c.is_ascii_alphanumeric(), "_").to_ascii_uppercase()
 }
 
 /// Drops the nested keys that have an empty default. A top-level key stays, because omitting it keeps its current value.
@@ -82,10 +70,8 @@ fn without_defaults(kind: &Kind, definition: &Value) -> Value {
     groups.into_values().fold(definition.clone(), |kept, paths| {
         let mut shorter = kept.clone();
         paths.iter().for_each(|path| path.remove(&mut shorter));
-        let is_same = kind
-            .resource
-            .normalize(shorter.clone())
-            .is_ok_and(|full| without_nulls(full) == *definition);
+        let is_same =
+            kind.resource.normalize(shorter.clone()).is_ok_and(|full| without_nulls(full) == *definition);
         if is_same { shorter } else { kept }
     })
 }
@@ -94,9 +80,8 @@ impl Dump {
     /// Replaces a definition's secrets with variables.
     fn hide(&mut self, kind: &Kind, name: &str, definition: &Value) -> Value {
         let mut hidden = without_defaults(kind, definition);
-        for (path, value) in document::leaves(definition, &[])
-            .into_iter()
-            .filter(|(path, _)| path.matches(kind.secrets))
+        for (path, value) in
+            document::leaves(definition, &[]).into_iter().filter(|(path, _)| path.matches(kind.secrets))
         {
             let Some(text) = value.as_str().filter(|text| !text.is_empty()) else {
                 continue;
@@ -117,19 +102,13 @@ pub async fn run(scope: &Scope, with_secrets: bool) -> Result<Dump> {
         let resource = format!("{}/{}", kind.name, item.name);
         if managers.contains_key(resource.as_str()) {
             // Its manager creates it without a schedule.
-            if item
-                .definition
-                .as_ref()
-                .is_some_and(|own| own.get("snapshots").is_some())
-            {
+            if item.definition.as_ref().is_some_and(|own| own.get("snapshots").is_some()) {
                 dump.omitted.push(format!("{resource} (its snapshot schedule)"));
             }
             continue;
         }
-        let Some(Value::Object(mut table)) = item
-            .definition
-            .as_ref()
-            .map(|definition| dump.hide(kind, &item.name, definition))
+        let Some(Value::Object(mut table)) =
+            item.definition.as_ref().map(|definition| dump.hide(kind, &item.name, definition))
         else {
             dump.omitted.push(resource);
             continue;
@@ -145,8 +124,5 @@ pub async fn run(scope: &Scope, with_secrets: bool) -> Result<Dump> {
         tables.push(document::render(kind.name, &item.name, &table));
     }
     dump.secrets.retain(|_, _| with_secrets);
-    Ok(Dump {
-        document: tables.join("\n"),
-        ..dump
-    })
+    Ok(Dump { document: tables.join("\n"), ..dump })
 }

@@ -79,10 +79,7 @@ async fn authorize(scope: &Scope, kind: &str, name: &str) -> Result<Position> {
     }
     let item = scope.view().find(&kind, name).await?.unwrap_or_default();
     match crate::trash::allows(&scope.caller, &kind, name, item.owner.as_ref(), false) {
-        true => Ok(item
-            .created
-            .filter(|_| !has_roles(who))
-            .map_or(1, |(position, _)| position)),
+        true => Ok(item.created.filter(|_| !has_roles(who)).map_or(1, |(position, _)| position)),
         false => Err(denied.into()),
     }
 }
@@ -109,10 +106,8 @@ impl Selection<'_> {
     fn includes(&mut self, log: &Tenant, body: &Value, resource: &str) -> bool {
         let (tenant, is_main) = (self.scope.tenant(), self.scope.host.context().is_main());
         if self.kind == "settings" {
-            let section = text(&body["document"])
-                .parse::<toml::Table>()
-                .ok()
-                .and_then(|mut all| all.remove(self.name));
+            let section =
+                text(&body["document"]).parse::<toml::Table>().ok().and_then(|mut all| all.remove(self.name));
             return is_main && std::mem::replace(&mut self.section, section) != self.section;
         }
         let is_own = log == tenant
@@ -140,17 +135,10 @@ pub async fn read(
     let last = at.and_then(|at| at.parse::<Position>().ok());
     let until = at.and_then(|at| at.parse::<Timestamp>().ok());
     if at.is_some() && last.is_none() && until.is_none() {
-        return Err(ApiError::invalid(
-            "`at` must be a log position or an RFC 3339 time",
-        ));
+        return Err(ApiError::invalid("`at` must be a log position or an RFC 3339 time"));
     }
     let from = authorize(scope, kind, name).await?;
-    let mut selection = Selection {
-        scope,
-        kind,
-        name,
-        section: None,
-    };
+    let mut selection = Selection { scope, kind, name, section: None };
     let (sentences, needle) = (scope.host.registry().sentences(), selection.needle());
     let context = scope.host.context();
     let mut archive = None;
@@ -164,16 +152,9 @@ pub async fn read(
         Some(archive) => (Depth::Archived(archive), *archive.positions().start() <= from),
         None => (Depth::Local, local_start.is_none_or(|start| start <= from)),
     };
-    let system_depth = if with_routine {
-        Depth::Local
-    } else {
-        Depth::Indexed
-    };
+    let system_depth = if with_routine { Depth::Local } else { Depth::Indexed };
     let mut events = VecDeque::new();
-    for (log, from, depth) in [
-        (scope.tenant().clone(), from, depth),
-        (Tenant::system(), 1, system_depth),
-    ] {
+    for (log, from, depth) in [(scope.tenant().clone(), from, depth), (Tenant::system(), 1, system_depth)] {
         let visit = |bytes: &[u8]| {
             if memchr::memmem::find(bytes, b"\"kind\":\"object.").is_some() {
                 return Ok(());
@@ -208,11 +189,6 @@ pub async fn read(
     let resource = format!("{kind}/{name}");
     match events.is_empty() {
         true => Err(not_found(format!("the log has no event of {resource:.200}"))),
-        false => Ok(ResourceHistory {
-            resource,
-            events,
-            complete,
-            local_start,
-        }),
+        false => Ok(ResourceHistory { resource, events, complete, local_start }),
     }
 }

@@ -38,35 +38,29 @@ struct Resources {
 #[async_trait]
 impl Module for ResourcesModule {
     fn manifest(&self) -> Manifest {
-        bucket::declare(Manifest::new(
-            "resources",
-            "The trash, disk usage, and definitions as files",
-        ))
-        .always_on()
-        .needs_keys()
-        .per_tenant()
-        .resource(settings::kind())
-        .settings::<trash::Settings>()
-        .declare(stead_module::loss::Assessor(trash::assess))
-        .routes(api::routes())
-        .routes([losses::route()])
-        .routes(settings::api::routes())
-        .error_page(Page {
-            code: stead_module::resources::NOT_FOUND,
-            title: "Resource not found",
-            meaning: "No resource, trash entry or item of the backup has this kind and name.",
-            next: "run `stead resource list` or `stead trash list`",
-        })
-        .declare(Commands::new(cli::run).group(Group::Data))
-        .declare(stead_cli::Confirmation::assessed(
-            "trash purge",
-            cli::trash::propose_purge,
-        ))
-        .declare(ConsolePage {
-            title: "Usage and trash",
-            icon: "trash",
-            script: include_str!("../console.js"),
-        })
+        bucket::declare(Manifest::new("resources", "The trash, disk usage, and definitions as files"))
+            .always_on()
+            .needs_keys()
+            .per_tenant()
+            .resource(settings::kind())
+            .settings::<trash::Settings>()
+            .declare(stead_module::loss::Assessor(trash::assess))
+            .routes(api::routes())
+            .routes([losses::route()])
+            .routes(settings::api::routes())
+            .error_page(Page {
+                code: stead_module::resources::NOT_FOUND,
+                title: "Resource not found",
+                meaning: "No resource, trash entry or item of the backup has this kind and name.",
+                next: "run `stead resource list` or `stead trash list`",
+            })
+            .declare(Commands::new(cli::run).group(Group::Data))
+            .declare(stead_cli::Confirmation::assessed("trash purge", cli::trash::propose_purge))
+            .declare(ConsolePage {
+                title: "Usage and trash",
+                icon: "trash",
+                script: include_str!("../console.js"),
+            })
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {

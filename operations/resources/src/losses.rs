@@ -24,17 +24,12 @@ struct LossQuery {
 }
 
 pub fn route() -> Endpoint {
-    post(
-        loss::PATH,
-        "resources",
-        "Lists what a change would make unrecoverable",
-        assess,
-    )
-    .access(Access::Authenticated)
-    .allow_stale()
-    .query::<LossQuery>()
-    .takes::<Proposal>()
-    .json::<Assessment>()
+    post(loss::PATH, "resources", "Lists what a change would make unrecoverable", assess)
+        .access(Access::Authenticated)
+        .allow_stale()
+        .query::<LossQuery>()
+        .takes::<Proposal>()
+        .json::<Assessment>()
 }
 
 async fn assess(
@@ -88,9 +83,7 @@ async fn assess_purge(scope: &Scope, resource: Option<&str>, id: Option<u64>) ->
     let resource = resource.filter(|resource| *resource != "*" || id.is_some());
     let entries = trash::purgeable(scope, resource, id)?;
     let selected = Vec::from_iter(entries.iter().map(|(_, entry)| trash::loss_of(scope, entry)));
-    let proposal = Proposal::Purge {
-        resource: resource.map(str::to_owned),
-    };
+    let proposal = Proposal::Purge { resource: resource.map(str::to_owned) };
     let mut losses = loss::assess(&scope.host, &proposal).await?;
     losses.retain(|loss| match loss.part {
         Part::Trash => selected.contains(loss),
@@ -104,9 +97,7 @@ fn require_route(api: &ApiContext, caller: &Caller, method: &Method, pattern: &s
     let table = RouteTable::new(api.node().clone().routes(), api.registry())?;
     let mut routes = table.by_path().get(pattern).into_iter().flatten();
     let Some(route) = routes.find(|route| route.method() == method) else {
-        return Err(ApiError::invalid(format!(
-            "this node has no route {method} {pattern}"
-        )));
+        return Err(ApiError::invalid(format!("this node has no route {method} {pattern}")));
     };
     let encoded = name.replace('%', "%25").replace('/', "%2F");
     let segments = pattern.split('/').map(|segment| match segment.starts_with('{') {
@@ -124,11 +115,7 @@ async fn require_database(scope: &Scope, name: &str) -> Result {
     let owner = item.as_ref().and_then(|item| item.owner.as_ref());
     if !trash::allows(&scope.caller, &kind, name, owner, true) {
         let message = format!("the caller may not change db/{name:.64}");
-        return Err(ApiError::new(
-            StatusCode::FORBIDDEN,
-            codes::ACCESS_DENIED,
-            message,
-        ));
+        return Err(ApiError::new(StatusCode::FORBIDDEN, codes::ACCESS_DENIED, message));
     }
     match item {
         Some(_) => Ok(()),

@@ -37,10 +37,8 @@ fn to_toml(value: &Value) -> Result<toml_edit::Value> {
 }
 
 fn edit(text: &str, section: &str, wanted: Option<&Value>) -> Result<String> {
-    let (mut document, current): (DocumentMut, Value) = (
-        text.parse().map_err(invalid)?,
-        toml::from_str(text).map_err(invalid)?,
-    );
+    let (mut document, current): (DocumentMut, Value) =
+        (text.parse().map_err(invalid)?, toml::from_str(text).map_err(invalid)?);
     let Some(wanted) = wanted.and_then(Value::as_object) else {
         document.remove(section);
         return Ok(document.to_string());
@@ -58,10 +56,7 @@ fn edit(text: &str, section: &str, wanted: Option<&Value>) -> Result<String> {
     {
         table.remove(key);
     }
-    for (key, value) in wanted
-        .iter()
-        .filter(|(key, value)| current[section][key] != **value)
-    {
+    for (key, value) in wanted.iter().filter(|(key, value)| current[section][key] != **value) {
         *table.entry(key).or_insert(toml_edit::Item::None) = to_toml(value)?.into();
     }
     Ok(document.to_string())
@@ -80,17 +75,9 @@ async fn set(scope: &Scope, section: &str, wanted: Option<&Value>, dry_run: bool
 
 /// Uses the node's own route, which knows all settings and the members' releases.
 async fn replace(scope: &Scope, change: wire::SetConfig) -> Result<wire::ConfigChanged> {
-    let request = http::Request::put("/api/v1/config")
-        .body(Body::from(json!(change).to_string()))
-        .map_err(invalid)?;
-    let peer = Peer {
-        remote: scope
-            .caller
-            .via
-            .remote
-            .as_ref()
-            .and_then(|address| address.parse().ok()),
-    };
+    let request =
+        http::Request::put("/api/v1/config").body(Body::from(json!(change).to_string())).map_err(invalid)?;
+    let peer = Peer { remote: scope.caller.via.remote.as_ref().and_then(|address| address.parse().ok()) };
     let response = scope
         .host
         .require::<Box<dyn InProcessApi>>()?
@@ -111,10 +98,7 @@ struct Sections;
 impl Resource for Sections {
     fn list(&self, view: &View) -> Result<Vec<Item>> {
         let sections: BTreeMap<String, Value> = toml::from_str(&stored(view)?.1).map_err(invalid)?;
-        Ok(sections
-            .into_iter()
-            .map(|(name, values)| Item::defined(name, values))
-            .collect())
+        Ok(sections.into_iter().map(|(name, values)| Item::defined(name, values)).collect())
     }
 
     fn normalize(&self, definition: Value) -> Result<Value> {

@@ -65,10 +65,7 @@ fn keep_days(host: &Host) -> Result<u64> {
 /// Entries that were deleted by this time have expired.
 pub fn cutoff(host: &Host) -> Result<Timestamp> {
     let period = periods(host)?.trash.in_force(host.context());
-    Ok(host
-        .context()
-        .retention_now()
-        .plus_secs(-(period.as_secs() as i64)))
+    Ok(host.context().retention_now().plus_secs(-(period.as_secs() as i64)))
 }
 
 fn has_expired(host: &Host, periods: &Periods, entry: &Entry) -> bool {
@@ -86,25 +83,21 @@ fn system_scope(host: &Host) -> Scope {
 
 /// Whether the caller has a right on a resource: as the administrator, by a role, or as its owner.
 pub fn allows(caller: &Caller, kind: &Kind, name: &str, owner: Option<&String>, write: bool) -> bool {
-    let permission = Permission::UseResource {
-        service: kind.actions,
-        name,
-        owner: owner.map(String::as_str),
-        write,
-    };
+    let permission =
+        Permission::UseResource { service: kind.actions, name, owner: owner.map(String::as_str), write };
     permission.allows(&caller.identity)
 }
 
 fn authorize(scope: &Scope, kind: &Kind, entry: &Entry, name: &str, write: bool) -> Result {
     match !entry.privileged && allows(&scope.caller, kind, name, entry.owner.as_ref(), write) {
         true => Ok(()),
-        false => Permission::AdministerTenant
-            .require(&scope.caller.identity)
-            .map_err(|denied| match kind.actions.filter(|_| !entry.privileged) {
+        false => Permission::AdministerTenant.require(&scope.caller.identity).map_err(|denied| {
+            match kind.actions.filter(|_| !entry.privileged) {
                 Some(prefix) => ApiError::from(denied)
                     .next(format!("ask for a role with {prefix}:Read and {prefix}:Write")),
                 None => denied.into(),
-            }),
+            }
+        }),
     }
 }
 
@@ -147,19 +140,8 @@ fn select(scope: &Scope, resource: &str, id: Option<u64>) -> Result<Vec<(Kind, E
 pub async fn list(scope: &Scope) -> Result<TrashList> {
     let (context, days) = (scope.host.context(), keep_days(&scope.host)?);
     let periods = periods(&scope.host)?;
-    let actor = |position| {
-        Some(
-            context
-                .tail
-                .read(scope.tenant(), position, 1)
-                .ok()?
-                .pop()?
-                .event()
-                .ok()?
-                .actor
-                .0,
-        )
-    };
+    let actor =
+        |position| Some(context.tail.read(scope.tenant(), position, 1).ok()?.pop()?.event().ok()?.actor.0);
     let describe = |(_, entry): (Kind, Entry)| TrashEntry {
         resource: entry.resource(),
         id: entry.id,
@@ -167,22 +149,11 @@ pub async fn list(scope: &Scope) -> Result<TrashList> {
         expires: periods.trash_expiry(entry.deleted, context),
         size_bytes: entry.bytes,
         incomplete: entry.incomplete,
-        deleted_by: if entry.actor.is_empty() {
-            actor(entry.id).unwrap_or_default()
-        } else {
-            entry.actor
-        },
+        deleted_by: if entry.actor.is_empty() { actor(entry.id).unwrap_or_default() } else { entry.actor },
     };
     let items =
         tokio::task::block_in_place(|| visible(scope).map(|all| all.into_iter().map(describe).collect()))?;
-    Ok(TrashList {
-        items,
-        keep_days: if trash::is_available(&scope.host).await {
-            days
-        } else {
-            0
-        },
-    })
+    Ok(TrashList { items, keep_days: if trash::is_available(&scope.host).await { days } else { 0 } })
 }
 
 /// The usual advice for a full disk would destroy the entry.
@@ -212,11 +183,7 @@ pub async fn restore(
             let (needed_kind, name) = needed.split_once('/').unwrap_or_default();
             match later.min_by_key(|(_, other)| other.id) {
                 Some((kind, other)) => steps.push((kind, other, name.to_owned())),
-                None if scope
-                    .view()
-                    .find(&scope.kind(needed_kind)?, name)
-                    .await?
-                    .is_some() => {}
+                None if scope.view().find(&scope.kind(needed_kind)?, name).await?.is_some() => {}
                 None => {
                     return Err(conflict(
                         format!("{resource} needs {needed}, which no longer exists"),
@@ -240,15 +207,8 @@ pub async fn restore(
         kind.resource.check_untrash(&scope.of(kind), entry, name).await?;
     }
     for (kind, entry, name) in &steps {
-        for own in scope
-            .kinds()
-            .iter()
-            .filter(|own| own.name == kind.name || own.is_part_of(kind.name))
-        {
-            own.resource
-                .untrash(&scope.of(own), entry, name)
-                .await
-                .map_err(without_gc_advice)?;
+        for own in scope.kinds().iter().filter(|own| own.name == kind.name || own.is_part_of(kind.name)) {
+            own.resource.untrash(&scope.of(own), entry, name).await.map_err(without_gc_advice)?;
         }
         report.resources.push(format!("{}/{name}", kind.name));
         report.notes.extend(
@@ -271,9 +231,7 @@ pub fn purgeable(scope: &Scope, resource: Option<&str>, id: Option<u64>) -> Resu
         // Only an administrator may cut object history short, here as in GC.
         let mut entry = entry.clone();
         entry.privileged |= kind.name == "bucket";
-        let permission = Permission::PurgeTrash {
-            owner: entry.owner.as_deref(),
-        };
+        let permission = Permission::PurgeTrash { owner: entry.owner.as_deref() };
         permission.require(&scope.caller.identity)?;
         authorize(scope, kind, &entry, &entry.name, true)?;
     }
@@ -312,11 +270,7 @@ pub fn assess<'a>(host: &'a Host, proposal: &'a Proposal) -> Losses<'a> {
                 };
                 losses.extend(selected.iter().map(|(_, entry)| loss_of(&scope, entry)));
             }
-            Proposal::Collect {
-                retention_secs,
-                bucket: None,
-                ..
-            } => {
+            Proposal::Collect { retention_secs, bucket: None, .. } => {
                 let configured = periods(host)?.history.in_force(host.context());
                 let secs = retention_secs.unwrap_or(configured.as_secs());
                 // As in GC, an age of zero needs no trusted clock.
@@ -370,10 +324,7 @@ fn pending_changes(host: &Host) -> Vec<(codes::Code, health::Check)> {
         return Vec::new();
     };
     let mut changes = Vec::new();
-    for (name, period) in [
-        ("gc.retention_days", periods.history),
-        ("trash.keep_days", periods.trash),
-    ] {
+    for (name, period) in [("gc.retention_days", periods.history), ("trash.keep_days", periods.trash)] {
         let old = period.in_force(host.context()).as_secs() / 86_400;
         let new = period.configured_secs / 86_400;
         if old > new
@@ -406,11 +357,7 @@ pub fn start(host: &Host) -> std::result::Result<(), Failure> {
         bytes: Gauge::default(),
     });
     host.context().metrics.register(host.name(), |registry| {
-        registry.register(
-            "trash_entries",
-            "Deleted resources that can be restored",
-            expiry.entries.clone(),
-        );
+        registry.register("trash_entries", "Deleted resources that can be restored", expiry.entries.clone());
         registry.register(
             "trash_bytes",
             "The size of the databases and volumes in the trash",
@@ -440,10 +387,7 @@ pub fn start(host: &Host) -> std::result::Result<(), Failure> {
             // Every member tries, because the leader may be a witness, which does not run this module.
             let is_responsible = !expiry.host.registry().is_drill();
             let result = expiry.run_once(is_responsible).await;
-            *expiry.problem.lock() = result
-                .err()
-                .filter(|_| is_responsible)
-                .map(|error| error.body.detail);
+            *expiry.problem.lock() = result.err().filter(|_| is_responsible).map(|error| error.body.detail);
         }
     });
     Ok(())

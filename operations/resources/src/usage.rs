@@ -101,20 +101,12 @@ impl Rows {
             resource: resource.clone(),
             ..Default::default()
         };
-        self.0
-            .entry((tenant.to_owned(), resource))
-            .or_insert_with_key(new)
+        self.0.entry((tenant.to_owned(), resource)).or_insert_with_key(new)
     }
 
     fn finish(self, mut report: DiskUsage) -> DiskUsage {
-        report.resources = self
-            .0
-            .into_values()
-            .filter(|row| row.exists || row.stored_bytes() > 0)
-            .collect();
-        report
-            .resources
-            .sort_by_key(|row| std::cmp::Reverse((row.stored_bytes(), row.size_bytes)));
+        report.resources = self.0.into_values().filter(|row| row.exists || row.stored_bytes() > 0).collect();
+        report.resources.sort_by_key(|row| std::cmp::Reverse((row.stored_bytes(), row.size_bytes)));
         report.total_bytes = report
             .resources
             .iter()
@@ -135,14 +127,8 @@ pub struct Cache {
 
 /// A scope, followed by those of all other tenants if it is the main one. The `tenants` check reports any that do not run.
 pub async fn with_tenants(scope: &Scope) -> Result<Vec<Scope>> {
-    let (mut all, rows) = (
-        vec![scope.clone()],
-        scope.view().directory()?.list::<TenantRow>("")?,
-    );
-    for row in rows
-        .iter()
-        .filter(|row| scope.host.context().is_main() && row.number > 0 && !row.deleted)
-    {
+    let (mut all, rows) = (vec![scope.clone()], scope.view().directory()?.list::<TenantRow>("")?);
+    for row in rows.iter().filter(|row| scope.host.context().is_main() && row.number > 0 && !row.deleted) {
         all.extend(scope.clone().in_tenant(Some(&row.name)).await);
     }
     Ok(all)
@@ -150,16 +136,10 @@ pub async fn with_tenants(scope: &Scope) -> Result<Vec<Scope>> {
 
 impl Resources {
     async fn sizes(&self) -> Result<(Vec<Scope>, Rows)> {
-        let own = Scope::new(
-            &self.host,
-            &Caller::new(Identity::local(self.host.name()), Default::default()),
-        );
+        let own = Scope::new(&self.host, &Caller::new(Identity::local(self.host.name()), Default::default()));
         let (scopes, mut rows) = (with_tenants(&own).await?, Rows::default());
         for scope in &scopes {
-            for kind in scope
-                .kinds()
-                .iter()
-                .filter(|kind| kind.stage == Stage::Data && kind.part().is_none())
+            for kind in scope.kinds().iter().filter(|kind| kind.stage == Stage::Data && kind.part().is_none())
             {
                 for item in scope.view().list(kind).await? {
                     let row = rows.of(scope.tenant().as_str(), format!("{}/{}", kind.name, item.name));
@@ -173,9 +153,7 @@ impl Resources {
     /// Reads only counters.
     pub(crate) async fn estimate(&self) -> Result<DiskUsage> {
         let (scopes, mut rows) = self.sizes().await?;
-        rows.0
-            .values_mut()
-            .for_each(|row| row.live_bytes = row.size_bytes);
+        rows.0.values_mut().for_each(|row| row.live_bytes = row.size_bytes);
         for scope in scopes {
             for (_, entry) in crate::trash::visible(&scope)? {
                 rows.of(scope.tenant().as_str(), entry.resource()).trash_bytes += entry.bytes;
@@ -188,10 +166,8 @@ impl Resources {
         let ((scopes, rows), started) = (self.sizes().await?, Instant::now());
         stead_runtime::blocking(move || {
             let report = measure::run(&scopes, rows)?;
-            *self.usage.last.lock() = Some((
-                report.clone(),
-                Instant::now() + MIN_REST.max(started.elapsed() * REST_FACTOR),
-            ));
+            *self.usage.last.lock() =
+                Some((report.clone(), Instant::now() + MIN_REST.max(started.elapsed() * REST_FACTOR)));
             drop(turn);
             Ok(report)
         })
@@ -202,9 +178,7 @@ impl Resources {
         let mut objects = 0;
         for names in self.host.context().views.names()?.tenants()? {
             for (bucket, _) in names.buckets()? {
-                objects += names
-                    .counts(&bucket)
-                    .map(|counts| counts.objects + counts.versions)?;
+                objects += names.counts(&bucket).map(|counts| counts.objects + counts.versions)?;
             }
         }
         Ok(objects.max(self.host.context().store.stat().blocks) > LARGE)
@@ -217,15 +191,12 @@ impl Resources {
             return self.measure(measuring.lock_owned().await).await;
         }
         let last = self.usage.last.lock().clone();
-        if last
-            .as_ref()
-            .is_none_or(|(_, renewal)| *renewal <= Instant::now())
+        if last.as_ref().is_none_or(|(_, renewal)| *renewal <= Instant::now())
             && let Ok(turn) = measuring.try_lock_owned()
         {
             // A request with `exact` shows the error of a measurement that keeps failing.
             let measurement = self.clone().measure(turn);
-            self.host
-                .spawn("disk-usage", async move { drop(measurement.await) });
+            self.host.spawn("disk-usage", async move { drop(measurement.await) });
         }
         match last {
             Some((report, _)) => Ok(report),

@@ -33,13 +33,8 @@ pub fn start(host: &Host) {
 }
 
 pub fn route() -> Endpoint {
-    get(
-        "/api/v1/schedules",
-        "schedules",
-        "Lists the scheduled jobs with their last and next runs",
-        list,
-    )
-    .json::<ScheduleList>()
+    get("/api/v1/schedules", "schedules", "Lists the scheduled jobs with their last and next runs", list)
+        .json::<ScheduleList>()
 }
 
 async fn list(Service(members): Service<Members>) -> Json<ScheduleList> {
@@ -53,12 +48,6 @@ async fn list(Service(members): Service<Members>) -> Json<ScheduleList> {
     // The most informative report of a job comes last, and replaces the others.
     jobs.sort_by_key(|job| (job.last_run, job.running, job.error.is_some()));
     let mut merged = BTreeMap::new();
-    merged.extend(
-        jobs.into_iter()
-            .map(|job| ((job.kind.clone(), job.name.clone()), job)),
-    );
-    Json(ScheduleList {
-        jobs: merged.into_values().collect(),
-        unknown,
-    })
+    merged.extend(jobs.into_iter().map(|job| ((job.kind.clone(), job.name.clone()), job)));
+    Json(ScheduleList { jobs: merged.into_values().collect(), unknown })
 }

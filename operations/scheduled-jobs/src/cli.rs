@@ -23,17 +23,12 @@ pub enum Action {
 }
 
 pub async fn run(global: &Global, Command::Schedule(Action::List): Command) -> Result<u8, Failure> {
-    let list: ScheduleList = find(global, Needs::Node)
-        .await?
-        .get(Url::new("/api/v1/schedules"))
-        .await?;
+    let list: ScheduleList = find(global, Needs::Node).await?.get(Url::new("/api/v1/schedules")).await?;
     if global.json {
         output::json(&list);
         return Ok(failure::OK);
     }
-    let columns = [
-        "JOB", "NAME", "SCHEDULE", "KEEPS", "LAST RUN", "NEXT RUN", "STATE",
-    ];
+    let columns = ["JOB", "NAME", "SCHEDULE", "KEEPS", "LAST RUN", "NEXT RUN", "STATE"];
     let mut table = Table::new(&columns.map(|name| (name, Align::Left))).or("No job is scheduled.");
     let time = |time: Option<Timestamp>| time.map_or("-".into(), text::moment);
     for job in list.jobs {

@@ -19,11 +19,7 @@ impl Module for SchedulesModule {
             .routes([api::route()])
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Monitoring))
             .declare(ConsoleNeeds("may_operate"))
-            .declare(ConsolePage {
-                title: "Schedules",
-                icon: "clock",
-                script: include_str!("../console.js"),
-            })
+            .declare(ConsolePage { title: "Schedules", icon: "clock", script: include_str!("../console.js") })
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {

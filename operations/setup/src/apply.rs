@@ -76,9 +76,7 @@ pub(crate) async fn route(
     if request.alerts.is_some() {
         let test = json!({ "receiver": DEFAULT_NAME });
         if let Some(error) = calls.send(Method::POST, "alerts/test", test).await?[0]["error"].as_str() {
-            result
-                .warnings
-                .push(format!("The test alert was not delivered: {error}."));
+            result.warnings.push(format!("The test alert was not delivered: {error}."));
         }
     }
     result.status = setup.status(&calls).await?;
@@ -97,21 +95,14 @@ async fn plan(
         steps.push(backup_step(calls, backup).await?);
     }
     let config: wire::Config = calls.get("config").await?;
-    let Edit {
-        document, changes, ..
-    } = Edit::new(&config, status, request)?;
+    let Edit { document, changes, .. } = Edit::new(&config, status, request)?;
     if !changes.is_empty() {
         let mut body = json!({
             "document": document.to_string(), "revision": config.revision, "message": "set-up", "dry_run": true,
         });
         calls.send(Method::PUT, "config", body.clone()).await?;
         body["dry_run"] = false.into();
-        steps.push(Step {
-            changes,
-            method: Method::PUT,
-            path: "config".into(),
-            body,
-        });
+        steps.push(Step { changes, method: Method::PUT, path: "config".into(), body });
     }
     if let Some(user) = &request.administrator {
         check(setup, calls, ("user", user), json!({})).await?;
@@ -149,27 +140,16 @@ async fn administrator_step(calls: &Calls, name: &str) -> Result<Option<Step>> {
     };
     let (method, change) = match calls.get::<Value>(&path).await {
         Ok(user) if user["disabled"] == true => {
-            return Err(conflict(
-                format!("user {name} is disabled"),
-                "enable it, or choose another name",
-            ));
+            return Err(conflict(format!("user {name} is disabled"), "enable it, or choose another name"));
         }
         Ok(user) if ROLES.iter().all(|role| has_role(&user, role)) => return Ok(None),
-        Ok(_) => (
-            Method::PUT,
-            format!("Give the existing user {name} the roles admin and member"),
-        ),
+        Ok(_) => (Method::PUT, format!("Give the existing user {name} the roles admin and member")),
         Err(error) if error.status == StatusCode::NOT_FOUND => {
             (Method::POST, format!("Create the administrator {name}"))
         }
         Err(error) => return Err(error),
     };
-    Ok(Some(Step {
-        changes: vec![change],
-        method,
-        path,
-        body: json!({ "add_roles": ROLES }),
-    }))
+    Ok(Some(Step { changes: vec![change], method, path, body: json!({ "add_roles": ROLES }) }))
 }
 
 async fn backup_step(calls: &Calls, backup: &SetupBackup) -> Result<Step> {

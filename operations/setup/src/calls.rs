@@ -32,9 +32,7 @@ impl Calls {
         let remote = caller.via.remote.as_deref().map(str::parse).transpose();
         Ok(Self {
             api: host.require()?,
-            peer: Peer {
-                remote: remote.map_err(internal)?,
-            },
+            peer: Peer { remote: remote.map_err(internal)? },
             caller,
             secure: headers.get(SECURE_TRANSPORT).cloned(),
             token,
@@ -66,10 +64,9 @@ impl Calls {
         match head.status.is_success() {
             true if bytes.is_empty() => Ok(Value::Null),
             true => serde_json::from_slice(&bytes).map_err(internal),
-            false => Err(ApiError {
-                status: head.status,
-                body: serde_json::from_slice(&bytes).map_err(internal)?,
-            }),
+            false => {
+                Err(ApiError { status: head.status, body: serde_json::from_slice(&bytes).map_err(internal)? })
+            }
         }
     }
 }

@@ -84,9 +84,7 @@ async fn setup(global: &Global, client: Client, mut args: SetupArgs) -> Result<(
             (outcome.restarted, status.restart_required) = (true, false);
         }
     }
-    output::report(global, outcome, |outcome| {
-        report::outcome(&outcome, args.dry_run, kit_file)
-    });
+    output::report(global, outcome, |outcome| report::outcome(&outcome, args.dry_run, kit_file));
     Ok(())
 }
 
@@ -111,11 +109,7 @@ async fn save_kit(global: &Global, client: &Client, file: Option<&Path>) -> Resu
         return Ok(Some(kit.to_owned()));
     };
     let write = || {
-        let mut file = std::fs::File::options()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(path)?;
+        let mut file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(path)?;
         file.write_all(kit.as_bytes())?;
         file.sync_all()?;
         stead_runtime::durable::sync_parent(path)
@@ -148,10 +142,7 @@ async fn restart(global: &Global, client: &Client) -> Result<bool, Failure> {
     let waited = tokio::time::timeout(RESTART_TIMEOUT, wait).await;
     spinner.finish_and_clear();
     waited.map(|()| true).map_err(|_| {
-        Failure::new(
-            codes::NOT_RUNNING,
-            "the node has not restarted within five minutes",
-        )
-        .next("check its log, and start it again if it has stopped")
+        Failure::new(codes::NOT_RUNNING, "the node has not restarted within five minutes")
+            .next("check its log, and start it again if it has stopped")
     })
 }

@@ -60,19 +60,12 @@ impl Module for SetupModule {
             .routes(restart::routes())
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Node))
             .declare(ConsoleNeeds("may_manage_cluster"))
-            .declare(ConsolePage {
-                title: "Set-up",
-                icon: "settings",
-                script: include_str!("../console.js"),
-            })
+            .declare(ConsolePage { title: "Set-up", icon: "settings", script: include_str!("../console.js") })
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
         host.provide(Arc::new(Restart::default()));
-        host.provide(Arc::new(Setup {
-            host: host.clone(),
-            find_program: self.0,
-        }));
+        host.provide(Arc::new(Setup { host: host.clone(), find_program: self.0 }));
         Ok(())
     }
 }

@@ -44,21 +44,20 @@ pub(crate) struct RestartStatus {
     pub started: Timestamp,
 }
 
-#[rustfmt::skip]
 pub(crate) fn routes() -> [Endpoint; 2] {
     [
         get(PATH, "node", "Whether this node can restart, and when it started", status)
-            .access(Access::Monitor).allow_stale().json::<RestartStatus>(),
+            .access(Access::Monitor)
+            .allow_stale()
+            .json::<RestartStatus>(),
         post(PATH, "node", "Restarts this node after its running requests finish", restart)
-            .allow_stale().status(202),
+            .allow_stale()
+            .status(202),
     ]
 }
 
 async fn status(api: ApiContext, Service(restart): Service<Restart>) -> Json<RestartStatus> {
-    Json(RestartStatus {
-        supported: restart.is_supported(),
-        started: api.node().facts().started,
-    })
+    Json(RestartStatus { supported: restart.is_supported(), started: api.node().facts().started })
 }
 
 async fn restart(Service(restart): Service<Restart>) -> Result<StatusCode, ApiError> {

@@ -11,12 +11,15 @@ const START_TIMEOUT: Duration = Duration::from_secs(15);
 const START_POLL: Duration = Duration::from_millis(100);
 
 /// The name, title, description and modules of each service.
-#[rustfmt::skip]
 const SERVICES: [(&str, &str, &str, &[&str]); 4] = [
     ("apps", "Apps", "Install apps, and open them with your Stead account.", &["apps", "ingress", "oidc"]),
     ("files", "Files on laptops", "Open your folders in Finder or Explorer.", &["webdav", "smb"]),
-    ("names", "Names",
-        "Let your devices find the cluster by name. Links need this, or your own DNS server.", &["dns"]),
+    (
+        "names",
+        "Names",
+        "Let your devices find the cluster by name. Links need this, or your own DNS server.",
+        &["dns"],
+    ),
     ("remote", "Remote access", "Reach the cluster from elsewhere through WireGuard.", &["vpn"]),
 ];
 
@@ -48,9 +51,7 @@ impl Setup {
                 name: name.into(),
                 title: title.into(),
                 description: description.into(),
-                enabled: modules
-                    .iter()
-                    .all(|module| enabled.contains(module) || registry.is_running(module)),
+                enabled: modules.iter().all(|module| enabled.contains(module) || registry.is_running(module)),
                 problem: self.unmet_requirements(&modules),
                 modules,
             }
@@ -70,12 +71,7 @@ impl Setup {
         let _ = tokio::time::timeout(START_TIMEOUT, all_started).await;
         let stopped = services.iter().filter(|service| !runs(service));
         stopped
-            .map(|service| {
-                format!(
-                    "{}: Not running yet. `stead doctor` shows the cause.",
-                    service.title
-                )
-            })
+            .map(|service| format!("{}: Not running yet. `stead doctor` shows the cause.", service.title))
             .collect()
     }
 
@@ -86,9 +82,8 @@ impl Setup {
                 _ if !modules.iter().any(|own| own == module) => {}
                 Requirement::Root => needs_root = !rustix::process::geteuid().is_root(),
                 Requirement::Programs(programs) => {
-                    let missing = programs
-                        .iter()
-                        .filter(|(program, _)| (self.find_program)(program).is_none());
+                    let missing =
+                        programs.iter().filter(|(program, _)| (self.find_program)(program).is_none());
                     packages.extend(missing.map(|(_, package)| *package));
                 }
                 _ => {}

@@ -78,10 +78,7 @@ impl<'a> Edit<'a> {
     }
 
     fn set(&mut self, name: &str, value: impl Into<toml_edit::Value>) -> Result<(), ApiError> {
-        let is_local = matches!(
-            origin(self.config, name),
-            wire::Origin::Node | wire::Origin::Start
-        );
+        let is_local = matches!(origin(self.config, name), wire::Origin::Node | wire::Origin::Start);
         // A node's own list of modules adds to the shared one, and does not override it.
         if is_local && name != ENABLE {
             return Err(conflict(
@@ -135,17 +132,11 @@ impl<'a> Edit<'a> {
             let listed = self.document.get("modules");
             let listed = listed.and_then(|table| table.get("enable")?.as_array());
             let mut modules: Array = listed.cloned().unwrap_or_default();
-            modules.retain(|listed| {
-                !service
-                    .modules
-                    .iter()
-                    .any(|own| listed.as_str() == Some(own.as_str()))
-            });
+            modules.retain(|listed| !service.modules.iter().any(|own| listed.as_str() == Some(own.as_str())));
             modules.extend(service.modules.iter().map(String::as_str));
             modules.fmt();
             self.set(ENABLE, modules)?;
-            self.changes
-                .push(format!("Turn on {}", service.title.to_lowercase()));
+            self.changes.push(format!("Turn on {}", service.title.to_lowercase()));
         }
         Ok(())
     }

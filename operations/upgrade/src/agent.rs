@@ -67,9 +67,7 @@ impl Agent {
 
     /// Takes this node's next step in the rollout. Returns whether the node must restart.
     async fn follow(&mut self, snapshot: &Snapshot) -> bool {
-        let rollout = snapshot
-            .running()
-            .filter(|rollout| rollout.id != self.state.last.rollout);
+        let rollout = snapshot.running().filter(|rollout| rollout.id != self.state.last.rollout);
         let staged = self.upgrades.local.lock().staged.clone();
         match (rollout, staged) {
             (None, None) => {}
@@ -79,10 +77,7 @@ impl Agent {
                     return false;
                 }
                 let may_restart = self.may_restart(rollout).await.unwrap_or_else(|failure| {
-                    tracing::warn!(
-                        error = failure.message,
-                        "cannot check that a restart is safe; retrying"
-                    );
+                    tracing::warn!(error = failure.message, "cannot check that a restart is safe; retrying");
                     false
                 });
                 if !may_restart {
@@ -93,8 +88,7 @@ impl Agent {
                     tracing::info!(version = rollout.version, "restarting to upgrade");
                     return true;
                 }
-                self.finish(upgrade.failed("not installed: cannot write to releases/".into()))
-                    .await;
+                self.finish(upgrade.failed("not installed: cannot write to releases/".into())).await;
             }
             (_, Some(_)) => self.reset(),
         }
@@ -118,8 +112,7 @@ impl Agent {
             }
             Ok(upgrade) => self.publish(upgrade.progress(UpgradeState::Pending), Some(upgrade)),
             Err(Failure { message, .. }) => {
-                self.finish(rollout.upgrade().failed(format!("not installed: {message}")))
-                    .await;
+                self.finish(rollout.upgrade().failed(format!("not installed: {message}"))).await;
             }
         }
     }
@@ -140,10 +133,7 @@ impl Agent {
         let (mut healthy_since, mut last_problem) = (None, None);
         loop {
             sleep(POLL_INTERVAL).await;
-            let problem = self
-                .problem()
-                .await
-                .unwrap_or_else(|failure| Some(failure.message));
+            let problem = self.problem().await.unwrap_or_else(|failure| Some(failure.message));
             if problem.is_some() {
                 healthy_since = None;
                 if problem != last_problem {

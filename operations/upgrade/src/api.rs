@@ -159,24 +159,17 @@ fn describe(member: &Member, rollout: Option<&Rollout>) -> NodeUpgrade {
         name: member.name.clone(),
         build: report.map(|report| report.build.clone()),
         state: state.into(),
-        error: progress
-            .and_then(|progress| progress.error.clone())
-            .or_else(|| report?.key_error.clone()),
+        error: progress.and_then(|progress| progress.error.clone()).or_else(|| report?.key_error.clone()),
     }
 }
 
 async fn status(Service(upgrades): Service<Upgrades>) -> Reply {
     let (survey, snapshot) = (upgrades.survey().await?, upgrades.read_local()?);
-    let waiting = snapshot
-        .running()
-        .and_then(|rollout| match survey.next_step(rollout) {
-            Step::Wait(reason) => Some(reason),
-            Step::Update(_) => None,
-        });
-    let nodes = survey
-        .members
-        .iter()
-        .map(|member| describe(member, snapshot.rollout.as_ref()));
+    let waiting = snapshot.running().and_then(|rollout| match survey.next_step(rollout) {
+        Step::Wait(reason) => Some(reason),
+        Step::Update(_) => None,
+    });
+    let nodes = survey.members.iter().map(|member| describe(member, snapshot.rollout.as_ref()));
     Ok(Json(ClusterUpgrade {
         waiting,
         release: upgrades.last_found().map(|found| found.describe(survey.builds())),
@@ -189,10 +182,8 @@ async fn status(Service(upgrades): Service<Upgrades>) -> Reply {
 async fn read_idle(upgrades: &Upgrades) -> Result<Snapshot, ApiError> {
     let snapshot = upgrades.read().await?;
     match snapshot.running() {
-        Some(rollout) => Err(
-            not_ready(format!("the upgrade to {} is still running", rollout.version))
-                .next("follow it with `stead cluster upgrade --status --wait`, or stop it with --cancel"),
-        ),
+        Some(rollout) => Err(not_ready(format!("the upgrade to {} is still running", rollout.version))
+            .next("follow it with `stead cluster upgrade --status --wait`, or stop it with --cancel")),
         None => Ok(snapshot),
     }
 }
@@ -218,9 +209,7 @@ async fn check(
 fn refuse_downgrade(version: &str, survey: &Survey) -> Result<(), ApiError> {
     for member in &survey.members {
         if let Ok(report) = &member.report
-            && compare(version, &report.build.version)
-                .map_err(invalid_package)?
-                .is_lt()
+            && compare(version, &report.build.version).map_err(invalid_package)?.is_lt()
         {
             let (running, name) = (&report.build.version, &member.name);
             return Err(invalid_package(format!(
@@ -311,18 +300,14 @@ async fn start(
     for digest in &request.packages {
         let package = snapshot.packages.iter().find(|package| package.sha256 == *digest);
         let package = package.ok_or_else(|| {
-            invalid_package(format!(
-                "package {digest:.12} was not uploaded, or another has replaced it"
-            ))
-            .next("upload one package for each architecture")
+            invalid_package(format!("package {digest:.12} was not uploaded, or another has replaced it"))
+                .next("upload one package for each architecture")
         })?;
         architectures.push(package.architecture.clone());
         versions.insert(package.version.clone());
     }
     let (Some(version), true) = (versions.pop_first(), versions.is_empty()) else {
-        return Err(invalid_package(
-            "an upgrade needs packages of exactly one version",
-        ));
+        return Err(invalid_package("an upgrade needs packages of exactly one version"));
     };
     let survey = upgrades.survey().await?;
     let known_warnings = survey.check_start(Some(&architectures), request.allow_downtime)?;
@@ -342,10 +327,7 @@ async fn start(
         upgraded: Vec::new(),
         error: None,
     };
-    upgrades
-        .append(&caller, snapshot.revision, &Started { rollout })
-        .await
-        .map_err(explain_conflict)?;
+    upgrades.append(&caller, snapshot.revision, &Started { rollout }).await.map_err(explain_conflict)?;
     status(Service(upgrades)).await
 }
 
@@ -355,16 +337,10 @@ async fn cancel(Service(upgrades): Service<Upgrades>, caller: Caller) -> Reply {
         let result = match snapshot.rollout {
             Some(mut rollout) if matches!(rollout.state, Phase::Running | Phase::Halted) => {
                 (rollout.state, rollout.current) = (Phase::Cancelled, None);
-                upgrades
-                    .append(&caller, snapshot.revision, &Ended { rollout })
-                    .await
+                upgrades.append(&caller, snapshot.revision, &Ended { rollout }).await
             }
             _ if snapshot.packages.is_empty() => Ok(()),
-            _ => {
-                upgrades
-                    .append(&caller, snapshot.revision, &PackagesDiscarded {})
-                    .await
-            }
+            _ => upgrades.append(&caller, snapshot.revision, &PackagesDiscarded {}).await,
         };
         // The leader may have advanced the rollout in the meantime.
         if !matches!(result, Err(StateError::Conflict)) {

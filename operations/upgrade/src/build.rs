@@ -71,9 +71,7 @@ impl Build {
     pub(crate) fn check_successor(&self, new: &Self) -> Result<(), String> {
         let is_older = self.compare_with(&new.version, new.commit_time)?.is_gt();
         match is_older || !new.managed_upgrades || new.max_data_format < self.max_data_format {
-            true => Err(format!(
-                "the package's release {new} is older than the running {self}"
-            )),
+            true => Err(format!("the package's release {new} is older than the running {self}")),
             false => Ok(()),
         }
     }
@@ -102,10 +100,8 @@ mod tests {
     #[test]
     fn only_older_builds_are_refused() {
         let own = Build::new("0.9.0", None, Some(100), 2);
-        let accepts = |version, time, format| {
-            own.check_successor(&Build::new(version, None, time, format))
-                .is_ok()
-        };
+        let accepts =
+            |version, time, format| own.check_successor(&Build::new(version, None, time, format)).is_ok();
         assert!(accepts("0.10.0", Some(1), 2) && accepts("0.9.0", Some(100), 2) && accepts("0.9.0", None, 3));
         assert!(!accepts("0.9.0-rc.1", Some(200), 2) && !accepts("0.9.0", Some(99), 2));
         assert!(!accepts("1.0.0", Some(200), 1) && !accepts("latest", None, 2));

@@ -64,10 +64,7 @@ impl std::fmt::Display for ChannelRelease {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let version = &self.version;
         match self.is_newer {
-            true => write!(
-                formatter,
-                "Stead {version} is available. `stead cluster upgrade` installs it."
-            ),
+            true => write!(formatter, "Stead {version} is available. `stead cluster upgrade` installs it."),
             false => write!(formatter, "No newer release: the channel offers Stead {version}."),
         }
     }
@@ -148,9 +145,7 @@ impl Upgrades {
 
     /// Downloads one package, and checks it against its signature and the channel file.
     pub async fn download(&self, found: &Found, architecture: &str) -> Result<Verified, ApiError> {
-        let ChannelFile {
-            version, packages, ..
-        } = &found.file;
+        let ChannelFile { version, packages, .. } = &found.file;
         let is_usable = |entry: &&Entry| entry.architecture == architecture && entry.format == "deb";
         let entry = packages.iter().find(is_usable);
         let entry = entry.ok_or_else(|| {
@@ -173,9 +168,7 @@ impl Upgrades {
         let label = &verified.label;
         if verified.sha256 != entry.sha256 || label.version != *version || label.architecture != architecture
         {
-            return Err(channel_error(format!(
-                "{url} is not the package that the channel file names"
-            )));
+            return Err(channel_error(format!("{url} is not the package that the channel file names")));
         }
         Ok(verified)
     }
@@ -203,12 +196,7 @@ mod tests {
     #[test]
     fn the_url_is_read_as_editors_save_it() {
         let url = "https://example.org/stead/stable.json";
-        assert_eq!(
-            parse_url(format!("\u{feff} {url}\r\n\r\n").into())
-                .unwrap()
-                .as_str(),
-            url
-        );
+        assert_eq!(parse_url(format!("\u{feff} {url}\r\n\r\n").into()).unwrap().as_str(), url);
         for text in [
             "",
             "example.org",

@@ -80,9 +80,7 @@ fn parse_wait(text: &str) -> Result<u64, String> {
 pub async fn run(global: &Global, args: &UpgradeArgs) -> Result<u8, Failure> {
     // A pattern such as `stead_*` also matches the signatures.
     let is_signature_of_another = |path: &Path| {
-        let is_signature = path
-            .extension()
-            .is_some_and(|suffix| suffix == "sig" || suffix == "asc");
+        let is_signature = path.extension().is_some_and(|suffix| suffix == "sig" || suffix == "asc");
         is_signature && args.packages.contains(&path.with_extension(""))
     };
     let files: Vec<_> = args
@@ -149,10 +147,9 @@ impl<'a> PackageFile<'a> {
             .map_err(|error| invalid_package(format!("{name} is not a Stead package: {error}")))?;
         let candidates = ["sig", "asc"].map(|suffix| path.with_added_extension(suffix));
         let Some(file) = candidates.iter().find(|file| file.is_file()) else {
-            return Err(untrusted(format!(
-                "{name} is not signed: there is no .sig or .asc file beside it"
-            ))
-            .into());
+            return Err(
+                untrusted(format!("{name} is not signed: there is no .sig or .asc file beside it")).into()
+            );
         };
         let failed = |error| Failure::io(format_args!("cannot read {}", file.display()), &error);
         if !(1..=MAX_SIGNATURE_BYTES as u64).contains(&file.metadata().map_err(failed)?.len()) {
@@ -162,23 +159,14 @@ impl<'a> PackageFile<'a> {
             ))
             .into());
         }
-        Ok(Self {
-            path,
-            size: metadata.len(),
-            label,
-            signature: std::fs::read(file).map_err(failed)?,
-        })
+        Ok(Self { path, size: metadata.len(), label, signature: std::fs::read(file).map_err(failed)? })
     }
 
     async fn upload(&self, global: &Global, client: &Client) -> Result<UpgradePackage, Failure> {
         let file = tokio::fs::File::open(self.path).await;
         let file =
             file.map_err(|error| Failure::io(format_args!("cannot read {}", self.path.display()), &error))?;
-        let bar = progress::bytes(
-            &format!("Uploading {}", self.label.architecture),
-            self.size,
-            global.json,
-        );
+        let bar = progress::bytes(&format!("Uploading {}", self.label.architecture), self.size, global.json);
         let sent = bar.clone();
         let chunks = ReaderStream::with_capacity(file, CHUNK_BYTES)
             .inspect_ok(move |chunk| sent.inc(chunk.len() as u64));
@@ -195,10 +183,7 @@ async fn check(
     args: &UpgradeArgs,
     architectures: Option<Vec<String>>,
 ) -> Result<(), Failure> {
-    let check = UpgradeCheck {
-        architectures,
-        allow_downtime: args.allow_downtime,
-    };
+    let check = UpgradeCheck { architectures, allow_downtime: args.allow_downtime };
     let request = json_request(Method::POST, Url::new(CHECK_PATH), &check)?;
     client.send(request).await.map(drop)
 }
@@ -212,9 +197,7 @@ async fn download(
     check(client, args, None).await?;
     let spinner = progress::spinner(&format!("Downloading Stead {version}"), global.json);
     let request = DownloadRelease { version };
-    let release = client
-        .post::<DownloadedRelease>(Url::new(DOWNLOAD_PATH), &request)
-        .await;
+    let release = client.post::<DownloadedRelease>(Url::new(DOWNLOAD_PATH), &request).await;
     spinner.finish_and_clear();
     Ok(release?.packages)
 }
@@ -257,20 +240,12 @@ async fn start(
 /// Polls until the upgrade ends. It reconnects each time, because the node restarts too.
 async fn follow(global: &Global, mut status: ClusterUpgrade) -> Result<ClusterUpgrade, Failure> {
     let (mut last_response, mut shown) = (Instant::now(), None);
-    while let Some(rollout) = status
-        .upgrade
-        .as_ref()
-        .filter(|rollout| rollout.state == Phase::Running)
-    {
+    while let Some(rollout) = status.upgrade.as_ref().filter(|rollout| rollout.state == Phase::Running) {
         if let Some(waiting) = &status.waiting
             && !global.json
             && shown.replace(waiting.clone()).as_ref() != Some(waiting)
         {
-            output::notice(format_args!(
-                "[{}/{}] {waiting}",
-                rollout.upgraded.len(),
-                status.nodes.len()
-            ));
+            output::notice(format_args!("[{}/{}] {waiting}", rollout.upgraded.len(), status.nodes.len()));
         }
         let limit = rollout.soak_secs + rollout.timeout_secs + RECONNECT_SECS;
         sleep(POLL_INTERVAL).await;
@@ -291,12 +266,7 @@ fn summary(rollout: &Rollout) -> String {
 }
 
 fn print(status: &ClusterUpgrade) {
-    output::line(
-        status
-            .upgrade
-            .as_ref()
-            .map_or("No upgrade has been started.".into(), summary),
-    );
+    output::line(status.upgrade.as_ref().map_or("No upgrade has been started.".into(), summary));
     if let Some(waiting) = &status.waiting {
         output::line(format_args!("Waiting: {waiting}"));
     }
@@ -310,9 +280,5 @@ fn print(status: &ClusterUpgrade) {
             node.error.clone().unwrap_or_default(),
         ]
     });
-    output::table(
-        &["Node", "Release", "Architecture", "State", "Problem"],
-        "No nodes.",
-        rows,
-    );
+    output::table(&["Node", "Release", "Architecture", "State", "Problem"], "No nodes.", rows);
 }

@@ -53,14 +53,7 @@ pub const DAMAGED_STATE: Page = Page {
            delete releases/ in its data directory",
 };
 
-pub const PAGES: [Page; 6] = [
-    INVALID_PACKAGE,
-    UNTRUSTED,
-    NOT_READY,
-    HALTED,
-    CHANNEL,
-    DAMAGED_STATE,
-];
+pub const PAGES: [Page; 6] = [INVALID_PACKAGE, UNTRUSTED, NOT_READY, HALTED, CHANNEL, DAMAGED_STATE];
 
 pub fn channel_error(message: impl Into<String>) -> ApiError {
     ApiError::new(StatusCode::FAILED_DEPENDENCY, CHANNEL.code, message).next(CHANNEL.next)

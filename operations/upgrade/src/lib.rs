@@ -51,11 +51,7 @@ impl Module for UpgradeModule {
             .sentences("", state::SENTENCES)
             .routes(api::routes())
             .declare(ConsoleNeeds("may_manage_cluster"))
-            .declare(ConsolePage {
-                title: "Upgrade",
-                icon: "upload",
-                script: include_str!("../console.js"),
-            });
+            .declare(ConsolePage { title: "Upgrade", icon: "upload", script: include_str!("../console.js") });
         errors::PAGES.into_iter().fold(manifest, Manifest::error_page)
     }
 

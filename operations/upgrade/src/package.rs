@@ -30,10 +30,7 @@ impl Label {
         if !["amd64", "arm64"].contains(&architecture) {
             return Err(io::Error::other("its architecture is neither amd64 nor arm64"));
         }
-        Ok(Self {
-            version,
-            architecture: architecture.into(),
-        })
+        Ok(Self { version, architecture: architecture.into() })
     }
 
     /// Parses `stead-VERSION-linux-ARCH/bin/stead`.
@@ -44,11 +41,7 @@ impl Label {
     }
 
     fn of_control(text: &str) -> io::Result<Self> {
-        let field = |name| {
-            text.lines()
-                .find_map(|line| line.strip_prefix(name))
-                .map_or("", str::trim)
-        };
+        let field = |name| text.lines().find_map(|line| line.strip_prefix(name)).map_or("", str::trim);
         match field("Package:") {
             "stead" => Self::new(field("Version:"), field("Architecture:")),
             _ => Err(io::Error::other("it is another program's package")),
@@ -89,9 +82,7 @@ fn read(mut package: impl BufRead, executable: Visitor<'_>, needs_executable: bo
         return Label::of_executable(&path).unwrap_or_else(|| Err(missing()));
     }
     if !is_deb {
-        return Err(io::Error::other(
-            "it is neither a .deb nor a tarball (.tar.gz or .tar.xz)",
-        ));
+        return Err(io::Error::other("it is neither a .deb nor a tarball (.tar.gz or .tar.xz)"));
     }
     let (mut archive, mut control) = (ar::Archive::new(package), String::new());
     while let Some(member) = archive.next_entry() {
@@ -99,21 +90,13 @@ fn read(mut package: impl BufRead, executable: Visitor<'_>, needs_executable: bo
         let name = String::from_utf8_lossy(member.header().identifier()).into_owned();
         if let Some(compression) = name.strip_prefix("control.tar") {
             let mut keep = |content: &mut dyn Read, _| {
-                content
-                    .take(MAX_CONTROL_BYTES)
-                    .read_to_string(&mut control)
-                    .map(drop)
+                content.take(MAX_CONTROL_BYTES).read_to_string(&mut control).map(drop)
             };
             find(&mut member, compression, |path| path == "control", &mut keep)?;
         } else if let Some(compression) = name.strip_prefix("data.tar") {
             let label = Label::of_control(&control)?;
             if needs_executable {
-                find(
-                    &mut member,
-                    compression,
-                    |path| path == "usr/bin/stead",
-                    executable,
-                )?;
+                find(&mut member, compression, |path| path == "usr/bin/stead", executable)?;
             }
             return Ok(label);
         }
@@ -131,11 +114,7 @@ fn find(
     let unpacked: Box<dyn Read + '_> = match compression {
         "" => Box::new(archive),
         ".gz" => Box::new(flate2::read::GzDecoder::new(archive)),
-        ".xz" => Box::new(lzma_rust2::XzReader::new_mem_limit(
-            archive,
-            true,
-            MAX_XZ_MEMORY_KIB,
-        )),
+        ".xz" => Box::new(lzma_rust2::XzReader::new_mem_limit(archive, true, MAX_XZ_MEMORY_KIB)),
         _ => return Err(io::Error::other("its compression is neither gzip nor xz")),
     };
     for entry in tar::Archive::new(unpacked.take(MAX_UNPACKED_BYTES)).entries()? {
@@ -181,11 +160,7 @@ mod tests {
 
     fn open(package: &[u8]) -> io::Result<(Label, Vec<u8>)> {
         let mut executable = Vec::new();
-        let label = read(
-            package,
-            &mut |content, _| content.read_to_end(&mut executable).map(drop),
-            true,
-        )?;
+        let label = read(package, &mut |content, _| content.read_to_end(&mut executable).map(drop), true)?;
         Ok((label, executable))
     }
 

@@ -51,11 +51,7 @@ impl Member {
     }
 
     pub fn is_staged(&self, rollout: &Rollout) -> bool {
-        let staged = self
-            .report
-            .as_ref()
-            .ok()
-            .and_then(|report| report.staged.as_ref());
+        let staged = self.report.as_ref().ok().and_then(|report| report.staged.as_ref());
         staged == Some(&rollout.id)
     }
 }
@@ -63,19 +59,14 @@ impl Member {
 impl Rollout {
     /// The first finding that is critical, or appeared after the start.
     pub fn new_warning<'a>(&self, warnings: &'a [wire::Warning]) -> Option<&'a wire::Warning> {
-        warnings
-            .iter()
-            .find(|warning| warning.critical || !self.known_warnings.contains(&warning.code))
+        warnings.iter().find(|warning| warning.critical || !self.known_warnings.contains(&warning.code))
     }
 }
 
 impl Survey {
     /// The releases of the members that have reported.
     pub fn builds(&self) -> impl Iterator<Item = &Build> {
-        let reports = self
-            .members
-            .iter()
-            .filter_map(|member| member.report.as_ref().ok());
+        let reports = self.members.iter().filter_map(|member| member.report.as_ref().ok());
         reports.map(|report| &report.build)
     }
 
@@ -88,10 +79,10 @@ impl Survey {
         let mut known = BTreeSet::new();
         for Member { name, report, .. } in &self.members {
             let report = report.as_ref().map_err(|error| match error {
-                MemberError::Unsupported | MemberError::Witness => not_ready(format!(
-                    "node {name} runs a release without `stead cluster upgrade`"
-                ))
-                .next("install the package on that node manually, for example with `dpkg -i`"),
+                MemberError::Unsupported | MemberError::Witness => {
+                    not_ready(format!("node {name} runs a release without `stead cluster upgrade`"))
+                        .next("install the package on that node manually, for example with `dpkg -i`")
+                }
                 error => not_ready(format!("node {name} is unavailable: {error}"))
                     .next("start or wake the node, or remove it from the cluster"),
             })?;
@@ -100,15 +91,11 @@ impl Survey {
             }
             let architecture = report.build.architecture();
             if architectures.is_some_and(|given| !given.iter().any(|given| given == architecture)) {
-                return Err(
-                    not_ready(format!("node {name} needs a package for {architecture}"))
-                        .next("give one package for each architecture in the cluster"),
-                );
+                return Err(not_ready(format!("node {name} needs a package for {architecture}"))
+                    .next("give one package for each architecture in the cluster"));
             }
             if report.upgrade.state == UpgradeState::Testing {
-                return Err(not_ready(format!(
-                    "node {name} is still testing an earlier upgrade"
-                )));
+                return Err(not_ready(format!("node {name} is still testing an earlier upgrade")));
             }
             if let Some(finding) = report.warnings.iter().find(|warning| warning.critical) {
                 return Err(
@@ -118,10 +105,8 @@ impl Survey {
             known.extend(report.warnings.iter().map(|warning| warning.code.clone()));
         }
         if self.can_lose == 0 && !allow_downtime {
-            return Err(
-                not_ready(format!("the cluster cannot lose a node: {}", self.because))
-                    .next("wait for `stead cluster can-lose`, or accept an outage with --allow-downtime"),
-            );
+            return Err(not_ready(format!("the cluster cannot lose a node: {}", self.because))
+                .next("wait for `stead cluster can-lose`, or accept an outage with --allow-downtime"));
         }
         Ok(known)
     }
@@ -163,9 +148,7 @@ impl Survey {
                 _ => pending.push(member),
             }
         }
-        let current = pending
-            .iter()
-            .find(|member| rollout.current.as_ref() == Some(&member.id));
+        let current = pending.iter().find(|member| rollout.current.as_ref() == Some(&member.id));
         next.current = current.map(|member| member.id.clone());
         if pending.is_empty() {
             next.state = Phase::Complete;
@@ -190,9 +173,7 @@ impl Survey {
 
 fn describe_trial(member: &Member, rollout: &Rollout) -> String {
     let name = &member.name;
-    let is_testing = member
-        .progress(rollout)
-        .is_some_and(|report| report.state == UpgradeState::Testing);
+    let is_testing = member.progress(rollout).is_some_and(|report| report.state == UpgradeState::Testing);
     match &member.report {
         Ok(report) if is_testing => match rollout.new_warning(&report.warnings) {
             Some(warning) => format!("node {name} is not healthy yet: {}", warning.what),
@@ -212,16 +193,10 @@ mod tests {
             id: name.into(),
             name: name.into(),
             is_leader: name == "a",
-            report: Ok(Report {
-                staged: Some("1".into()),
-                ..Report::default()
-            }),
+            report: Ok(Report { staged: Some("1".into()), ..Report::default() }),
         };
-        let survey = Survey {
-            members: ["a", "b", "c"].map(member).into(),
-            can_lose: 1,
-            because: String::new(),
-        };
+        let survey =
+            Survey { members: ["a", "b", "c"].map(member).into(), can_lose: 1, because: String::new() };
         let rollout = Rollout {
             id: "1".into(),
             version: "1.0.0".into(),
@@ -246,19 +221,14 @@ mod tests {
                 panic!("blocked at {rollout:?}");
             };
             rollout = *next;
-            for member in survey
-                .members
-                .iter_mut()
-                .filter(|member| Some(&member.id) == rollout.current.as_ref())
+            for member in
+                survey.members.iter_mut().filter(|member| Some(&member.id) == rollout.current.as_ref())
             {
                 let report = &mut member.report.as_mut().unwrap().upgrade;
                 (report.rollout, report.state) = ("1".into(), UpgradeState::Installed);
             }
         }
-        assert_eq!(
-            (rollout.state, rollout.upgraded.concat()),
-            (Phase::Complete, "bca".into())
-        );
+        assert_eq!((rollout.state, rollout.upgraded.concat()), (Phase::Complete, "bca".into()));
     }
 
     #[test]

@@ -69,16 +69,8 @@ impl Upgrades {
         });
         crate::stage::remove_temporary_files(&upgrades.releases);
         host.context().metrics.register(host.name(), |registry| {
-            registry.register(
-                "running",
-                "1 while a cluster upgrade runs",
-                upgrades.running.clone(),
-            );
-            registry.register(
-                "halted",
-                "1 if the latest upgrade failed",
-                upgrades.halted.clone(),
-            );
+            registry.register("running", "1 while a cluster upgrade runs", upgrades.running.clone());
+            registry.register("halted", "1 if the latest upgrade failed", upgrades.halted.clone());
             registry.register(
                 "nodes_upgraded",
                 "Nodes that passed the latest upgrade",
@@ -90,9 +82,7 @@ impl Upgrades {
                 upgrades.release_available.clone(),
             );
         });
-        host.handle(&upgrades, |upgrades, _: GetReport| async move {
-            upgrades.report().await
-        });
+        host.handle(&upgrades, |upgrades, _: GetReport| async move { upgrades.report().await });
         let checked = upgrades.clone();
         host.health_check(move || {
             let checks = [checked.state_check(), checked.rollout_check()];
@@ -183,27 +173,14 @@ impl Upgrades {
         let members = cluster.nodes.into_iter().map(|node| async move {
             let report = match node.state.as_str() {
                 "away" | "asleep" => Err(stead_module::MemberError::Offline),
-                _ => {
-                    self.host
-                        .request(&NodeId(node.id.clone()), &GetReport, REPORT_TIMEOUT)
-                        .await
-                }
+                _ => self.host.request(&NodeId(node.id.clone()), &GetReport, REPORT_TIMEOUT).await,
             };
             let name = match names.iter().filter(|name| **name == node.name).count() {
                 1 => node.name,
                 _ => format!("{} ({})", node.name, NodeId::short_of(&node.id)),
             };
-            Member {
-                id: node.id,
-                name,
-                is_leader: node.leader,
-                report,
-            }
+            Member { id: node.id, name, is_leader: node.leader, report }
         });
-        Ok(Survey {
-            members: join_all(members).await,
-            can_lose: cluster.can_lose,
-            because: cluster.because,
-        })
+        Ok(Survey { members: join_all(members).await, can_lose: cluster.can_lose, because: cluster.because })
     }
 }

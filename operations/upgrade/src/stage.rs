@@ -112,12 +112,7 @@ impl Upgrades {
             trust::verify(&data, "the package", &file, &signature)?;
             let label = package::inspect(&file)
                 .map_err(|error| invalid_package(format!("the file is not a Stead package: {error}")))?;
-            Ok(Verified {
-                file,
-                sha256,
-                label,
-                signature,
-            })
+            Ok(Verified { file, sha256, label, signature })
         })
         .await
     }
@@ -131,11 +126,7 @@ impl Upgrades {
             .find(|package| package.architecture == architecture && package.version == rollout.version);
         let package =
             package.ok_or_else(|| invalid_package(format!("there is no package for {architecture}")))?;
-        let content = self
-            .host
-            .system_state()
-            .stream_blob(package.content, None)
-            .await?;
+        let content = self.host.system_state().stream_blob(package.content, None).await?;
         let content = content.map(|chunk| chunk.map_err(ApiError::from));
         let signature = trust::decode(&package.signature)?;
         let verified = self.verify(self.receive(content).await?, signature).await?;
@@ -143,11 +134,7 @@ impl Upgrades {
         let (sha256, size) = blocking(move || unpack(&verified.file, releases.path()))
             .await
             .map_err(|error| invalid_package(format!("cannot unpack the package: {error}")))?;
-        let upgrade = Upgrade {
-            sha256,
-            size,
-            ..rollout.upgrade()
-        };
+        let upgrade = Upgrade { sha256, size, ..rollout.upgrade() };
         let build = probe(&self.releases.executable(&upgrade), self.releases.path())
             .await
             .map_err(|error| invalid_package(format!("the new executable does not run: {error}")))?;
@@ -179,9 +166,7 @@ struct HashingWriter<'a>(&'a File, Sha256);
 
 impl Write for HashingWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0
-            .write(bytes)
-            .inspect(|written| self.1.update(&bytes[..*written]))
+        self.0.write(bytes).inspect(|written| self.1.update(&bytes[..*written]))
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -198,12 +183,7 @@ fn unpack(package: &Path, directory: &Path) -> io::Result<(String, u64)> {
     // The running release may have this digest, and its file must stay in place.
     if !directory.join(&sha256).try_exists()? {
         file.as_file().set_permissions(PermissionsExt::from_mode(0o700))?;
-        durable::rename(
-            &stead_module::Mirror::NONE,
-            file.as_file(),
-            file.path(),
-            &directory.join(&sha256),
-        )?;
+        durable::rename(&stead_module::Mirror::NONE, file.as_file(), file.path(), &directory.join(&sha256))?;
     }
     Ok((sha256, size))
 }
@@ -223,20 +203,14 @@ async fn probe(executable: &Path, no_node: &Path) -> io::Result<Build> {
                 tokio::time::sleep(PROBE_RETRY).await;
             }
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-                return Err(io::Error::other(format!(
-                    "{error}; is the data directory mounted noexec?"
-                )));
+                return Err(io::Error::other(format!("{error}; is the data directory mounted noexec?")));
             }
             output => break output?,
         }
     };
     if !output.status.success() {
         let details = String::from_utf8_lossy(&output.stderr);
-        return Err(io::Error::other(format!(
-            "{}: {:.300}",
-            output.status,
-            details.trim()
-        )));
+        return Err(io::Error::other(format!("{}: {:.300}", output.status, details.trim())));
     }
     Ok(serde_json::from_slice(&output.stdout)?)
 }

@@ -70,17 +70,11 @@ stead_module::events! {
 }
 
 pub const SENTENCES: Rules = &[
-    (
-        "package-uploaded",
-        "uploaded Stead {package.version} for {package.architecture}",
-    ),
+    ("package-uploaded", "uploaded Stead {package.version} for {package.architecture}"),
     ("packages-discarded", "~discarded unused upgrade packages"),
     ("started", "started the upgrade to Stead {rollout.version}"),
     ("advanced", "~continued the upgrade to Stead {rollout.version}"),
-    (
-        "ended",
-        "ended the upgrade to Stead {rollout.version}: {rollout.state}",
-    ),
+    ("ended", "ended the upgrade to Stead {rollout.version}: {rollout.state}"),
 ];
 
 pub fn schema() -> Schema {
@@ -123,8 +117,6 @@ impl Snapshot {
     }
 
     pub fn running(&self) -> Option<&Rollout> {
-        self.rollout
-            .as_ref()
-            .filter(|rollout| rollout.state == Phase::Running)
+        self.rollout.as_ref().filter(|rollout| rollout.state == Phase::Running)
     }
 }

@@ -29,16 +29,9 @@ pub fn keyring(data: &Path) -> Result<Vec<u8>, String> {
 }
 
 fn key_files(directory: &Path) -> Result<Vec<PathBuf>, String> {
-    let is_key = |file: &PathBuf| {
-        file.extension()
-            .is_some_and(|suffix| suffix == "asc" || suffix == "gpg")
-    };
+    let is_key = |file: &PathBuf| file.extension().is_some_and(|suffix| suffix == "asc" || suffix == "gpg");
     match std::fs::read_dir(directory) {
-        Ok(entries) => Ok(entries
-            .flatten()
-            .map(|entry| entry.path())
-            .filter(is_key)
-            .collect()),
+        Ok(entries) => Ok(entries.flatten().map(|entry| entry.path()).filter(is_key).collect()),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
         Err(error) => Err(format!("cannot read {}: {error}", directory.display())),
     }

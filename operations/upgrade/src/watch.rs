@@ -28,8 +28,7 @@ impl Upgrades {
     pub async fn check_channel(&self) -> Result<Found, ApiError> {
         let result = self.read_channel().await;
         if let Ok(found) = &result {
-            self.release_available
-                .set(found.file.supersedes(&self.build).into());
+            self.release_available.set(found.file.supersedes(&self.build).into());
         }
         let remembered = result.clone().map_err(|error| Failure::from(error).message);
         *self.last_check.lock() = Some(remembered);

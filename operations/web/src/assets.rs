@@ -119,16 +119,10 @@ fn resolve(name: &str, relative: &str) -> String {
 /// The built-in scripts that a page needs. Without this list, a browser needs a round trip for each level of imports.
 fn scripts_of(page: &str) -> Vec<&'static str> {
     let page = page.strip_prefix('/').filter(|page| !page.is_empty());
-    let mut pending = vec![
-        format!("js/pages/{}.js", page.unwrap_or("overview")),
-        "js/app.js".to_owned(),
-    ];
+    let mut pending = vec![format!("js/pages/{}.js", page.unwrap_or("overview")), "js/app.js".to_owned()];
     let mut scripts = Vec::new();
     while let Some(name) = pending.pop() {
-        if let Some(file) = FILES
-            .iter()
-            .find(|file| file.name == name && !scripts.contains(&file.name))
-        {
+        if let Some(file) = FILES.iter().find(|file| file.name == name && !scripts.contains(&file.name)) {
             scripts.push(file.name);
             pending.extend(file.imports());
         }
@@ -176,9 +170,7 @@ impl Assets {
 
     /// The pages of the running modules.
     fn module_pages(&self) -> impl Iterator<Item = (&'static str, &ConsolePage)> {
-        self.modules
-            .declared()
-            .filter(|(name, _)| self.modules.is_running(name))
+        self.modules.declared().filter(|(name, _)| self.modules.is_running(name))
     }
 
     pub(crate) fn sign_in(&self) -> Bytes {
@@ -197,9 +189,8 @@ impl Assets {
     /// The file at a path, and its type.
     pub(crate) fn find(&self, path: &str) -> Option<(&'static str, Bytes)> {
         let name = path.strip_prefix(&self.directory)?.strip_prefix('/')?;
-        if let Some((_, page)) = self
-            .module_pages()
-            .find(|(module, _)| name == format!("js/pages/{module}.js"))
+        if let Some((_, page)) =
+            self.module_pages().find(|(module, _)| name == format!("js/pages/{module}.js"))
         {
             return Some((SCRIPT, page.script.into()));
         }
@@ -218,10 +209,7 @@ mod tests {
         for page in [assets.index("/", &Navigation::default()), assets.sign_in()] {
             let page = String::from_utf8(page.to_vec()).unwrap();
             assert!(!page.contains(PLACE));
-            let named: Vec<&str> = page
-                .split('"')
-                .filter(|word| word.starts_with("/assets/"))
-                .collect();
+            let named: Vec<&str> = page.split('"').filter(|word| word.starts_with("/assets/")).collect();
             assert!(named.len() >= 2, "{named:?}");
             for path in named {
                 assert!(assets.find(path).is_some(), "{path}");
@@ -242,20 +230,11 @@ mod tests {
             let quoted = file.text.split(['"', '\'']).filter(|word| word.ends_with(".js"));
             for word in quoted.filter(|word| word.starts_with("./") || word.starts_with("../")) {
                 let path = resolve(file.name, word);
-                assert!(
-                    FILES.iter().any(|file| file.name == path),
-                    "{}: {word}",
-                    file.name
-                );
+                assert!(FILES.iter().any(|file| file.name == path), "{}: {word}", file.name);
             }
-            for forbidden in [
-                "innerHTML",
-                "outerHTML",
-                "insertAdjacentHTML",
-                "document.write",
-                "eval(",
-                "https://",
-            ] {
+            for forbidden in
+                ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval(", "https://"]
+            {
                 assert!(!file.text.contains(forbidden), "{} has {forbidden}", file.name);
             }
         }

@@ -18,20 +18,10 @@ const LIFECYCLE: &str = "/api/v1/buckets/{bucket}/lifecycle";
 pub(crate) fn routes() -> [Endpoint; 6] {
     [
         get(POLICY, "buckets", "Returns the bucket policy, if any", forward).text(),
-        put(POLICY, "buckets", "Sets the bucket policy (S3 JSON)", forward)
-            .takes_text()
-            .status(204),
+        put(POLICY, "buckets", "Sets the bucket policy (S3 JSON)", forward).takes_text().status(204),
         delete(POLICY, "buckets", "Removes the bucket policy", forward).status(204),
-        get(
-            LIFECYCLE,
-            "buckets",
-            "Returns the lifecycle rules, if any",
-            forward,
-        )
-        .text(),
-        put(LIFECYCLE, "buckets", "Sets the lifecycle rules (S3 XML)", forward)
-            .takes_text()
-            .status(204),
+        get(LIFECYCLE, "buckets", "Returns the lifecycle rules, if any", forward).text(),
+        put(LIFECYCLE, "buckets", "Sets the lifecycle rules (S3 XML)", forward).takes_text().status(204),
         delete(LIFECYCLE, "buckets", "Removes the lifecycle rules", forward).status(204),
     ]
     .map(|route| route.access(Access::Authenticated).for_tenants())
@@ -63,9 +53,7 @@ async fn forward(
             request = request.header(name, value);
         }
     }
-    let request = request
-        .body(document)
-        .map_err(|error| ApiError::invalid(error.to_string()))?;
+    let request = request.body(document).map_err(|error| ApiError::invalid(error.to_string()))?;
     let response = s3.bucket_configuration(&caller, request).await;
     let text = String::from_utf8_lossy(response.body()).into_owned();
     match response.status() {
@@ -84,10 +72,7 @@ fn translate_error(status: StatusCode, document: &str) -> Result<Response, ApiEr
     }
     let S3Error { code, message } = quick_xml::de::from_str(document)
         .map_err(|_| ApiError::internal(format!("the S3 gateway returned {status}")))?;
-    if matches!(
-        code.as_str(),
-        "NoSuchBucketPolicy" | "NoSuchLifecycleConfiguration"
-    ) {
+    if matches!(code.as_str(), "NoSuchBucketPolicy" | "NoSuchLifecycleConfiguration") {
         return Ok("".into_response());
     }
     let detail = match message {

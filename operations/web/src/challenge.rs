@@ -25,9 +25,7 @@ impl Challenges {
     /// Removes a challenge and returns whether it was still valid.
     pub(crate) fn redeem(&mut self, challenge: &str, now: Instant) -> bool {
         let index = self.0.iter().rposition(|(pending, _)| pending == challenge);
-        index
-            .and_then(|index| self.0.remove(index))
-            .is_some_and(|(_, expires)| now < expires)
+        index.and_then(|index| self.0.remove(index)).is_some_and(|(_, expires)| now < expires)
     }
 }
 

@@ -33,10 +33,7 @@ impl GzipCache {
 fn accepts_gzip(header: &str) -> bool {
     header.split(',').any(|item| {
         let (coding, weight) = item.split_once(';').unwrap_or((item, "q=1"));
-        let weight = weight
-            .trim()
-            .strip_prefix("q=")
-            .and_then(|text| text.parse().ok());
+        let weight = weight.trim().strip_prefix("q=").and_then(|text| text.parse().ok());
         coding.trim().eq_ignore_ascii_case("gzip") && weight.is_some_and(|weight: f32| weight > 0.0)
     })
 }

@@ -19,11 +19,7 @@ impl Following {
     pub(crate) fn new(inner: Answer, mut alive: watch::Receiver<()>) -> Self {
         // Nothing is ever sent; the sender goes with the session.
         let over = Box::pin(async move { while alive.changed().await.is_ok() {} });
-        Self {
-            inner,
-            over,
-            ended: false,
-        }
+        Self { inner, over, ended: false }
     }
 }
 

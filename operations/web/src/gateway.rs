@@ -45,14 +45,7 @@ impl Web {
         modules: Registry,
     ) -> Self {
         let cookie = format!("stead-{}", context.node.short());
-        Self(Arc::new(Inner {
-            context,
-            backend,
-            doors,
-            options,
-            assets: Assets::new(modules),
-            cookie,
-        }))
+        Self(Arc::new(Inner { context, backend, doors, options, assets: Assets::new(modules), cookie }))
     }
 
     /// The current root access key.
@@ -103,10 +96,7 @@ impl Gateway for WebGateway {
     }
 
     async fn serve(self: Arc<Self>, listener: Listener) {
-        let options = ListenOptions {
-            drain: self.drain,
-            ..ListenOptions::new("web")
-        };
+        let options = ListenOptions { drain: self.drain, ..ListenOptions::new("web") };
         listen::serve(listener, self.web.clone(), options, self.runtime.clone()).await;
     }
 }

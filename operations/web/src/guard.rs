@@ -56,9 +56,7 @@ pub(crate) fn is_same_origin(parts: &Parts) -> bool {
         Some(origin) => {
             let origin = origin.to_str().unwrap_or_default();
             // An untrusted proxy may have terminated TLS, so `https` is always acceptable.
-            let plain = origin
-                .strip_prefix("http://")
-                .filter(|_| !is_secure(&parts.headers));
+            let plain = origin.strip_prefix("http://").filter(|_| !is_secure(&parts.headers));
             let own = plain.or(origin.strip_prefix("https://"));
             own.is_some() && own == host(parts)
         }
@@ -131,14 +129,8 @@ mod tests {
     #[test]
     fn only_this_origin_is_the_same() {
         let host = ("host", "127.0.0.1:7302");
-        assert!(
-            is_same_origin(&parts(&[host])),
-            "a program without a browser's headers"
-        );
-        assert!(is_same_origin(&parts(&[
-            host,
-            ("origin", "http://127.0.0.1:7302")
-        ])));
+        assert!(is_same_origin(&parts(&[host])), "a program without a browser's headers");
+        assert!(is_same_origin(&parts(&[host, ("origin", "http://127.0.0.1:7302")])));
         assert!(is_same_origin(&parts(&[host, ("sec-fetch-site", "none")])));
         for other in [
             ("origin", "http://127.0.0.1:3000"),
@@ -149,11 +141,7 @@ mod tests {
         ] {
             assert!(!is_same_origin(&parts(&[host, other])), "{other:?}");
         }
-        assert!(!is_same_origin(&parts(&[
-            ("host", "a"),
-            ("host", "b"),
-            ("origin", "http://a")
-        ])));
+        assert!(!is_same_origin(&parts(&[("host", "a"), ("host", "b"), ("origin", "http://a")])));
     }
 
     #[test]

@@ -69,17 +69,9 @@ pub(crate) fn always(headers: &mut HeaderMap) {
     set(headers, X_FRAME_OPTIONS, "DENY");
     set(headers, OPENER, "same-origin");
     set(headers, RESOURCE, "same-origin");
-    set(
-        headers,
-        PERMISSIONS,
-        "camera=(), geolocation=(), microphone=(), payment=(), usb=()",
-    );
-    headers
-        .entry(CONTENT_SECURITY_POLICY)
-        .or_insert(HeaderValue::from_static(PAGE_POLICY));
-    headers
-        .entry(CACHE_CONTROL)
-        .or_insert(HeaderValue::from_static("no-store"));
+    set(headers, PERMISSIONS, "camera=(), geolocation=(), microphone=(), payment=(), usb=()");
+    headers.entry(CONTENT_SECURITY_POLICY).or_insert(HeaderValue::from_static(PAGE_POLICY));
+    headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
 }
 
 /// On what the API answered.
@@ -93,13 +85,7 @@ pub(crate) fn data(headers: &mut HeaderMap, uri: &Uri) {
     set(headers, CACHE_CONTROL, caching);
     // An object's headers are whoever's who stored it.
     headers.remove(SET_COOKIE);
-    for name in [
-        "clear-site-data",
-        "refresh",
-        "link",
-        "service-worker-allowed",
-        "location",
-    ] {
+    for name in ["clear-site-data", "refresh", "link", "service-worker-allowed", "location"] {
         headers.remove(name);
     }
     let kind = headers
@@ -107,14 +93,7 @@ pub(crate) fn data(headers: &mut HeaderMap, uri: &Uri) {
         .and_then(|value| value.to_str().ok())
         // Of a list of types, browsers use the last.
         .filter(|value| !value.contains(','))
-        .map(|value| {
-            value
-                .split(';')
-                .next()
-                .unwrap_or_default()
-                .trim()
-                .to_ascii_lowercase()
-        })
+        .map(|value| value.split(';').next().unwrap_or_default().trim().to_ascii_lowercase())
         .unwrap_or_default();
     let content = is_content(uri.path());
     if content && uri.query().is_some_and(asks_for_pdf) && kind != "application/problem+json" {
@@ -140,18 +119,14 @@ fn asks_for_pdf(query: &str) -> bool {
 
 /// Whether the answer's bytes may be an object's: only then are they anybody's.
 fn is_content(path: &str) -> bool {
-    path.strip_prefix("/api/v1/objects/")
-        .is_some_and(|rest| rest.contains('/'))
+    path.strip_prefix("/api/v1/objects/").is_some_and(|rest| rest.contains('/'))
 }
 
 /// A `Content-Disposition` that names the file after the last segment of its key.
 fn disposition(kind: &str, path: &str) -> HeaderValue {
     let key = percent_decode_str(path).decode_utf8_lossy();
     let name = key.rsplit('/').find(|part| !part.is_empty()).unwrap_or("object");
-    let text = format!(
-        "{kind}; filename*=UTF-8''{}",
-        utf8_percent_encode(name, NON_ALPHANUMERIC)
-    );
+    let text = format!("{kind}; filename*=UTF-8''{}", utf8_percent_encode(name, NON_ALPHANUMERIC));
     HeaderValue::from_str(&text).unwrap_or(HeaderValue::from_static("attachment"))
 }
 
@@ -182,10 +157,7 @@ mod tests {
         ] {
             let headers = through("/api/v1/objects/b/a%2Fevil.html", kind);
             assert_eq!(headers[CONTENT_TYPE], "application/octet-stream", "{kind}");
-            assert_eq!(
-                headers[CONTENT_DISPOSITION],
-                "attachment; filename*=UTF-8''evil%2Ehtml"
-            );
+            assert_eq!(headers[CONTENT_DISPOSITION], "attachment; filename*=UTF-8''evil%2Ehtml");
             assert_eq!(headers[CONTENT_SECURITY_POLICY], DATA_POLICY);
             assert_eq!(headers[X_CONTENT_TYPE_OPTIONS], "nosniff");
             assert!(!headers.contains_key(SET_COOKIE));
@@ -202,20 +174,11 @@ mod tests {
 
     #[test]
     fn pictures_and_the_apis_own_documents_keep_their_type() {
-        assert_eq!(
-            through("/api/v1/objects/b/k", "image/PNG")[CONTENT_TYPE],
-            "image/PNG"
-        );
+        assert_eq!(through("/api/v1/objects/b/k", "image/PNG")[CONTENT_TYPE], "image/PNG");
         let json = through("/api/v1/objects/b", "application/json");
         assert_eq!(json[CONTENT_TYPE], "application/json");
         assert_eq!(json[CONTENT_DISPOSITION], "inline", "a listing is no object");
-        assert_eq!(
-            through("/api/v1/events", "text/event-stream")[CONTENT_TYPE],
-            "text/event-stream"
-        );
-        assert_eq!(
-            through("/api/v1/x", "text/html")[CONTENT_TYPE],
-            "application/octet-stream"
-        );
+        assert_eq!(through("/api/v1/events", "text/event-stream")[CONTENT_TYPE], "text/event-stream");
+        assert_eq!(through("/api/v1/x", "text/html")[CONTENT_TYPE], "application/octet-stream");
     }
 }

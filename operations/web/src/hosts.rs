@@ -49,10 +49,7 @@ pub(crate) fn route() -> Endpoint {
 pub(crate) fn start(host: &Host) {
     let power = host.registry().service::<PowerReadings>();
     host.handle(&power, |power, GetLoad| async move {
-        Ok(HostLoad {
-            watts: power.and_then(|power| power.get()?.watts),
-            ..measure().await
-        })
+        Ok(HostLoad { watts: power.and_then(|power| power.get()?.watts), ..measure().await })
     });
 }
 
@@ -66,9 +63,7 @@ async fn measure() -> HostLoad {
 
 /// The numbers on the line that starts with the word `label`.
 fn numbers(text: &str, label: &str) -> Vec<u64> {
-    let words = text
-        .lines()
-        .find_map(|line| line.strip_prefix(label)?.strip_prefix(' '));
+    let words = text.lines().find_map(|line| line.strip_prefix(label)?.strip_prefix(' '));
     let words = words.unwrap_or_default().split_whitespace();
     words.map_while(|word| word.parse().ok()).collect()
 }
@@ -87,18 +82,12 @@ fn load(stat_before: &str, stat: &str, meminfo: &str) -> HostLoad {
     let ticks = cpu_ticks(stat_before).zip(cpu_ticks(stat));
     HostLoad {
         // The first of these lines is the sum of the others.
-        cpus: stat
-            .lines()
-            .filter(|line| line.starts_with("cpu"))
-            .count()
-            .checked_sub(1),
+        cpus: stat.lines().filter(|line| line.starts_with("cpu")).count().checked_sub(1),
         cpu_percent: ticks
             .filter(|(old, new)| new.1 > old.1)
             .map(|(old, new)| (100.0 * (new.0 - old.0) / (new.1 - old.1)).clamp(0.0, 100.0)),
         memory_bytes: total,
-        memory_used_bytes: total
-            .zip(available)
-            .map(|(total, available)| total.saturating_sub(available)),
+        memory_used_bytes: total.zip(available).map(|(total, available)| total.saturating_sub(available)),
         watts: None,
     }
 }
@@ -132,10 +121,7 @@ mod tests {
     #[test]
     fn missing_files_and_stopped_counters_are_unknown() {
         let missing = load("", "", "");
-        assert_eq!(
-            (missing.cpus, missing.cpu_percent, missing.memory_bytes),
-            (None, None, None)
-        );
+        assert_eq!((missing.cpus, missing.cpu_percent, missing.memory_bytes), (None, None, None));
         assert_eq!(load(AFTER, AFTER, MEMINFO).cpu_percent, None);
     }
 }

@@ -29,17 +29,12 @@ pub struct WebModule;
 #[async_trait]
 impl Module for WebModule {
     fn manifest(&self) -> Manifest {
-        let link = post(
-            "/api/v1/console/link",
-            "access",
-            "Creates a one-time sign-in link",
-            link,
-        )
-        .access(Access::Authenticated)
-        .for_tenants()
-        .allow_stale()
-        .label("Key")
-        .created::<wire::ConsoleLink>();
+        let link = post("/api/v1/console/link", "access", "Creates a one-time sign-in link", link)
+            .access(Access::Authenticated)
+            .for_tenants()
+            .allow_stale()
+            .label("Key")
+            .created::<wire::ConsoleLink>();
         Manifest::new("web", "Web console")
             .always_on()
             .listen("http", 7302)
@@ -58,13 +53,7 @@ impl Module for WebModule {
             owner_key: host.root_access_key().to_owned(),
         };
         let api = ApiBackend(host.require()?);
-        let web = Web::new(
-            context.clone(),
-            Arc::new(api),
-            sign_in.clone(),
-            options,
-            host.registry().clone(),
-        );
+        let web = Web::new(context.clone(), Arc::new(api), sign_in.clone(), options, host.registry().clone());
         let listener = host.listener()?;
         standard_ports::start(host, web.clone(), &listener)?;
         let gateway = WebGateway::new(web, host.runtime(), host.listen_options().drain);
@@ -101,21 +90,14 @@ async fn link(
         }
         .into());
     }
-    Ok((
-        StatusCode::CREATED,
-        Json(sign_in_link(&context, &caller.identity)?),
-    ))
+    Ok((StatusCode::CREATED, Json(sign_in_link(&context, &caller.identity)?)))
 }
 
 /// Creates a one-time link that signs a browser in as `identity`.
 pub fn sign_in_link(context: &ApiContext, identity: &Identity) -> Result<wire::ConsoleLink, ApiError> {
     let sign_in = context.service::<SignIn>()?;
     let Some(url) = context.node().facts().endpoints.remove("web") else {
-        return Err(ApiError::new(
-            StatusCode::NOT_FOUND,
-            codes::START,
-            "this node has no web console",
-        ));
+        return Err(ApiError::new(StatusCode::NOT_FOUND, codes::START, "this node has no web console"));
     };
     let registry = context.registry();
     let is_own = registry.reachable_endpoints().get("web") == Some(&url);

@@ -13,7 +13,6 @@ use stead_module::{ConsoleNeeds, ConsolePage, Manifest, Registry};
 use stead_objects::ReadContext;
 
 /// The title, icon and pages of each group. The pages of other modules join [`DEFAULT_GROUP`].
-#[rustfmt::skip]
 const GROUPS: [(&str, &str, &[&str]); 8] = [
     ("Home", "overview", &["overview", "drive", "launcher", "search", "sharing", "media", "vpn", "account"]),
     ("People", "users", &["identity", "keys", "tenants", "sso", "oidc", "secrets", "audit"]),
@@ -22,7 +21,11 @@ const GROUPS: [(&str, &str, &[&str]); 8] = [
     ("Apps", "apps", &["apps", "vms", "devices", "functions", "inference", "ci"]),
     ("Data", "buckets", &["buckets", "files", "databases", "managed-postgres", "streams", "types", "locks"]),
     ("Monitoring", "health", &["health", "alerts", "logs", "log", "guides"]),
-    ("System", "settings", &["settings", "services", "cluster", "netboot", "setup", "upgrade", "mirror", "plan"]),
+    (
+        "System",
+        "settings",
+        &["settings", "services", "cluster", "netboot", "setup", "upgrade", "mirror", "plan"],
+    ),
 ];
 const DEFAULT_GROUP: usize = 7;
 
@@ -154,16 +157,9 @@ impl Page {
 
     fn is_for(&self, who: &Identity, session: &Value) -> bool {
         let by_role = |(_, action, by_key): &(&str, &str, bool)| {
-            Permission::ActionOnAny {
-                action,
-                by_key: *by_key,
-            }
-            .allows(who)
+            Permission::ActionOnAny { action, by_key: *by_key }.allows(who)
         };
-        let mut required = ROLE_PAGES
-            .iter()
-            .filter(|(name, ..)| *name == self.name)
-            .peekable();
+        let mut required = ROLE_PAGES.iter().filter(|(name, ..)| *name == self.name).peekable();
         !matches!(session[self.needs], Value::Null | Value::Bool(false))
             && (required.peek().is_none() || required.any(by_role))
             && (PERSONAL_PAGES.contains(&self.name) || Permission::SeeTenantPages.allows(who))
@@ -174,31 +170,16 @@ impl Page {
 fn pages(modules: &Registry) -> Vec<Page> {
     let of_module = |module: &Manifest| {
         let page = module.declared::<ConsolePage>().next()?;
-        let default = if module.is_per_tenant() {
-            "user"
-        } else {
-            "in_main_tenant"
-        };
+        let default = if module.is_per_tenant() { "user" } else { "in_main_tenant" };
         modules.is_running(module.name).then(|| Page {
             name: module.name,
             title: page.title,
             icon: page.icon,
-            needs: module
-                .declared::<ConsoleNeeds>()
-                .next()
-                .map_or(default, |needs| needs.0),
+            needs: module.declared::<ConsoleNeeds>().next().map_or(default, |needs| needs.0),
         })
     };
-    let own = OWN_PAGES.map(|(name, title, icon, needs)| Page {
-        name,
-        title,
-        icon,
-        needs,
-    });
-    let mut pages = Vec::from_iter(
-        own.into_iter()
-            .chain(modules.manifests().iter().filter_map(of_module)),
-    );
+    let own = OWN_PAGES.map(|(name, title, icon, needs)| Page { name, title, icon, needs });
+    let mut pages = Vec::from_iter(own.into_iter().chain(modules.manifests().iter().filter_map(of_module)));
     pages.sort_by_key(Page::place);
     pages
 }
@@ -224,32 +205,22 @@ impl Navigation {
     /// `session` is the response of `GET /session`, and `in_use` the result of [`modules_in_use`].
     pub(crate) fn of(modules: &Registry, who: &Identity, session: &Value, in_use: &[String]) -> Self {
         let mut navigation = Self::default();
-        let (visible, hidden): (Vec<_>, Vec<_>) = pages(modules)
-            .into_iter()
-            .partition(|page| page.is_for(who, session));
+        let (visible, hidden): (Vec<_>, Vec<_>) =
+            pages(modules).into_iter().partition(|page| page.is_for(who, session));
         let group_of = |page: &Page| match GROUPS[page.place().0] {
             _ if visible.len() <= GROUPS.len() => (page.title, page.icon),
             (title, icon, _) => (title, icon),
         };
         let unused = |page: &Page| {
-            if page.is_unused(in_use) {
-                " data-unused"
-            } else {
-                ""
-            }
+            if page.is_unused(in_use) { " data-unused" } else { "" }
         };
         for pages in visible.chunk_by(|page, next| group_of(page) == group_of(next)) {
-            let first = pages
-                .iter()
-                .find(|page| !page.is_unused(in_use))
-                .unwrap_or(&pages[0]);
+            let first = pages.iter().find(|page| !page.is_unused(in_use)).unwrap_or(&pages[0]);
             let (title, icon) = group_of(first);
             let (path, title, icon, mark) = (first.path(), escape(title), escape(icon), unused(first));
             navigation.groups +=
                 &format!(r#"<a href="{path}" data-group="{title}" data-icon="{icon}"{mark}>{title}</a>"#);
-            pages
-                .iter()
-                .for_each(|page| navigation.add_tab(page, &title, unused(page)));
+            pages.iter().for_each(|page| navigation.add_tab(page, &title, unused(page)));
             navigation.start.get_or_insert(path);
         }
         hidden.iter().for_each(|page| navigation.add_tab(page, "", ""));

@@ -8,17 +8,11 @@ const DIRECTORY: &str = "/usr/share/novnc";
 pub(crate) async fn script(path: &str) -> Option<Bytes> {
     let name = path.strip_prefix("/novnc/")?;
     let is_plain = |part: &str| {
-        !part.is_empty()
-            && part
-                .bytes()
-                .all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
+        !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
     };
     let is_library = name.starts_with("core/") || name.starts_with("vendor/");
     if !is_library || !name.strip_suffix(".js")?.split('/').all(is_plain) {
         return None;
     }
-    tokio::fs::read(format!("{DIRECTORY}/{name}"))
-        .await
-        .ok()
-        .map(Bytes::from)
+    tokio::fs::read(format!("{DIRECTORY}/{name}")).await.ok().map(Bytes::from)
 }

@@ -83,9 +83,7 @@ struct Problem<'a> {
 fn answer(status: StatusCode, kind: &'static str, body: impl Into<Bytes>) -> Response<Answer> {
     let mut response = Response::new(boxed(Full::new(body.into())));
     *response.status_mut() = status;
-    response
-        .headers_mut()
-        .insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     response
 }
 
@@ -100,18 +98,12 @@ fn problem(status: StatusCode, code: Code, detail: &str, next: &str) -> Response
         next,
     };
     // Plain fields always have a JSON form.
-    answer(
-        status,
-        "application/problem+json",
-        serde_json::to_vec(&body).unwrap_or_default(),
-    )
+    answer(status, "application/problem+json", serde_json::to_vec(&body).unwrap_or_default())
 }
 
 fn redirect(to: &str) -> Response<Answer> {
     let mut response = answer(StatusCode::SEE_OTHER, "text/plain; charset=utf-8", "");
-    response
-        .headers_mut()
-        .extend(HeaderValue::from_str(to).map(|to| (LOCATION, to)));
+    response.headers_mut().extend(HeaderValue::from_str(to).map(|to| (LOCATION, to)));
     response
 }
 
@@ -128,20 +120,10 @@ impl Web {
     /// `cluster.name` and the names in the node's certificates and in `web.url` count as well as `web.hosts`.
     pub(crate) fn accepts_host(&self, host: &str) -> bool {
         let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
-        let certificate = || {
-            self.0
-                .assets
-                .modules
-                .service::<stead_net::tls::ServerTls>()?
-                .certificate_for(name)
-        };
-        let is_public_url = || {
-            self.0
-                .assets
-                .modules
-                .console_url()
-                .is_some_and(|url| url.split("://").nth(1) == Some(host))
-        };
+        let certificate =
+            || self.0.assets.modules.service::<stead_net::tls::ServerTls>()?.certificate_for(name);
+        let is_public_url =
+            || self.0.assets.modules.console_url().is_some_and(|url| url.split("://").nth(1) == Some(host));
         let is_cluster_name = || guard::is_ours(host, self.0.assets.modules.cluster_name().as_slice());
         guard::is_ours(host, &self.0.options.hosts)
             || certificate().is_some()
@@ -161,12 +143,7 @@ impl Web {
 
     /// The declaration that opens a path to requests without a session.
     fn public(&self, path: &str) -> Option<&ConsolePublic> {
-        let mut declared = self
-            .0
-            .assets
-            .modules
-            .declared::<ConsolePublic>()
-            .map(|(_, public)| public);
+        let mut declared = self.0.assets.modules.declared::<ConsolePublic>().map(|(_, public)| public);
         declared.find(|public| path.starts_with(public.prefix))
     }
 
@@ -180,10 +157,7 @@ impl Web {
         let counted = public.is_none() && !parts.uri.path().starts_with("/api/");
         let mut response = match guard::host(&parts) {
             Some(host) if public.is_some_and(|public| public.any_host || self.accepts_host(host)) => {
-                self.0
-                    .backend
-                    .call(Identity::anonymous(), peer, Request::from_parts(parts, body))
-                    .await
+                self.0.backend.call(Identity::anonymous(), peer, Request::from_parts(parts, body)).await
             }
             Some(host) if self.accepts_host(host) => self.route(peer, parts, body).await,
             _ => answer(
@@ -220,9 +194,7 @@ impl Web {
                 "use GET",
             );
         }
-        if ["vms", "media"]
-            .iter()
-            .any(|name| self.0.assets.modules.is_running(name))
+        if ["vms", "media"].iter().any(|name| self.0.assets.modules.is_running(name))
             && let Some(script) = crate::novnc::script(path).await
         {
             return answer(StatusCode::OK, crate::assets::SCRIPT, script);
@@ -239,11 +211,7 @@ impl Web {
                     let in_use = navigation::modules_in_use(&assets.modules, &self.0.context, &identity);
                     let session = self.describe(&identity, &session);
                     let links = Navigation::of(&assets.modules, &identity, &session, &in_use);
-                    match links
-                        .start
-                        .as_deref()
-                        .filter(|start| path == "/" && *start != "/")
-                    {
+                    match links.start.as_deref().filter(|start| path == "/" && *start != "/") {
                         Some(start) => redirect(start),
                         None => answer(StatusCode::OK, HTML, assets.index(path, &links)),
                     }
@@ -263,9 +231,7 @@ impl Web {
         let kept = match path {
             "/icon.svg" => Some(("image/svg+xml", Assets::icon(), "public, max-age=86400")),
             "/link.js" => Some((crate::assets::SCRIPT, assets.link_script(), "no-cache")),
-            path => assets
-                .find(path)
-                .map(|(kind, text)| (kind, text, "public, max-age=31536000, immutable")),
+            path => assets.find(path).map(|(kind, text)| (kind, text, "public, max-age=31536000, immutable")),
         };
         let Some((kind, text, keep)) = kept else {
             return answer(
@@ -277,22 +243,14 @@ impl Web {
         let compressed = assets.gzip.get(&parts.headers, path, &text);
         let encoding = compressed.is_some().then_some((CONTENT_ENCODING, "gzip"));
         let mut response = answer(StatusCode::OK, kind, compressed.unwrap_or(text));
-        for (name, value) in [(CACHE_CONTROL, keep), (VARY, "accept-encoding")]
-            .into_iter()
-            .chain(encoding)
-        {
-            response
-                .headers_mut()
-                .insert(name, HeaderValue::from_static(value));
+        for (name, value) in [(CACHE_CONTROL, keep), (VARY, "accept-encoding")].into_iter().chain(encoding) {
+            response.headers_mut().insert(name, HeaderValue::from_static(value));
         }
         response
     }
 
     fn session_of(&self, parts: &Parts) -> Option<Session> {
-        let session = self
-            .0
-            .doors
-            .session(guard::cookie(&parts.headers, &self.0.cookie)?)?;
+        let session = self.0.doors.session(guard::cookie(&parts.headers, &self.0.cookie)?)?;
         // A revoked key's sessions are over.
         self.identity(&session.who)?;
         Some(session)
@@ -379,15 +337,8 @@ impl Web {
             .headers
             .get(http::header::ORIGIN)
             .is_some_and(|origin| origin.as_bytes().starts_with(b"https:"));
-        let secure = if from_https || is_secure(&request.headers) {
-            "; Secure"
-        } else {
-            ""
-        };
-        let text = format!(
-            "{}={value}; Path=/; HttpOnly; SameSite=Strict{secure}{age}",
-            self.0.cookie
-        );
+        let secure = if from_https || is_secure(&request.headers) { "; Secure" } else { "" };
+        let text = format!("{}={value}; Path=/; HttpOnly; SameSite=Strict{secure}{age}", self.0.cookie);
         if let Ok(value) = HeaderValue::from_str(&text) {
             response.headers_mut().insert(SET_COOKIE, value);
         }
@@ -463,19 +414,13 @@ impl Web {
         if !trusted || !guard::is_same_origin(&parts) {
             return foreign();
         }
-        let id = guard::cookie(&parts.headers, &self.0.cookie)
-            .unwrap_or_default()
-            .to_owned();
+        let id = guard::cookie(&parts.headers, &self.0.cookie).unwrap_or_default().to_owned();
         // The cookie and whatever else vouches for somebody stay here.
         parts.headers.remove(COOKIE);
         parts.headers.remove(AUTHORIZATION);
         parts.headers.remove(guard::CSRF);
         let uri = parts.uri.clone();
-        let mut response = self
-            .0
-            .backend
-            .call(identity, peer, Request::from_parts(parts, body))
-            .await;
+        let mut response = self.0.backend.call(identity, peer, Request::from_parts(parts, body)).await;
         let streams = response
             .headers()
             .get(CONTENT_TYPE)
@@ -483,12 +428,8 @@ impl Web {
         headers::data(response.headers_mut(), &uri);
         // A running download counts as activity; an open event stream does not.
         let sessions = self.0.doors.clone();
-        let check = move || {
-            sessions
-                .is_open(&id, !streams)
-                .then_some(())
-                .ok_or("the console session has ended")
-        };
+        let check =
+            move || sessions.is_open(&id, !streams).then_some(()).ok_or("the console session has ended");
         response = response.map(|body| boxed(Guarded::new(&self.0.context, body, check)));
         if streams {
             response = response.map(|body| boxed(Following::new(body, session.alive)));

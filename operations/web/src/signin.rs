@@ -126,13 +126,10 @@ impl Tables {
     fn enter(&mut self, wanted: &Hash, opened: Hash, csrf: String, now: i64) -> bool {
         // All are looked at, so that the time does not tell which.
         let found =
-            self.links
-                .iter()
-                .enumerate()
-                .fold(None, |found, (at, link)| match same(&link.hash, wanted) {
-                    true => Some(at),
-                    false => found,
-                });
+            self.links.iter().enumerate().fold(None, |found, (at, link)| match same(&link.hash, wanted) {
+                true => Some(at),
+                false => found,
+            });
         let Some(found) = found else { return false };
         let link = self.links.remove(found);
         self.open(opened, link.who, csrf, now);
@@ -156,13 +153,10 @@ impl Tables {
     }
 
     fn find(&mut self, wanted: &Hash, now: i64) -> Option<Session> {
-        let open = self
-            .sessions
-            .iter_mut()
-            .fold(None, |found, open| match same(&open.hash, wanted) {
-                true => Some(open),
-                false => found,
-            })?;
+        let open = self.sessions.iter_mut().fold(None, |found, open| match same(&open.hash, wanted) {
+            true => Some(open),
+            false => found,
+        })?;
         open.used = now;
         Some(Session {
             who: open.who.clone(),
@@ -180,11 +174,7 @@ impl Tables {
 impl SignIn {
     /// Nobody yet.
     pub fn new(context: ReadContext) -> Self {
-        Self(Arc::new(Inner {
-            tables: Mutex::default(),
-            challenges: Mutex::default(),
-            context,
-        }))
+        Self(Arc::new(Inner { tables: Mutex::default(), challenges: Mutex::default(), context }))
     }
 
     fn parts(&self) -> &Parts {
@@ -207,10 +197,7 @@ impl SignIn {
     pub fn link(&self, who: Who) -> Link {
         let token = self.secret();
         let expires_micros = self.tables(|tables, now| tables.add(hash(&token), who, now));
-        Link {
-            token,
-            expires_micros,
-        }
+        Link { token, expires_micros }
     }
 
     /// Redeems a link; `None` if it is unknown or expired. The owner's session is bound to `owner_key`, if given, and
@@ -240,12 +227,7 @@ impl SignIn {
     pub(crate) fn enter_with_key(&self, proof: KeyProof) -> Option<Entered> {
         let now = self.parts().clock.instant();
         let is_fresh = self.0.challenges.lock().redeem(&proof.challenge, now);
-        let identity = self
-            .0
-            .context
-            .credentials()
-            .find_in_any_tenant(&proof.access_key)
-            .ok()?;
+        let identity = self.0.context.credentials().find_in_any_tenant(&proof.access_key).ok()?;
         if !is_fresh || !proof.is_signed_with(identity.secret()) {
             return None;
         }
@@ -291,14 +273,8 @@ mod tests {
         assert!(!opened(&mut tables, "c", "s0", 1), "there is no such link");
         assert!(opened(&mut tables, "b", "s1", 1));
         assert!(!opened(&mut tables, "b", "s2", 1), "it is used up");
-        assert_eq!(
-            tables.find(&hash("s1"), 1).map(|session| session.who),
-            Some(Who::Key("K".into()))
-        );
-        assert!(
-            !opened(&mut tables, "a", "s3", micros(LINK_SECS)),
-            "it has expired"
-        );
+        assert_eq!(tables.find(&hash("s1"), 1).map(|session| session.who), Some(Who::Key("K".into())));
+        assert!(!opened(&mut tables, "a", "s3", micros(LINK_SECS)), "it has expired");
         assert!(tables.find(&hash("s3"), 1).is_none());
     }
 

@@ -41,17 +41,9 @@ impl PortStatus {
                 _ => "stop the program that `sudo ss -ltnp` shows for that port",
             };
             let next = format!("{remedy}, or run `stead config set web.standard_ports false`");
-            health::warn(
-                CHECK,
-                format!("cannot serve the console and apps on port {port}: {error}"),
-                next,
-            )
+            health::warn(CHECK, format!("cannot serve the console and apps on port {port}: {error}"), next)
         };
-        self.0
-            .lock()
-            .iter()
-            .map(|port| (codes::LISTEN, check(port)))
-            .collect()
+        self.0.lock().iter().map(|port| (codes::LISTEN, check(port))).collect()
     }
 }
 
@@ -111,13 +103,7 @@ impl Router {
     }
 
     async fn open(&self, port: u16) -> io::Result<OptionalPort> {
-        let Inner {
-            host,
-            address,
-            proxies,
-            tls,
-            ..
-        } = &*self.0;
+        let Inner { host, address, proxies, tls, .. } = &*self.0;
         let configure = |listener: Listener| match tls.clone().filter(|_| port == HTTPS_PORT) {
             Some(tls) => listener.behind(proxies.clone()).with_tls(tls),
             None => listener.behind(proxies.clone()),
@@ -145,9 +131,7 @@ impl Router {
             };
             outcomes.insert(port, outcome);
         }
-        self.0
-            .challenges
-            .set_port(open.contains_key(&HTTP_PORT).then_some(HTTP_PORT));
+        self.0.challenges.set_port(open.contains_key(&HTTP_PORT).then_some(HTTP_PORT));
         *status.0.lock() = outcomes;
         open.len() < wanted.len()
     }

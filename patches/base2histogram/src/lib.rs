@@ -48,11 +48,7 @@ fn last_of(bucket: usize) -> u64 {
 impl<T> Histogram<T> {
     /// Nothing recorded.
     pub fn new() -> Self {
-        Self {
-            counts: Box::new([0; BUCKETS]),
-            total: 0,
-            periods: PhantomData,
-        }
+        Self { counts: Box::new([0; BUCKETS]), total: 0, periods: PhantomData }
     }
 
     /// Notes a value.
@@ -116,13 +112,7 @@ pub struct PercentileStats {
 
 impl fmt::Display for PercentileStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            samples,
-            p50,
-            p90,
-            p99,
-            ..
-        } = self;
+        let Self { samples, p50, p90, p99, .. } = self;
         write!(f, "{samples} samples, P50 {p50}, P90 {p90}, P99 {p99}")
     }
 }
@@ -151,9 +141,7 @@ impl AsciiChart {
 
 impl fmt::Display for AsciiChart {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0
-            .iter()
-            .try_for_each(|(name, stats)| writeln!(f, "{name}: {stats}"))
+        self.0.iter().try_for_each(|(name, stats)| writeln!(f, "{name}: {stats}"))
     }
 }
 
@@ -180,16 +168,8 @@ mod tests {
         (1..=1_000).for_each(|value| histogram.record(value));
         let stats = histogram.percentile_stats();
         assert_eq!(stats.samples, 1_000);
-        for (found, exact) in [
-            (stats.p1, 10),
-            (stats.p10, 100),
-            (stats.p50, 500),
-            (stats.p99, 990),
-        ] {
-            assert!(
-                (exact..=exact + exact / 4).contains(&found),
-                "{found} for {exact}"
-            );
+        for (found, exact) in [(stats.p1, 10), (stats.p10, 100), (stats.p50, 500), (stats.p99, 990)] {
+            assert!((exact..=exact + exact / 4).contains(&found), "{found} for {exact}");
         }
         histogram.record_n(3, 1_000_000);
         assert_eq!(histogram.percentile(0.99), 3);

@@ -89,10 +89,7 @@ mod tests {
         let socket = UdpSocket(Arc::new(inner));
 
         socket.rebind().unwrap();
-        socket
-            .send_to(b"ping", socket.local_addr().unwrap())
-            .await
-            .unwrap();
+        socket.send_to(b"ping", socket.local_addr().unwrap()).await.unwrap();
         assert_eq!(socket.recv_from(&mut [0; 8]).await.unwrap().0, 4);
 
         // This patch can go once the upstream crate succeeds here.

@@ -66,17 +66,10 @@ fn voters(lab: &Resolved) -> BTreeSet<usize> {
         for (id, _) in lab.members().filter(|(_, machine)| machine.state == state) {
             if state == NodeState::Lost {
                 members.retain(|member| *member != id.0);
-                let spare: Vec<usize> = members
-                    .iter()
-                    .copied()
-                    .filter(|member| !voters.contains(member))
-                    .collect();
+                let spare: Vec<usize> =
+                    members.iter().copied().filter(|member| !voters.contains(member)).collect();
                 if voters.contains(&id.0) {
-                    let first = voters
-                        .iter()
-                        .copied()
-                        .find(|voter| *voter != id.0)
-                        .unwrap_or(id.0);
+                    let first = voters.iter().copied().find(|voter| *voter != id.0).unwrap_or(id.0);
                     voters = votes::without(&voters, id.0, first, &spare);
                 }
             } else {
@@ -97,11 +90,8 @@ impl<'l> Cluster<'l> {
             members.map(|(id, _)| id.0).collect::<BTreeSet<_>>()
         };
         let lost = of_state(NodeState::Lost);
-        let members: BTreeSet<usize> = lab
-            .members()
-            .map(|(id, _)| id.0)
-            .filter(|id| !lost.contains(id))
-            .collect();
+        let members: BTreeSet<usize> =
+            lab.members().map(|(id, _)| id.0).filter(|id| !lost.contains(id)).collect();
         let holds = |machine: &usize| lab.things[*machine].disks.iter().any(|disk| disk.data);
         let mut kept: BTreeSet<Policy> = lab.lab.data.iter().map(|data| data.redundancy).collect();
         let any = lab.members().any(|(id, _)| holds(&id.0));
@@ -166,14 +156,9 @@ impl<'l> Cluster<'l> {
         if objects.any(|(needed, laid)| laid.len() >= needed && left(laid) < needed) {
             return Verdict::DataLost;
         }
-        let up = self
-            .members
-            .iter()
-            .copied()
-            .filter(|machine| on.contains(machine));
-        let reach: BTreeMap<usize, Reach> = up
-            .map(|machine| (machine, wires::walk(self.lab, damage, on, machine)))
-            .collect();
+        let up = self.members.iter().copied().filter(|machine| on.contains(machine));
+        let reach: BTreeMap<usize, Reach> =
+            up.map(|machine| (machine, wires::walk(self.lab, damage, on, machine))).collect();
         let decides = |voter: &usize| {
             let reach = reach.get(voter);
             let with = reach.map_or(0, |reach| reach.machines.intersection(&self.voters).count());

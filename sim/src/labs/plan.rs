@@ -37,18 +37,8 @@ pub struct Machine {
 }
 
 /// How data may be kept.
-pub const POLICIES: [&str; 10] = [
-    "1",
-    "2",
-    "2 strict",
-    "3",
-    "3 fewest",
-    "5",
-    "2+1",
-    "4+2",
-    "2+1 fewest",
-    "4+2 strict",
-];
+pub const POLICIES: [&str; 10] =
+    ["1", "2", "2 strict", "3", "3 fewest", "5", "2+1", "4+2", "2+1 fewest", "4+2 strict"];
 
 impl Plan {
     /// One at random.
@@ -81,50 +71,29 @@ impl Plan {
                 },
             })
             .collect();
-        let policies = (0..draw.from_to(1, 2))
-            .filter_map(|_| draw.one(&POLICIES))
-            .collect();
-        Self {
-            circuits,
-            upses,
-            switches,
-            nodes,
-            policies,
-            sites: draw.below(3) as usize,
-        }
+        let policies = (0..draw.from_to(1, 2)).filter_map(|_| draw.one(&POLICIES)).collect();
+        Self { circuits, upses, switches, nodes, policies, sites: draw.below(3) as usize }
     }
 
     /// As a file, in which every name begins with this.
     pub fn text(&self, prefix: &str) -> String {
         let mut text = String::new();
         for (at, policy) in self.policies.iter().enumerate() {
-            let _ = writeln!(
-                text,
-                "[[data]]\nname = \"{prefix}d{at}\"\nredundancy = \"{policy}\""
-            );
+            let _ = writeln!(text, "[[data]]\nname = \"{prefix}d{at}\"\nredundancy = \"{policy}\"");
         }
         for site in 0..self.sites {
             let _ = writeln!(text, "[[site]]\nname = \"{prefix}site{site}\"");
         }
         for at in 0..self.circuits {
-            let _ = writeln!(
-                text,
-                "[[circuit]]\nname = \"{prefix}c{at}\"\nvolts = 230\namps = 16"
-            );
+            let _ = writeln!(text, "[[circuit]]\nname = \"{prefix}c{at}\"\nvolts = 230\namps = 16");
             if self.sites > 0 {
                 let _ = writeln!(text, "site = \"{prefix}site{}\"", at % self.sites);
             }
-            let _ = writeln!(
-                text,
-                "[[outlet]]\nname = \"{prefix}o{at}\"\ncircuit = \"{prefix}c{at}\""
-            );
+            let _ = writeln!(text, "[[outlet]]\nname = \"{prefix}o{at}\"\ncircuit = \"{prefix}c{at}\"");
         }
         for (at, feed) in self.upses.iter().enumerate() {
             let outlet = feed % self.circuits;
-            let _ = writeln!(
-                text,
-                "[[ups]]\nname = \"{prefix}u{at}\"\npower = [\"{prefix}o{outlet}\"]"
-            );
+            let _ = writeln!(text, "[[ups]]\nname = \"{prefix}u{at}\"\npower = [\"{prefix}o{outlet}\"]");
         }
         let feed = |number: usize| {
             let all = self.circuits + self.upses.len();
@@ -135,11 +104,7 @@ impl Plan {
         };
         let feeds = |numbers: &[usize]| numbers.iter().map(|at| feed(*at)).collect::<Vec<_>>().join(", ");
         for (at, (power, uplink)) in self.switches.iter().enumerate() {
-            let _ = writeln!(
-                text,
-                "[[switch]]\nname = \"{prefix}s{at}\"\npower = [{}]",
-                feeds(power)
-            );
+            let _ = writeln!(text, "[[switch]]\nname = \"{prefix}s{at}\"\npower = [{}]", feeds(power));
             match uplink {
                 Some(to) if to % self.switches.len() != at => {
                     let _ = writeln!(text, "network = [\"{prefix}s{}\"]", to % self.switches.len());
@@ -151,11 +116,7 @@ impl Plan {
         for (at, node) in self.nodes.iter().enumerate() {
             let switch = |number: &usize| format!("\"{prefix}s{}\"", number % self.switches.len().max(1));
             let network: Vec<String> = node.switches.iter().map(switch).collect();
-            let network = if self.switches.is_empty() {
-                Vec::new()
-            } else {
-                network
-            };
+            let network = if self.switches.is_empty() { Vec::new() } else { network };
             let power = match node.poe && !network.is_empty() {
                 true => network[0].clone(),
                 false => feeds(&node.feeds),

@@ -88,10 +88,7 @@ impl Damage {
 /// carries one plug's.
 fn carrying(lab: &Resolved, thing: usize, plug: usize) -> Option<usize> {
     let feed = lab.things[thing].feeds.get(plug)?.0;
-    let before = lab.things[thing].feeds[..plug]
-        .iter()
-        .filter(|other| other.0 == feed)
-        .count();
+    let before = lab.things[thing].feeds[..plug].iter().filter(|other| other.0 == feed).count();
     let between = lab.links.iter().enumerate().filter(|(_, link)| {
         let ends = (link.from.0, link.to.0);
         ends == (thing, feed) || ends == (feed, thing)
@@ -142,10 +139,7 @@ pub fn walk(lab: &Resolved, damage: &Damage, on: &BTreeSet<usize>, from: usize) 
     let members: BTreeSet<usize> = lab.members().map(|(id, _)| id.0).collect();
     let there = |machine: &usize| members.contains(machine) && on.contains(machine);
     if lab.links.is_empty() {
-        return Reach {
-            machines: members.iter().copied().filter(there).collect(),
-            by_clients: true,
-        };
+        return Reach { machines: members.iter().copied().filter(there).collect(), by_clients: true };
     }
     let is_switch = |thing: usize| lab.things[thing].kind == ThingKind::Switch;
     let internet: Vec<usize> = lab

@@ -45,11 +45,7 @@ impl World {
         note!(self, "n{node} leads");
         let own = self.latest().number;
         self.nodes[node].knows = own;
-        self.lead = Some(Lead {
-            node,
-            since: self.now,
-            heard: BTreeMap::new(),
-        });
+        self.lead = Some(Lead { node, since: self.now, heard: BTreeMap::new() });
     }
 
     /// Every other voter that could lead.
@@ -72,10 +68,7 @@ impl World {
         let view = self.latest();
         let now = self.now;
         let heard: Vec<usize> = view.agreed.members.keys().copied().collect();
-        let heard: Vec<usize> = heard
-            .into_iter()
-            .filter(|node| self.reaches(leader, *node))
-            .collect();
+        let heard: Vec<usize> = heard.into_iter().filter(|node| self.reaches(leader, *node)).collect();
         if let Some(lead) = &mut self.lead {
             lead.heard.extend(heard.into_iter().map(|node| (node, now)));
         }
@@ -134,11 +127,7 @@ impl World {
         let view = self.latest();
         let voters = &view.agreed.voters;
         let lost = |node: &usize| {
-            let draining = view
-                .agreed
-                .members
-                .get(node)
-                .is_some_and(|member| member.draining);
+            let draining = view.agreed.members.get(node).is_some_and(|member| member.draining);
             votes::is_lost(draining, self.silent(*node).is_none_or(|silent| silent > LOST))
         };
         let better = match self.spoil {
@@ -167,24 +156,13 @@ impl World {
         self.counts.versions += 1;
         self.check_change(&before, &view);
         self.nodes[leader].knows = view.number;
-        let both: BTreeSet<usize> = before
-            .agreed
-            .members
-            .keys()
-            .chain(view.agreed.members.keys())
-            .copied()
-            .collect();
+        let both: BTreeSet<usize> =
+            before.agreed.members.keys().chain(view.agreed.members.keys()).copied().collect();
         let number = view.number;
         self.views.push(view);
         for node in both.into_iter().filter(|node| *node != leader) {
             let in_ms = self.delay();
-            self.plan(
-                in_ms,
-                Event::Learn {
-                    node,
-                    version: number,
-                },
-            );
+            self.plan(in_ms, Event::Learn { node, version: number });
         }
         true
     }

@@ -24,15 +24,7 @@ pub struct Object {
 
 impl Object {
     pub fn new(bucket: usize, key: [u8; 8], pieces: usize) -> Self {
-        Self {
-            bucket,
-            key,
-            pieces,
-            acked: false,
-            allow: 0,
-            given: false,
-            hits: 0,
-        }
+        Self { bucket, key, pieces, acked: false, allow: 0, given: false, hits: 0 }
     }
 }
 
@@ -61,11 +53,7 @@ impl World {
     /// The different pieces of an object that these nodes have whole.
     pub fn pieces(&self, object: usize, mut of: impl FnMut(&usize) -> bool) -> BTreeSet<usize> {
         let nodes: Vec<usize> = (0..self.nodes.len()).filter(|node| of(node)).collect();
-        let has = |piece: &usize| {
-            nodes
-                .iter()
-                .any(|node| self.nodes[*node].has_whole((object, *piece)))
-        };
+        let has = |piece: &usize| nodes.iter().any(|node| self.nodes[*node].has_whole((object, *piece)));
         (0..self.objects[object].pieces).filter(has).collect()
     }
 
@@ -98,20 +86,14 @@ impl World {
             };
             self.pieces(object, left).len() < needed
         });
-        fatal
-            .map(|lost| i64::from(lost.count_ones()) - 1)
-            .min()
-            .unwrap_or(0)
+        fatal.map(|lost| i64::from(lost.count_ones()) - 1).min().unwrap_or(0)
     }
 
     /// Whether everybody has what placement gives it.
     fn is_full(&self, object: usize, view: &View) -> bool {
         (0..self.objects[object].pieces).all(|piece| {
             let owners = self.owners(view, (object, piece));
-            !owners.is_empty()
-                && owners
-                    .iter()
-                    .all(|owner| self.nodes[*owner].has_whole((object, piece)))
+            !owners.is_empty() && owners.iter().all(|owner| self.nodes[*owner].has_whole((object, piece)))
         })
     }
 
@@ -205,22 +187,11 @@ impl World {
     /// A change of what is agreed on: voters are odd, members, and never change but by most of both.
     pub fn check_change(&mut self, before: &View, after: &View) {
         let voters = &after.agreed.voters;
-        let members = voters
-            .iter()
-            .all(|voter| after.agreed.members.contains_key(voter));
+        let members = voters.iter().all(|voter| after.agreed.members.contains_key(voter));
         if voters.len().is_multiple_of(2) || voters.len() > votes::MOST || !members {
-            self.broken(
-                "voters",
-                format!("{voters:?} vote of {:?}", after.agreed.members.keys()),
-            );
+            self.broken("voters", format!("{voters:?} vote of {:?}", after.agreed.members.keys()));
         }
-        let drains = |voter: &&usize| {
-            after
-                .agreed
-                .members
-                .get(voter)
-                .is_some_and(|member| member.draining)
-        };
+        let drains = |voter: &&usize| after.agreed.members.get(voter).is_some_and(|member| member.draining);
         let more = voters.difference(&before.agreed.voters).find(drains);
         if let Some(voter) = more {
             self.broken("voters", format!("n{voter} drains, and is made a voter"));
@@ -256,10 +227,7 @@ impl World {
             must += usize::from(wide.contains(one));
         }
         if moved > must + must / 5 + 6 {
-            self.broken(
-                "movement",
-                format!("{moved} of 400 copies moved for n{one}, and {must} had to"),
-            );
+            self.broken("movement", format!("{moved} of 400 copies moved for n{one}, and {must} had to"));
         }
     }
 
@@ -269,19 +237,15 @@ impl World {
         (0..self.objects.len()).for_each(|object| self.renew(object));
         let (object, node) = (self.draw.at(self.objects.len()), self.draw.at(self.nodes.len()));
         let view = self.latest();
-        if self
-            .objects
-            .get(object)
-            .is_none_or(|object| !object.acked || object.given)
+        if self.objects.get(object).is_none_or(|object| !object.acked || object.given)
             || !view.agreed.members.contains_key(&node)
             || !self.reaches_leader(node)
             || !self.is_full(object, &view)
         {
             return;
         }
-        let owners: BTreeSet<usize> = (0..self.objects[object].pieces)
-            .flat_map(|piece| self.owners(&view, (object, piece)))
-            .collect();
+        let owners: BTreeSet<usize> =
+            (0..self.objects[object].pieces).flat_map(|piece| self.owners(&view, (object, piece))).collect();
         let away = owners.iter().filter(|owner| !self.reaches(node, **owner)).count() as i64;
         if away > self.borne(object, &view) {
             return;
@@ -312,11 +276,7 @@ impl World {
             return Some(format!("n{node} is still out"));
         }
         if view.agreed.voters.len() != votes::odd(staying.len()) {
-            return Some(format!(
-                "{:?} vote of {} members",
-                view.agreed.voters,
-                staying.len()
-            ));
+            return Some(format!("{:?} vote of {} members", view.agreed.voters, staying.len()));
         }
         let objects = self.objects.iter().enumerate();
         for (number, object) in objects.filter(|(_, object)| object.acked && !object.given) {
@@ -346,9 +306,7 @@ impl World {
     }
 
     pub fn not_converged(&mut self) {
-        let what = self
-            .astray()
-            .unwrap_or_else(|| "nothing was looked at".to_owned());
+        let what = self.astray().unwrap_or_else(|| "nothing was looked at".to_owned());
         self.broken("converges", what);
     }
 }

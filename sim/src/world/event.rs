@@ -23,34 +23,13 @@ pub enum Event {
     /// Those that were apart reach each other again.
     Rejoin { cut: u64 },
     /// Blocks arrive that a writer, or one that owes them, sent.
-    Put {
-        from: (usize, u32),
-        to: usize,
-        blocks: Vec<Block>,
-        write: Option<usize>,
-    },
+    Put { from: (usize, u32), to: usize, blocks: Vec<Block>, write: Option<usize> },
     /// Whether they were stored.
-    Stored {
-        write: usize,
-        start: u32,
-        node: usize,
-        ok: bool,
-        blocks: Vec<Block>,
-    },
+    Stored { write: usize, start: u32, node: usize, ok: bool, blocks: Vec<Block> },
     /// A node answers which of its blocks belong to who asks.
-    List {
-        by: (usize, u32),
-        of: usize,
-        under: usize,
-    },
+    List { by: (usize, u32), of: usize, under: usize },
     /// Blocks that were asked for arrive; none are left to ask for, or some.
-    Arrive {
-        by: (usize, u32),
-        of: usize,
-        under: usize,
-        blocks: Vec<Block>,
-        rest: bool,
-    },
+    Arrive { by: (usize, u32), of: usize, under: usize, blocks: Vec<Block>, rest: bool },
     /// A piece was rebuilt.
     Made { by: (usize, u32), block: Block },
     /// An owner is asked to promise that it has blocks.

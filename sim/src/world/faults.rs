@@ -107,11 +107,7 @@ impl World {
 
     fn rot(&mut self, node: usize, copy: usize) {
         let disk = &self.nodes[node].disk;
-        let whole: Vec<_> = disk
-            .iter()
-            .filter(|(_, held)| held.whole)
-            .map(|(block, _)| *block)
-            .collect();
+        let whole: Vec<_> = disk.iter().filter(|(_, held)| held.whole).map(|(block, _)| *block).collect();
         let Some(block) = whole.get(copy % whole.len().max(1)).copied() else {
             return;
         };
@@ -164,13 +160,8 @@ impl World {
     pub fn operate(&mut self) {
         self.plan(OPERATE, Event::Operate);
         let view = self.latest();
-        let dead: Vec<usize> = view
-            .agreed
-            .members
-            .keys()
-            .copied()
-            .filter(|node| self.nodes[*node].dead)
-            .collect();
+        let dead: Vec<usize> =
+            view.agreed.members.keys().copied().filter(|node| self.nodes[*node].dead).collect();
         for node in dead {
             if self.healed || self.draw.percent(10) {
                 self.remove(node);
@@ -180,13 +171,8 @@ impl World {
             if self.undrain(node) {
                 continue;
             }
-            let up: Vec<usize> = view
-                .agreed
-                .members
-                .keys()
-                .copied()
-                .filter(|node| self.nodes[*node].up)
-                .collect();
+            let up: Vec<usize> =
+                view.agreed.members.keys().copied().filter(|node| self.nodes[*node].up).collect();
             let Some(via) = self.draw.one(&up) else { return };
             if self.is_drained(node, via) && self.remove(node) {
                 self.drains.remove(&node);
@@ -230,10 +216,8 @@ impl World {
     /// Objects of which a copy is damaged somewhere.
     fn damaged(&self) -> Vec<usize> {
         let disks = self.nodes.iter().flat_map(|node| &node.disk);
-        let damaged: BTreeSet<usize> = disks
-            .filter(|(_, held)| !held.whole)
-            .map(|(block, _)| block.0)
-            .collect();
+        let damaged: BTreeSet<usize> =
+            disks.filter(|(_, held)| !held.whole).map(|(block, _)| block.0).collect();
         damaged.into_iter().collect()
     }
 

@@ -24,13 +24,7 @@ impl World {
         let latest = self.latest().number;
         if self.nodes[node].knows < latest && self.reaches_leader(node) {
             let in_ms = self.delay();
-            self.plan(
-                in_ms,
-                Event::Learn {
-                    node,
-                    version: latest,
-                },
-            );
+            self.plan(in_ms, Event::Learn { node, version: latest });
         }
         let view = self.view_of(node);
         if self.spoil == Some(Spoil::Idle) || !view.holds_data(node) {
@@ -68,11 +62,7 @@ impl World {
             .copied()
             .filter(|other| !memory.compared.contains(other) && !memory.comparing.contains(other))
             .collect();
-        for of in ask
-            .into_iter()
-            .filter(|of| self.reaches(node, *of))
-            .collect::<Vec<_>>()
-        {
+        for of in ask.into_iter().filter(|of| self.reaches(node, *of)).collect::<Vec<_>>() {
             self.nodes[node].memory.comparing.insert(of);
             let in_ms = self.delay();
             let under = view.number;
@@ -116,16 +106,7 @@ impl World {
         let rest = blocks.len() > ASK_BLOCKS;
         blocks.truncate(ASK_BLOCKS);
         let in_ms = self.delay() + BLOCK_MS * blocks.len() as u64;
-        self.plan(
-            in_ms,
-            Event::Arrive {
-                by,
-                of,
-                under,
-                blocks,
-                rest,
-            },
-        );
+        self.plan(in_ms, Event::Arrive { by, of, under, blocks, rest });
     }
 
     /// Handles the arrival of missing blocks.

@@ -136,11 +136,7 @@ struct World {
 pub fn run(schedule: &Schedule, spoil: Option<Spoil>) -> Run {
     let mut world = World::new(schedule, spoil);
     world.go();
-    Run {
-        trace: world.trace.into_lines(),
-        violation: world.violation,
-        counts: world.counts,
-    }
+    Run { trace: world.trace.into_lines(), violation: world.violation, counts: world.counts }
 }
 
 macro_rules! note {
@@ -152,10 +148,7 @@ use note;
 
 impl World {
     fn new(schedule: &Schedule, spoil: Option<Spoil>) -> Self {
-        let mut agreed = Agreed {
-            buckets: schedule.buckets.clone(),
-            ..Agreed::default()
-        };
+        let mut agreed = Agreed { buckets: schedule.buckets.clone(), ..Agreed::default() };
         for (node, machine) in schedule.machines.iter().enumerate() {
             agreed.members.insert(node, member(node, machine));
         }
@@ -223,27 +216,10 @@ impl World {
             Event::Learn { node, version } => self.learn(node, version),
             Event::Start { node } => self.start(node),
             Event::Rejoin { cut } => drop(self.cuts.remove(&cut)),
-            Event::Put {
-                from,
-                to,
-                blocks,
-                write,
-            } => self.put_arrives(from, to, blocks, write),
-            Event::Stored {
-                write,
-                start,
-                node,
-                ok,
-                blocks,
-            } => self.stored(write, start, node, ok, blocks),
+            Event::Put { from, to, blocks, write } => self.put_arrives(from, to, blocks, write),
+            Event::Stored { write, start, node, ok, blocks } => self.stored(write, start, node, ok, blocks),
             Event::List { by, of, under } => self.list(by, of, under),
-            Event::Arrive {
-                by,
-                of,
-                under,
-                blocks,
-                rest,
-            } => self.arrive(by, of, under, blocks, rest),
+            Event::Arrive { by, of, under, blocks, rest } => self.arrive(by, of, under, blocks, rest),
             Event::Made { by, block } => self.made(by, block),
             Event::Promise { trim } => self.promise(trim),
         }
@@ -306,11 +282,7 @@ impl World {
 
     fn broken(&mut self, rule: &'static str, what: String) {
         note!(self, "BROKEN {rule}: {what}");
-        self.violation.get_or_insert(Violation {
-            rule,
-            at_ms: self.now,
-            what,
-        });
+        self.violation.get_or_insert(Violation { rule, at_ms: self.now, what });
     }
 }
 

@@ -55,11 +55,7 @@ impl View {
         Self {
             number,
             map: rules::cluster_map(standing),
-            by_name: agreed
-                .members
-                .iter()
-                .map(|(node, member)| (member.name.clone(), *node))
-                .collect(),
+            by_name: agreed.members.iter().map(|(node, member)| (member.name.clone(), *node)).collect(),
             agreed,
             placers: RefCell::default(),
             holders: RefCell::default(),
@@ -75,10 +71,7 @@ impl View {
     /// The nodes that placement selects for this key.
     pub fn place(&self, policy: Policy, key: &[u8]) -> Vec<usize> {
         let named = rules::copy_holders(&self.placer(policy), key);
-        named
-            .iter()
-            .filter_map(|node| self.by_name.get(&node.0).copied())
-            .collect()
+        named.iter().filter_map(|node| self.by_name.get(&node.0).copied()).collect()
     }
 
     /// The holders of each piece of an object. A replicated object has one piece, which all its holders store.
@@ -91,9 +84,7 @@ impl View {
             Redundancy::Replicas(_) => placed,
             Redundancy::Erasure { .. } => rules::piece_holders(&placed, policy.stored()),
         });
-        self.holders
-            .borrow_mut()
-            .insert((policy, object), holders.clone());
+        self.holders.borrow_mut().insert((policy, object), holders.clone());
         holders
     }
 
@@ -111,10 +102,7 @@ impl View {
 
     /// Members that hold data.
     pub fn holds_data(&self, node: usize) -> bool {
-        self.agreed
-            .members
-            .get(&node)
-            .is_some_and(|member| !member.witness)
+        self.agreed.members.get(&node).is_some_and(|member| !member.witness)
     }
 
     /// The other members that hold data.
@@ -129,9 +117,6 @@ impl View {
     /// Members that others hold the copies of.
     pub fn out(&self) -> BTreeSet<usize> {
         let members = self.agreed.members.iter();
-        members
-            .filter(|(_, member)| member.out)
-            .map(|(node, _)| *node)
-            .collect()
+        members.filter(|(_, member)| member.out).map(|(node, _)| *node).collect()
     }
 }

@@ -33,15 +33,11 @@ impl Write {
     }
 
     fn is_met(&self) -> bool {
-        self.need
-            .as_ref()
-            .map_or_else(|| self.lacks() == 0, WriteQuorum::is_met)
+        self.need.as_ref().map_or_else(|| self.lacks() == 0, WriteQuorum::is_met)
     }
 
     fn is_enough(&self) -> bool {
-        self.need
-            .as_ref()
-            .map_or_else(|| self.lacks() == 0, WriteQuorum::is_enough)
+        self.need.as_ref().map_or_else(|| self.lacks() == 0, WriteQuorum::is_enough)
     }
 }
 
@@ -76,9 +72,7 @@ impl World {
         let others = view.others(node);
         let need = (!striped).then(|| {
             let owners = self.owners(&view, (object, 0));
-            let near = owners
-                .iter()
-                .filter(|owner| **owner != node && !self.is_far(node, **owner));
+            let near = owners.iter().filter(|owner| **owner != node && !self.is_far(node, **owner));
             let elsewhere = others.iter().any(|other| self.is_far(node, *other));
             let when = match self.key_choice(key) {
                 0 => AckPolicy::Local,
@@ -86,13 +80,7 @@ impl World {
                 _ => AckPolicy::Majority,
             };
             let stays = view.agreed.members.get(&node).is_some_and(|own| !own.draining);
-            WriteQuorum::new(
-                when,
-                policy.stored(),
-                (owners.len(), near.count()),
-                elsewhere,
-                stays,
-            )
+            WriteQuorum::new(when, policy.stored(), (owners.len(), near.count()), elsewhere, stays)
         });
         note!(self, "n{node} writes o{object} as {policy} to {:?}", lots.keys());
         let by = (node, self.nodes[node].start);
@@ -128,15 +116,7 @@ impl World {
         let whole = |block: &Block| self.nodes[by.0].has_whole(*block);
         let blocks = blocks.into_iter().filter(whole).collect();
         let in_ms = self.delay();
-        self.plan(
-            in_ms,
-            Event::Put {
-                from: by,
-                to,
-                blocks,
-                write,
-            },
-        );
+        self.plan(in_ms, Event::Put { from: by, to, blocks, write });
     }
 
     /// A block is stored. What was there before is as young as what was not.
@@ -160,16 +140,7 @@ impl World {
         if let Some(write) = write {
             let in_ms = self.delay();
             let start = from.1;
-            self.plan(
-                in_ms,
-                Event::Stored {
-                    write,
-                    start,
-                    node: to,
-                    ok,
-                    blocks,
-                },
-            );
+            self.plan(in_ms, Event::Stored { write, start, node: to, ok, blocks });
         }
     }
 
@@ -186,10 +157,7 @@ impl World {
             if let Some(need) = &mut own.need {
                 need.note(far);
             }
-            own.have
-                .entry(node)
-                .or_default()
-                .extend(blocks.iter().map(|block| block.1));
+            own.have.entry(node).or_default().extend(blocks.iter().map(|block| block.1));
         } else {
             own.away.insert(node);
         }
@@ -209,10 +177,7 @@ impl World {
         let others = self.view_of(by.0).others(by.0);
         let own = &mut self.writes[write];
         own.stood_in = true;
-        let willing: Vec<usize> = others
-            .into_iter()
-            .filter(|node| !own.away.contains(node))
-            .collect();
+        let willing: Vec<usize> = others.into_iter().filter(|node| !own.away.contains(node)).collect();
         let object = own.object;
         let mut lots: BTreeMap<usize, Vec<Block>> = BTreeMap::new();
         match &own.need {

@@ -24,12 +24,7 @@ fn raft_keeps_what_it_acknowledged() {
     let (mut written, mut terms, mut crashes) = (0, 0, 0);
     for seed in 0..seeds {
         let told = simulate(seed, None);
-        assert_eq!(
-            told.broken,
-            Vec::<String>::new(),
-            "seed {seed}\n{}",
-            told.trace.join("\n")
-        );
+        assert_eq!(told.broken, Vec::<String>::new(), "seed {seed}\n{}", told.trace.join("\n"));
         written += told.written;
         terms += told.terms;
         crashes += told.crashes;
@@ -44,17 +39,8 @@ fn the_same_seed_gives_the_same_trace_of_raft() {
     for seed in 0..12 {
         let (one, other) = (simulate(seed, None), simulate(seed, None));
         assert!(one.trace.len() > 100, "seed {seed}");
-        let differ = one
-            .trace
-            .iter()
-            .zip(&other.trace)
-            .position(|(one, other)| one != other);
-        assert_eq!(
-            differ,
-            None,
-            "seed {seed}: {:?}",
-            differ.map(|at| (&one.trace[at], &other.trace[at]))
-        );
+        let differ = one.trace.iter().zip(&other.trace).position(|(one, other)| one != other);
+        assert_eq!(differ, None, "seed {seed}: {:?}", differ.map(|at| (&one.trace[at], &other.trace[at])));
         assert_eq!(one.trace.len(), other.trace.len(), "seed {seed}");
         assert_ne!(one.trace, simulate(seed + 1, None).trace);
     }

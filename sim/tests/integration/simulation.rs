@@ -6,11 +6,7 @@ use stead_sim::{Schedule, Spoil, run, shrink::shrink};
 
 /// Multiplies the number of seeds. `cargo xtask test --full` sets the variable.
 fn scale() -> u64 {
-    if std::env::var_os("STEAD_TEST_FULL").is_some() {
-        5
-    } else {
-        1
-    }
+    if std::env::var_os("STEAD_TEST_FULL").is_some() { 5 } else { 1 }
 }
 
 #[test]
@@ -20,11 +16,7 @@ fn the_same_seed_gives_the_same_trace() {
         let (one, other) = (run(&Schedule::of(seed), None), run(&Schedule::of(seed), None));
         assert_eq!(one, other, "seed {seed}");
         assert!(one.trace.len() > 20, "seed {seed} does something");
-        assert_eq!(
-            seen.insert(one.trace, seed),
-            None,
-            "seed {seed} does what another does"
-        );
+        assert_eq!(seen.insert(one.trace, seed), None, "seed {seed} does what another does");
     }
 }
 
@@ -35,12 +27,7 @@ fn nothing_that_must_not_happen_happens() {
         let ran = run(&Schedule::of(seed), None);
         if ran.violation.is_some() {
             let (small, ran) = shrink(&Schedule::of(seed), None);
-            panic!(
-                "seed {seed}: {:?}\n{:#?}\n{}",
-                ran.violation,
-                small.steps,
-                ran.trace.join("\n")
-            );
+            panic!("seed {seed}: {:?}\n{:#?}\n{}", ran.violation, small.steps, ran.trace.join("\n"));
         }
         sum.add(&ran.counts);
     }
@@ -49,10 +36,7 @@ fn nothing_that_must_not_happen_happens() {
         sum.written > 2_000 * scale() && sum.given_up > 1_000 * scale() && sum.versions > 1_000 * scale(),
         "{sum:?}"
     );
-    assert!(
-        sum.probed > 200 * scale() && sum.refused > 20 * scale() && sum.borne_not > 0,
-        "{sum:?}"
-    );
+    assert!(sum.probed > 200 * scale() && sum.refused > 20 * scale() && sum.borne_not > 0, "{sum:?}");
 }
 
 /// Each rule that is broken on purpose is found, by the check that is for it.
@@ -90,19 +74,12 @@ fn the_planner_says_of_a_failure_what_happens_when_it_is_injected() {
         (0..5).for_each(|at| verdicts[at] += agreement.verdicts[at]);
     }
     assert!(injected > 800 * scale(), "{injected}");
-    assert!(
-        verdicts.iter().all(|count| *count > 20 * scale()),
-        "all verdicts occur: {verdicts:?}"
-    );
+    assert!(verdicts.iter().all(|count| *count > 20 * scale()), "all verdicts occur: {verdicts:?}");
 }
 
 #[test]
 fn a_cluster_that_does_otherwise_is_found() {
-    for spoil in [
-        labs::Spoil::OneDecides,
-        labs::Spoil::WritesAlone,
-        labs::Spoil::DisksStay,
-    ] {
+    for spoil in [labs::Spoil::OneDecides, labs::Spoil::WritesAlone, labs::Spoil::DisksStay] {
         let differs = |seed: &u64| agreement(*seed, Some(spoil)).is_some_and(|labs| !labs.differ.is_empty());
         assert!((0..100).any(|seed| differs(&seed)), "{spoil:?}");
     }

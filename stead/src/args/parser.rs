@@ -80,9 +80,8 @@ fn parser_of(modules: &Registry, name: &str) -> clap::Command {
 /// The parser of the core's commands and those of all modules.
 pub fn parser(modules: &Registry) -> clap::Command {
     let core = Command::augment_subcommands(global_options());
-    let program = modules
-        .declared::<Commands>()
-        .fold(core, |program, (_, commands)| commands.add_to(program));
+    let program =
+        modules.declared::<Commands>().fold(core, |program, (_, commands)| commands.add_to(program));
     let program = crate::commands::confirmations(modules).add_to(program);
     help::everyday(help::with_see_also(with_list_aliases(program)))
         .about(ABOUT)
@@ -114,25 +113,16 @@ mod tests {
         for expected in parser(&modules).get_subcommands() {
             let name = expected.get_name();
             let partial = parser_of(&modules, name);
-            assert!(
-                describe(partial.find_subcommand(name).unwrap()) == describe(expected),
-                "{name}"
-            );
+            assert!(describe(partial.find_subcommand(name).unwrap()) == describe(expected), "{name}");
         }
     }
 
     #[test]
     fn help_and_errors_are_those_of_the_complete_parser() {
         let modules = crate::modules::registry().unwrap();
-        for line in [
-            "help",
-            "help ls",
-            "ls --help",
-            "bucket",
-            "user help list",
-            "--json user list -h",
-            "lss --help",
-        ] {
+        for line in
+            ["help", "help ls", "ls --help", "bucket", "user help list", "--json user list -h", "lss --help"]
+        {
             let arguments = Vec::from_iter(format!("stead {line}").split(' ').map(OsString::from));
             let found = parse(&modules, command_name(&arguments).as_deref(), &arguments).unwrap_err();
             let expected = parser(&modules).try_get_matches_from(&arguments).unwrap_err();

@@ -27,16 +27,10 @@ pub enum PlanCommand {
     /// Create a printable report: diagrams, parts, runbook, labels
     Report(PlanReport),
     /// Import an inventory from another program
-    #[command(
-        subcommand,
-        after_help = "Example:\n  stead plan import netbox netbox.json > lab.toml"
-    )]
+    #[command(subcommand, after_help = "Example:\n  stead plan import netbox netbox.json > lab.toml")]
     Import(PlanImport),
     /// Export an inventory for another program
-    #[command(
-        subcommand,
-        after_help = "Example:\n  stead plan export netbox lab.toml > netbox.json"
-    )]
+    #[command(subcommand, after_help = "Example:\n  stead plan export netbox lab.toml > netbox.json")]
     Export(PlanExport),
 }
 
@@ -287,11 +281,7 @@ fn watts(text: &str) -> Result<f64, String> {
         None => (text.trim(), 1.0),
     };
     let why = |_| "expected a number of watts, such as 60".to_owned();
-    number
-        .trim()
-        .parse()
-        .map(|number: f64| number * each)
-        .map_err(why)
+    number.trim().parse().map(|number: f64| number * each).map_err(why)
 }
 
 /// The diagram to draw.
@@ -386,10 +376,7 @@ mod tests {
             (true, &["unplug", "it"], None),
             (true, &["lab.toml", "unplug it"], Some("lab.toml")),
         ] {
-            let asked = PlanWhatIf {
-                parts: given.iter().map(PathBuf::from).collect(),
-                live,
-            };
+            let asked = PlanWhatIf { parts: given.iter().map(PathBuf::from).collect(), live };
             let (found, words) = asked.parts();
             assert_eq!(found.map(PathBuf::as_path), file.map(std::path::Path::new));
             assert_eq!(words.join(" "), "unplug it");

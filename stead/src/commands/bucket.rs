@@ -14,25 +14,12 @@ pub(super) async fn run(global: &Global, command: BucketCommand) -> Result<u8, F
         BucketCommand::Create { name, versioned } => {
             let client = find(global, Needs::Node).await?;
             let url = Url::new("/api/v1/buckets").segment(&name);
-            let url = if versioned {
-                url.with("versioned", "true")
-            } else {
-                url
-            };
+            let url = if versioned { url.with("versioned", "true") } else { url };
             client.call(Method::PUT, url).await?;
             told(global, &name, "created");
         }
         BucketCommand::List => list(global, &find(global, Needs::Read).await?).await?,
-        BucketCommand::Set {
-            name,
-            copies,
-            erasure,
-            writes,
-            store,
-            schema,
-            history,
-            history_size,
-        } => {
+        BucketCommand::Set { name, copies, erasure, writes, store, schema, history, history_size } => {
             let client = find(global, Needs::Node).await?;
             let url = |document| Url::new("/api/v1/buckets").segment(&name).segment(document);
             #[cfg(not(feature = "information"))]
@@ -41,10 +28,7 @@ pub(super) async fn run(global: &Global, command: BucketCommand) -> Result<u8, F
             }
             if history.is_some() || history_size.is_some() {
                 let overview: Overview = client.get(Url::new(OVERVIEW_PATH)).await?;
-                let old = overview
-                    .get(&name)
-                    .map(|status| status.limits)
-                    .unwrap_or_default();
+                let old = overview.get(&name).map(|status| status.limits).unwrap_or_default();
                 let limits = old.with(history.as_deref(), history_size.as_deref())?;
                 client.put(url("history"), &limits).await?;
             }
@@ -58,15 +42,11 @@ pub(super) async fn run(global: &Global, command: BucketCommand) -> Result<u8, F
                 client.put(Url::new("/api/v1/bindings"), &binding).await?;
             }
             if let Some(store) = store {
-                client
-                    .put(url("store"), &serde_json::json!({ "store": store }))
-                    .await?;
+                client.put(url("store"), &serde_json::json!({ "store": store })).await?;
             }
             if copies.is_some() || erasure.is_some() {
                 let copies = copies.and_then(|copies| copies.0);
-                client
-                    .put(url("copies"), &wire::BucketCopies { copies, erasure })
-                    .await?;
+                client.put(url("copies"), &wire::BucketCopies { copies, erasure }).await?;
             }
             if let Some(writes) = writes {
                 client.put(url("writes"), &wire::BucketWrites { writes }).await?;
@@ -75,9 +55,7 @@ pub(super) async fn run(global: &Global, command: BucketCommand) -> Result<u8, F
         }
         BucketCommand::Delete { name } => {
             let client = find(global, Needs::Node).await?;
-            client
-                .call(Method::DELETE, Url::new("/api/v1/buckets").segment(&name))
-                .await?;
+            client.call(Method::DELETE, Url::new("/api/v1/buckets").segment(&name)).await?;
             told(global, &name, "deleted");
         }
     }
@@ -134,12 +112,7 @@ pub(super) async fn list(global: &Global, client: &Client) -> Result<(), Failure
             output::moment(bucket.created),
         ];
         if !history.is_empty() {
-            cells.push(
-                history
-                    .get(&bucket.name)
-                    .map(ToString::to_string)
-                    .unwrap_or_default(),
-            );
+            cells.push(history.get(&bucket.name).map(ToString::to_string).unwrap_or_default());
         }
         cells.push(kept(bucket));
         table.row(cells.into_iter().take(columns.len()));

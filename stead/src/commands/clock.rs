@@ -11,9 +11,7 @@ pub(super) async fn run(global: &Global, args: &Clock) -> Result<u8, Failure> {
     let client = find(global, if confirm { Needs::Node } else { Needs::Read }).await?;
     let mut status: ClockStatus = client.get(Url::new("/api/v1/clock")).await?;
     if confirm {
-        let request = ConfirmClock {
-            time: status.system_time,
-        };
+        let request = ConfirmClock { time: status.system_time };
         status = client.post(Url::new("/api/v1/clock/confirm"), &request).await?;
     }
     if global.json {
@@ -34,16 +32,9 @@ fn print(status: &ClockStatus) {
     let lag = output::duration(status.retention_lag_seconds);
     output::line(format_args!("System time     {}", moment(status.system_time)));
     output::line(format_args!("Cluster time    {} ({source})", moment(status.time)));
-    output::line(format_args!(
-        "Retention time  {} (lag {lag})",
-        moment(status.retention_time)
-    ));
+    output::line(format_args!("Retention time  {} (lag {lag})", moment(status.retention_time)));
     if !status.peers.is_empty() {
-        let mut table = Table::new(&[
-            ("NODE", Align::Left),
-            ("NAME", Align::Left),
-            ("OFFSET", Align::Right),
-        ]);
+        let mut table = Table::new(&[("NODE", Align::Left), ("NAME", Align::Left), ("OFFSET", Align::Right)]);
         for peer in &status.peers {
             let offset = peer.offset_seconds.map_or("unknown".to_owned(), |seconds| {
                 let sign = if seconds < 0 { '-' } else { '+' };

@@ -50,9 +50,7 @@ pub(super) async fn approve(global: &Global, args: &Approve) -> Result<u8, Failu
         let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
         replaced = Some((name, check_dead(&cluster, name)?.id.clone()));
     }
-    let wanted = wire::Approve {
-        code: args.code.clone(),
-    };
+    let wanted = wire::Approve { code: args.code.clone() };
     #[cfg(feature = "operations")]
     let installed = match args.install.run(global, &client, &args.code).await? {
         Some(installation) if !installation.has_joined => return Ok(failure::OK),
@@ -72,10 +70,7 @@ pub(super) async fn approve(global: &Global, args: &Approve) -> Result<u8, Failu
     if let Some((name, id)) = replaced.filter(|(_, id)| *id != node.node) {
         let removed = remove_with(global, &client, &id, name, false).await;
         removed.map_err(|failure| Failure {
-            message: format!(
-                "the new node joined, but {name} was not removed: {}",
-                failure.message
-            ),
+            message: format!("the new node joined, but {name} was not removed: {}", failure.message),
             next: format!("run `stead node remove {}`", NodeId::short_of(&id)),
             ..failure
         })?;
@@ -87,9 +82,8 @@ pub(super) async fn approve(global: &Global, args: &Approve) -> Result<u8, Failu
         }
     } else {
         let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
-        let soon = soon(&cluster, &node.node).map_or(String::new(), |has| {
-            format!("; the new node is still waiting for {has}")
-        });
+        let soon = soon(&cluster, &node.node)
+            .map_or(String::new(), |has| format!("; the new node is still waiting for {has}"));
         output::line(format!("fault tolerance: {}{soon}", spare(&cluster)));
     }
     Ok(failure::OK)
@@ -132,11 +126,7 @@ pub(super) async fn node(global: &Global, command: NodeCommand) -> Result<u8, Fa
 pub(super) async fn leave(global: &Global, force: bool) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
     let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
-    let own = cluster
-        .nodes
-        .iter()
-        .find(|node| node.this)
-        .map(|node| node.id.clone());
+    let own = cluster.nodes.iter().find(|node| node.this).map(|node| node.id.clone());
     let own = own.unwrap_or_default();
     client.call(Method::DELETE, member(&own, force)).await?;
     if global.json {
@@ -245,20 +235,14 @@ fn role(node: &wire::ClusterNode) -> String {
 /// Where a node's copies stand, in words.
 fn copies_of(node: &wire::ClusterNode) -> String {
     let Some(copies) = &node.copies else {
-        return if node.witness {
-            String::new()
-        } else {
-            "unknown".into()
-        };
+        return if node.witness { String::new() } else { "unknown".into() };
     };
     match (node.witness, copies.level, copies.missing) {
         (true, ..) => String::new(),
         (_, true, _) => "in sync".into(),
         (_, false, 0) => "syncing".into(),
         (_, false, missing) => {
-            let left = copies
-                .remaining_secs
-                .map_or(String::new(), |left| format!(", {left} s left"));
+            let left = copies.remaining_secs.map_or(String::new(), |left| format!(", {left} s left"));
             format!("{missing} to fetch{left}")
         }
     }
@@ -273,16 +257,12 @@ async fn address(global: &Global, node: String, addresses: Vec<String>) -> Resul
             (ticket.node.0, addresses)
         }
         None if addresses.is_empty() => {
-            return Err(Failure::usage(
-                "specify a node name followed by an address, or a ticket",
-            ));
+            return Err(Failure::usage("specify a node name followed by an address, or a ticket"));
         }
         None => (node, addresses),
     };
     let client = find(global, Needs::Node).await?;
-    let url = Url::new("/api/v1/cluster/nodes")
-        .segment(&node)
-        .segment("address");
+    let url = Url::new("/api/v1/cluster/nodes").segment(&node).segment("address");
     let there = wire::NodeAddress { addresses };
     client.put(url, &there).await?;
     if global.json {
@@ -305,11 +285,9 @@ fn check_dead<'a>(cluster: &'a wire::Cluster, name: &str) -> Result<&'a wire::Cl
         "asleep" => ("asleep", format!("wake it (stead node wake {name}), ")),
         _ => return Ok(dead),
     };
-    Err(
-        Failure::usage(format!("cannot replace node {name}: it is {does}")).next(format!(
-            "{first}approve without --instead-of, then drain the old node: stead node drain {name}"
-        )),
-    )
+    Err(Failure::usage(format!("cannot replace node {name}: it is {does}")).next(format!(
+        "{first}approve without --instead-of, then drain the old node: stead node drain {name}"
+    )))
 }
 
 /// The only member with this name or id prefix.
@@ -356,10 +334,9 @@ pub(super) async fn cluster(global: &Global, command: ClusterCommand) -> Result<
         ClusterCommand::CanLose => can_lose(global).await,
         ClusterCommand::Upgrade(args) => stead_upgrade::cli::run(global, &args).await,
         ClusterCommand::Stop => stop(global).await,
-        ClusterCommand::Recover {
-            i_have_lost_quorum,
-            dry_run,
-        } => super::recover::run(global, i_have_lost_quorum, dry_run).await,
+        ClusterCommand::Recover { i_have_lost_quorum, dry_run } => {
+            super::recover::run(global, i_have_lost_quorum, dry_run).await
+        }
     }
 }
 
@@ -381,10 +358,7 @@ async fn stop(global: &Global) -> Result<u8, Failure> {
     }
     Err(Failure::new(
         codes::PARTIAL,
-        format!(
-            "could not reach {}; the other nodes are stopping",
-            names.list(&stopped.deaf)
-        ),
+        format!("could not reach {}; the other nodes are stopping", names.list(&stopped.deaf)),
     ))
 }
 
@@ -433,10 +407,9 @@ async fn can_lose(global: &Global) -> Result<u8, Failure> {
 fn print_risk(risk: &WorkloadRisk) {
     let (workload, service, node) = (&risk.workload, &risk.service, &risk.node);
     output::line(match Vec::from_iter(risk.host_data.iter().cloned()).join(", ") {
-        paths if paths.is_empty() => format!(
-            "{workload}: service {service} cannot leave {node}: {}",
-            risk.reason
-        ),
+        paths if paths.is_empty() => {
+            format!("{workload}: service {service} cannot leave {node}: {}", risk.reason)
+        }
         paths => {
             format!("{workload}: service {service} cannot leave {node}, which has the only copy of {paths}")
         }
@@ -513,11 +486,7 @@ mod tests {
             can_lose,
             ..wire::Cluster::default()
         };
-        assert_eq!(
-            soon(&of(&["a", "b"], 1, 0), "key-of-b"),
-            None,
-            "of two, one votes"
-        );
+        assert_eq!(soon(&of(&["a", "b"], 1, 0), "key-of-b"), None, "of two, one votes");
         let all = Some("replicas and promotion to voter");
         assert_eq!(soon(&of(&["a", "b", "c"], 1, 0), "key-of-c"), all);
         assert_eq!(soon(&of(&["a", "b"], 1, 0), "key-of-c"), all, "not heard of yet");

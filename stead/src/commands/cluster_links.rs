@@ -29,9 +29,7 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
     ];
     let mut table = Table::new(&columns).or(NO_LINKS);
     for node in &nodes {
-        node.links
-            .iter()
-            .for_each(|link| table.row(row(&node.name, link)));
+        node.links.iter().for_each(|link| table.row(row(&node.name, link)));
     }
     table.print();
     for node in &nodes {
@@ -44,10 +42,7 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
 
 fn row(node: &str, link: &NetworkLink) -> [String; 8] {
     let adapter = |interface: &str, address: &str| {
-        format!(
-            "{interface} {}",
-            address.rsplit_once(':').map_or(address, |(ip, _)| ip)
-        )
+        format!("{interface} {}", address.rsplit_once(':').map_or(address, |(ip, _)| ip))
     };
     let speed = |bytes: u64| format!("{:.1} Mbit/s", bytes as f64 * 8.0 / 1e6);
     [

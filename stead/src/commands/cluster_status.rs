@@ -25,13 +25,7 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
     let status: wire::Status = client.get(Url::new("/api/v1/status")).await?;
     let cluster = &status.cluster;
-    let in_state = |state| {
-        cluster
-            .nodes
-            .iter()
-            .filter(|node| node.voter && node.state == state)
-            .count()
-    };
+    let in_state = |state| cluster.nodes.iter().filter(|node| node.voter && node.state == state).count();
     let voters = cluster.voters.len();
     let report = Report {
         health: status.health,
@@ -48,19 +42,9 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
     let mut row = |name: &str, value: String| table.row([name.to_owned(), value]);
     health_rows(&status, &mut row);
     let leader = cluster.nodes.iter().find(|node| node.leader);
-    row(
-        "leader",
-        leader
-            .map_or("none", |node| label(&node.name, &node.id))
-            .to_owned(),
-    );
-    let online = report
-        .voters_online
-        .map_or("?".to_owned(), |online| online.to_string());
-    row(
-        "voters",
-        format!("{online}/{voters} online (quorum {})", report.quorum),
-    );
+    row("leader", leader.map_or("none", |node| label(&node.name, &node.id)).to_owned());
+    let online = report.voters_online.map_or("?".to_owned(), |online| online.to_string());
+    row("voters", format!("{online}/{voters} online (quorum {})", report.quorum));
     row("can lose", spare(cluster));
     table.print();
     output::line("");

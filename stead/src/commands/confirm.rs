@@ -67,11 +67,7 @@ fn collection<'a>(_: &'a Global, arguments: &'a ArgMatches) -> Proposed<'a> {
         if retention_secs.is_none() && bucket.is_none() && Mode::of(arguments) != Mode::DryRun {
             return Ok(None);
         }
-        Ok(Some(Proposal::Collect {
-            retention_secs,
-            bucket,
-            free_now: arguments.get_flag("free_now"),
-        }))
+        Ok(Some(Proposal::Collect { retention_secs, bucket, free_now: arguments.get_flag("free_now") }))
     })
 }
 
@@ -94,10 +90,8 @@ fn removal<'a>(global: &'a Global, arguments: &'a ArgMatches) -> Description<'a>
     Box::pin(async move {
         let args = Rm::from_arg_matches(arguments).map_err(|error| Failure::usage(error.to_string()))?;
         let (client, paths) = (find(global, Needs::Node).await?, args.paths.join(", "));
-        let mut lines = Vec::from_iter(
-            args.version
-                .map(|version| format!("This deletes version {version} of {paths}.")),
-        );
+        let mut lines =
+            Vec::from_iter(args.version.map(|version| format!("This deletes version {version} of {paths}.")));
         lines.extend(
             args.versions
                 .then(|| format!("This deletes every version of every key that starts with {paths}.")),
@@ -115,21 +109,14 @@ fn removal<'a>(global: &'a Global, arguments: &'a ArgMatches) -> Description<'a>
                 page => page?,
             };
             let names = page.into_iter().flat_map(|page| {
-                page.prefixes
-                    .into_iter()
-                    .chain(page.items.into_iter().map(|object| object.key))
+                page.prefixes.into_iter().chain(page.items.into_iter().map(|object| object.key))
             });
             let others = Vec::from_iter(names.filter(|name| name.trim_end_matches('/') != place.key));
             if !others.is_empty() {
                 lines.push(format!(
                     "{place} is a prefix; write {place}/ for only that folder. This also deletes:"
                 ));
-                lines.extend(
-                    others
-                        .iter()
-                        .take(10)
-                        .map(|name| format!("  {}", escape_line(name))),
-                );
+                lines.extend(others.iter().take(10).map(|name| format!("  {}", escape_line(name))));
                 lines.extend((others.len() > 10).then(|| "  and more".to_owned()));
             }
         }

@@ -15,12 +15,7 @@ pub(super) async fn run(global: &Global, command: ContextCommand) -> Result<u8, 
         ContextCommand::Add { name, force } => {
             let context = Context::from_options(global)?;
             // A restricted key may be denied, which still proves that its signature is valid.
-            match context
-                .connect()
-                .await?
-                .get::<serde_json::Value>(Url::new("/api/v1/status"))
-                .await
-            {
+            match context.connect().await?.get::<serde_json::Value>(Url::new("/api/v1/status")).await {
                 // The request was signed, so the server ignored the signature or never received it.
                 Err(failure) if failure.is(codes::UNSIGNED) => {
                     return Err(Failure::new(codes::UNSIGNED, "this address does not accept signed requests")
@@ -29,10 +24,7 @@ pub(super) async fn run(global: &Global, command: ContextCommand) -> Result<u8, 
                 Err(failure) if !failure.is(codes::ACCESS_DENIED) => return Err(failure),
                 _ => context.save(&name, force)?,
             }
-            (
-                format!("Saved context {name}. To make it the default, run `stead context use {name}`."),
-                name,
-            )
+            (format!("Saved context {name}. To make it the default, run `stead context use {name}`."), name)
         }
         ContextCommand::Use { name } => {
             context::set_current(&name)?;
@@ -45,13 +37,7 @@ pub(super) async fn run(global: &Global, command: ContextCommand) -> Result<u8, 
         }
         ContextCommand::Remove { name } => {
             context::remove(&name)?;
-            (
-                format!(
-                    "Removed context {name}. The default context is {}.",
-                    context::current()?
-                ),
-                name,
-            )
+            (format!("Removed context {name}. The default context is {}.", context::current()?), name)
         }
     };
     match global.json {
@@ -74,12 +60,7 @@ fn list(global: &Global) -> Result<u8, Failure> {
     for name in [LOCAL.to_owned()].into_iter().chain(context::names()?) {
         let saved = (name != LOCAL).then(|| Context::load(&name)).transpose()?;
         let (server, access_key) = saved.map(|context| (context.server, context.access_key)).unzip();
-        entries.push(Entry {
-            current: name == current,
-            name,
-            server,
-            access_key,
-        });
+        entries.push(Entry { current: name == current, name, server, access_key });
     }
     if global.json {
         output::json(&json!({ "items": entries }));

@@ -59,44 +59,25 @@ pub(super) async fn run(global: &Global, args: &Cp) -> Result<u8, Failure> {
         source(&args.source)?
     };
     let target = target(&args.target, &source)?;
-    let needs = if matches!(target, Side::Stead(_)) {
-        Needs::Node
-    } else {
-        Needs::Read
-    };
+    let needs = if matches!(target, Side::Stead(_)) { Needs::Node } else { Needs::Read };
     let at = when::at(args.at.at.as_deref())?;
     if at.is_some() && !matches!(source, Side::Stead(_)) {
         return Err(Failure::usage("--at requires a source in Stead"));
     }
     let version = args.version.version.clone();
     if version.is_some() && (args.recursive || !matches!(source, Side::Stead(_))) {
-        return Err(
-            Failure::usage("--version requires a single source object in Stead")
-                .next("specify the source as BUCKET/KEY, without -r"),
-        );
+        return Err(Failure::usage("--version requires a single source object in Stead")
+            .next("specify the source as BUCKET/KEY, without -r"));
     }
     let client = find(global, needs).await?;
     let quiet = args.quiet || global.json;
-    let job = Job {
-        client: &client,
-        at,
-        version,
-        quiet,
-        restart: args.restart,
-    };
+    let job = Job { client: &client, at, version, quiet, restart: args.restart };
     let copied = copy(&job, source, target, args.recursive).await?;
     if global.json {
         output::json(&copied);
     } else if !args.quiet && args.target != "-" {
-        let (objects, bytes) = (
-            output::count(copied.objects, "object"),
-            output::size(copied.bytes),
-        );
-        let cid = copied
-            .cid
-            .as_deref()
-            .map(|cid| format!(", {cid}"))
-            .unwrap_or_default();
+        let (objects, bytes) = (output::count(copied.objects, "object"), output::size(copied.bytes));
+        let cid = copied.cid.as_deref().map(|cid| format!(", {cid}")).unwrap_or_default();
         output::line(format_args!("copied {objects}, {bytes}{cid}"));
     }
     Ok(failure::OK)
@@ -141,15 +122,10 @@ async fn copy(job: &Job<'_>, source: Side, target: Side, recursive: bool) -> Res
                 .maybe("at", job.at.as_deref())
                 .maybe("version", job.version.as_deref());
             super::cat::write(job.client, url).await?;
-            Ok(Copied {
-                objects: 1,
-                ..Copied::default()
-            })
+            Ok(Copied { objects: 1, ..Copied::default() })
         }
-        _ => Err(
-            Failure::usage("neither the source nor the destination is in Stead")
-                .next("write the object path as stead:BUCKET/KEY"),
-        ),
+        _ => Err(Failure::usage("neither the source nor the destination is in Stead")
+            .next("write the object path as stead:BUCKET/KEY")),
     }
 }
 
@@ -164,12 +140,7 @@ async fn across(job: &Job<'_>, from: &ObjectPath, to: &ObjectPath) -> Result<Cop
         key: to.key.clone(),
     };
     let stored: wire::Stored = job.client.post(Url::new("/api/v1/copy"), &wanted).await?;
-    Ok(Copied {
-        objects: 1,
-        bytes: stored.size,
-        cid: Some(stored.cid),
-        position: Some(stored.position),
-    })
+    Ok(Copied { objects: 1, bytes: stored.size, cid: Some(stored.cid), position: Some(stored.position) })
 }
 
 /// `/…`, `./…`, `../…`, `.`, `..` and `~/…` are always files.
@@ -208,10 +179,10 @@ fn target(text: &str, source: &Side) -> Result<Side, Failure> {
         return parse_path(text).map(Side::Stead);
     }
     match source {
-        Side::Stream | Side::File(_) if is_path(text) => Err(Failure::usage(format!(
-            "the source and the destination {text} are both local paths"
-        ))
-        .next("use BUCKET/KEY as the destination, or `cp` for a local copy")),
+        Side::Stream | Side::File(_) if is_path(text) => {
+            Err(Failure::usage(format!("the source and the destination {text} are both local paths"))
+                .next("use BUCKET/KEY as the destination, or `cp` for a local copy"))
+        }
         Side::Stream | Side::File(_) => parse_path(text).map(Side::Stead),
         Side::Stead(_) => Ok(Side::File(PathBuf::from(text))),
     }
@@ -223,13 +194,8 @@ fn named(place: ObjectPath, name: Option<&str>) -> Result<ObjectPath, Failure> {
         return Ok(place);
     }
     match name {
-        Some(name) => Ok(ObjectPath {
-            key: format!("{}{name}", place.key),
-            ..place
-        }),
-        None => Err(Failure::usage(format!(
-            "{place} has no object key: expected BUCKET/KEY"
-        ))),
+        Some(name) => Ok(ObjectPath { key: format!("{}{name}", place.key), ..place }),
+        None => Err(Failure::usage(format!("{place} has no object key: expected BUCKET/KEY"))),
     }
 }
 
@@ -240,10 +206,7 @@ mod tests {
     #[test]
     fn sides_are_told_apart() {
         let stead = |text: &str| Side::Stead(parse_path(text).unwrap());
-        assert_eq!(
-            source("photos/none-such.jpg").unwrap(),
-            stead("photos/none-such.jpg")
-        );
+        assert_eq!(source("photos/none-such.jpg").unwrap(), stead("photos/none-such.jpg"));
         assert_eq!(source("Cargo.toml").unwrap(), Side::File("Cargo.toml".into()));
         assert_eq!(source("stead:Cargo.toml").unwrap(), stead("Cargo.toml"));
         assert!(source("./none-such.jpg").is_err());

@@ -43,12 +43,8 @@ async fn for_each_page(
 }
 
 pub(super) async fn list(global: &Global, client: &Client, place: &ObjectPath) -> Result<u8, Failure> {
-    let mut table = Table::new(&[
-        ("DELETED", Align::Left),
-        ("SIZE", Align::Right),
-        ("KEY", Align::Left),
-    ])
-    .or("no deleted objects");
+    let mut table = Table::new(&[("DELETED", Align::Left), ("SIZE", Align::Right), ("KEY", Align::Left)])
+        .or("no deleted objects");
     let print = async |objects: Vec<wire::Object>| {
         output::report(global, json!({ "deleted": objects }), |_| {
             objects.into_iter().for_each(|object| {
@@ -76,10 +72,7 @@ struct Undeleted {
 async fn restore(client: &Client, wire::Object { bucket, key, .. }: wire::Object) -> Result<bool, Failure> {
     let (request, mut changed) = (wire::Undelete { bucket, key }, false);
     loop {
-        match client
-            .post::<Undeleted>(Url::new("/api/v1/undelete"), &request)
-            .await
-        {
+        match client.post::<Undeleted>(Url::new("/api/v1/undelete"), &request).await {
             Ok(done) if done.marker_removed => changed = true,
             Ok(done) => {
                 if done.from_snapshot {
@@ -117,19 +110,14 @@ fn parents_first(objects: Vec<wire::Object>) -> Vec<Vec<wire::Object>> {
 
 /// Unlike in `--at`, a date means the start of that day.
 fn parse_since(text: &str) -> Result<Timestamp, Failure> {
-    let time = format!("{text}T00:00:00Z")
-        .parse()
-        .ok()
-        .or(when::at(Some(text))?.and_then(|time| time.parse().ok()));
+    let time =
+        format!("{text}T00:00:00Z").parse().ok().or(when::at(Some(text))?.and_then(|time| time.parse().ok()));
     time.ok_or_else(|| Failure::usage("--since takes an age such as 1h, or a time"))
 }
 
 pub(super) async fn undelete(global: &Global, args: &Undelete) -> Result<u8, Failure> {
     let since = args.since.as_deref().map(parse_since).transpose()?;
-    let (client, bar) = (
-        find(global, Needs::Node).await?,
-        progress::spinner("restoring", global.json),
-    );
+    let (client, bar) = (find(global, Needs::Node).await?, progress::spinner("restoring", global.json));
     let (mut restored, mut failures) = (0, (0, None));
     let shared = SharedFolders::fetch(&client).await?;
     let mut unshared = 0u64;
@@ -150,9 +138,8 @@ pub(super) async fn undelete(global: &Global, args: &Undelete) -> Result<u8, Fai
                 !is_unshared || args.include_unshared
             });
             for group in parents_first(objects) {
-                let mut results = stream::iter(group)
-                    .map(|object| restore(&client, object))
-                    .buffer_unordered(CONCURRENCY);
+                let mut results =
+                    stream::iter(group).map(|object| restore(&client, object)).buffer_unordered(CONCURRENCY);
                 while let Some(result) = results.next().await {
                     match result {
                         Ok(changed) => restored += u64::from(changed),
@@ -167,10 +154,8 @@ pub(super) async fn undelete(global: &Global, args: &Undelete) -> Result<u8, Fai
         for_each_page(&client, &place, true, restore_page).await?;
         if !found {
             let missing = Failure::new(codes::NO_SUCH_KEY, format!("no deleted object matches {place}"));
-            failures = (
-                failures.0 + 1,
-                Some(missing.next(format!("run `stead ls --deleted {}`", place.bucket))),
-            );
+            failures =
+                (failures.0 + 1, Some(missing.next(format!("run `stead ls --deleted {}`", place.bucket))));
         }
     }
     bar.finish_and_clear();
@@ -195,10 +180,7 @@ pub(super) async fn undelete(global: &Global, args: &Undelete) -> Result<u8, Fai
         (failed, Some(last)) => {
             return Err(Failure::new(
                 codes::PARTIAL,
-                format!(
-                    "restored {restored}, but {failed} failed, including {}",
-                    last.message
-                ),
+                format!("restored {restored}, but {failed} failed, including {}", last.message),
             )
             .next(last.next));
         }

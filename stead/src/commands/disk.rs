@@ -15,32 +15,16 @@ use stead_client::wire::{ChangeDisks, ImportBlocks, ImportedBlocks};
 
 pub(super) async fn disk(global: &Global, command: DiskCommand) -> Result<u8, Failure> {
     match command {
-        DiskCommand::Add {
-            paths,
-            parity,
-            serial,
-        } => {
-            let change = ChangeDisks {
-                add: paths,
-                remove: None,
-                parity,
-            };
+        DiskCommand::Add { paths, parity, serial } => {
+            let change = ChangeDisks { add: paths, remove: None, parity };
             pool::change(global, change, &serial).await
         }
         DiskCommand::Replace { old, new, serial } => {
-            let change = ChangeDisks {
-                add: vec![new],
-                remove: Some(old),
-                parity: None,
-            };
+            let change = ChangeDisks { add: vec![new], remove: Some(old), parity: None };
             pool::change(global, change, serial.as_slice()).await
         }
         DiskCommand::Remove { path, parity } => {
-            let change = ChangeDisks {
-                add: Vec::new(),
-                remove: Some(path),
-                parity,
-            };
+            let change = ChangeDisks { add: Vec::new(), remove: Some(path), parity };
             pool::change(global, change, &[]).await
         }
         DiskCommand::Status => pool::status(global).await,
@@ -58,15 +42,9 @@ async fn import(global: &Global, mut path: String) -> Result<u8, Failure> {
     if local_directory(global).is_ok() {
         path = crate::args::absolute_path(&path).map_err(Failure::usage)?;
     }
-    let request = json_request(
-        Method::POST,
-        Url::new("/api/v1/disks/import"),
-        &ImportBlocks { path },
-    )?;
+    let request = json_request(Method::POST, Url::new("/api/v1/disks/import"), &ImportBlocks { path })?;
     let spinner = stead_cli::progress::spinner("importing", global.json);
-    let result = client
-        .steps::<ImportedBlocks>(request, progress::follow(&spinner))
-        .await;
+    let result = client.steps::<ImportedBlocks>(request, progress::follow(&spinner)).await;
     spinner.finish_and_clear();
     let imported = result?;
     output::report(global, &imported, print_import);
@@ -80,11 +58,7 @@ async fn import(global: &Global, mut path: String) -> Result<u8, Failure> {
 }
 
 fn print_import(imported: &ImportedBlocks) {
-    output::line(format_args!(
-        "imported {} ({})",
-        count(imported.blocks, "block"),
-        size(imported.bytes)
-    ));
+    output::line(format_args!("imported {} ({})", count(imported.blocks, "block"), size(imported.bytes)));
     for object in &imported.references.affected {
         if object.state >= wire::Availability::Unverified {
             output::line(format_args!("still missing: {object}"));
@@ -148,11 +122,7 @@ async fn leave(global: &Global, path: String) -> Result<u8, Failure> {
     if global.json {
         output::json(&done);
     } else {
-        output::line(format_args!(
-            "moved {} of {}",
-            size(done.bytes),
-            count(done.moved, "file")
-        ));
+        output::line(format_args!("moved {} of {}", size(done.bytes), count(done.moved, "file")));
     }
     if done.stuck > 0 {
         let stuck = count(done.stuck, "pack file");
@@ -163,9 +133,7 @@ async fn leave(global: &Global, path: String) -> Result<u8, Failure> {
         .next("run `stead scrub`, upload the reported objects again, then repeat the command"));
     }
     if !global.json {
-        output::line(format_args!(
-            "{path} is empty; remove it from storage.blocks in stead.toml"
-        ));
+        output::line(format_args!("{path} is empty; remove it from storage.blocks in stead.toml"));
     }
     Ok(failure::OK)
 }

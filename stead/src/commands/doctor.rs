@@ -12,33 +12,18 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
     let doctor = match find(global, Needs::Read).await {
         Ok(client) => examine(&client).await?,
         // That it does not even open is a finding, and the first one.
-        Err(failure) if failure.exit != failure::USAGE => Doctor {
-            health: Some(Health::Critical),
-            checks: vec![unopened(failure)],
-        },
+        Err(failure) if failure.exit != failure::USAGE => {
+            Doctor { health: Some(Health::Critical), checks: vec![unopened(failure)] }
+        }
         Err(failure) => return Err(failure),
     };
-    let worst = doctor
-        .checks
-        .iter()
-        .map(|check| check.verdict)
-        .max()
-        .unwrap_or(Verdict::Ok);
-    let code = if worst == Verdict::Fail {
-        failure::FAILED
-    } else {
-        failure::OK
-    };
+    let worst = doctor.checks.iter().map(|check| check.verdict).max().unwrap_or(Verdict::Ok);
+    let code = if worst == Verdict::Fail { failure::FAILED } else { failure::OK };
     if global.json {
         output::json(&doctor);
         return Ok(code);
     }
-    let width = doctor
-        .checks
-        .iter()
-        .map(|check| check.name.len())
-        .max()
-        .unwrap_or(0);
+    let width = doctor.checks.iter().map(|check| check.name.len()).max().unwrap_or(0);
     for check in &doctor.checks {
         let verdict = match check.verdict {
             Verdict::Ok if !check.next.is_empty() => "note",
@@ -46,10 +31,7 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
             Verdict::Warn => "warn",
             Verdict::Fail => "fail",
         };
-        output::line(format_args!(
-            "{verdict}  {:width$}  {}",
-            check.name, check.message
-        ));
+        output::line(format_args!("{verdict}  {:width$}  {}", check.name, check.message));
         if !check.next.is_empty() {
             output::line(format_args!("      {:width$}  next step: {}", "", check.next));
         }
@@ -68,10 +50,7 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
 async fn examine(client: &Client) -> Result<Doctor, Failure> {
     let mut doctor: Doctor = client.get(Url::new("/api/v1/doctor")).await?;
     // A stopped node runs no modules, and its directory is on this machine.
-    if doctor
-        .checks
-        .iter()
-        .all(|check| check.name != stead_encryption::CHECK)
+    if doctor.checks.iter().all(|check| check.name != stead_encryption::CHECK)
         && let Ok(status) = client.get::<Status>(Url::new("/api/v1/status")).await
         && !status.running
     {

@@ -38,11 +38,8 @@ pub(super) async fn run(global: &Global, args: &Drill) -> Result<u8, Failure> {
     let Some(what) = args.what.as_deref().filter(|_| !args.stop) else {
         return stop(global, &client).await;
     };
-    let asked = |forecast_only| wire::BeginDrill {
-        what: what.to_owned(),
-        seconds: args.seconds,
-        forecast_only,
-    };
+    let asked =
+        |forecast_only| wire::BeginDrill { what: what.to_owned(), seconds: args.seconds, forecast_only };
     let url = Url::new("/api/v1/cluster/drill");
     let forecast: wire::Drill = client.post(url.clone(), &asked(true)).await?;
     if !global.json {
@@ -77,19 +74,12 @@ pub(super) async fn run(global: &Global, args: &Drill) -> Result<u8, Failure> {
             }
             Ok(failure::OK)
         }
-        false => Err(Failure::new(
-            codes::FOUND,
-            format!("not as forecast: {}", differs.join("; ")),
-        )),
+        false => Err(Failure::new(codes::FOUND, format!("not as forecast: {}", differs.join("; ")))),
     }
 }
 
 fn tell(forecast: wire::Drill, happened: Option<Happened>, differs: Vec<String>) {
-    output::json(&Told {
-        forecast,
-        happened,
-        differs,
-    });
+    output::json(&Told { forecast, happened, differs });
 }
 
 async fn stop(global: &Global, client: &Client) -> Result<u8, Failure> {
@@ -104,10 +94,7 @@ async fn stop(global: &Global, client: &Client) -> Result<u8, Failure> {
         return Ok(failure::OK);
     }
     let deaf = NodeNames::fetch(client).await.list(&stopped.deaf);
-    Err(Failure::new(
-        codes::PARTIAL,
-        format!("unreachable nodes, whose drills will time out: {deaf}"),
-    ))
+    Err(Failure::new(codes::PARTIAL, format!("unreachable nodes, whose drills will time out: {deaf}")))
 }
 
 /// The forecast, in sentences.
@@ -161,10 +148,7 @@ async fn watch(
             }
             () = probe.step() => {}
         }
-        bar.set_message(format!(
-            "drill: {} s of {seconds}, press Ctrl-C to stop",
-            begin.elapsed().as_secs()
-        ));
+        bar.set_message(format!("drill: {} s of {seconds}, press Ctrl-C to stop", begin.elapsed().as_secs()));
     }
     if stopped {
         let _: wire::Stopped = client.delete(Url::new("/api/v1/cluster/drill")).await?;
@@ -207,16 +191,10 @@ fn compare(forecast: &wire::Drill, happened: &Happened) -> Vec<String> {
         differs.push("no write succeeded".into());
     }
     if happened.lost > 0 {
-        differs.push(format!(
-            "{} acknowledged objects cannot be read back",
-            happened.lost
-        ));
+        differs.push(format!("{} acknowledged objects cannot be read back", happened.lost));
     }
     if happened.back_s.is_none() {
-        differs.push(format!(
-            "some nodes are still offline or syncing after {} s",
-            BACK.as_secs()
-        ));
+        differs.push(format!("some nodes are still offline or syncing after {} s", BACK.as_secs()));
     }
     differs
 }

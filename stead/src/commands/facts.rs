@@ -21,10 +21,7 @@ fn number(value: &Value, pointer: &str) -> u64 {
 
 /// The moment of an event: `2026-11-20 13:00:00 UTC`.
 pub(super) fn moment(event: &Value) -> String {
-    text(event, "/at")
-        .parse()
-        .map(crate::output::moment)
-        .unwrap_or_default()
+    text(event, "/at").parse().map(crate::output::moment).unwrap_or_default()
 }
 
 /// The column headings of the log listing.
@@ -33,20 +30,9 @@ pub(super) const HEADING: &str = "POSITION  TIME                     USER  EVENT
 /// One line for the log: position, moment, who, what.
 pub(super) fn line(event: &Value) -> String {
     let (seq, at) = (number(event, "/seq"), moment(event));
-    let through = text(
-        event["body"].get("body").unwrap_or(&event["body"]),
-        "/via/protocol",
-    );
-    let through = if through.is_empty() {
-        String::new()
-    } else {
-        format!("  ({through})")
-    };
-    format!(
-        "{seq:>8}  {at}  {}  {}{through}",
-        printable(text(event, "/actor")),
-        deed(event)
-    )
+    let through = text(event["body"].get("body").unwrap_or(&event["body"]), "/via/protocol");
+    let through = if through.is_empty() { String::new() } else { format!("  ({through})") };
+    format!("{seq:>8}  {at}  {}  {}{through}", printable(text(event, "/actor")), deed(event))
 }
 
 /// Describes an event's actor, action, gateway and origin in a sentence without a full stop.
@@ -114,15 +100,10 @@ mod tests {
     #[test]
     fn every_kind_of_event_has_a_sentence() {
         let registry = crate::modules::registry().unwrap();
-        let core = stead_event::Body::KINDS
-            .iter()
-            .filter(|kind| **kind != "ext")
-            .map(|kind| ("", *kind));
+        let core = stead_event::Body::KINDS.iter().filter(|kind| **kind != "ext").map(|kind| ("", *kind));
         let schemas = registry.declared::<stead_module::state::Schema>();
         let mut missing = Vec::from_iter(
-            schemas
-                .flat_map(|(module, schema)| schema.kinds().map(move |kind| (module, kind)))
-                .chain(core),
+            schemas.flat_map(|(module, schema)| schema.kinds().map(move |kind| (module, kind))).chain(core),
         );
         let sentences = registry.sentences();
         missing.retain(|(module, kind)| !sentences.covers(module, kind));

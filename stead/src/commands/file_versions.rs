@@ -32,9 +32,7 @@ pub(super) async fn print(
     place: &ObjectPath,
     denied: Failure,
 ) -> Result<u8, Failure> {
-    let url = Url::new("/api/v1/file-versions")
-        .segment(&place.bucket)
-        .key(&place.key);
+    let url = Url::new("/api/v1/file-versions").segment(&place.bucket).key(&place.key);
     let mut versions = match client.get::<Versions>(url).await {
         // A node without the files module lacks the route.
         Err(failure) if failure.is(codes::INVALID) => return Err(denied),

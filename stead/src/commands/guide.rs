@@ -64,15 +64,10 @@ fn search(global: &Global, words: &str) -> Result<u8, Failure> {
         return Ok(failure::OK);
     }
     if found.is_empty() {
-        output::line(format_args!(
-            "no guide contains {words:?}; `stead guide` lists them all"
-        ));
+        output::line(format_args!("no guide contains {words:?}; `stead guide` lists them all"));
     }
     for found in &found {
-        output::line(format_args!(
-            "{}: {}",
-            found.guide.about.name, found.guide.about.summary
-        ));
+        output::line(format_args!("{}: {}", found.guide.about.name, found.guide.about.summary));
         for line in &found.lines {
             output::line(format_args!("    {line}"));
         }
@@ -145,11 +140,7 @@ async fn one(global: &Global, name: &str, markdown: bool) -> Result<u8, Failure>
         stead_guide::OUTAGE => Some(live(global).await),
         _ => None,
     };
-    let mut page = wire::Guide {
-        blocks: stead_guide::blocks(guide.page),
-        about: guide.about.clone(),
-        live,
-    };
+    let mut page = wire::Guide { blocks: stead_guide::blocks(guide.page), about: guide.about.clone(), live };
     if let Some(live) = &page.live {
         page.blocks = stead_guide::with_present_first(page.blocks, live);
     }
@@ -163,9 +154,7 @@ async fn one(global: &Global, name: &str, markdown: bool) -> Result<u8, Failure>
 
 /// The node's current state. A node that does not respond is a finding, not an error.
 async fn live(global: &Global) -> wire::GuideLive {
-    query(global)
-        .await
-        .unwrap_or_else(|reason| stead_guide::silent(&reason))
+    query(global).await.unwrap_or_else(|reason| stead_guide::silent(&reason))
 }
 
 async fn query(global: &Global) -> Result<wire::GuideLive, String> {
@@ -189,10 +178,7 @@ async fn within<T>(limit: Duration, request: impl Future<Output = Result<T, Fail
 fn text(guide: &Guide, page: &wire::Guide) -> String {
     let about = &guide.about;
     let mut text = format!("{}\n{}\n\n", about.title, "=".repeat(about.title.chars().count()));
-    text.push_str(&format!(
-        "{} About {} min. Requires: {}.\n\n",
-        about.summary, about.minutes, about.needs
-    ));
+    text.push_str(&format!("{} About {} min. Requires: {}.\n\n", about.summary, about.minutes, about.needs));
     if let Some(live) = &page.live {
         text.push_str(&now(live));
     }
@@ -203,29 +189,16 @@ fn text(guide: &Guide, page: &wire::Guide) -> String {
 /// The current status, shown above the guide.
 fn now(live: &wire::GuideLive) -> String {
     let item = |text: &str| {
-        vec![wire::GuideBlock::Text {
-            spans: vec![wire::GuideSpan::Plain {
-                text: text.to_owned(),
-            }],
-        }]
+        vec![wire::GuideBlock::Text { spans: vec![wire::GuideSpan::Plain { text: text.to_owned() }] }]
     };
     let list = |items: Vec<Vec<wire::GuideBlock>>| {
-        stead_guide::render(
-            &[wire::GuideBlock::List {
-                ordered: false,
-                items,
-            }],
-            WIDTH,
-        )
+        stead_guide::render(&[wire::GuideBlock::List { ordered: false, items }], WIDTH)
     };
     let facts = list(live.facts.iter().map(|fact| item(fact)).collect());
     let found = if live.present.is_empty() {
         "No problems detected from this node.\n".to_owned()
     } else {
-        let seen = live
-            .present
-            .iter()
-            .map(|seen| item(&format!("{}: {}", seen.section, seen.what)));
+        let seen = live.present.iter().map(|seen| item(&format!("{}: {}", seen.section, seen.what)));
         format!("Problems, most severe first:\n\n{}", list(seen.collect()))
     };
     format!("Now\n---\n\n{facts}\n{found}\n")
@@ -233,9 +206,7 @@ fn now(live: &wire::GuideLive) -> String {
 
 /// Prints it; through `$PAGER` for somebody at a terminal who has one.
 fn show(text: &str) {
-    let pager = std::env::var("PAGER")
-        .ok()
-        .filter(|pager| !pager.trim().is_empty());
+    let pager = std::env::var("PAGER").ok().filter(|pager| !pager.trim().is_empty());
     match pager {
         Some(pager) if output::is_terminal() && paged(&pager, &output::escape(text)).is_ok() => {}
         _ => output::print(text),
@@ -244,11 +215,7 @@ fn show(text: &str) {
 
 fn paged(pager: &str, text: &str) -> std::io::Result<()> {
     // As git and man do: what $PAGER says may have arguments, so a shell reads it.
-    let mut child = Command::new("sh")
-        .arg("-c")
-        .arg(pager)
-        .stdin(Stdio::piped())
-        .spawn()?;
+    let mut child = Command::new("sh").arg("-c").arg(pager).stdin(Stdio::piped()).spawn()?;
     if let Some(mut input) = child.stdin.take() {
         // The user may quit the pager early.
         let _ = input.write_all(text.as_bytes());
@@ -285,9 +252,7 @@ mod tests {
     #[test]
     fn codes_that_guides_name_are_there() {
         for guide in stead_guide::all() {
-            let words = guide
-                .page
-                .split(|c: char| !(c.is_ascii_alphanumeric() || c == '-'));
+            let words = guide.page.split(|c: char| !(c.is_ascii_alphanumeric() || c == '-'));
             for code in words.filter(|word| word.starts_with("STEAD-")) {
                 assert!(codes::explain(code).is_some(), "{}: {code}", guide.about.name);
             }

@@ -29,17 +29,11 @@ async fn object_or_resource(
     };
     let kinds = crate::modules::registry()?.resource_kinds();
     let is_kind = |name| ["job", "run"].contains(&name) || kinds.iter().any(|kind| kind.name == name);
-    if !path
-        .split_once('/')
-        .is_some_and(|(kind, name)| is_kind(kind) && !name.is_empty())
-    {
+    if !path.split_once('/').is_some_and(|(kind, name)| is_kind(kind) && !name.is_empty()) {
         return Err(missing);
     }
     // Programs rely on the code for a missing object.
-    resource.await.map(|()| failure::OK).map_err(|failure| Failure {
-        code: missing.code,
-        ..failure
-    })
+    resource.await.map(|()| failure::OK).map_err(|failure| Failure { code: missing.code, ..failure })
 }
 
 pub(super) async fn history(global: &Global, args: &History) -> Result<u8, Failure> {
@@ -63,11 +57,7 @@ async fn object_history(global: &Global, args: &History) -> Result<u8, Failure> 
     let place = parse_path(&args.path)?;
     let client = find(global, Needs::Read).await?;
     let url = Url::new("/api/v1/history").segment(&place.bucket);
-    let url = if place.key.is_empty() {
-        url
-    } else {
-        url.key(&place.key)
-    };
+    let url = if place.key.is_empty() { url } else { url.key(&place.key) };
     let url = if args.full { url.with("full", "1") } else { url };
     let url = url.maybe("archive", args.archive.then_some("1"));
     let mut history: wire::History = match client.get(url.clone()).await {
@@ -134,8 +124,7 @@ async fn why_object(global: &Global, args: &Why) -> Result<u8, Failure> {
     let at = when::at(args.at.at.as_deref())?;
     let url = Url::new("/api/v1/why");
     let url = if args.what.parse::<Cid>().is_ok() {
-        url.with("cid", &args.what)
-            .maybe("archive", args.archive.then_some("1"))
+        url.with("cid", &args.what).maybe("archive", args.archive.then_some("1"))
     } else {
         let place = super::path::object(&args.what)?;
         url.with("path", &place.to_string()).maybe("at", at.as_deref())
@@ -184,11 +173,7 @@ fn tell(why: &wire::Why, names: &NodeNames) -> String {
         text.push_str(&line);
         text.push('\n');
     };
-    say(format!(
-        "  On {} {}.",
-        moment(&why.fact.event),
-        sentence(&why.fact.event, names)
-    ));
+    say(format!("  On {} {}.", moment(&why.fact.event), sentence(&why.fact.event, names)));
     if let Some(object) = &why.object
         && !object.cid.is_empty()
     {
@@ -226,26 +211,14 @@ fn before(why: &wire::Why, names: &NodeNames, say: &mut impl FnMut(String)) {
         say("  This key has no earlier history.".to_owned());
         return;
     }
-    say(format!(
-        "  Before that there {} of this key:",
-        states(why.before.len() as u64)
-    ));
+    say(format!("  Before that there {} of this key:", states(why.before.len() as u64)));
     for fact in why.before.iter().rev() {
-        say(format!(
-            "    {:>8}  {}  {}",
-            fact.position,
-            moment(&fact.event),
-            sentence(&fact.event, names)
-        ));
+        say(format!("    {:>8}  {}  {}", fact.position, moment(&fact.event), sentence(&fact.event, names)));
     }
 }
 
 fn states(n: u64) -> String {
-    if n == 1 {
-        "was 1 state".to_owned()
-    } else {
-        format!("were {}", count(n, "state"))
-    }
+    if n == 1 { "was 1 state".to_owned() } else { format!("were {}", count(n, "state")) }
 }
 
 /// Prints the proof, and how to verify it manually.
@@ -253,29 +226,15 @@ fn proof(why: &wire::Why, say: &mut impl FnMut(String)) {
     let fact = &why.fact;
     say(String::new());
     say("  Proof".to_owned());
-    say(format!(
-        "    position  {} of the log of {}",
-        fact.position, fact.tenant
-    ));
+    say(format!("    position  {} of the log of {}", fact.position, fact.tenant));
     say(format!("    line      {}", fact.cid));
-    say(format!(
-        "    previous  {}",
-        fact.prev.as_deref().unwrap_or("none (first line)")
-    ));
+    say(format!("    previous  {}", fact.prev.as_deref().unwrap_or("none (first line)")));
     if let Some(place) = &fact.place
         && let Some(digest) = digest(&fact.cid)
     {
-        let read = if place.file.ends_with(".zst") {
-            "zstdcat"
-        } else {
-            "cat"
-        };
+        let read = if place.file.ends_with(".zst") { "zstdcat" } else { "cat" };
         say("  To verify manually, print the digest in the line's CID:".to_owned());
-        say(format!(
-            "    {read} {} | sed -n {}p | tr -d '\\n' | sha256sum",
-            shell(&place.file),
-            place.line
-        ));
+        say(format!("    {read} {} | sed -n {}p | tr -d '\\n' | sha256sum", shell(&place.file), place.line));
         say(format!("    {digest}"));
         say("  The next line links to this one in `prev`; `stead log verify` checks all links.".to_owned());
     }
@@ -283,18 +242,15 @@ fn proof(why: &wire::Why, say: &mut impl FnMut(String)) {
         let cid: Cid = object.cid.parse().ok()?;
         (cid.codec() == cids::RAW).then(|| digest(&object.cid)).flatten()
     });
-    let put = why.before.iter().chain([&why.fact]).find(|fact| {
-        why.object
-            .as_ref()
-            .is_some_and(|object| object.position == fact.position)
-    });
+    let put = why
+        .before
+        .iter()
+        .chain([&why.fact])
+        .find(|fact| why.object.as_ref().is_some_and(|object| object.position == fact.position));
     if put.is_some_and(|fact| !fact.event["body"]["encryption"].is_null()) {
         say("  The object is encrypted, so its CID covers the ciphertext.".to_owned());
     } else if let Some(digest) = raw {
-        say(format!(
-            "  Content digest, as printed by `stead cat {} | sha256sum`:",
-            shell(&why.subject)
-        ));
+        say(format!("  Content digest, as printed by `stead cat {} | sha256sum`:", shell(&why.subject)));
         say(format!("    {digest}"));
     } else if why.object.as_ref().is_some_and(|object| !object.cid.is_empty()) {
         say("  To compute the content's CID independently:".to_owned());

@@ -10,24 +10,12 @@ use stead_event::body::Scope;
 
 pub(super) async fn run(global: &Global, command: KeyCommand) -> Result<u8, Failure> {
     match command {
-        KeyCommand::Create {
-            name,
-            read_only,
-            bucket,
-            tenant,
-        } => {
-            let scope = Scope {
-                read_only,
-                buckets: bucket,
-            };
+        KeyCommand::Create { name, read_only, bucket, tenant } => {
+            let scope = Scope { read_only, buckets: bucket };
             let client = find(global, Needs::Node).await?;
             let wanted = wire::CreateKey { name, scope };
-            let key: wire::NewKey = client
-                .post(
-                    Url::new("/api/v1/keys").maybe("tenant", tenant.as_deref()),
-                    &wanted,
-                )
-                .await?;
+            let key: wire::NewKey =
+                client.post(Url::new("/api/v1/keys").maybe("tenant", tenant.as_deref()), &wanted).await?;
             if global.json {
                 output::json(&key);
             } else {
@@ -45,16 +33,13 @@ pub(super) async fn run(global: &Global, command: KeyCommand) -> Result<u8, Fail
         KeyCommand::Rotate { abandon_lost_keys } => rotate(global, abandon_lost_keys).await?,
         KeyCommand::List { tenant } => {
             let client = find(global, Needs::Read).await?;
-            let answer: wire::Page<wire::Key> = client
-                .all(Url::new("/api/v1/keys").maybe("tenant", tenant.as_deref()))
-                .await?;
+            let answer: wire::Page<wire::Key> =
+                client.all(Url::new("/api/v1/keys").maybe("tenant", tenant.as_deref())).await?;
             list(global, &answer);
         }
         KeyCommand::Revoke { access_key } => {
             let client = find(global, Needs::Node).await?;
-            client
-                .call(Method::DELETE, Url::new("/api/v1/keys").segment(&access_key))
-                .await?;
+            client.call(Method::DELETE, Url::new("/api/v1/keys").segment(&access_key)).await?;
             if global.json {
                 output::json(&serde_json::json!({ "access_key": access_key, "revoked": true }));
             } else {
@@ -107,9 +92,7 @@ fn list(global: &Global, answer: &wire::Page<wire::Key>) {
     ];
     let mut table = Table::new(&columns).or("no access keys; create one with `stead key create NAME`");
     for key in &answer.items {
-        let state = key.revoked.map_or("active".to_owned(), |at| {
-            format!("revoked {}", output::moment(at))
-        });
+        let state = key.revoked.map_or("active".to_owned(), |at| format!("revoked {}", output::moment(at)));
         table.row([
             key.access_key.clone(),
             key.name.clone(),

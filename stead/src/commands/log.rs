@@ -18,10 +18,7 @@ const LAST: &str = "20";
 
 pub(super) async fn show(global: &Global, args: &LogShow) -> Result<u8, Failure> {
     let client = find(global, Needs::Read).await?;
-    let mut shown = Shown {
-        json: global.json,
-        any: false,
-    };
+    let mut shown = Shown { json: global.json, any: false };
     let mut from = args.from;
     if args.follow {
         return follow(&mut shown, &client, args).await;
@@ -65,8 +62,7 @@ fn url(args: &LogShow) -> Url {
 }
 
 fn filtered(url: Url, args: &LogShow) -> Url {
-    url.maybe("tenant", args.tenant.as_deref())
-        .maybe("stream", args.stream.as_deref())
+    url.maybe("tenant", args.tenant.as_deref()).maybe("stream", args.stream.as_deref())
 }
 
 async fn follow(shown: &mut Shown, client: &Client, args: &LogShow) -> Result<u8, Failure> {
@@ -74,10 +70,7 @@ async fn follow(shown: &mut Shown, client: &Client, args: &LogShow) -> Result<u8
     if from.is_none() {
         // Fetch the end of the log first, and follow from there, so that no concurrent event is missed.
         let head = client.send(as_stored(url(args).with("last", LAST))?).await?;
-        from = head
-            .headers()
-            .get("x-stead-next")
-            .and_then(|next| next.to_str().ok()?.parse().ok());
+        from = head.headers().get("x-stead-next").and_then(|next| next.to_str().ok()?.parse().ok());
         let mut lines = LineReader::new(head);
         while let Some(line) = lines.next().await? {
             shown.print(&line);
@@ -154,9 +147,8 @@ pub(super) async fn verify(global: &Global, args: &LogVerify) -> Result<u8, Fail
     };
     let client = find(global, Needs::Read).await?;
     let url = Url::new("/api/v1/log/verify").maybe("tenant", args.tenant.as_deref());
-    let url = url
-        .maybe("archive", args.archive.then_some("true"))
-        .maybe("replay", args.replay.then_some("true"));
+    let url =
+        url.maybe("archive", args.archive.then_some("true")).maybe("replay", args.replay.then_some("true"));
     let bar = progress::count("verifying", 0, global.json);
     let wanted = request(Method::POST, url, bytes_body(against.into()))?;
     let verified: LogsVerified = client.steps(wanted, progress::follow(&bar)).await?;
@@ -196,10 +188,7 @@ pub(super) async fn verify(global: &Global, args: &LogVerify) -> Result<u8, Fail
     // A signed head before the local log was checked against the archive.
     let is_archived = |position| verified.local_starts.values().any(|start| position < *start);
     let is_local_log_intact = verified.logs.iter().all(|log| log.damage.is_none())
-        && verified
-            .checkpoint
-            .as_ref()
-            .is_none_or(|verdict| verdict.ok || is_archived(verdict.position));
+        && verified.checkpoint.as_ref().is_none_or(|verdict| verdict.ok || is_archived(verdict.position));
     let next = match is_local_log_intact {
         true => "the local segments are intact; the failed checks above give their causes",
         false => codes::next_step(codes::LOG_DAMAGED),
@@ -215,12 +204,7 @@ pub(super) fn print_check(check: &LogCheck) {
 /// The result of the replay. A missing one must not count as a pass.
 pub(super) fn replay_check(result: &LogsVerified) -> Result<&LogCheck, Failure> {
     let check = result.checks.iter().find(|check| check.name == "replay");
-    check.ok_or_else(|| {
-        Failure::new(
-            codes::PROTOCOL,
-            "the node did not report the result of the replay",
-        )
-    })
+    check.ok_or_else(|| Failure::new(codes::PROTOCOL, "the node did not report the result of the replay"))
 }
 
 /// The text of a checkpoint. A blank file is refused: the node would take it for none at all.
@@ -236,20 +220,13 @@ fn checkpoint_in(path: &Path) -> Result<Vec<u8>, Failure> {
 }
 
 fn checkpoint_verdict(verdict: &wire::CheckpointVerdict) {
-    let who = if verdict.own {
-        "this node".to_owned()
-    } else {
-        format!("node {}", verdict.node)
-    };
+    let who = if verdict.own { "this node".to_owned() } else { format!("node {}", verdict.node) };
     match &verdict.why {
         None => output::line(format_args!(
             "ok    checkpoint: signed by {who} at position {}; the hash chain is intact up to that position",
             verdict.position
         )),
-        Some(why) => output::line(format_args!(
-            "fail  checkpoint at position {}: {why}",
-            verdict.position
-        )),
+        Some(why) => output::line(format_args!("fail  checkpoint at position {}: {why}", verdict.position)),
     }
 }
 

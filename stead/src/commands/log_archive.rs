@@ -35,22 +35,15 @@ pub(super) async fn run(global: &Global, args: &LogArchiveArgs) -> Result<u8, Fa
             (false, false) => "Archived",
         };
         let segments = count(done.segments, "segment");
-        output::line(format_args!(
-            "{verb} {segments} ({} on each node).",
-            size(done.bytes)
-        ));
+        output::line(format_args!("{verb} {segments} ({} on each node).", size(done.bytes)));
         for (tenant, last) in &done.through {
             let scope = if args.drop { ", also from the archive" } else { "" };
             output::line(format_args!("  {tenant}: up to position {last}{scope}"));
         }
         if done.waiting > 0 {
-            let (segments, target) = (
-                count(done.waiting, "segment"),
-                args.backup.as_deref().unwrap_or_default(),
-            );
-            output::line(format_args!(
-                "{segments} can be archived only after the next backup to {target}."
-            ));
+            let (segments, target) =
+                (count(done.waiting, "segment"), args.backup.as_deref().unwrap_or_default());
+            output::line(format_args!("{segments} can be archived only after the next backup to {target}."));
         }
         if !args.dry_run {
             print(&done.archive);
@@ -60,14 +53,7 @@ pub(super) async fn run(global: &Global, args: &LogArchiveArgs) -> Result<u8, Fa
 }
 
 pub(super) async fn checkpoint(global: &Global, from_views: bool) -> Result<u8, Failure> {
-    let done = send(
-        global,
-        &ArchiveLog {
-            from_views,
-            ..ArchiveLog::default()
-        },
-    )
-    .await?;
+    let done = send(global, &ArchiveLog { from_views, ..ArchiveLog::default() }).await?;
     output::report(global, done.archive, |archive| print(&archive));
     Ok(failure::OK)
 }
@@ -94,11 +80,7 @@ fn print(archive: &LogArchive) {
             Vec::from_iter(places).join(", "),
         ]
     };
-    output::table(
-        &["LOG", "LOCAL", "SIZE", "EARLIER"],
-        "no events",
-        archive.logs.iter().map(row),
-    );
+    output::table(&["LOG", "LOCAL", "SIZE", "EARLIER"], "no events", archive.logs.iter().map(row));
     match &archive.checkpoint {
         Some(checkpoint) => output::line(format_args!(
             "State checkpoint: {}, {}, signed by node {:.8}",

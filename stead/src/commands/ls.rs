@@ -12,9 +12,7 @@ pub(super) async fn run(global: &Global, args: &Ls) -> Result<u8, Failure> {
     let client = find(global, Needs::Read).await?;
     let Some(path) = &args.path else {
         if args.at.at.is_some() {
-            return Err(Failure::usage(
-                "--at requires a bucket: use `stead ls BUCKET/ --at …`",
-            ));
+            return Err(Failure::usage("--at requires a bucket: use `stead ls BUCKET/ --at …`"));
         }
         super::bucket::list(global, &client).await?;
         return Ok(failure::OK);
@@ -29,10 +27,7 @@ pub(super) async fn run(global: &Global, args: &Ls) -> Result<u8, Failure> {
     let at = when::at(args.at.at.as_deref())?;
     // `ls photos/2026` means the folder where there is one.
     if !args.recursive && !place.key.is_empty() && !place.key.ends_with('/') {
-        let folder = ObjectPath {
-            key: format!("{}/", place.key),
-            ..place.clone()
-        };
+        let folder = ObjectPath { key: format!("{}/", place.key), ..place.clone() };
         let page = page(&client, &folder, None, None, at.as_deref(), 1).await?;
         if !page.items.is_empty() {
             place = folder;
@@ -40,11 +35,7 @@ pub(super) async fn run(global: &Global, args: &Ls) -> Result<u8, Failure> {
     }
     let delimiter = if args.recursive { None } else { Some("/") };
     let mut pages = Pages::new(&client, &place, delimiter, at.as_deref());
-    let columns = [
-        ("MODIFIED", Align::Left),
-        ("SIZE", Align::Right),
-        ("KEY", Align::Left),
-    ];
+    let columns = [("MODIFIED", Align::Left), ("SIZE", Align::Right), ("KEY", Align::Left)];
     let mut table = Table::new(&columns).or("no objects");
     while let Some(page) = pages.next().await? {
         if global.json {
@@ -66,11 +57,8 @@ fn told(page: &wire::Listing) -> serde_json::Value {
 
 fn show(table: &mut Table, page: &wire::Listing) {
     // Keys and folders in one order.
-    let mut rows: Vec<(&str, Option<&wire::Object>)> = page
-        .items
-        .iter()
-        .map(|object| (object.key.as_str(), Some(object)))
-        .collect();
+    let mut rows: Vec<(&str, Option<&wire::Object>)> =
+        page.items.iter().map(|object| (object.key.as_str(), Some(object))).collect();
     rows.extend(page.prefixes.iter().map(|prefix| (prefix.as_str(), None)));
     rows.sort_by_key(|(key, _)| *key);
     for (key, object) in rows {
@@ -85,15 +73,7 @@ fn show(table: &mut Table, page: &wire::Listing) {
 
 /// A key without what would move a terminal's cursor.
 pub(super) fn printable(key: &str) -> String {
-    key.chars()
-        .map(|c| {
-            if c.is_control() {
-                char::REPLACEMENT_CHARACTER
-            } else {
-                c
-            }
-        })
-        .collect()
+    key.chars().map(|c| if c.is_control() { char::REPLACEMENT_CHARACTER } else { c }).collect()
 }
 
 /// The pages of a listing, as they are needed.
@@ -113,14 +93,7 @@ impl<'a> Pages<'a> {
         delimiter: Option<&'a str>,
         at: Option<&str>,
     ) -> Self {
-        Self {
-            client,
-            place,
-            delimiter,
-            at: at.map(str::to_owned),
-            cursor: None,
-            done: false,
-        }
+        Self { client, place, delimiter, at: at.map(str::to_owned), cursor: None, done: false }
     }
 
     pub(super) async fn next(&mut self) -> Result<Option<wire::Listing>, Failure> {
@@ -128,15 +101,8 @@ impl<'a> Pages<'a> {
             return Ok(None);
         }
         let (cursor, at) = (self.cursor.take(), self.at.clone());
-        let page = page(
-            self.client,
-            self.place,
-            self.delimiter,
-            cursor.as_deref(),
-            at.as_deref(),
-            1000,
-        )
-        .await?;
+        let page =
+            page(self.client, self.place, self.delimiter, cursor.as_deref(), at.as_deref(), 1000).await?;
         self.cursor = page.next.clone();
         self.done = page.next.is_none();
         Ok(Some(page))

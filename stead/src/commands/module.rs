@@ -23,10 +23,8 @@ pub(super) async fn run(global: &Global, command: ModuleCommand) -> Result<u8, F
 }
 
 async fn list(global: &Global) -> Result<u8, Failure> {
-    let modules: Page<ModuleStatus> = find(global, Needs::Read)
-        .await?
-        .all(Url::new("/api/v1/modules"))
-        .await?;
+    let modules: Page<ModuleStatus> =
+        find(global, Needs::Read).await?.all(Url::new("/api/v1/modules")).await?;
     if global.json {
         output::json(&modules);
         return Ok(failure::OK);
@@ -52,9 +50,7 @@ async fn set_enabled(global: &Global, list: &str, enable: bool) -> Result<u8, Fa
     let client = find(global, Needs::Node).await?;
     let modules: Page<ModuleStatus> = client.all(Url::new("/api/v1/modules")).await?;
     let (current, mut document) = config::editable(&client).await?;
-    let listed = document
-        .get("modules")
-        .and_then(|table| table.get("enable")?.as_array());
+    let listed = document.get("modules").and_then(|table| table.get("enable")?.as_array());
     let mut names: Array = listed.cloned().unwrap_or_default();
     let wanted = || list.split(',').map(str::trim);
     for name in wanted() {
@@ -79,12 +75,8 @@ async fn set_enabled(global: &Global, list: &str, enable: bool) -> Result<u8, Fa
     names.fmt();
     document.entry("modules").or_insert_with(toml_edit::table)["enable"] = toml_edit::value(names);
     let message = format!("{} module {list}", if enable { "enable" } else { "disable" });
-    let exit = config::change(
-        global,
-        &client,
-        config::wanted(&current, document.to_string(), &message),
-    )
-    .await?;
+    let exit =
+        config::change(global, &client, config::wanted(&current, document.to_string(), &message)).await?;
     if enable && exit == failure::OK {
         for name in wanted() {
             wait_until_running(&client, name).await?;
@@ -96,11 +88,7 @@ async fn set_enabled(global: &Global, list: &str, enable: bool) -> Result<u8, Fa
 async fn wait_until_running(client: &Client, name: &str) -> Result<(), Failure> {
     for _ in 0..START_POLLS {
         let modules: Page<ModuleStatus> = client.all(Url::new("/api/v1/modules")).await?;
-        if modules
-            .items
-            .iter()
-            .any(|module| module.name == name && module.running)
-        {
+        if modules.items.iter().any(|module| module.name == name && module.running) {
             return Ok(());
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -12,11 +12,7 @@ use stead_client::wire;
 use stead_module::bucket_history::BucketCollected;
 
 pub(super) async fn free_now(global: &Global, dry_run: bool) -> Result<u8, Failure> {
-    let options = wire::Collect {
-        dry_run,
-        grace_secs: Some(0),
-        retention_secs: Some(0),
-    };
+    let options = wire::Collect { dry_run, grace_secs: Some(0), retention_secs: Some(0) };
     let client = find(global, Needs::Node).await?;
     let bar = progress::count("collecting", 0, global.json);
     let request = json_request(Method::POST, Url::new("/api/v1/gc/cluster"), &options)?;
@@ -39,21 +35,13 @@ pub(super) async fn collect_bucket(
 ) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
     let bar = progress::count("collecting", 0, global.json);
-    let request = json_request(
-        Method::POST,
-        Url::new("/api/v1/gc/buckets").segment(bucket),
-        options,
-    )?;
+    let request = json_request(Method::POST, Url::new("/api/v1/gc/buckets").segment(bucket), options)?;
     let mut report: BucketCollected = client.steps(request, progress::follow(&bar)).await?;
     bar.finish_and_clear();
     if global.json {
         output::json(&report);
     } else {
-        let verb = if report.dry_run {
-            "would discard"
-        } else {
-            "discarded"
-        };
+        let verb = if report.dry_run { "would discard" } else { "discarded" };
         let objects = count(report.objects, "deleted or overwritten object");
         output::line(format_args!("{verb} {objects}, {}", size(report.bytes)));
     }
@@ -79,15 +67,10 @@ fn report_nodes(global: &Global, nodes: &[wire::NodeCollected]) -> Result<u8, Fa
 }
 
 fn summary(node: &wire::NodeCollected) -> Result<String, String> {
-    let result = node
-        .result
-        .as_ref()
-        .ok_or_else(|| node.error.clone().unwrap_or_default())?;
+    let result = node.result.as_ref().ok_or_else(|| node.error.clone().unwrap_or_default())?;
     if result.unreadable > 0 {
         let blocks = count(result.unreadable, "unreadable block");
-        return Err(format!(
-            "found {blocks}, so nothing was deleted; run `stead scrub`"
-        ));
+        return Err(format!("found {blocks}, so nothing was deleted; run `stead scrub`"));
     }
     let verb = if result.dry_run { "would free" } else { "freed" };
     let mut text = format!("{verb} {}", size(result.freed_bytes));
@@ -100,10 +83,7 @@ fn summary(node: &wire::NodeCollected) -> Result<String, String> {
 
 /// Describes the size of the history and how to free it.
 pub(super) fn history(bytes: u64) -> String {
-    format!(
-        "{} of deleted and overwritten objects (`stead gc --free-now` discards them)",
-        size(bytes)
-    )
+    format!("{} of deleted and overwritten objects (`stead gc --free-now` discards them)", size(bytes))
 }
 
 /// Explains why a collection freed less than expected. Best effort: the collection itself has succeeded.

@@ -16,10 +16,7 @@ const SHOWN: usize = 5;
 const SURE: &str = "stead cluster recover --i-have-lost-quorum";
 
 pub(super) async fn run(global: &Global, sure: bool, dry_run: bool) -> Result<u8, Failure> {
-    let data = global
-        .data
-        .clone()
-        .unwrap_or_else(crate::service::default_directory);
+    let data = global.data.clone().unwrap_or_else(crate::service::default_directory);
     crate::service::run_as_owner(&data)?;
     let held = recovery::hold(&data)?;
     let bar = progress::count("checking", 0, global.json);
@@ -34,10 +31,7 @@ pub(super) async fn run(global: &Global, sure: bool, dry_run: bool) -> Result<u8
     let mut losses = match looked {
         Ok(losses) => losses,
         // After confirmation, a failure to list the losses must not block the recovery.
-        Err(why) if sure => Losses {
-            unknown: Some(why.message),
-            ..Losses::default()
-        },
+        Err(why) if sure => Losses { unknown: Some(why.message), ..Losses::default() },
         Err(why) => return Err(why.next(format!("to recover without a data loss report: {SURE}"))),
     };
     if !global.json {
@@ -93,24 +87,12 @@ fn show(losses: &Losses) {
 fn told(losses: &Losses) -> Vec<String> {
     let main = losses.logs.iter().find(|log| log.tenant == "main");
     let mut lines = vec![match main {
-        Some(log) => format!(
-            "the local log ends at event {} ({})",
-            log.position,
-            moment(log.at)
-        ),
+        Some(log) => format!("the local log ends at event {} ({})", log.position, moment(log.at)),
         None => "the local log of main is empty".to_owned(),
     }];
-    let others = losses
-        .logs
-        .iter()
-        .filter(|log| !matches!(log.tenant.as_str(), "main" | "system"));
+    let others = losses.logs.iter().filter(|log| !matches!(log.tenant.as_str(), "main" | "system"));
     lines.extend(others.map(|log| {
-        format!(
-            "the log of tenant {} ends at event {} ({})",
-            log.tenant,
-            log.position,
-            moment(log.at)
-        )
+        format!("the log of tenant {} ends at event {} ({})", log.tenant, log.position, moment(log.at))
     }));
     lines.push(gone(losses));
     if let Some(newer) = &losses.newer_at {
@@ -129,16 +111,9 @@ fn told(losses: &Losses) -> Vec<String> {
              be applied at the next start"
         )),
     }
-    lines.extend(
-        losses
-            .unchecked
-            .iter()
-            .map(|reason| format!("not checked: {reason}")),
-    );
+    lines.extend(losses.unchecked.iter().map(|reason| format!("not checked: {reason}")));
     for disk in &losses.disks_away {
-        lines.push(format!(
-            "the disk of {disk} is offline; its blocks are counted as missing"
-        ));
+        lines.push(format!("the disk of {disk} is offline; its blocks are counted as missing"));
     }
     lines.push(match losses.lost.objects + losses.lost.older_versions {
         0 => "all objects are readable from this node".to_owned(),
@@ -157,10 +132,7 @@ fn gone(losses: &Losses) -> String {
         _ if !losses.others.iter().any(|other| other.voter) => {
             format!("this node is the only voter and already has a quorum without the others ({names})")
         }
-        Some(at) => format!(
-            "last contact with the other nodes ({names}) at {} or later; {lost}",
-            moment(at)
-        ),
+        Some(at) => format!("last contact with the other nodes ({names}) at {} or later; {lost}", moment(at)),
         None => format!("the time of the last contact with the other nodes ({names}) is unknown; {lost}"),
     }
 }
@@ -204,11 +176,7 @@ mod tests {
     use stead_node::recovery::report::{LogEnd, Lost};
 
     fn other(name: &str, voter: bool) -> OtherMember {
-        OtherMember {
-            id: "2166110bd10a77".into(),
-            name: name.into(),
-            voter,
-        }
+        OtherMember { id: "2166110bd10a77".into(), name: name.into(), voter }
     }
 
     #[test]
@@ -216,32 +184,19 @@ mod tests {
         let at = "2026-11-20T13:00:07Z".parse().expect("a moment");
         let mut losses = Losses {
             others: vec![other("attic", true), other("", false)],
-            logs: vec![LogEnd {
-                tenant: "main".into(),
-                position: 1842,
-                at,
-            }],
+            logs: vec![LogEnd { tenant: "main".into(), position: 1842, at }],
             heard_at: Some(at),
             ..Losses::default()
         };
         let lines = told(&losses);
-        assert_eq!(
-            lines[0],
-            "the local log ends at event 1842 (2026-11-20 13:00:07 UTC)"
-        );
-        assert!(
-            lines[1].contains("(attic, 2166110bd10a) at 2026-11-20 13:00:07 UTC or later"),
-            "{lines:?}"
-        );
+        assert_eq!(lines[0], "the local log ends at event 1842 (2026-11-20 13:00:07 UTC)");
+        assert!(lines[1].contains("(attic, 2166110bd10a) at 2026-11-20 13:00:07 UTC or later"), "{lines:?}");
         assert_eq!(lines[2], "all objects are readable from this node");
         assert_eq!(lines.len(), 3);
 
         (losses.waiting_events, losses.undecided_events) = (4, 3);
         losses.newer_at = Some(losses.others[0].id.clone());
-        losses.lost = Lost {
-            objects: 1,
-            ..Lost::default()
-        };
+        losses.lost = Lost { objects: 1, ..Lost::default() };
         let lines = told(&losses);
         assert_eq!(lines[2], "attic has a newer log: it was leader in a later term");
         assert!(

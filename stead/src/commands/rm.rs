@@ -24,11 +24,7 @@ pub(super) async fn run(global: &Global, args: &Rm) -> Result<u8, Failure> {
             done => done?,
         };
     }
-    let noun = if args.versions || args.version.is_some() {
-        "version"
-    } else {
-        "object"
-    };
+    let noun = if args.versions || args.version.is_some() { "version" } else { "object" };
     if global.json {
         output::json(&serde_json::json!({ "deleted": deleted }));
     } else if deleted > 0 || !args.force {
@@ -39,30 +35,18 @@ pub(super) async fn run(global: &Global, args: &Rm) -> Result<u8, Failure> {
 
 /// Whether what was to be deleted is not there.
 fn is_absence(failure: &Failure) -> bool {
-    [
-        codes::NO_SUCH_BUCKET,
-        codes::NO_SUCH_KEY,
-        codes::NO_SUCH_VERSION,
-        codes::DELETE_MARKER,
-    ]
-    .into_iter()
-    .any(|code| failure.is(code))
+    [codes::NO_SUCH_BUCKET, codes::NO_SUCH_KEY, codes::NO_SUCH_VERSION, codes::DELETE_MARKER]
+        .into_iter()
+        .any(|code| failure.is(code))
 }
 
 /// Deletes what one argument names. Nothing there is a failure: a typing mistake should not look like success.
 async fn remove(client: &Client, path: &str, args: &Rm) -> Result<u64, Failure> {
     if args.recursive {
         let place = parse_path(path)?;
-        let deleted = if args.versions {
-            all_versions(client, &place).await?
-        } else {
-            below(client, &place).await?
-        };
-        return if deleted == 0 {
-            Err(nothing(&place, args.versions))
-        } else {
-            Ok(deleted)
-        };
+        let deleted =
+            if args.versions { all_versions(client, &place).await? } else { below(client, &place).await? };
+        return if deleted == 0 { Err(nothing(&place, args.versions)) } else { Ok(deleted) };
     }
     let place = object(path)?;
     let version = args.version.as_deref();
@@ -120,10 +104,7 @@ async fn delete_all(
 ) -> Result<(), Failure> {
     let mut running = futures::stream::iter(targets)
         .map(|(object, version)| async move {
-            let place = ObjectPath {
-                bucket: object.bucket,
-                key: object.key,
-            };
+            let place = ObjectPath { bucket: object.bucket, key: object.key };
             delete(client, &place, version.as_deref()).await
         })
         .buffer_unordered(AT_ONCE);
@@ -139,10 +120,7 @@ async fn delete_all(
 }
 
 fn url(place: &ObjectPath, version: Option<&str>) -> Url {
-    Url::new("/api/v1/objects")
-        .segment(&place.bucket)
-        .key(&place.key)
-        .maybe("version", version)
+    Url::new("/api/v1/objects").segment(&place.bucket).key(&place.key).maybe("version", version)
 }
 
 async fn delete(
@@ -150,10 +128,5 @@ async fn delete(
     place: &ObjectPath,
     version: Option<&str>,
 ) -> Result<wire::Deleted, Failure> {
-    read(
-        client
-            .send(request(Method::DELETE, url(place, version), empty())?)
-            .await?,
-    )
-    .await
+    read(client.send(request(Method::DELETE, url(place, version), empty())?).await?).await
 }

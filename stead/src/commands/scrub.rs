@@ -28,11 +28,7 @@ pub(super) async fn run(global: &Global, args: &Scrub) -> Result<u8, Failure> {
     let mut replay = None;
     if args.replay {
         let bar = progress::count("replaying", 0, global.json);
-        let wanted = request(
-            Method::POST,
-            Url::new("/api/v1/log/verify").with("replay", "true"),
-            empty(),
-        )?;
+        let wanted = request(Method::POST, Url::new("/api/v1/log/verify").with("replay", "true"), empty())?;
         let verified = client.steps(wanted, progress::follow(&bar)).await?;
         bar.finish_and_clear();
         replay = Some(log::replay_check(&verified)?.clone());
@@ -40,15 +36,8 @@ pub(super) async fn run(global: &Global, args: &Scrub) -> Result<u8, Failure> {
     let replay_passed = replay.as_ref().is_none_or(|check| check.ok);
     let passed = report.complete && report.is_ok();
     if global.json {
-        output::json(&Report {
-            scrub: &report,
-            replay,
-        });
-        return Ok(if passed && replay_passed {
-            failure::OK
-        } else {
-            failure::FAILED
-        });
+        output::json(&Report { scrub: &report, replay });
+        return Ok(if passed && replay_passed { failure::OK } else { failure::FAILED });
     }
     print_files(&report);
     if !report.complete {
@@ -81,11 +70,7 @@ pub(super) async fn run(global: &Global, args: &Scrub) -> Result<u8, Failure> {
 }
 
 fn print_files(report: &Scrubbed) {
-    output::line(format_args!(
-        "read {}, {}",
-        count(report.blocks, "block"),
-        size(report.bytes)
-    ));
+    output::line(format_args!("read {}, {}", count(report.blocks, "block"), size(report.bytes)));
     for damage in &report.damaged {
         let cid = damage.cid.as_deref().unwrap_or("an unknown block");
         let place = match (damage.pack, damage.offset) {
@@ -99,9 +84,7 @@ fn print_files(report: &Scrubbed) {
             true => "its blocks were copied to a new pack",
             false => "recovery failed; back up the data before you stop the node",
         };
-        output::line(format_args!(
-            "fail  {pack} was deleted or moved while in use: {outcome}"
-        ));
+        output::line(format_args!("fail  {pack} was deleted or moved while in use: {outcome}"));
     }
     for pack in &report.recovered_packs {
         if !report.unlinked_packs.contains(pack) {
@@ -118,9 +101,7 @@ fn print_files(report: &Scrubbed) {
         } else {
             "its writer's memory"
         };
-        output::line(format_args!(
-            "fixed {file} was damaged and has been restored from {source}"
-        ));
+        output::line(format_args!("fixed {file} was damaged and has been restored from {source}"));
     }
     for lost in &report.lost {
         output::line(format_args!("fail  {} is damaged: {}", lost.file, lost.why));

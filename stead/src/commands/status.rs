@@ -44,15 +44,9 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
     for (name, url) in &status.endpoints {
         row(name, url.clone());
     }
-    row(
-        "data",
-        format!("{}, {} free", status.data, size(status.free_bytes)),
-    );
+    row("data", format!("{}, {} free", status.data, size(status.free_bytes)));
     let (buckets, objects) = (count(status.buckets, "bucket"), count(status.objects, "object"));
-    row(
-        "objects",
-        format!("{objects} in {buckets}, {}", size(status.object_bytes)),
-    );
+    row("objects", format!("{objects} in {buckets}, {}", size(status.object_bytes)));
     if let Some(summary) = summary.filter(|summary| !summary.is_empty()) {
         row("resources", format!("{summary}; see `stead du`"));
     }
@@ -63,11 +57,7 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
     let (number, packs) = (count(blocks.blocks, "block"), count(blocks.packs, "pack"));
     row(
         "blocks",
-        format!(
-            "{number} in {packs}, {}, {} on disk",
-            size(blocks.bytes),
-            size(blocks.disk_bytes)
-        ),
+        format!("{number} in {packs}, {}, {} on disk", size(blocks.bytes), size(blocks.disk_bytes)),
     );
     for disk in status.disks.iter().filter(|_| status.disks.len() > 1) {
         let how = match disk.state {
@@ -77,10 +67,7 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
         row("disk", format!("{}, {how}", disk.path));
     }
     for log in &status.logs {
-        row(
-            &format!("log {}", log.tenant),
-            format!("position {}", log.position),
-        );
+        row(&format!("log {}", log.tenant), format!("position {}", log.position));
     }
     if let Some(raft) = &status.raft {
         let leader = match (nodes.iter().find(|node| node.leader), raft.leader) {
@@ -92,10 +79,7 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
         let voters = count(raft.voters.len() as u64, "voter");
         row(
             "consensus",
-            format!(
-                "term {}, leader {leader}, {voters}, applied {applied}, durable {durable}",
-                raft.term
-            ),
+            format!("term {}, leader {leader}, {voters}, applied {applied}, durable {durable}", raft.term),
         );
     }
     if let Some(power) = &status.power {
@@ -118,15 +102,11 @@ pub(super) fn health_rows(status: &wire::Status, row: &mut impl FnMut(&str, Stri
 fn members(cluster: &wire::Cluster) -> String {
     let mut by_state: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for node in &cluster.nodes {
-        by_state
-            .entry(&node.state)
-            .or_default()
-            .push(label(&node.name, &node.id));
+        by_state.entry(&node.state).or_default().push(label(&node.name, &node.id));
     }
     let up = by_state.remove("up").unwrap_or_default().len();
-    let others = by_state
-        .iter()
-        .map(|(state, names)| format!("{}: {}", state_label(state), names.join(", ")));
+    let others =
+        by_state.iter().map(|(state, names)| format!("{}: {}", state_label(state), names.join(", ")));
     let others: Vec<String> = others.collect();
     let others = match others.is_empty() {
         true => String::new(),

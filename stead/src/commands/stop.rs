@@ -57,9 +57,7 @@ async fn request_stop(global: &Global) -> Result<(), Failure> {
 async fn unresponsive_process(data: &Path) -> Option<Pid> {
     let socket = stead_node::directory::socket(data);
     let client = stead_client::Client::at_socket(&socket).await.ok()?;
-    tokio::time::timeout(RESPONSE_TIMEOUT, client.call(Method::GET, &Url::new("/healthz")))
-        .await
-        .err()?;
+    tokio::time::timeout(RESPONSE_TIMEOUT, client.call(Method::GET, &Url::new("/healthz"))).await.err()?;
     let pid = UnixStream::connect(&socket).await.ok()?.peer_cred().ok()?.pid()?;
     // A program that embeds a node may not handle the signal.
     let name = std::fs::read_to_string(format!("/proc/{pid}/comm")).ok()?;

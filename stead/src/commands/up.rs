@@ -78,10 +78,7 @@ async fn start(global: &Global, args: &Up, handover: Option<Handover>) -> Result
         return builder(global, args)?.start().await;
     };
     // The node is a member by now, and its ticket or the address that it joined through may be outdated.
-    let args = Up {
-        join: None,
-        ..args.clone()
-    };
+    let args = Up { join: None, ..args.clone() };
     let mut builder = builder(global, &args)?;
     for (module, address) in handover.listeners {
         builder = builder.listen_on(module, address);
@@ -166,22 +163,12 @@ fn exit_now(signal: &str) -> ! {
 }
 
 pub(super) fn builder(global: &Global, args: &Up) -> Result<Builder, Failure> {
-    let (data, how) = (
-        global.data.clone().unwrap_or_else(service::default_directory),
-        &args.how,
-    );
-    if let Some(failure) = how
-        .enable
-        .iter()
-        .find_map(|name| crate::features::missing_module(name))
-    {
+    let (data, how) = (global.data.clone().unwrap_or_else(service::default_directory), &args.how);
+    if let Some(failure) = how.enable.iter().find_map(|name| crate::features::missing_module(name)) {
         return Err(failure);
     }
-    let mut builder = how
-        .enable
-        .iter()
-        .fold(crate::modules::node(&data), Builder::enable)
-        .settings(how.tls.settings());
+    let mut builder =
+        how.enable.iter().fold(crate::modules::node(&data), Builder::enable).settings(how.tls.settings());
     if let Some(base) = how.listen {
         builder = builder.listen(base);
     }
@@ -199,11 +186,7 @@ pub(super) fn builder(global: &Global, args: &Up) -> Result<Builder, Failure> {
         builder = builder.name(name);
     }
     if let Some(relay) = &how.mesh_relay {
-        builder = builder.relay(
-            relay
-                .parse::<Relay>()
-                .map_err(|why| Failure::usage(why.to_string()))?,
-        );
+        builder = builder.relay(relay.parse::<Relay>().map_err(|why| Failure::usage(why.to_string()))?);
     }
     let target = match args.join.as_deref() {
         None => return Ok(builder),
@@ -211,9 +194,7 @@ pub(super) fn builder(global: &Global, args: &Up) -> Result<Builder, Failure> {
         Some(target) => target.parse().map_err(Failure::usage)?,
     };
     let json = global.json;
-    Ok(builder
-        .witness(args.witness)
-        .join(target, move |code| show_code(json, code)))
+    Ok(builder.witness(args.witness).join(target, move |code| show_code(json, code)))
 }
 
 fn console_link(node: &Node) -> String {
@@ -289,10 +270,7 @@ fn screen(node: &Node) {
     let link = console_link(node);
     let (purpose, link) = match context.as_deref().is_some_and(stead_setup::has_users) {
         true => ("Console sign-in link", link),
-        false => (
-            "Set up Stead in a browser",
-            link.replacen('#', "?next=/setup#", 1),
-        ),
+        false => ("Set up Stead in a browser", link.replacen('#', "?next=/setup#", 1)),
     };
     text.push_str(&format!(
         "\n{purpose} (single use, valid for ten minutes; `stead console` prints another):\n\n  {link}\n"
@@ -311,9 +289,7 @@ fn screen(node: &Node) {
              rclone lsd \":s3,provider=Other,env_auth=true,endpoint='{s3}':\"\n"
         ));
     } else if node.context().credentials().find(key).is_ok() {
-        text.push_str(&format!(
-            "\nThe root access key is {key}; its secret is in {data}/root.json.\n"
-        ));
+        text.push_str(&format!("\nThe root access key is {key}; its secret is in {data}/root.json.\n"));
     }
     let certificate = node.service::<ServerTls>().and_then(|tls| tls.certificate());
     if certificate.is_some_and(|certificate| certificate.private_ca().is_some()) {
@@ -323,11 +299,8 @@ fn screen(node: &Node) {
              \n  rclone --ca-cert {data}/tls-ca.pem ...\n"
         ));
     }
-    let flag = if service::default_directory() == node.data() {
-        String::new()
-    } else {
-        format!(" --data {data}")
-    };
+    let flag =
+        if service::default_directory() == node.data() { String::new() } else { format!(" --data {data}") };
     text.push_str(&format!(
         "\nIn another terminal:\n\n  stead{flag} bucket create films\n  stead{flag} cp FILE films/\n  stead{flag} status\n\nPress Ctrl-C to stop the node.\n"
     ));

@@ -18,11 +18,7 @@ pub(super) async fn collect(global: &Global, args: &Gc) -> Result<u8, Failure> {
         if args.free_now {
             return Ok(Some(0));
         }
-        Ok(text
-            .as_deref()
-            .map(when::duration)
-            .transpose()?
-            .map(|duration| duration.as_secs()))
+        Ok(text.as_deref().map(when::duration).transpose()?.map(|duration| duration.as_secs()))
     };
     let wanted = wire::Collect {
         dry_run: args.dry_run,
@@ -42,11 +38,7 @@ pub(super) async fn collect(global: &Global, args: &Gc) -> Result<u8, Failure> {
         return Ok(failure::OK);
     }
     let verb = if done.dry_run { "would delete" } else { "deleted" };
-    output::line(format_args!(
-        "{verb} {}, {}",
-        count(done.deleted, "block"),
-        size(done.deleted_bytes)
-    ));
+    output::line(format_args!("{verb} {}, {}", count(done.deleted, "block"), size(done.deleted_bytes)));
     output::line(format_args!(
         "kept {} in use and {} within the grace period",
         count(done.reachable, "block"),
@@ -76,16 +68,9 @@ pub(super) async fn view(global: &Global, command: ViewCommand) -> Result<u8, Fa
     bar.finish_and_clear();
     if global.json {
         output::json(&report);
-        return Ok(if report.equal {
-            failure::OK
-        } else {
-            failure::FAILED
-        });
+        return Ok(if report.equal { failure::OK } else { failure::FAILED });
     }
-    let (tables, events) = (
-        count(report.tables.len() as u64, "table"),
-        count(report.events, "event"),
-    );
+    let (tables, events) = (count(report.tables.len() as u64, "table"), count(report.events, "event"));
     output::line(format_args!("replayed {events} into {tables}"));
     if report.equal {
         output::line("the rebuilt views are identical to the previous ones");

@@ -54,18 +54,8 @@ fn row(version: &wire::Object) -> [String; 5] {
         (false, true) => "current",
         (false, false) => "noncurrent",
     };
-    let size = if version.marker {
-        "-".to_owned()
-    } else {
-        output::size(version.size)
-    };
-    [
-        output::moment(version.at),
-        size,
-        version.version.clone(),
-        state.to_owned(),
-        printable(&version.key),
-    ]
+    let size = if version.marker { "-".to_owned() } else { output::size(version.size) };
+    [output::moment(version.at), size, version.version.clone(), state.to_owned(), printable(&version.key)]
 }
 
 /// The first versions below a prefix; none where there are none.

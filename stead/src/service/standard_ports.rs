@@ -42,7 +42,6 @@ pub async fn enable_for_new_cluster(node: &Node) -> Result<(), Failure> {
         return Ok(());
     }
     let document = "[web]\nstandard_ports = true\n".to_owned();
-    node.set_settings(wanted(&current, document, "Use ports 443 and 80"))
-        .await?;
+    node.set_settings(wanted(&current, document, "Use ports 443 and 80")).await?;
     Ok(())
 }

@@ -23,23 +23,14 @@ const HIDDEN: [&str; 6] = ["/home", "/root", "/run/user", "/tmp", "/var/tmp", "/
 pub fn data_directory() -> Option<PathBuf> {
     let unit = std::fs::read_to_string(PATH).or_else(|_| std::fs::read_to_string(PACKAGED_PATH));
     let unit = unit.ok().filter(|unit| is_generated(unit))?;
-    unit.lines()
-        .find_map(|line| line.strip_prefix("WorkingDirectory="))
-        .map(PathBuf::from)
+    unit.lines().find_map(|line| line.strip_prefix("WorkingDirectory=")).map(PathBuf::from)
 }
 
 /// Whether a drop-in, which the operator may have written, runs the service as root.
 pub fn runs_as_root() -> bool {
-    let files = std::fs::read_dir(format!("{PATH}.d"))
-        .into_iter()
-        .flatten()
-        .flatten();
+    let files = std::fs::read_dir(format!("{PATH}.d")).into_iter().flatten().flatten();
     files
-        .filter(|file| {
-            file.path()
-                .extension()
-                .is_some_and(|extension| extension == "conf")
-        })
+        .filter(|file| file.path().extension().is_some_and(|extension| extension == "conf"))
         .filter_map(|file| std::fs::read_to_string(file.path()).ok())
         .any(|text| text.lines().any(|line| line.trim() == "User=root"))
 }
@@ -51,13 +42,8 @@ pub fn is_generated(unit: &str) -> bool {
 
 /// Whether the sandbox hides a path from the service.
 pub fn is_hidden(path: &Path) -> bool {
-    let resolved = path
-        .ancestors()
-        .find_map(|existing| existing.canonicalize().ok())
-        .unwrap_or_default();
-    HIDDEN
-        .iter()
-        .any(|hidden| path.starts_with(hidden) || resolved.starts_with(hidden))
+    let resolved = path.ancestors().find_map(|existing| existing.canonicalize().ok()).unwrap_or_default();
+    HIDDEN.iter().any(|hidden| path.starts_with(hidden) || resolved.starts_with(hidden))
 }
 
 /// The unit that runs `program up` with `options`, and may write only to `data`, `writable` and [`DISKS_DIRECTORY`].
@@ -91,27 +77,21 @@ pub fn render(
 /// Escaping differs between directives, so paths are limited to characters that need none.
 fn checked(path: &Path) -> Result<&str, Failure> {
     if is_hidden(path) {
-        return Err(
-            Failure::usage(format!("the service's sandbox hides {}", path.display()))
-                .next("choose a directory under /var/lib, /srv or /mnt"),
-        );
+        return Err(Failure::usage(format!("the service's sandbox hides {}", path.display()))
+            .next("choose a directory under /var/lib, /srv or /mnt"));
     }
     let normal = path.is_absolute() && !path.components().any(|part| part == Component::ParentDir);
     let plain = |c: char| c.is_alphanumeric() || " /._-+@,=:".contains(c);
-    path.to_str()
-        .filter(|text| normal && !text.ends_with(' ') && text.chars().all(plain))
-        .ok_or_else(|| {
-            Failure::usage(format!("{path:?} cannot be used in a systemd unit"))
-                .next("use an absolute path without `..`, made of letters, digits, spaces and /._-+@,=:")
-        })
+    path.to_str().filter(|text| normal && !text.ends_with(' ') && text.chars().all(plain)).ok_or_else(|| {
+        Failure::usage(format!("{path:?} cannot be used in a systemd unit"))
+            .next("use an absolute path without `..`, made of letters, digits, spaces and /._-+@,=:")
+    })
 }
 
 /// Quotes one argument of `ExecStart`.
 fn quote(argument: &str) -> Result<String, Failure> {
     if argument.contains(char::is_control) {
-        return Err(Failure::usage(format!(
-            "{argument:?} contains a control character"
-        )));
+        return Err(Failure::usage(format!("{argument:?} contains a control character")));
     }
     let escaped = argument.replace('\\', r"\\").replace('"', r#"\""#);
     Ok(format!("\"{}\"", escaped.replace('%', "%%").replace('$', "$$")))

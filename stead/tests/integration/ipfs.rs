@@ -53,16 +53,9 @@ fn a_bucket_is_public_while_it_is_published() {
     let root = published["cid"].as_str().unwrap().to_owned();
     let (status, head, body) = get(&ipfs, &format!("/ipfs/{cid}"), "");
     assert_eq!((status, body.as_slice()), (200, &b"hello, world\n"[..]), "{head}");
-    let (status, head, body) = get(
-        &ipfs,
-        &format!("/ipfs/{root}/a/hello.txt"),
-        "range: bytes=7-11\r\n",
-    );
+    let (status, head, body) = get(&ipfs, &format!("/ipfs/{root}/a/hello.txt"), "range: bytes=7-11\r\n");
     assert_eq!((status, body.as_slice()), (206, &b"world"[..]), "{head}");
-    assert!(
-        head.contains("cache-control: public, max-age=29030400, immutable"),
-        "{head}"
-    );
+    assert!(head.contains("cache-control: public, max-age=29030400, immutable"), "{head}");
     assert!(head.contains(&format!("etag: \"{cid}\"")), "{head}");
     let name = published["ipns"].as_str().unwrap();
     let (status, _, body) = get(&ipfs, &format!("/ipns/{name}/a/"), "");
@@ -83,10 +76,7 @@ fn a_bucket_is_public_while_it_is_published() {
     assert_eq!(get(&ipfs, &format!("/ipfs/{root}/"), "").0, 404);
     assert_eq!(get(&ipfs, &format!("/ipns/{name}/"), "").0, 404);
     let third = home.json(&["ipfs", "publish", "site"]);
-    assert_eq!(
-        (third["ipns"].as_str(), third["cid"].as_str()),
-        (Some(name), Some(root.as_str()))
-    );
+    assert_eq!((third["ipns"].as_str(), third["cid"].as_str()), (Some(name), Some(root.as_str())));
     assert!(third["sequence"].as_u64() > published["sequence"].as_u64());
 }
 
@@ -110,10 +100,7 @@ fn two_nodes_exchange_what_is_public_by_bitswap() {
     one.ok(&["bucket", "create", "site"]);
     one.ok(&["cp", &file, "site/big.bin"]);
     one.ok(&["cp", &file, "site/hidden/copy.bin"]);
-    let cid = one.json(&["ls", "site/big.bin"])["objects"][0]["cid"]
-        .as_str()
-        .unwrap()
-        .to_owned();
+    let cid = one.json(&["ls", "site/big.bin"])["objects"][0]["cid"].as_str().unwrap().to_owned();
 
     let _second = with_peers(&two, &format!("{address:?}"));
     two.ok(&["bucket", "create", "copy"]);
@@ -122,10 +109,7 @@ fn two_nodes_exchange_what_is_public_by_bitswap() {
     assert!(why.contains("STEAD-03"), "{why}");
     one.ok(&["ipfs", "publish", "site"]);
     two.ok(&["ipfs", "pin", &cid, "copy/big.bin"]);
-    assert_eq!(
-        two.json(&["ls", "copy/big.bin"])["objects"][0]["cid"],
-        cid.as_str()
-    );
+    assert_eq!(two.json(&["ls", "copy/big.bin"])["objects"][0]["cid"], cid.as_str());
     two.ok(&["ipfs", "pin", &cid, "--from", &address, "copy/again.bin"]);
     let back = two.path("back.bin");
     two.ok(&["cp", "copy/big.bin", back.to_str().unwrap()]);

@@ -62,10 +62,7 @@ fn reading_writes_nothing() {
     }
     assert!(home.run(&["cat", "kept/a.bin"]).stdout == large);
     let after = state(&home.data());
-    assert_eq!(
-        before.keys().collect::<Vec<_>>(),
-        after.keys().collect::<Vec<_>>()
-    );
+    assert_eq!(before.keys().collect::<Vec<_>>(), after.keys().collect::<Vec<_>>());
     for (path, was) in before {
         assert!(after[&path] == was, "{} was written", path.display());
     }
@@ -118,10 +115,7 @@ fn a_directory_that_cannot_be_written_can_be_read() {
             std::fs::remove_file(&lock).unwrap();
         }
         writable(&home.data(), false);
-        let results: Vec<_> = reading()
-            .into_iter()
-            .map(|args| (read_only(&home, &args), args))
-            .collect();
+        let results: Vec<_> = reading().into_iter().map(|args| (read_only(&home, &args), args)).collect();
         let up = read_only(&home, &["up", "--listen", "127.0.0.1:0"]);
         writable(&home.data(), true);
         for (output, args) in results {

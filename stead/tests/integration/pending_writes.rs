@@ -8,9 +8,7 @@ use stead_node::testing::TestNode;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_sync_reports_the_deletion_that_dropped_writes() {
-    let node = TestNode::start(|node| node.module(ApiModule).module(FilesModule))
-        .await
-        .unwrap();
+    let node = TestNode::start(|node| node.module(ApiModule).module(FilesModule)).await.unwrap();
     node.call("PUT buckets/box", Value::Null).await.unwrap();
     {
         let caller = Caller::new(Identity::local("owner"), Default::default());

@@ -37,35 +37,20 @@ fn within_beyond_and_wrong_are_0_1_and_2() {
     let over = home.file("over.toml", LAB.replace("1440", "1441").as_bytes());
     let (exit, out, err) = code(&home, &["plan", "check", &over]);
     assert_eq!(exit, Some(1), "{out}");
-    assert!(
-        out.contains("MAY BE OVER") && err.contains("STEAD-0081"),
-        "{out}{err}"
-    );
+    assert!(out.contains("MAY BE OVER") && err.contains("STEAD-0081"), "{out}{err}");
     let bad = LAB.replace("idle_w = 100", "idel_w = 100");
     let wrong = home.file("wrong.toml", bad.as_bytes());
     let (exit, out, err) = code(&home, &["plan", "check", &wrong]);
     assert_eq!((exit, out.as_str()), (Some(2), ""));
-    assert!(
-        err.contains("wrong.toml:12:1: a [[node]] has no field `idel_w`"),
-        "{err}"
-    );
-    assert!(
-        err.contains("Did you mean `idle_w`?") && err.contains("STEAD-0087"),
-        "{err}"
-    );
+    assert!(err.contains("wrong.toml:12:1: a [[node]] has no field `idel_w`"), "{err}");
+    assert!(err.contains("Did you mean `idle_w`?") && err.contains("STEAD-0087"), "{err}");
     let (exit, ..) = code(&home, &["plan", "check", "nowhere.toml"]);
     assert_eq!(exit, Some(2));
     let (exit, _, err) = code(&home, &["plan", "check", &home.file("bytes.toml", b"\xff\xfe")]);
     assert_eq!(exit, Some(2));
     assert!(err.contains("not UTF-8"), "{err}");
-    let (exit, _, err) = code(
-        &home,
-        &[
-            "plan",
-            "check",
-            &home.file("large.toml", &vec![b' '; (1 << 20) + 1]),
-        ],
-    );
+    let (exit, _, err) =
+        code(&home, &["plan", "check", &home.file("large.toml", &vec![b' '; (1 << 20) + 1])]);
     assert_eq!(exit, Some(2));
     assert!(err.contains("too-large"), "{err}");
 }
@@ -77,9 +62,7 @@ fn the_page_shows_what_is_said_of_its_first_inventory_and_of_mistakes_in_it() {
     let (closet, _) = rest.split_once("```").unwrap();
     let home = Home::new();
     let shown = |args: &[&str], edits: &[(&str, &str)]| {
-        let edited = edits
-            .iter()
-            .fold(closet.to_owned(), |text, (from, to)| text.replacen(from, to, 1));
+        let edited = edits.iter().fold(closet.to_owned(), |text, (from, to)| text.replacen(from, to, 1));
         home.file("closet.toml", edited.as_bytes());
         let (_, out, err) = code(&home, args);
         let typed = args.iter().map(|word| match word.contains(' ') {
@@ -88,20 +71,14 @@ fn the_page_shows_what_is_said_of_its_first_inventory_and_of_mistakes_in_it() {
         });
         let typed: Vec<String> = typed.collect();
         let session = format!("$ stead {}\n{out}{err}", typed.join(" "));
-        assert!(
-            page.contains(&session),
-            "docs/showcases/planner.md should have:\n{session}"
-        );
+        assert!(page.contains(&session), "docs/showcases/planner.md should have:\n{session}");
     };
     shown(&["plan", "what-if", "closet.toml", "left dies"], &[]);
     shown(&["plan", "what-if", "closet.toml", "unplug router"], &[]);
     let check = ["plan", "check", "closet.toml"];
     shown(&check, &[("idle_w = 9", "idel_w = 9")]);
     shown(&check, &[("idle_w = 9", "idle_w = \"9 W\"")]);
-    let unknown = [
-        ("circuit = \"hall\"", "circuit = \"hal\""),
-        ("[\"router\"]", "[\"ruoter\"]"),
-    ];
+    let unknown = [("circuit = \"hall\"", "circuit = \"hal\""), ("[\"router\"]", "[\"ruoter\"]")];
     shown(&check, &unknown);
 }
 
@@ -122,12 +99,8 @@ fn json_has_each_figure_with_its_unit_and_each_error_with_its_place() {
     let (exit, out, err) = code(&home, &["plan", "check", &two, "--json"]);
     let told: Value = serde_json::from_str(&out).unwrap();
     assert_eq!(exit, Some(2));
-    let kinds: Vec<_> = told["errors"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(|it| it["kind"].as_str().unwrap())
-        .collect();
+    let kinds: Vec<_> =
+        told["errors"].as_array().unwrap().iter().map(|it| it["kind"].as_str().unwrap()).collect();
     assert_eq!(kinds, ["unknown-name", "wrong-kind"]);
     assert_eq!(told["errors"][0]["place"]["line"], 10);
     let failure: Value = serde_json::from_str(&err).unwrap();
@@ -143,10 +116,7 @@ fn init_writes_what_check_takes_and_never_over_a_file() {
     std::fs::write(home.path("lab.toml"), "mine").unwrap();
     let (exit, _, err) = code(&home, &["plan", "init"]);
     assert_eq!(exit, Some(1));
-    assert!(
-        err.contains("lab.toml already exists") && err.contains("--force"),
-        "{err}"
-    );
+    assert!(err.contains("lab.toml already exists") && err.contains("--force"), "{err}");
     assert_eq!(std::fs::read_to_string(home.path("lab.toml")).unwrap(), "mine");
     home.ok(&["plan", "init", "--force"]);
     assert_eq!(std::fs::read_to_string(home.path("lab.toml")).unwrap(), first);
@@ -157,10 +127,7 @@ fn init_writes_what_check_takes_and_never_over_a_file() {
 fn netbox_there_and_back() {
     let home = Home::new();
     let lab = home.file("lab.toml", LAB.as_bytes());
-    let answers = home.file(
-        "netbox.json",
-        home.ok(&["plan", "export", "netbox", &lab]).as_bytes(),
-    );
+    let answers = home.file("netbox.json", home.ok(&["plan", "export", "netbox", &lab]).as_bytes());
     let back = home.ok(&["plan", "import", "netbox", &answers]);
     assert!(back.starts_with("# Imported from NetBox."), "{back}");
     let again = home.file("again.toml", back.as_bytes());
@@ -177,10 +144,7 @@ fn what_can_be_lost_is_said_and_words_that_are_not_understood_are_refused() {
     let file = home.file("lab.toml", LAB.as_bytes());
     let (exit, out, err) = code(&home, &["plan", "lose", &file, "--double"]);
     assert_eq!(exit, Some(1), "{out}{err}");
-    assert!(
-        out.contains("data lost  größe dies") && out.contains("DOUBLE FAILURES"),
-        "{out}"
-    );
+    assert!(out.contains("data lost  größe dies") && out.contains("DOUBLE FAILURES"), "{out}");
     let (exit, out, _) = code(&home, &["plan", "lose", &file, "--json"]);
     let report: Value = serde_json::from_str(&out).unwrap();
     assert_eq!((exit, &report["worst"]), (Some(1), &Value::from("data lost")));
@@ -189,10 +153,7 @@ fn what_can_be_lost_is_said_and_words_that_are_not_understood_are_refused() {
     assert!(out.starts_with("Scenario: circuit c trips.\n"), "{out}");
     let (exit, out, err) = code(&home, &["plan", "what-if", &file, "paint grösse"]);
     assert_eq!((exit, out.as_str()), (Some(2), ""));
-    assert!(
-        err.contains("\"paint\" is neither an inventory name") && err.contains("größe dies"),
-        "{err}"
-    );
+    assert!(err.contains("\"paint\" is neither an inventory name") && err.contains("größe dies"), "{err}");
 }
 
 /// Three machines behind one router.
@@ -260,18 +221,8 @@ fn what_nobody_reads_ends_no_command_with_a_panic() {
 fn designs_are_written_once_and_wishes_that_nothing_fits_are_told() {
     let home = Home::new();
     let directory = home.file("designs/x", b"").replace("/x", "");
-    let wish = [
-        "plan",
-        "design",
-        "--usable",
-        "20TB",
-        "--budget",
-        "900",
-        "--survive",
-        "node",
-        "--write",
-        &directory,
-    ];
+    let wish =
+        ["plan", "design", "--usable", "20TB", "--budget", "900", "--survive", "node", "--write", &directory];
     let (exit, out, err) = code(&home, &wish);
     assert_eq!(exit, Some(0), "{out}{err}");
     let first = format!("{directory}/design-1.toml");
@@ -288,11 +239,7 @@ fn designs_are_written_once_and_wishes_that_nothing_fits_are_told() {
     assert_eq!(exit, Some(1));
     assert!(out.contains("instead of 50"), "{out}");
     for wrong in [["--usable", "many"], ["--usable", "-1TB"], ["--usable", "1e9TB"]] {
-        assert_eq!(
-            code(&home, &["plan", "design", wrong[0], wrong[1]]).0,
-            Some(2),
-            "{wrong:?}"
-        );
+        assert_eq!(code(&home, &["plan", "design", wrong[0], wrong[1]]).0, Some(2), "{wrong:?}");
     }
 }
 
@@ -301,18 +248,10 @@ fn the_catalogue_is_listed_by_words_and_kinds() {
     let home = Home::new();
     let (exit, out, _) = code(&home, &["plan", "parts", "Raspberry", "model"]);
     assert_eq!(exit, Some(0));
-    assert!(
-        out.contains("Raspberry Pi 5 model B") && !out.contains("Orange"),
-        "{out}"
-    );
+    assert!(out.contains("Raspberry Pi 5 model B") && !out.contains("Orange"), "{out}");
     let disks: Value = serde_json::from_str(&home.ok(&["plan", "parts", "disk", "--json"])).unwrap();
     let disks = disks.as_array().unwrap();
-    assert!(
-        !disks.is_empty()
-            && disks
-                .iter()
-                .all(|part| part["kind"] == "disk" && part["source"] != "")
-    );
+    assert!(!disks.is_empty() && disks.iter().all(|part| part["kind"] == "disk" && part["source"] != ""));
     let (exit, out, err) = code(&home, &["plan", "parts", "toaster"]);
     assert_eq!((exit, out.as_str()), (Some(1), ""));
     assert!(err.contains("toaster") && err.contains("idle_w"), "{err}");
@@ -328,11 +267,7 @@ fn the_planner_accepts_the_same_erasure_codes_as_the_block_store() {
     for (k, m) in (1..=16).flat_map(|k| (1..=8).map(move |m| (k, m))) {
         let lab = stead_plan::Lab::read(&lab_of(k + m, &format!("{k}+{m}"))).unwrap();
         let accepted = stead_plan::Budget::of(&lab.resolve().unwrap()).is_within();
-        assert_eq!(
-            accepted,
-            stead_block::stripe::Scheme::new(k, m).is_some(),
-            "{k}+{m}"
-        );
+        assert_eq!(accepted, stead_block::stripe::Scheme::new(k, m).is_some(), "{k}+{m}");
     }
 }
 

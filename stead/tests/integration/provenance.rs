@@ -9,11 +9,7 @@ fn with_history() -> (Home, crate::common::Node) {
     let node = home.up();
     home.ok(&["bucket", "create", "notes"]);
     for value in ["one", "two", "three"] {
-        assert!(
-            home.with_input(&["cp", "-", "notes/todo.txt"], value.as_bytes())
-                .status
-                .success()
-        );
+        assert!(home.with_input(&["cp", "-", "notes/todo.txt"], value.as_bytes()).status.success());
     }
     (home, node)
 }
@@ -30,38 +26,19 @@ fn history_and_why_are_sentences_with_a_proof_that_a_shell_can_check() {
             "{line}"
         );
     }
-    assert!(
-        home.ok(&["history", "notes"])
-            .contains("ana created bucket notes")
-    );
+    assert!(home.ok(&["history", "notes"]).contains("ana created bucket notes"));
 
     let why = home.ok(&["why", "notes/todo.txt"]);
     assert!(
         why.contains("ana put notes/todo.txt (5 B)") && why.contains("were 2 states of this key"),
         "{why}"
     );
-    let proof = why
-        .lines()
-        .find(|line| line.contains("| sha256sum"))
-        .unwrap()
-        .trim();
-    let digest = why
-        .lines()
-        .skip_while(|line| !line.contains("sed -n"))
-        .nth(1)
-        .unwrap()
-        .trim();
+    let proof = why.lines().find(|line| line.contains("| sha256sum")).unwrap().trim();
+    let digest = why.lines().skip_while(|line| !line.contains("sed -n")).nth(1).unwrap().trim();
     let checked = Command::new("sh").args(["-c", proof]).output().unwrap();
-    assert!(
-        text(&checked.stdout).starts_with(digest),
-        "{proof}: {}",
-        text(&checked.stdout)
-    );
+    assert!(text(&checked.stdout).starts_with(digest), "{proof}: {}", text(&checked.stdout));
     let content = why.lines().last().unwrap().trim();
-    let sum = Command::new("sh")
-        .args(["-c", "printf three | sha256sum"])
-        .output()
-        .unwrap();
+    let sum = Command::new("sh").args(["-c", "printf three | sha256sum"]).output().unwrap();
     assert!(text(&sum.stdout).starts_with(content), "{why}");
 
     let told = home.json(&["why", "notes/todo.txt"]);
@@ -69,10 +46,7 @@ fn history_and_why_are_sentences_with_a_proof_that_a_shell_can_check() {
     assert!(home.ok(&["why", cid]).contains("put notes/todo.txt"));
     let line = told["fact"]["cid"].as_str().unwrap();
     assert!(home.ok(&["why", line]).contains("put notes/todo.txt"));
-    let (_, said) = home.fails(&[
-        "why",
-        "bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku",
-    ]);
+    let (_, said) = home.fails(&["why", "bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku"]);
     assert!(said.contains("no event references"), "{said}");
 }
 
@@ -82,25 +56,13 @@ fn the_log_is_shown_followed_and_filtered() {
     let all = home.ok(&["log", "--from", "1", "--json"]);
     let seqs: Vec<u64> = all
         .lines()
-        .map(|line| {
-            serde_json::from_str::<serde_json::Value>(line).unwrap()["seq"]
-                .as_u64()
-                .unwrap()
-        })
+        .map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap()["seq"].as_u64().unwrap())
         .collect();
     assert_eq!(seqs, (1..=seqs.len() as u64).collect::<Vec<_>>());
     let stored = files(&home.data().join("log/main"));
-    assert_eq!(
-        all,
-        std::fs::read_to_string(&stored[0]).unwrap(),
-        "the lines are the ones that are stored"
-    );
+    assert_eq!(all, std::fs::read_to_string(&stored[0]).unwrap(), "the lines are the ones that are stored");
     let filtered = home.ok(&["log", "--stream", "bucket/notes"]);
-    assert_eq!(
-        filtered.lines().count(),
-        5,
-        "a heading and four events: {filtered}"
-    );
+    assert_eq!(filtered.lines().count(), 5, "a heading and four events: {filtered}");
 
     let mut follow = home
         .command(&["log", "--follow", "--stream", "bucket/notes"])
@@ -113,10 +75,7 @@ fn the_log_is_shown_followed_and_filtered() {
     }
     home.ok(&["rm", "notes/todo.txt"]);
     assert!(lines.next().unwrap().unwrap().contains("deleted notes/todo.txt"));
-    Command::new("kill")
-        .args(["-INT", &follow.id().to_string()])
-        .status()
-        .unwrap();
+    Command::new("kill").args(["-INT", &follow.id().to_string()]).status().unwrap();
     assert!(follow.wait().unwrap().success());
 }
 
@@ -138,11 +97,7 @@ fn a_flipped_byte_and_a_rewritten_history_are_found() {
     std::fs::write(&segment, &changed).unwrap();
     let output = home.run(&["log", "verify"]);
     assert_eq!(output.status.code(), Some(1));
-    let position = lines
-        .lines()
-        .position(|line| line.contains("\"actor\":\"ana\""))
-        .unwrap()
-        + 1;
+    let position = lines.lines().position(|line| line.contains("\"actor\":\"ana\"")).unwrap() + 1;
     let said = text(&output.stdout);
     assert!(
         said.contains(&format!("position {position}")) && said.contains("00000000000000000001.jsonl"),
@@ -157,24 +112,15 @@ fn a_flipped_byte_and_a_rewritten_history_are_found() {
         "{said}"
     );
     let (_, said) = home.fails(&["view", "rebuild"]);
-    assert!(
-        said.contains("STEAD-0031") && said.contains("next step"),
-        "{said}"
-    );
+    assert!(said.contains("STEAD-0031") && said.contains("next step"), "{said}");
     std::fs::write(&segment, &lines).unwrap();
     home.ok(&["log", "verify"]);
 
-    let forged = std::fs::read_to_string(&checkpoint)
-        .unwrap()
-        .replacen("\"position\":", "\"position\":1", 1);
+    let forged = std::fs::read_to_string(&checkpoint).unwrap().replacen("\"position\":", "\"position\":1", 1);
     let forged = home.file("forged", forged.as_bytes());
     let output = home.run(&["log", "verify", "--against", &forged]);
     assert!(!output.status.success());
-    assert!(
-        text(&output.stdout).contains("fail  checkpoint"),
-        "{}",
-        text(&output.stdout)
-    );
+    assert!(text(&output.stdout).contains("fail  checkpoint"), "{}", text(&output.stdout));
 }
 
 #[test]
@@ -198,8 +144,7 @@ fn a_log_that_was_cut_emptied_or_removed_is_named() {
         let said = text(&examined.stdout);
         assert_eq!(examined.status.code(), Some(1), "{what}: {said}");
         assert!(
-            said.lines()
-                .any(|line| line.contains("fail") && line.contains("log of main")),
+            said.lines().any(|line| line.contains("fail") && line.contains("log of main")),
             "{what}: {said}"
         );
     };
@@ -214,10 +159,7 @@ fn a_log_that_was_cut_emptied_or_removed_is_named() {
     named("removed", 1);
     std::fs::create_dir(&folder).unwrap();
     std::fs::write(&segment, lines).unwrap();
-    assert!(
-        home.ok(&["log", "verify"])
-            .contains(&format!("main: {count} events"))
-    );
+    assert!(home.ok(&["log", "verify"]).contains(&format!("main: {count} events")));
 }
 
 #[test]
@@ -265,19 +207,9 @@ fn keys_are_made_scoped_used_from_afar_and_revoked() {
     assert_eq!(text(&afar(&key, &["cat", "notes/todo.txt"]).stdout), "three");
     let seen = text(&afar(&key, &["bucket", "list", "--json"]).stdout);
     assert!(seen.contains("notes") && !seen.contains("other"), "{seen}");
-    for args in [
-        &["rm", "notes/todo.txt"][..],
-        &["ls", "other"],
-        &["key", "list"],
-        &["log"],
-        &["gc"],
-    ] {
+    for args in [&["rm", "notes/todo.txt"][..], &["ls", "other"], &["key", "list"], &["log"], &["gc"]] {
         let refused = afar(&key, args);
-        assert!(
-            text(&refused.stderr).contains("STEAD-0200"),
-            "{args:?}: {}",
-            text(&refused.stderr)
-        );
+        assert!(text(&refused.stderr).contains("STEAD-0200"), "{args:?}: {}", text(&refused.stderr));
     }
     let mut wrong = key.clone();
     wrong["secret_key"] = "0".repeat(40).into();
@@ -327,16 +259,10 @@ fn scrub_gc_rebuild_and_doctor_do_their_work() {
     assert_eq!(home.ok(&["cat", "--at", "0s", "notes/todo.txt"]), "three");
     home.ok(&["ls", "--at", "0s", "notes/"]);
     assert_eq!(home.json(&["view", "rebuild"])["equal"], true);
-    assert!(
-        home.ok(&["history", "--full", "notes/big.bin"])
-            .contains("deleted notes/big.bin")
-    );
+    assert!(home.ok(&["history", "--full", "notes/big.bin"]).contains("deleted notes/big.bin"));
 
     let healthy = home.ok(&["doctor"]);
-    assert!(
-        healthy.lines().count() >= 10 && !healthy.contains("fail"),
-        "{healthy}"
-    );
+    assert!(healthy.lines().count() >= 10 && !healthy.contains("fail"), "{healthy}");
     node.stop();
     let secret = home.data().join("root.json");
     let mut open = std::fs::metadata(&secret).unwrap().permissions();
@@ -359,10 +285,7 @@ fn codes_completions_and_the_manual_are_there() {
     home.ok(&["man", "--dir", "man"]);
     assert!(home.path("man/stead-log-verify.1").exists());
     let help = home.ok(&["cp", "--help"]);
-    assert!(
-        help.contains("Examples:") && help.contains("--recursive"),
-        "{help}"
-    );
+    assert!(help.contains("Examples:") && help.contains("--recursive"), "{help}");
 }
 
 #[test]
@@ -385,27 +308,15 @@ fn a_full_segment_is_sealed_and_stays_readable_and_proven() {
         }
         std::thread::sleep(std::time::Duration::from_millis(50));
     }
-    assert!(
-        home.ok(&["log", "verify"])
-            .contains("main: 2501 events in 2 segments, verified")
-    );
-    assert!(
-        home.ok(&["log", "--tenant", "system"])
-            .contains("sealed positions 1 to")
-    );
+    assert!(home.ok(&["log", "verify"]).contains("main: 2501 events in 2 segments, verified"));
+    assert!(home.ok(&["log", "--tenant", "system"]).contains("sealed positions 1 to"));
     assert_eq!(home.ok(&["log", "--from", "1", "--json"]).lines().count(), 2501);
     let first = home.ok(&["log", "--from", "2", "--json"]);
     let key = serde_json::from_str::<serde_json::Value>(first.lines().next().unwrap()).unwrap();
     let key = key["body"]["key"].as_str().unwrap().to_owned();
     let why = home.ok(&["why", &format!("many/{key}")]);
-    assert!(
-        why.contains("zstdcat") && why.contains(".jsonl.zst | sed -n 2p"),
-        "{why}"
-    );
-    assert!(
-        home.ok(&["doctor"])
-            .contains("1 sealed, all also stored as blocks")
-    );
+    assert!(why.contains("zstdcat") && why.contains(".jsonl.zst | sed -n 2p"), "{why}");
+    assert!(home.ok(&["doctor"]).contains("1 sealed, all also stored as blocks"));
     assert_eq!(home.json(&["view", "rebuild"])["equal"], true);
     let kept = home.json(&["gc", "--grace", "0s"]);
     assert_eq!(kept["deleted"], 0, "the copies of segments are in use: {kept}");

@@ -16,10 +16,7 @@ fn pick<'a>(rng: &Rng, names: &[&'a str]) -> &'a str {
 async fn read(node: &TestNode, path: &str, mut after: u64) -> (Vec<u64>, u64) {
     let mut numbers = Vec::new();
     loop {
-        let page = node
-            .call(&format!("GET {path}&after={after}"), Value::Null)
-            .await
-            .unwrap();
+        let page = node.call(&format!("GET {path}&after={after}"), Value::Null).await.unwrap();
         let events = page["events"].as_array().unwrap();
         numbers.extend(events.iter().map(|event| event["data"].as_u64().unwrap()));
         after = page["next"].as_u64().unwrap();
@@ -49,25 +46,14 @@ async fn indexed_reads_equal_a_scan() {
     let rng = Rng::seeded(71);
     let mut model: Vec<Event> = Vec::new();
     let numbers = |events: &[Event], filter: &dyn Fn(&Event) -> bool| {
-        Vec::from_iter(
-            events
-                .iter()
-                .filter(|event| filter(event))
-                .map(|event| event.number),
-        )
+        Vec::from_iter(events.iter().filter(|event| filter(event)).map(|event| event.number))
     };
     for round in 0..200 {
         let stream = pick(&rng, &STREAMS);
         let kinds = Vec::from_iter((0..=rng.below(40)).map(|_| pick(&rng, &TYPES)).zip(round * 100..));
-        let events = Vec::from_iter(
-            kinds
-                .iter()
-                .map(|(kind, number)| json!({ "type": kind, "data": number })),
-        );
-        let result = node
-            .call(&format!("POST streams/{stream}"), json!({ "events": events }))
-            .await
-            .unwrap();
+        let events =
+            Vec::from_iter(kinds.iter().map(|(kind, number)| json!({ "type": kind, "data": number })));
+        let result = node.call(&format!("POST streams/{stream}"), json!({ "events": events })).await.unwrap();
         let last_position = result["position"].as_u64().unwrap();
         let last_version = result["version"].as_u64().unwrap();
         for (&(kind, number), later) in kinds.iter().zip((0..kinds.len() as u64).rev()) {
@@ -91,14 +77,9 @@ async fn indexed_reads_equal_a_scan() {
         let version = rng.below(2) * rng.below(last_version + 3);
         let path = format!("streams/{stream}?limit={limit}");
         let later = numbers(&model, &|event| event.stream == stream && event.version > version);
-        assert_eq!(
-            read(&node, &path, version).await.0,
-            later,
-            "{path} after {version}"
-        );
-        let mut earlier = numbers(&model, &|event| {
-            event.stream == stream && (version == 0 || event.version < version)
-        });
+        assert_eq!(read(&node, &path, version).await.0, later, "{path} after {version}");
+        let mut earlier =
+            numbers(&model, &|event| event.stream == stream && (version == 0 || event.version < version));
         earlier.reverse();
         assert_eq!(
             read(&node, &format!("{path}&backward=true"), version).await.0,
@@ -107,9 +88,7 @@ async fn indexed_reads_equal_a_scan() {
         );
 
         if rng.below(20) == 0 {
-            node.call(&format!("DELETE streams/{stream}"), Value::Null)
-                .await
-                .unwrap();
+            node.call(&format!("DELETE streams/{stream}"), Value::Null).await.unwrap();
             model.retain(|event| event.stream != stream);
         }
 
@@ -123,11 +102,7 @@ async fn indexed_reads_equal_a_scan() {
             let in_source = start.map_or(event.stream == source, |start| event.stream.starts_with(start));
             in_source && event.position > after && kind.is_none_or(|kind| kind == event.kind)
         });
-        assert_eq!(
-            read(&node, &path, after).await,
-            (selected, last_position),
-            "{path} after {after}"
-        );
+        assert_eq!(read(&node, &path, after).await, (selected, last_position), "{path} after {after}");
     }
     node.stop().await.unwrap();
 }

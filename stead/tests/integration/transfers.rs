@@ -7,9 +7,7 @@ use stead_module::auth::{Caller, Identity};
 use stead_node::testing::TestNode;
 
 async fn start() -> TestNode {
-    let node = TestNode::start(|node| node.module(ApiModule).module(FilesModule))
-        .await
-        .unwrap();
+    let node = TestNode::start(|node| node.module(ApiModule).module(FilesModule)).await.unwrap();
     for route in ["PUT buckets/one", "PUT buckets/two"] {
         node.call(route, Value::Null).await.unwrap();
     }
@@ -20,9 +18,7 @@ async fn start() -> TestNode {
 async fn a_move_keeps_both_sides_of_a_conflict() {
     let node = start().await;
     for (path, content) in [("one/d/new", 1), ("one/d/other", 2), ("two/d/other", 3)] {
-        node.call(&format!("PUT objects/{path}"), json!(content))
-            .await
-            .unwrap();
+        node.call(&format!("PUT objects/{path}"), json!(content)).await.unwrap();
     }
     let mut request =
         json!({"bucket": "one", "from": "d/", "to_bucket": "two", "to": "d/", "delete_source": true});
@@ -32,10 +28,7 @@ async fn a_move_keeps_both_sides_of_a_conflict() {
     let done = node.call("POST transfer", request).await.unwrap();
     assert_eq!(done["skipped"][0]["key"], "d/other");
     for (path, content) in [("two/d/new", 1), ("one/d/other", 2), ("two/d/other", 3)] {
-        let read = node
-            .call(&format!("GET objects/{path}"), Value::Null)
-            .await
-            .unwrap();
+        let read = node.call(&format!("GET objects/{path}"), Value::Null).await.unwrap();
         assert_eq!(read, json!(content));
     }
     assert!(node.call("GET objects/one/d/new", Value::Null).await.is_err());
@@ -55,9 +48,7 @@ async fn an_undelete_joins_hard_links() {
                 share.remove(Node::ROOT, name, false).await.unwrap();
             }
             for name in names {
-                node.call("POST undelete", json!({"bucket": "one", "key": name}))
-                    .await
-                    .unwrap();
+                node.call("POST undelete", json!({"bucket": "one", "key": name})).await.unwrap();
             }
             assert_eq!(share.resolve(&["a"]).await.unwrap().links, 2, "{names:?}");
         }

@@ -30,20 +30,11 @@ fn versions_are_listed_read_copied_and_deleted_by_their_ids() {
     let listed = home.json(&["ls", "--versions", "kept/"]);
     let versions = listed["versions"].as_array().unwrap();
     assert_eq!(versions.len(), 3, "{listed}");
-    assert!(
-        versions[0]["marker"] == true && versions[0]["latest"] == true,
-        "{listed}"
-    );
+    assert!(versions[0]["marker"] == true && versions[0]["latest"] == true, "{listed}");
     let ids = ids(&home, "kept/");
     let table = home.ok(&["ls", "--versions", "kept/"]);
-    assert!(
-        table.starts_with("MODIFIED") && ids.iter().all(|id| table.contains(id)),
-        "{table}"
-    );
-    assert!(
-        table.contains("deleted") && table.contains("noncurrent"),
-        "{table}"
-    );
+    assert!(table.starts_with("MODIFIED") && ids.iter().all(|id| table.contains(id)), "{table}");
+    assert!(table.contains("deleted") && table.contains("noncurrent"), "{table}");
     let history = home.ok(&["history", "kept/a.txt"]);
     assert!(ids.iter().all(|id| history.contains(id)), "{history}");
 
@@ -60,11 +51,7 @@ fn versions_are_listed_read_copied_and_deleted_by_their_ids() {
         assert_eq!(home.fails(args).0, 2, "{args:?}");
     }
     home.ok(&["rm", "--version", &ids[0], "kept/a.txt"]);
-    assert_eq!(
-        home.ok(&["cat", "kept/a.txt"]),
-        "two",
-        "the delete marker is gone"
-    );
+    assert_eq!(home.ok(&["cat", "kept/a.txt"]), "two", "the delete marker is gone");
 }
 
 #[test]
@@ -77,14 +64,8 @@ fn a_bucket_with_versions_is_emptied_as_the_refusal_says() {
     }
     home.ok(&["rm", "-r", "kept/"]);
     let (_, said) = home.fails(&["bucket", "delete", "kept"]);
-    assert!(
-        said.contains("STEAD-0106") && said.contains("stead rm -r --versions BUCKET/"),
-        "{said}"
-    );
-    assert!(
-        home.ok(&["rm", "-r", "--versions", "kept/b/"])
-            .contains("4 versions")
-    );
+    assert!(said.contains("STEAD-0106") && said.contains("stead rm -r --versions BUCKET/"), "{said}");
+    assert!(home.ok(&["rm", "-r", "--versions", "kept/b/"]).contains("4 versions"));
     assert_eq!(ids(&home, "kept/").len(), 4);
     assert_eq!(home.json(&["rm", "-r", "--versions", "kept/"])["deleted"], 4);
     assert!(ids(&home, "kept/").is_empty());
@@ -116,10 +97,7 @@ fn listings_have_headings_and_empty_ones_are_empty_lists_to_programs() {
     assert_eq!(home.ok(&["bucket", "list"]), "", "not on a terminal");
     home.ok(&["bucket", "create", "some"]);
     assert_eq!(home.json(&["ls", "some/"])["objects"], serde_json::json!([]));
-    assert_eq!(
-        home.json(&["ls", "--versions", "some/"])["versions"],
-        serde_json::json!([])
-    );
+    assert_eq!(home.json(&["ls", "--versions", "some/"])["versions"], serde_json::json!([]));
     put(&home, "some/a", &["1"]);
     for (args, heading) in [
         (&["ls"][..], "BUCKET"),
@@ -143,10 +121,7 @@ fn keys_that_cannot_be_files_together_are_refused_before_anything_is_written() {
         put(&home, &format!("{bucket}/{}", keys[1]), &["second"]);
         put(&home, &format!("{bucket}/x/0"), &["before both"]);
         let (code, said) = home.fails(&["cp", "-r", &format!("{bucket}/x/"), "./out"]);
-        assert!(
-            code == 1 && said.contains(&format!("{bucket}/x/a and {bucket}/{}", keys[1])),
-            "{said}"
-        );
+        assert!(code == 1 && said.contains(&format!("{bucket}/x/a and {bucket}/{}", keys[1])), "{said}");
         assert!(!home.path("out").exists(), "nothing was written");
     }
 }
@@ -163,9 +138,6 @@ fn a_request_that_makes_no_sense_is_answered_with_what_to_do() {
     );
     let garbage = home.file("garbage", b"not a checkpoint");
     let (_, said) = home.fails(&["log", "verify", "--against", &garbage]);
-    assert!(
-        said.contains("STEAD-0111") && said.contains("output of `stead log checkpoint`"),
-        "{said}"
-    );
+    assert!(said.contains("STEAD-0111") && said.contains("output of `stead log checkpoint`"), "{said}");
     assert!(!home.ok(&["explain", "111"]).contains("Correct the request."));
 }

@@ -163,48 +163,23 @@ struct RemoveFriend {
 }
 
 pub fn routes() -> Vec<Endpoint> {
-    let (target, friend, tag) = (
-        "/api/v1/backup/targets/{name}",
-        "/api/v1/friends/{name}",
-        "backup",
-    );
+    let (target, friend, tag) = ("/api/v1/backup/targets/{name}", "/api/v1/friends/{name}", "backup");
     let lists = [
         get("/api/v1/backup/targets", tag, "Lists the backup targets", targets).json::<Vec<BackupTarget>>(),
-        get(
-            "/api/v1/friends",
-            tag,
-            "Lists the friends that this cluster stores backups for",
-            friends,
-        )
-        .json::<Vec<Friend>>(),
+        get("/api/v1/friends", tag, "Lists the friends that this cluster stores backups for", friends)
+            .json::<Vec<Friend>>(),
     ];
     let changes = [
         post(target, tag, "Adds a target; local socket only", add::<false>)
             .takes::<TargetOptions>()
             .status(204),
-        put(
-            target,
-            tag,
-            "Changes a target; local socket only",
-            change::<false>,
-        )
-        .takes::<TargetOptions>()
-        .status(204),
-        delete(
-            target,
-            tag,
-            "Forgets a target, and leaves its backup in place",
-            remove,
-        )
-        .status(204),
-        post(
-            "/api/v1/backup/targets/{name}/kit",
-            tag,
-            "The recovery kit; local socket only",
-            kit::<false>,
-        )
-        .takes::<KitRequest>()
-        .json::<RecoveryKit>(),
+        put(target, tag, "Changes a target; local socket only", change::<false>)
+            .takes::<TargetOptions>()
+            .status(204),
+        delete(target, tag, "Forgets a target, and leaves its backup in place", remove).status(204),
+        post("/api/v1/backup/targets/{name}/kit", tag, "The recovery kit; local socket only", kit::<false>)
+            .takes::<KitRequest>()
+            .json::<RecoveryKit>(),
         post(
             "/api/v1/backup/targets/{name}/jobs/{job}",
             tag,
@@ -212,14 +187,9 @@ pub fn routes() -> Vec<Endpoint> {
             run,
         )
         .steps::<Outcome>(),
-        post(
-            "/api/v1/backup/restore",
-            tag,
-            "Restores one bucket; local socket only",
-            restore::<false>,
-        )
-        .takes::<RestoreBucket>()
-        .steps::<BucketRestored>(),
+        post("/api/v1/backup/restore", tag, "Restores one bucket; local socket only", restore::<false>)
+            .takes::<RestoreBucket>()
+            .steps::<BucketRestored>(),
         post(
             "/api/v1/backup/restore/resource",
             tag,
@@ -245,14 +215,9 @@ pub fn routes() -> Vec<Endpoint> {
         )
         .takes::<AcceptInvitation>()
         .json::<Offer>(),
-        put(
-            friend,
-            tag,
-            "Changes a friend's quota or retention; local socket only",
-            change_friend,
-        )
-        .takes::<FriendOptions>()
-        .status(204),
+        put(friend, tag, "Changes a friend's quota or retention; local socket only", change_friend)
+            .takes::<FriendOptions>()
+            .status(204),
         delete(
             friend,
             tag,
@@ -298,10 +263,7 @@ fn admit(caller: &Caller, is_remote_route: bool) -> Result<(), ApiError> {
 
 /// Directories and kits are read only for the socket.
 fn admit_restore(caller: &Caller, is_remote_route: bool, source: &BackupSource) -> Result<(), ApiError> {
-    admit(
-        caller,
-        is_remote_route && matches!(source, BackupSource::Target(_)),
-    )
+    admit(caller, is_remote_route && matches!(source, BackupSource::Target(_)))
 }
 
 fn done(result: Result<(), Failure>) -> Done {
@@ -310,24 +272,20 @@ fn done(result: Result<(), Failure>) -> Done {
 
 async fn targets(Service(backups): Service<Backups>) -> Result<Json<Vec<BackupTarget>>, ApiError> {
     let running = backups.running_jobs().await;
-    let targets = backups
-        .targets()
-        .map_err(error)?
-        .into_iter()
-        .map(|(name, target)| {
-            let check = target.health(&name, backups.host.context().now());
-            BackupTarget {
-                location: backups
-                    .target(&name)
-                    .map_or_else(|failure| failure.message, |(_, kit)| kit.1.to_string()),
-                schedule: target.schedule,
-                running: running.contains(&name),
-                jobs: target.jobs,
-                old_kit_snapshot: target.old_kits.last().map(|old| old.last_snapshot),
-                problem: (check.verdict != Verdict::Ok).then(|| format!("{}; {}", check.message, check.next)),
-                name,
-            }
-        });
+    let targets = backups.targets().map_err(error)?.into_iter().map(|(name, target)| {
+        let check = target.health(&name, backups.host.context().now());
+        BackupTarget {
+            location: backups
+                .target(&name)
+                .map_or_else(|failure| failure.message, |(_, kit)| kit.1.to_string()),
+            schedule: target.schedule,
+            running: running.contains(&name),
+            jobs: target.jobs,
+            old_kit_snapshot: target.old_kits.last().map(|old| old.last_snapshot),
+            problem: (check.verdict != Verdict::Ok).then(|| format!("{}; {}", check.message, check.next)),
+            name,
+        }
+    });
     Ok(Json(targets.collect()))
 }
 
@@ -335,21 +293,14 @@ async fn friends(Service(backups): Service<Backups>) -> Result<Json<Vec<Friend>>
     let (host, mut friends) = (&backups.host, Vec::new());
     for (name, grant) in backups.grants().map_err(error)? {
         let usage = host.request_all(&FriendUsage(name.clone()), PEER_TIMEOUT).await;
-        let state = grant.expires.map_or("active", |expires| {
-            if host.context().now() < expires {
-                "invited"
-            } else {
-                "expired"
-            }
-        });
+        let state = grant
+            .expires
+            .map_or("active", |expires| if host.context().now() < expires { "invited" } else { "expired" });
         friends.push(Friend {
             name,
             node: host.cluster().display_name(&grant.node),
             state: state.into(),
-            offer: Offer {
-                quota_bytes: grant.quota,
-                retention_secs: grant.retention_secs,
-            },
+            offer: Offer { quota_bytes: grant.quota, retention_secs: grant.retention_secs },
             used_bytes: usage.into_iter().find_map(|(_, used)| used.ok()?),
         });
     }
@@ -363,17 +314,10 @@ async fn add<const REMOTE: bool>(
     JsonBody(options): JsonBody<TargetOptions>,
 ) -> Done {
     admit(&caller, REMOTE)?;
-    let location = options.location.ok_or_else(|| {
-        invalid(
-            "a new target needs a location",
-            "see `stead backup target add --help`",
-        )
-    })?;
-    done(
-        backups
-            .add_target(&caller, &name, Destination::Storage(location), options.schedule)
-            .await,
-    )
+    let location = options
+        .location
+        .ok_or_else(|| invalid("a new target needs a location", "see `stead backup target add --help`"))?;
+    done(backups.add_target(&caller, &name, Destination::Storage(location), options.schedule).await)
 }
 
 async fn change<const REMOTE: bool>(
@@ -384,22 +328,10 @@ async fn change<const REMOTE: bool>(
 ) -> Done {
     admit(&caller, REMOTE)?;
     let (_, old) = backups.target(&name).map_err(error)?;
-    let mut kit = Kit(
-        old.0,
-        options
-            .location
-            .map_or_else(|| old.1.clone(), Destination::Storage),
-    );
-    options
-        .address
-        .iter()
-        .for_each(|address| kit.1.set_address(address));
+    let mut kit = Kit(old.0, options.location.map_or_else(|| old.1.clone(), Destination::Storage));
+    options.address.iter().for_each(|address| kit.1.set_address(address));
 
-    done(
-        backups
-            .save_target(&caller, &name, &kit, options.schedule, options.resume)
-            .await,
-    )
+    done(backups.save_target(&caller, &name, &kit, options.schedule, options.resume).await)
 }
 
 async fn remove(Service(backups): Service<Backups>, caller: Caller, Path(name): Path<String>) -> Done {
@@ -416,13 +348,9 @@ async fn kit<const REMOTE: bool>(
     let (_, kit) = backups.target(&name).map_err(error)?;
     // A kit that leaves the machine is always recorded.
     if request.print || REMOTE {
-        backups
-            .append(&caller, &subject("kit", &name), None, &KitPrinted {})
-            .await?;
+        backups.append(&caller, &subject("kit", &name), None, &KitPrinted {}).await?;
     }
-    Ok(Json(RecoveryKit {
-        kit: kit.print(&name),
-    }))
+    Ok(Json(RecoveryKit { kit: kit.print(&name) }))
 }
 
 async fn run(
@@ -440,20 +368,14 @@ async fn run(
     }
     if job != Job::Backup && target.awaits_first_backup() {
         let next = format!("run `stead backup create --target {name}`");
-        return Err(invalid(
-            format!("target {name} has no snapshot for its new kit yet"),
-            &next,
-        )
-        .into());
+        return Err(invalid(format!("target {name} has no snapshot for its new kit yet"), &next).into());
     }
     Ok(steps::respond(|progress| async move {
         let tasks = backups.host.tasks().clone();
         let task = tasks.spawn(TaskKind::Background, "backup-job", async move {
             backups.run(&name, job, progress).await
         });
-        task.await
-            .map_err(|_| Failure::new(codes::NOT_RUNNING, "the node is stopping"))?
-            .map_err(error)
+        task.await.map_err(|_| Failure::new(codes::NOT_RUNNING, "the node is stopping"))?.map_err(error)
     }))
 }
 
@@ -466,28 +388,18 @@ async fn open(
 ) -> Result<(restore::Job, Repository), ApiError> {
     let (host, scope) = (backups.host.clone(), Scope::new(&backups.host, caller));
     let repository = match source {
-        BackupSource::Directory(path) => stead_runtime::blocking(move || Repository::open_read_only(&path))
-            .await
-            .map_err(error)?,
+        BackupSource::Directory(path) => {
+            stead_runtime::blocking(move || Repository::open_read_only(&path)).await.map_err(error)?
+        }
         BackupSource::Target(name) => {
-            backups
-                .kit_of(&name, snapshot)?
-                .read(Purpose::Use, host.tasks())
-                .await?
+            backups.kit_of(&name, snapshot)?.read(Purpose::Use, host.tasks()).await?
         }
         BackupSource::Kit(text) => Kit::parse(&text)?.read(Purpose::Recover, host.tasks()).await?,
     };
     let replay = move || {
         let snapshot = repository.snapshot(snapshot.map_or_else(|| repository.latest(), Ok)?)?;
         let replayed = Replayed::new(&host, &repository, &snapshot)?;
-        Ok::<_, Failure>((
-            restore::Job {
-                scope,
-                replayed,
-                progress,
-            },
-            repository,
-        ))
+        Ok::<_, Failure>((restore::Job { scope, replayed, progress }, repository))
     };
     crate::jobs::THREADS.run(replay).await.map_err(error)
 }
@@ -518,12 +430,7 @@ async fn restore_resource<const REMOTE: bool>(
     Ok(steps::respond(|progress| async move {
         let _turn = backups.restoring.lock().await;
         let (job, _repository) = open(&backups, &caller, request.source, request.snapshot, progress).await?;
-        job.only(
-            request.tenant.as_ref(),
-            &request.resource,
-            request.r#as.as_deref(),
-        )
-        .await
+        job.only(request.tenant.as_ref(), &request.resource, request.r#as.as_deref()).await
     }))
 }
 
@@ -543,10 +450,8 @@ async fn invite<const REMOTE: bool>(
 ) -> Result<Json<Invited>, ApiError> {
     admit(&caller, REMOTE)?;
     let (invitation, address) = backups.invite(&caller, &name, invite).await.map_err(error)?;
-    let is_loopback = |host: &String| {
-        host.parse::<std::net::SocketAddr>()
-            .is_ok_and(|host| host.ip().is_loopback())
-    };
+    let is_loopback =
+        |host: &String| host.parse::<std::net::SocketAddr>().is_ok_and(|host| host.ip().is_loopback());
     Ok(Json(Invited {
         invitation,
         loopback_only: address.relay.is_none() && address.hosts.iter().all(is_loopback),
@@ -560,11 +465,7 @@ async fn accept<const REMOTE: bool>(
     JsonBody(request): JsonBody<AcceptInvitation>,
 ) -> Result<Json<Offer>, ApiError> {
     admit(&caller, REMOTE)?;
-    backups
-        .accept(&caller, &name, request)
-        .await
-        .map(Json)
-        .map_err(error)
+    backups.accept(&caller, &name, request).await.map(Json).map_err(error)
 }
 
 async fn change_friend(
@@ -574,11 +475,7 @@ async fn change_friend(
     JsonBody(options): JsonBody<FriendOptions>,
 ) -> Done {
     require_local(&caller)?;
-    done(
-        backups
-            .set_friend(&caller, &name, options.quota_bytes, options.retention_secs)
-            .await,
-    )
+    done(backups.set_friend(&caller, &name, options.quota_bytes, options.retention_secs).await)
 }
 
 async fn remove_friend<const REMOTE: bool>(

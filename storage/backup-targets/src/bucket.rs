@@ -115,33 +115,20 @@ impl<'a> BucketRestore<'a> {
             false => self.scope.host.context().views.names()?.position()?,
         };
         if let Some(share) = share.as_ref().filter(|_| is_new) {
-            share
-                .restore_root_from(source)
-                .await
-                .map_err(stead_module::Failure::from)?;
+            share.restore_root_from(source).await.map_err(stead_module::Failure::from)?;
         }
         if is_new {
             self.restore_parts(Stage::Data).await?;
         }
-        let mut report = BucketRestored {
-            snapshot,
-            ..BucketRestored::default()
-        };
-        let (mut query, mut batch) = (
-            VersionQuery {
-                max: 1000,
-                ..VersionQuery::default()
-            },
-            self.batch(),
-        );
+        let mut report = BucketRestored { snapshot, ..BucketRestored::default() };
+        let (mut query, mut batch) = (VersionQuery { max: 1000, ..VersionQuery::default() }, self.batch());
         let (mut key, mut versions) = (String::new(), Vec::new());
         loop {
             let page = names.list_versions(self.bucket, &query)?;
             for entry in page.versions {
                 if entry.key != key {
                     let finished = std::mem::replace(&mut key, entry.key);
-                    self.add_key(&finished, std::mem::take(&mut versions), &mut batch, &mut report)
-                        .await?;
+                    self.add_key(&finished, std::mem::take(&mut versions), &mut batch, &mut report).await?;
                 }
                 versions.push(entry.record);
             }
@@ -151,10 +138,7 @@ impl<'a> BucketRestore<'a> {
         self.add_key(&key, versions, &mut batch, &mut report).await?;
         self.commit(batch).await?;
         if let Some(share) = &share {
-            share
-                .restore_links_from(source, last_existing)
-                .await
-                .map_err(stead_module::Failure::from)?;
+            share.restore_links_from(source, last_existing).await.map_err(stead_module::Failure::from)?;
         }
         if is_new && self.bucket == self.into {
             self.restore_parts(Stage::Consumer).await?;
@@ -195,24 +179,15 @@ impl<'a> BucketRestore<'a> {
 
     /// Restores what other modules know about the bucket, such as its store. This cluster may lack what they refer to.
     async fn restore_parts(&self, stage: Stage) -> Result {
-        for part in self
-            .scope
-            .kinds()
-            .iter()
-            .filter(|part| part.is_part_of("bucket") && part.stage == stage)
+        for part in self.scope.kinds().iter().filter(|part| part.is_part_of("bucket") && part.stage == stage)
         {
             let Some(item) = self.backup.find(part, self.bucket).await? else {
                 continue;
             };
-            match part
-                .resource
-                .restore(&self.scope.of(part), self.restore, &item, self.into)
-                .await
-            {
-                Err(error) if error.status.is_client_error() => self.restore.note(format!(
-                    "{} of {} was not restored: {}",
-                    part.name, self.into, error.body.detail
-                )),
+            match part.resource.restore(&self.scope.of(part), self.restore, &item, self.into).await {
+                Err(error) if error.status.is_client_error() => self
+                    .restore
+                    .note(format!("{} of {} was not restored: {}", part.name, self.into, error.body.detail)),
                 result => result?,
             }
         }
@@ -222,13 +197,8 @@ impl<'a> BucketRestore<'a> {
     /// Replaces the ids of users that have another one now.
     fn translate<T: Serialize + DeserializeOwned>(&self, value: T) -> T {
         let text = serde_json::json!(value).to_string();
-        serde_json::from_str(
-            &self
-                .changed_ids
-                .iter()
-                .fold(text, |text, (old, new)| text.replace(old, new)),
-        )
-        .unwrap_or(value)
+        serde_json::from_str(&self.changed_ids.iter().fold(text, |text, (old, new)| text.replace(old, new)))
+            .unwrap_or(value)
     }
 
     /// Returns false if the bucket exists. Policies, ACLs and rules name the bucket or act on it, so a copy under another
@@ -240,28 +210,15 @@ impl<'a> BucketRestore<'a> {
                 "check the name and --tenant, or choose an older snapshot with --snapshot",
             )
         };
-        let (record, context) = (
-            names.bucket(self.bucket)?.ok_or_else(missing)?,
-            self.scope.host.context(),
-        );
+        let (record, context) = (names.bucket(self.bucket)?.ok_or_else(missing)?, self.scope.host.context());
         if context.views.names()?.bucket(self.into)?.is_some() {
             return Ok(false);
         }
-        context.check_tenant_quota(Usage {
-            buckets: 1,
-            ..Usage::default()
-        })?;
-        let (bucket, via, is_same) = (
-            || self.into.to_owned(),
-            || self.scope.caller.via.clone(),
-            self.bucket == self.into,
-        );
+        context.check_tenant_quota(Usage { buckets: 1, ..Usage::default() })?;
+        let (bucket, via, is_same) =
+            (|| self.into.to_owned(), || self.scope.caller.via.clone(), self.bucket == self.into);
         let owner = self.translate(record.owner_id.filter(|_| is_same));
-        let mut events = vec![self.scope.draft(BucketCreated {
-            bucket: bucket(),
-            owner,
-            via: via(),
-        })];
+        let mut events = vec![self.scope.draft(BucketCreated { bucket: bucket(), owner, via: via() })];
         if record.versioning != Versioning::Off {
             events.push(self.scope.draft(BucketVersioned {
                 bucket: bucket(),
@@ -284,10 +241,7 @@ impl<'a> BucketRestore<'a> {
                 }));
             }
         }
-        self.scope
-            .commit(vec![Precondition::BucketAbsent(bucket())], events)
-            .await
-            .map(|_| true)
+        self.scope.commit(vec![Precondition::BucketAbsent(bucket())], events).await.map(|_| true)
     }
 
     fn batch(&self) -> Batch {
@@ -328,8 +282,7 @@ impl<'a> BucketRestore<'a> {
         if versions.is_empty() {
             return Ok(());
         }
-        self.add_versions(key, versions, Expect::Absent, batch, report)
-            .await
+        self.add_versions(key, versions, Expect::Absent, batch, report).await
     }
 
     /// Copies the versions of a key. They are committed only if its current state matches `expect`.
@@ -341,14 +294,7 @@ impl<'a> BucketRestore<'a> {
         batch: &mut Batch,
         report: &mut BucketRestored,
     ) -> Result {
-        let is_locking = self
-            .scope
-            .host
-            .context()
-            .views
-            .names()?
-            .config(self.into, OBJECT_LOCK)?
-            .is_some();
+        let is_locking = self.scope.host.context().views.names()?.config(self.into, OBJECT_LOCK)?.is_some();
         let (bytes, mut events) = (versions.iter().map(|record| record.size).sum::<u64>(), Vec::new());
         for mut record in versions.into_iter().rev() {
             let class = batch.content.class_of(&record);
@@ -357,21 +303,14 @@ impl<'a> BucketRestore<'a> {
                 return Ok(());
             }
             let (source, target) = (&self.backup.context, self.scope.host.context().read_only());
-            stead_files::sign_restored(
-                &mut record.metadata,
-                key,
-                (source, self.bucket),
-                (target, self.into),
-            )
-            .map_err(stead_module::Failure::from)?;
+            stead_files::sign_restored(&mut record.metadata, key, (source, self.bucket), (target, self.into))
+                .map_err(stead_module::Failure::from)?;
             batch.metadata_bytes += record.metadata.values().map(String::len).sum::<usize>();
             events.push((self.event(key, record, is_locking), class));
         }
         (report.restored, report.bytes) = (report.restored + 1, report.bytes + bytes);
-        (batch.usage.objects, batch.usage.bytes) = (
-            batch.usage.objects + u64::from(matches!(expect, Expect::Absent)),
-            batch.usage.bytes + bytes,
-        );
+        (batch.usage.objects, batch.usage.bytes) =
+            (batch.usage.objects + u64::from(matches!(expect, Expect::Absent)), batch.usage.bytes + bytes);
         batch.require.push(Precondition::Object {
             bucket: self.into.to_owned(),
             key: key.to_owned(),
@@ -393,14 +332,7 @@ impl<'a> BucketRestore<'a> {
         let via = self.scope.caller.via.clone();
         let record = self.translate_access(record);
         let Some(cid) = record.cid else {
-            return ObjectDeleted {
-                bucket,
-                bypass: false,
-                key,
-                version: None,
-                via,
-            }
-            .into();
+            return ObjectDeleted { bucket, bypass: false, key, version: None, via }.into();
         };
         // Shares and links recognize a restored folder by this source.
         let source = format!("{}/{key}", self.bucket);
@@ -438,19 +370,13 @@ impl<'a> BucketRestore<'a> {
         let mut classes: BTreeMap<String, Vec<_>> = BTreeMap::new();
         for (event, class) in batch.events {
             if let Some((class, root)) = class.zip(event.content()) {
-                classes
-                    .entry(class)
-                    .or_default()
-                    .push((events.len() as u64, *root));
+                classes.entry(class).or_default().push((events.len() as u64, *root));
             }
             events.push(event);
         }
         let first = self
             .scope
-            .commit(
-                batch.require,
-                events.into_iter().map(|event| self.scope.draft(event)).collect(),
-            )
+            .commit(batch.require, events.into_iter().map(|event| self.scope.draft(event)).collect())
             .await
             .map_err(|error| error.next("repeat the command, which resumes"))?;
         let Some(stores) = context.stores() else {
@@ -458,13 +384,7 @@ impl<'a> BucketRestore<'a> {
         };
         for (class, objects) in classes {
             stores
-                .transition(
-                    &class,
-                    objects
-                        .into_iter()
-                        .map(|(index, root)| (first + index, root))
-                        .collect(),
-                )
+                .transition(&class, objects.into_iter().map(|(index, root)| (first + index, root)).collect())
                 .await?;
         }
         Ok(())

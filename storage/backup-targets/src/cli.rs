@@ -111,10 +111,7 @@ pub enum TargetCommand {
     #[command(after_help = "Example:\n  stead backup target list --json")]
     List,
     /// Forget a target; its backup stays, and its kit keeps working
-    #[command(
-        visible_alias = "rm",
-        after_help = "Example:\n  stead backup target remove nas"
-    )]
+    #[command(visible_alias = "rm", after_help = "Example:\n  stead backup target remove nas")]
     Remove {
         /// The target
         name: String,
@@ -129,10 +126,7 @@ impl FromStr for Interval {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        (text != "off")
-            .then(|| text.parse().map(|Period(seconds)| seconds))
-            .transpose()
-            .map(Self)
+        (text != "off").then(|| text.parse().map(|Period(seconds)| seconds)).transpose().map(Self)
     }
 }
 
@@ -158,13 +152,9 @@ impl ScheduleArgs {
     pub(crate) fn over(&self, base: Schedule) -> Schedule {
         Schedule {
             every_secs: self.every.map_or(base.every_secs, |interval| interval.0),
-            test_every_secs: self
-                .test_every
-                .map_or(base.test_every_secs, |interval| interval.0),
+            test_every_secs: self.test_every.map_or(base.test_every_secs, |interval| interval.0),
             keep: self.keep.unwrap_or(base.keep),
-            calendar: self
-                .retention
-                .over(self.cron.over(base.calendar, self.every.is_some())),
+            calendar: self.retention.over(self.cron.over(base.calendar, self.every.is_some())),
         }
     }
 }
@@ -200,9 +190,7 @@ impl Source {
                          pass the output of `stead backup old-kit {name}` to --kit"
                     ));
                 }
-                Kit::parse(&fetch_kit(global, name, false).await?.kit)?
-                    .read(Purpose::Use, &tasks)
-                    .await
+                Kit::parse(&fetch_kit(global, name, false).await?.kit)?.read(Purpose::Use, &tasks).await
             }
             _ => self.find_kit().await?.read(Purpose::Recover, &tasks).await,
         }
@@ -212,10 +200,7 @@ impl Source {
     pub async fn list(&self, global: &Global) -> Result<(), Failure> {
         let reports: Vec<Report> = match &self.target {
             Some(name) if is_remote(global) || has_old_kit(global, name).await? => {
-                find(global, Needs::Node)
-                    .await?
-                    .get(url(name).segment("snapshots"))
-                    .await?
+                find(global, Needs::Node).await?.get(url(name).segment("snapshots")).await?
             }
             _ => {
                 let repository = self.open(global).await?;
@@ -273,34 +258,17 @@ impl Source {
         bucket: String,
         into: Option<String>,
     ) -> Result<(), Failure> {
-        let request = RestoreBucket {
-            source: self.for_node().await?,
-            snapshot,
-            bucket,
-            into,
-            tenant,
-        };
-        let report: BucketRestored = steps(
-            global,
-            "restoring",
-            privileged(global).segment("restore"),
-            &request,
-        )
-        .await?;
+        let request = RestoreBucket { source: self.for_node().await?, snapshot, bucket, into, tenant };
+        let report: BucketRestored =
+            steps(global, "restoring", privileged(global).segment("restore"), &request).await?;
         output::report(global, &report, |report| {
-            let (restored, existing) = (
-                count(report.restored, "key"),
-                count(report.skipped, "existing key"),
-            );
+            let (restored, existing) = (count(report.restored, "key"), count(report.skipped, "existing key"));
             output::line(format_args!(
                 "restored {restored} ({}) from snapshot {}; left {existing} unchanged",
                 size(report.bytes),
                 report.snapshot
             ));
-            report
-                .notes
-                .iter()
-                .for_each(|note| output::notice(format_args!("note: {note}")));
+            report.notes.iter().for_each(|note| output::notice(format_args!("note: {note}")));
         });
         report.require_complete()
     }
@@ -314,34 +282,15 @@ impl Source {
         resource: String,
         new_name: Option<String>,
     ) -> Result<(), Failure> {
-        let request = RestoreResource {
-            source: self.for_node().await?,
-            snapshot,
-            resource,
-            r#as: new_name,
-            tenant,
-        };
-        let report: ResourceRestored = steps(
-            global,
-            "restoring",
-            privileged(global).segment("restore").segment("resource"),
-            &request,
-        )
-        .await?;
+        let request =
+            RestoreResource { source: self.for_node().await?, snapshot, resource, r#as: new_name, tenant };
+        let report: ResourceRestored =
+            steps(global, "restoring", privileged(global).segment("restore").segment("resource"), &request)
+                .await?;
         output::report(global, report, |report| {
-            report
-                .restored
-                .iter()
-                .for_each(|resource| output::line(format_args!("restored {resource}")));
-            output::line(format_args!(
-                "read {} from snapshot {}",
-                size(report.bytes),
-                report.snapshot
-            ));
-            report
-                .notes
-                .iter()
-                .for_each(|note| output::notice(format_args!("note: {note}")));
+            report.restored.iter().for_each(|resource| output::line(format_args!("restored {resource}")));
+            output::line(format_args!("read {} from snapshot {}", size(report.bytes), report.snapshot));
+            report.notes.iter().for_each(|note| output::notice(format_args!("note: {note}")));
         });
         Ok(())
     }
@@ -365,9 +314,7 @@ fn read_kit(path: &Path) -> Result<Kit, Failure> {
 async fn has_old_kit(global: &Global, name: &str) -> Result<bool, Failure> {
     let client = find(global, Needs::Node).await?;
     let targets: Vec<BackupTarget> = client.get(Url::new("/api/v1/backup/targets")).await?;
-    Ok(targets
-        .iter()
-        .any(|target| target.name == name && target.old_kit_snapshot.is_some()))
+    Ok(targets.iter().any(|target| target.name == name && target.old_kit_snapshot.is_some()))
 }
 
 fn absolute_if_path(address: &str) -> String {
@@ -401,14 +348,9 @@ async fn steps<T: DeserializeOwned>(
     url: Url,
     body: &impl serde::Serialize,
 ) -> Result<T, Failure> {
-    let (client, spinner) = (
-        find(global, Needs::Node).await?,
-        progress::spinner(action, global.json),
-    );
+    let (client, spinner) = (find(global, Needs::Node).await?, progress::spinner(action, global.json));
     let result = client
-        .steps(json_request(Method::POST, url, body)?, |step| {
-            progress::message(&spinner, &size(step.done))
-        })
+        .steps(json_request(Method::POST, url, body)?, |step| progress::message(&spinner, &size(step.done)))
         .await;
     spinner.finish_and_clear();
     result
@@ -416,15 +358,8 @@ async fn steps<T: DeserializeOwned>(
 
 async fn fetch_kit(global: &Global, name: &str, print: bool) -> Result<RecoveryKit, Failure> {
     // The remote route marks the kit as printed, so it must not serve a command that only uses the kit.
-    let target = if print {
-        privileged_target(global, name)
-    } else {
-        url(name)
-    };
-    find(global, Needs::Node)
-        .await?
-        .post(target.segment("kit"), &KitRequest { print })
-        .await
+    let target = if print { privileged_target(global, name) } else { url(name) };
+    find(global, Needs::Node).await?.post(target.segment("kit"), &KitRequest { print }).await
 }
 
 /// Adds a snapshot to a target, after any job that is running on it.
@@ -434,36 +369,22 @@ pub async fn create(global: &Global, name: &str) -> Result<(), Failure> {
 
 async fn run_job(global: &Global, name: &str, job: Job) -> Result<(), Failure> {
     let route = format!("{job:?}").to_lowercase();
-    let outcome: Outcome = steps(
-        global,
-        &route,
-        url(name).segment("jobs").segment(&route),
-        &json!({}),
-    )
-    .await?;
+    let outcome: Outcome =
+        steps(global, &route, url(name).segment("jobs").segment(&route), &json!({})).await?;
     let (snapshot, bytes) = (outcome.snapshot.unwrap_or_default(), size(outcome.bytes));
     match job {
         _ if global.json => output::json(&outcome),
         _ if outcome.error.is_some() => {}
-        Job::Backup => output::line(format_args!(
-            "created snapshot {snapshot} in {name}; copied {bytes}"
-        )),
-        Job::Check => output::line(format_args!(
-            "snapshot {snapshot} in {name} passed the spot check"
-        )),
-        Job::Test => output::line(format_args!(
-            "snapshot {snapshot} in {name} can be restored; read {bytes}"
-        )),
+        Job::Backup => output::line(format_args!("created snapshot {snapshot} in {name}; copied {bytes}")),
+        Job::Check => output::line(format_args!("snapshot {snapshot} in {name} passed the spot check")),
+        Job::Test => {
+            output::line(format_args!("snapshot {snapshot} in {name} can be restored; read {bytes}"))
+        }
     }
-    outcome
-        .warning
-        .iter()
-        .for_each(|warning| output::notice(format_args!("warning: {warning}")));
+    outcome.warning.iter().for_each(|warning| output::notice(format_args!("warning: {warning}")));
     let next =
         format!("fix the cause, then run `stead backup create --target {name}`, which resumes and repairs");
-    outcome.error.map_or(Ok(()), |error| {
-        Err(Failure::new(TARGET_FAILED.code, error).next(next))
-    })
+    outcome.error.map_or(Ok(()), |error| Err(Failure::new(TARGET_FAILED.code, error).next(next)))
 }
 
 /// Runs a subcommand.
@@ -493,41 +414,21 @@ async fn target(global: &Global, command: TargetCommand) -> Result<(), Failure> 
             list(global, &targets);
             return Ok(());
         }
-        TargetCommand::Add {
-            name,
-            schedule,
-            location,
-        } => {
+        TargetCommand::Add { name, schedule, location } => {
             let options = TargetOptions {
                 location: Some(location.complete()?),
                 address: None,
                 resume: false,
                 schedule: schedule.over(Schedule::default()),
             };
-            client
-                .send(json_request(
-                    Method::POST,
-                    privileged_target(global, &name),
-                    &options,
-                )?)
-                .await?;
+            client.send(json_request(Method::POST, privileged_target(global, &name), &options)?).await?;
             (name, "added")
         }
-        TargetCommand::Set {
-            name,
-            schedule,
-            at,
-            resume,
-            location,
-        } => {
-            let current = targets
-                .iter()
-                .find(|target| target.name == name)
-                .map(|target| target.schedule.clone());
-            let (location, address) = (
-                location.map(Location::complete).transpose()?,
-                at.as_deref().map(absolute_if_path),
-            );
+        TargetCommand::Set { name, schedule, at, resume, location } => {
+            let current =
+                targets.iter().find(|target| target.name == name).map(|target| target.schedule.clone());
+            let (location, address) =
+                (location.map(Location::complete).transpose()?, at.as_deref().map(absolute_if_path));
             let options = TargetOptions {
                 location,
                 address,
@@ -556,30 +457,14 @@ fn list(global: &Global, targets: &[BackupTarget]) {
     if global.json {
         return output::json(&json!({ "targets": targets }));
     }
-    let columns = [
-        "TARGET",
-        "LOCATION",
-        "EVERY",
-        "KEEP",
-        "LAST BACKUP",
-        "LAST TEST",
-        "STATE",
-    ];
+    let columns = ["TARGET", "LOCATION", "EVERY", "KEEP", "LAST BACKUP", "LAST TEST", "STATE"];
     let mut table = Table::new(&columns.map(|name| (name, Align::Left)))
         .or("no targets; add one with `stead backup target add`");
     for target in targets {
-        let last = |job| {
-            target
-                .jobs
-                .get(&job)
-                .and_then(|state| state.succeeded)
-                .map_or("never".into(), moment)
-        };
-        let state = if target.running {
-            "running"
-        } else {
-            target.problem.as_ref().map_or("ok", |_| "problem")
-        };
+        let last =
+            |job| target.jobs.get(&job).and_then(|state| state.succeeded).map_or("never".into(), moment);
+        let state =
+            if target.running { "running" } else { target.problem.as_ref().map_or("ok", |_| "problem") };
         let (every, keep) = (
             target
                 .schedule
@@ -587,10 +472,7 @@ fn list(global: &Global, targets: &[BackupTarget]) {
                 .cron
                 .or(target.schedule.every_secs.map(duration))
                 .unwrap_or("off".into()),
-            target
-                .schedule
-                .calendar()
-                .describe_retention(target.schedule.keep as usize),
+            target.schedule.calendar().describe_retention(target.schedule.keep as usize),
         );
         table.row([
             target.name.clone(),
@@ -603,8 +485,5 @@ fn list(global: &Global, targets: &[BackupTarget]) {
         ]);
     }
     table.print();
-    targets
-        .iter()
-        .filter_map(|target| target.problem.as_ref())
-        .for_each(output::line);
+    targets.iter().filter_map(|target| target.problem.as_ref()).for_each(output::line);
 }

@@ -41,14 +41,7 @@ impl Backups {
         loop {
             if self.running.lock().insert(name.to_owned()) {
                 let running = Running(self, name);
-                if self
-                    .running_jobs()
-                    .await
-                    .iter()
-                    .filter(|other| *other == name)
-                    .count()
-                    <= 1
-                {
+                if self.running_jobs().await.iter().filter(|other| *other == name).count() <= 1 {
                     return running;
                 }
             }
@@ -61,9 +54,7 @@ impl Backups {
         let (_running, subject, caller) =
             (self.wait_for_turn(name).await, subject("job", name), own_caller());
         self.target(name)?;
-        let started = self
-            .append(&caller, &subject, None, &JobRan { job, outcome: None })
-            .await?;
+        let started = self.append(&caller, &subject, None, &JobRan { job, outcome: None }).await?;
         let result = self.attempt(name, job, started, progress).await;
         if self.host.tasks().shutdown_signal().is_set() {
             return Err(Failure::new(codes::NOT_RUNNING, "the node is stopping"));
@@ -82,16 +73,8 @@ impl Backups {
             outcome.warning,
             "a backup job finished"
         );
-        self.append(
-            &caller,
-            &subject,
-            Some(started),
-            &JobRan {
-                job,
-                outcome: Some(outcome.clone()),
-            },
-        )
-        .await?;
+        self.append(&caller, &subject, Some(started), &JobRan { job, outcome: Some(outcome.clone()) })
+            .await?;
         Ok(outcome)
     }
 
@@ -126,12 +109,7 @@ impl Backups {
         }
         let name = name.to_owned();
         let work = move || {
-            let progress = |totals: Totals| {
-                progress(wire::Progress {
-                    done: totals.bytes,
-                    total: 0,
-                })
-            };
+            let progress = |totals: Totals| progress(wire::Progress { done: totals.bytes, total: 0 });
             let mut outcome = match job {
                 Job::Backup => backup(&host, &target, &opened, &progress),
                 Job::Check => check(&target, &opened),
@@ -171,21 +149,13 @@ fn backup(
     opened.recheck.store(target.damaged, Ordering::Relaxed);
     let finding = spot_check(target, opened)?;
     let keep = target.schedule.keep as usize;
-    let prune = || {
-        opened
-            .repository
-            .retain(target.schedule.calendar().retention(keep), COMPACT_PERCENT)
-    };
+    let prune = || opened.repository.retain(target.schedule.calendar().retention(keep), COMPACT_PERCENT);
     // Lowering `keep` must free a full target. The second attempt reports errors.
     if opened.repository.numbers()?.len() > keep && finding.is_none() {
         let _ = prune();
     }
-    let created = host
-        .require::<stead_node::backup::Backups>()?
-        .create(&opened.repository, progress)?;
-    let error = stead_node::backup::require_complete(&created)
-        .err()
-        .map(|failure| failure.message);
+    let created = host.require::<stead_node::backup::Backups>()?.create(&opened.repository, progress)?;
+    let error = stead_node::backup::require_complete(&created).err().map(|failure| failure.message);
 
     let pruned = prune().err();
     let warning = finding
@@ -203,11 +173,7 @@ fn describe(missing: &Missing) -> Option<String> {
     let first = missing.names.first()?;
     let total = missing.names.len() as u64;
     let summary = format!("the newest snapshot lacks data of {}", count(total, "object"));
-    Some(stead_module::health::with_names(
-        summary,
-        [format!("{first:?}")],
-        total,
-    ))
+    Some(stead_module::health::with_names(summary, [format!("{first:?}")], total))
 }
 
 fn check(target: &Target, opened: &Opened) -> Result<Outcome, Failure> {
@@ -215,11 +181,8 @@ fn check(target: &Target, opened: &Opened) -> Result<Outcome, Failure> {
     let damaged = opened.recheck.load(Ordering::Relaxed);
     let newest = repository.latest().and_then(|number| repository.snapshot(number));
     // Packs that only older snapshots need cannot be replaced, so they are a warning.
-    let is_complete = |snapshot| {
-        repository
-            .find_missing(snapshot)
-            .is_ok_and(|missing| missing.blocks.is_empty())
-    };
+    let is_complete =
+        |snapshot| repository.find_missing(snapshot).is_ok_and(|missing| missing.blocks.is_empty());
     let is_usable = || {
         !damaged
             && newest
@@ -227,16 +190,8 @@ fn check(target: &Target, opened: &Opened) -> Result<Outcome, Failure> {
                 .is_ok_and(|newest| newest.number >= target.last_snapshot && is_complete(newest))
     };
     Ok(match finding {
-        Some(_) if !is_usable() => Outcome {
-            error: finding,
-            damaged,
-            ..Outcome::default()
-        },
-        warning => Outcome {
-            snapshot: Some(newest?.number),
-            warning,
-            ..Outcome::default()
-        },
+        Some(_) if !is_usable() => Outcome { error: finding, damaged, ..Outcome::default() },
+        warning => Outcome { snapshot: Some(newest?.number), warning, ..Outcome::default() },
     })
 }
 
@@ -278,25 +233,14 @@ impl Fenced {
         decisive: bool,
         request: impl Future<Output = Result<T, StorageError>>,
     ) -> Result<T, StorageError> {
-        let (state, caller, mut shutdown) = (
-            self.host.state(),
-            own_caller(),
-            self.host.tasks().shutdown_signal(),
-        );
+        let (state, caller, mut shutdown) =
+            (self.host.state(), own_caller(), self.host.tasks().shutdown_signal());
         let guarded = async {
-            let tables = if decisive {
-                state.read(&caller).await
-            } else {
-                state.read_local(&caller)
-            };
-            if tables
-                .and_then(|tables| tables.revision(&self.subject))
-                .map_err(StorageError::failed)?
+            let tables = if decisive { state.read(&caller).await } else { state.read_local(&caller) };
+            if tables.and_then(|tables| tables.revision(&self.subject)).map_err(StorageError::failed)?
                 != self.started
             {
-                return Err(StorageError::failed(
-                    "the target was removed, or a newer job has started",
-                ));
+                return Err(StorageError::failed("the target was removed, or a newer job has started"));
             }
             if decisive {
                 crate::owner::check(&*self.storage, &self.owner).await?;
@@ -314,8 +258,7 @@ impl Fenced {
 #[async_trait]
 impl Storage for Fenced {
     async fn put(&self, name: &str, bytes: Bytes) -> Result<(), StorageError> {
-        self.guard(name.starts_with("snapshots/"), self.storage.put(name, bytes))
-            .await
+        self.guard(name.starts_with("snapshots/"), self.storage.put(name, bytes)).await
     }
 
     async fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, StorageError> {

@@ -78,34 +78,24 @@ fn wrap_as(version: u8, value: &impl Serialize) -> Vec<u8> {
 
 /// The inverse of [`wrap`]. Ignores padding.
 pub fn unwrap<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, &'static str> {
-    let end = 3 + bytes
-        .get(1..3)
-        .map_or(0, |length| usize::from(length[0]) << 8 | usize::from(length[1]));
+    let end = 3 + bytes.get(1..3).map_or(0, |length| usize::from(length[0]) << 8 | usize::from(length[1]));
     let checksum = bytes.get(end..end + 4).ok_or("it is incomplete")?;
     if *checksum != Sha256::digest(&bytes[..end])[..4] {
         return Err("its checksum does not match");
     }
     let decoded = serde_ipld_dagcbor::from_slice(&bytes[3..end]).ok();
-    decoded
-        .filter(|_| [VERSION, TAGGED_VERSION].contains(&bytes[0]))
-        .ok_or("it is from a newer release")
+    decoded.filter(|_| [VERSION, TAGGED_VERSION].contains(&bytes[0])).ok_or("it is from a newer release")
 }
 
 fn encode_line(number: usize, total: usize, bytes: &[u8]) -> String {
-    let digest = Sha256::new()
-        .chain_update(format!("{number}/{total}"))
-        .chain_update(bytes)
-        .finalize();
+    let digest = Sha256::new().chain_update(format!("{number}/{total}")).chain_update(bytes).finalize();
     BASE32.encode(bytes) + &BASE32.encode(&digest)[..CHECK_DIGITS]
 }
 
 /// Splits a numbered line into its number, the total and its digits.
 fn split_line(line: &str) -> Option<(usize, usize, String)> {
     let characters = line.chars().filter(|c| c.is_ascii_alphanumeric() || *c == '/');
-    let line = String::from_iter(characters)
-        .to_ascii_uppercase()
-        .replace('O', "0")
-        .replace(['I', 'L'], "1");
+    let line = String::from_iter(characters).to_ascii_uppercase().replace('O', "0").replace(['I', 'L'], "1");
     let (number, rest) = line.split_once('/').filter(|(_, rest)| !rest.contains('/'))?;
     // The total may lack its leading zero.
     let (total, digits) = rest.split_at_checked(
@@ -120,20 +110,10 @@ fn split_line(line: &str) -> Option<(usize, usize, String)> {
 }
 
 fn decode_line(number: usize, total: usize, text: &str) -> Option<Vec<u8>> {
-    let digits: Vec<u8> = text
-        .bytes()
-        .filter(u8::is_ascii_alphanumeric)
-        .chain(*b"0000")
-        .collect();
-    let decoded = BASE32
-        .decode(&digits)
-        .ok()
-        .filter(|_| digits.len() == LINE_DIGITS + 8)?;
+    let digits: Vec<u8> = text.bytes().filter(u8::is_ascii_alphanumeric).chain(*b"0000").collect();
+    let decoded = BASE32.decode(&digits).ok().filter(|_| digits.len() == LINE_DIGITS + 8)?;
     let bytes = &decoded[..LINE_BYTES];
-    BASE32
-        .encode(&decoded)
-        .starts_with(&encode_line(number, total, bytes))
-        .then(|| bytes.to_vec())
+    BASE32.encode(&decoded).starts_with(&encode_line(number, total, bytes)).then(|| bytes.to_vec())
 }
 
 impl Kit {
@@ -141,12 +121,7 @@ impl Kit {
     pub fn prefix(&self) -> String {
         format!(
             "stead-backup-{}",
-            hex::encode(
-                &Sha256::new()
-                    .chain_update("prefix")
-                    .chain_update(*self.0)
-                    .finalize()[..8]
-            )
+            hex::encode(&Sha256::new().chain_update("prefix").chain_update(*self.0).finalize()[..8])
         )
     }
 
@@ -169,10 +144,8 @@ impl Kit {
         let total = bytes.len() / LINE_BYTES;
         for (number, bytes) in (1..).zip(bytes.chunks(LINE_BYTES)) {
             let digits = encode_line(number, total, bytes);
-            let groups: Vec<&str> = (0..digits.len())
-                .step_by(4)
-                .map(|start| &digits[start..start + 4])
-                .collect();
+            let groups: Vec<&str> =
+                (0..digits.len()).step_by(4).map(|start| &digits[start..start + 4]).collect();
             let _ = writeln!(text, "{number:02}/{total:02}  {}", groups.join(" "));
         }
         text
@@ -189,10 +162,7 @@ impl Kit {
             };
             let bytes = decode_line(number, total, &digits)
                 .ok_or_else(|| invalid(&format!("line {number:02} has a typing error")))?;
-            if lines
-                .insert(number, bytes.clone())
-                .is_some_and(|other| other != bytes)
-            {
+            if lines.insert(number, bytes.clone()).is_some_and(|other| other != bytes) {
                 return Err(invalid("the file holds more than one kit; keep one"));
             }
             count = total;
@@ -201,9 +171,7 @@ impl Kit {
             return Err(invalid("it has no numbered lines such as `01/09  XXXX XXXX ...`"));
         }
         if let Some(number) = (1..=count).find(|number| !lines.contains_key(number)) {
-            return Err(invalid(&format!(
-                "line {number:02} is missing, or its number is mistyped"
-            )));
+            return Err(invalid(&format!("line {number:02} is missing, or its number is mistyped")));
         }
         unwrap(&Vec::from_iter(lines.into_values().flatten())).map_err(invalid)
     }
@@ -238,11 +206,7 @@ mod tests {
                 let (label, digits) = line.split_once("  ").filter(|(label, _)| label.contains('/'))?;
                 Some(format!(
                     "\t{label}\u{a0}{}\r\n",
-                    digits
-                        .to_lowercase()
-                        .replace(' ', "-")
-                        .replace('0', "O")
-                        .replace('1', "l")
+                    digits.to_lowercase().replace(' ', "-").replace('0', "O").replace('1', "l")
                 ))
             });
             for text in [
@@ -255,13 +219,7 @@ mod tests {
                 assert!(Kit::parse(&text).unwrap() == kit);
             }
             let two = text + &self::kit(&rng).print("other");
-            assert!(
-                Kit::parse(&two)
-                    .err()
-                    .unwrap()
-                    .message
-                    .contains("more than one kit")
-            );
+            assert!(Kit::parse(&two).err().unwrap().message.contains("more than one kit"));
         }
     }
 
@@ -269,12 +227,7 @@ mod tests {
     fn a_typing_error_names_its_line() {
         let rng = Rng::seeded(2);
         for _ in 0..500 {
-            let mut lines: Vec<String> = kit(&rng)
-                .print("name")
-                .lines()
-                .skip(8)
-                .map(str::to_owned)
-                .collect();
+            let mut lines: Vec<String> = kit(&rng).print("name").lines().skip(8).map(str::to_owned).collect();
             let (index, column) = (
                 rng.below(lines.len() as u64) as usize,
                 7 + 5 * rng.below(7) as usize + rng.below(4) as usize,
@@ -284,11 +237,7 @@ mod tests {
                 1 => drop(lines[index].remove(column)),
                 2 => lines[index].insert(column, '7'),
                 _ => {
-                    let other = if lines[index].remove(column) == 'X' {
-                        'Y'
-                    } else {
-                        'X'
-                    };
+                    let other = if lines[index].remove(column) == 'X' { 'Y' } else { 'X' };
                     lines[index].insert(column, other);
                 }
             }

@@ -81,27 +81,20 @@ pub struct BackupsModule;
 #[async_trait]
 impl Module for BackupsModule {
     fn manifest(&self) -> Manifest {
-        resource::declare(Manifest::new(
-            NAME,
-            "Encrypted backups to external storage and friends",
-        ))
-        .always_on()
-        .settings::<Settings>()
-        .state(state::schema())
-        .routes(api::routes())
-        .error_page(TARGET_FAILED)
-        .error_page(stead_module::ADVICE)
-        .error_page(NOT_FOUND)
-        .error_page(BAD_KIT)
-        .error_page(CANNOT_REPLACE)
-        .error_page(CANNOT_REVOKE)
-        .declare(stead_cli::Commands::new(friend::cli::run).group(stead_cli::Group::Maintenance))
-        .declare(stead_module::ConsoleNeeds("may_monitor"))
-        .declare(ConsolePage {
-            title: "Backups",
-            icon: "clock",
-            script: include_str!("../console.js"),
-        })
+        resource::declare(Manifest::new(NAME, "Encrypted backups to external storage and friends"))
+            .always_on()
+            .settings::<Settings>()
+            .state(state::schema())
+            .routes(api::routes())
+            .error_page(TARGET_FAILED)
+            .error_page(stead_module::ADVICE)
+            .error_page(NOT_FOUND)
+            .error_page(BAD_KIT)
+            .error_page(CANNOT_REPLACE)
+            .error_page(CANNOT_REVOKE)
+            .declare(stead_cli::Commands::new(friend::cli::run).group(stead_cli::Group::Maintenance))
+            .declare(stead_module::ConsoleNeeds("may_monitor"))
+            .declare(ConsolePage { title: "Backups", icon: "clock", script: include_str!("../console.js") })
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {

@@ -18,15 +18,8 @@ fn archived_segments(host: &Host, name: &str) -> Result<Vec<Cid>, Failure> {
     let own = Some(Destination::Backup(name.to_owned()));
     let mut roots = Vec::new();
     for tenant in views.tenants() {
-        let sealed = log_parts(views, &tenant)
-            .map_err(ObjectError::from)?
-            .sealed
-            .into_iter();
-        roots.extend(
-            sealed
-                .filter(|(_, place)| *place == own)
-                .map(|(segment, _)| segment.cid),
-        );
+        let sealed = log_parts(views, &tenant).map_err(ObjectError::from)?.sealed.into_iter();
+        roots.extend(sealed.filter(|(_, place)| *place == own).map(|(segment, _)| segment.cid));
     }
     Ok(roots)
 }
@@ -82,10 +75,7 @@ impl Backups {
                     // The root is last, so that its presence implies the rest.
                     let mut writer = current.blocks().local_writer();
                     let written = block_in_place(|| {
-                        blocks
-                            .iter()
-                            .rev()
-                            .try_for_each(|block| writer.write_blocking(block))
+                        blocks.iter().rev().try_for_each(|block| writer.write_blocking(block))
                     });
                     written.map_err(ObjectError::from)?;
                 }

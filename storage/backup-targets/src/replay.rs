@@ -44,11 +44,8 @@ impl Replayed {
         let directory = std::fs::create_dir_all(&parent).and_then(|()| tempfile::tempdir_in(&parent));
         let directory = directory
             .map_err(|error| Failure::io(format_args!("cannot write to {}", parent.display()), &error))?;
-        let modules = Modules::new(
-            host.registry()
-                .declared::<Schema>()
-                .map(|(name, schema)| (name, schema.clone())),
-        )?;
+        let modules =
+            Modules::new(host.registry().declared::<Schema>().map(|(name, schema)| (name, schema.clone())))?;
         let log = directory.path().join("log");
         let restore = StateRestore::begin(repository, snapshot, &log, |file| is_sufficient(file, &modules))?;
         let needed = restore.events() * EVENT_BYTES + restore.state_bytes();
@@ -59,9 +56,7 @@ impl Replayed {
             );
             return Err(Failure::new(codes::DISK_FULL, message));
         }
-        restore.finish(SegmentOptions {
-            rotate_bytes: ROTATE_BYTES,
-        })?;
+        restore.finish(SegmentOptions { rotate_bytes: ROTATE_BYTES })?;
         let options = EngineOptions {
             data: directory.path().to_owned(),
             node: context.node.clone(),
@@ -73,13 +68,7 @@ impl Replayed {
         };
         let store = BlockStore::new(Arc::new(MemoryBackend::new(0)), context.clock.clone());
         let (engine, views, tail) = Engine::open(options, store, modules).map_err(ObjectError::from)?;
-        let keys = |file| {
-            snapshot
-                .files
-                .get(file)
-                .into_iter()
-                .flat_map(|text| Keyring::parse(text))
-        };
+        let keys = |file| snapshot.files.get(file).into_iter().flat_map(|text| Keyring::parse(text));
         // Without its key, the snapshot's unencrypted data can still be restored.
         let secrets = SecretBox::new(keys("secret.key").next().unwrap_or_else(|| context.rng.bytes()));
         let has_same_key = secrets.sign("fingerprint", b"") == context.secrets.sign("fingerprint", b"");
@@ -105,23 +94,16 @@ impl Replayed {
             .declared::<AttachStores>()
             .next()
             .map(|(_, attach)| attach.0(&main.context, directory.path()));
-        Ok(Self {
-            number: snapshot.number,
-            main,
-            has_same_key,
-            _engine: engine,
-            _directory: directory,
-        })
+        Ok(Self { number: snapshot.number, main, has_same_key, _engine: engine, _directory: directory })
     }
 
     pub fn tenant(&self, tenant: &Tenant) -> Result<View> {
         let main = &self.main.context;
         match main.for_tenant(tenant) {
             _ if *tenant == main.tenant => Ok(self.main.clone()),
-            Err(ObjectError::Invalid(_)) => Err(not_found(format!(
-                "snapshot {} has no tenant {tenant}",
-                self.number
-            ))),
+            Err(ObjectError::Invalid(_)) => {
+                Err(not_found(format!("snapshot {} has no tenant {tenant}", self.number)))
+            }
             context => Ok(View::new(context?, main.clone())),
         }
     }

@@ -45,19 +45,13 @@ impl Kit {
 
     pub fn failure(&self, error: impl std::fmt::Display) -> Failure {
         let next = "check the storage; pass a new address with --at, and new credentials in the environment";
-        Failure::new(
-            crate::TARGET_FAILED.code,
-            format!("cannot use {}: {error}", self.1),
-        )
-        .next(next)
+        Failure::new(crate::TARGET_FAILED.code, format!("cannot use {}: {error}", self.1)).next(next)
     }
 
     pub async fn connect(&self, purpose: Purpose, tasks: &Tasks) -> Result<Arc<dyn Storage>, Failure> {
         let storage = match &self.1 {
             Destination::Storage(location) => {
-                location
-                    .open(NAMESPACE, &self.prefix(), purpose == Purpose::Create, tasks)
-                    .await
+                location.open(NAMESPACE, &self.prefix(), purpose == Purpose::Create, tasks).await
             }
             Destination::Friend(address) => {
                 let friend = FriendStorage::new(address.clone(), purpose == Purpose::Recover, tasks.clone());
@@ -73,10 +67,7 @@ impl Kit {
     /// Like [`Self::connect`], but fails unless the storage has a snapshot.
     pub async fn find(&self, purpose: Purpose, tasks: &Tasks) -> Result<Arc<dyn Storage>, Failure> {
         let storage = self.connect(purpose, tasks).await?;
-        let snapshots = storage
-            .list("snapshots")
-            .await
-            .map_err(|error| self.failure(error))?;
+        let snapshots = storage.list("snapshots").await.map_err(|error| self.failure(error))?;
         match snapshots.is_empty() {
             true => Err(self.failure(format_args!(
                 "it has no snapshot in {}, or this kit was replaced and revoked",
@@ -114,10 +105,7 @@ impl Kit {
 
     /// Opens the backup for reading.
     pub async fn read(&self, purpose: Purpose, tasks: &Tasks) -> Result<Repository, Failure> {
-        Ok(self
-            .open(self.connect(purpose, tasks).await?, None, tasks)
-            .await?
-            .repository)
+        Ok(self.open(self.connect(purpose, tasks).await?, None, tasks).await?.repository)
     }
 }
 
@@ -144,10 +132,7 @@ impl Manifests {
 impl Catalog for Manifests {
     fn numbers(&self) -> Result<Vec<u64>, BackupError> {
         let names = self.wait(self.storage.list("snapshots"))?;
-        Ok(names
-            .iter()
-            .filter_map(|name| name.parse::<u32>().ok().map(u64::from))
-            .collect())
+        Ok(names.iter().filter_map(|name| name.parse::<u32>().ok().map(u64::from)).collect())
     }
 
     fn last_used(&self) -> u64 {
@@ -160,12 +145,7 @@ impl Catalog for Manifests {
 
     /// An object that cannot be decrypted is returned as an empty, and so damaged, manifest.
     fn read(&self, number: u64) -> Result<Option<Vec<u8>>, BackupError> {
-        let decode = |object: Bytes| {
-            self.codec
-                .unseal(&name(number), object)
-                .unwrap_or_default()
-                .into()
-        };
+        let decode = |object: Bytes| self.codec.unseal(&name(number), object).unwrap_or_default().into();
         self.wait(async {
             match self.storage.get(&name(number), None).await {
                 Err(StorageError::NotFound) => Ok(None),
@@ -177,9 +157,7 @@ impl Catalog for Manifests {
     fn write(&self, number: u64, manifest: &[u8]) -> Result<(), BackupError> {
         let object = self.codec.seal(&name(number), manifest, &Rng::system());
         if object.len() > stead_remote::MAX_OBJECT_BYTES {
-            return Err(BackupError::Refused(
-                "the snapshot's manifest exceeds the limit of 16 MiB".into(),
-            ));
+            return Err(BackupError::Refused("the snapshot's manifest exceeds the limit of 16 MiB".into()));
         }
         if self.read(number)?.is_some() {
             let message = format!("another copy of this cluster has just written snapshot {number}");

@@ -56,10 +56,7 @@ fn last_backup(context: &stead_objects::ReadContext) -> Option<stead_event::Time
         .ok()?
         .scan(&TARGETS, b"", None, usize::MAX)
         .ok()?;
-    targets
-        .iter()
-        .filter_map(|(_, target)| target.jobs.get(&Job::Backup)?.succeeded)
-        .max()
+    targets.iter().filter_map(|(_, target)| target.jobs.get(&Job::Backup)?.succeeded).max()
 }
 
 #[derive(Serialize, Deserialize)]
@@ -71,11 +68,7 @@ struct Definition {
 }
 
 fn wanted(change: &Change) -> Result<(Location, Schedule)> {
-    let Definition {
-        location,
-        schedule,
-        test_every,
-    } = change.wanted()?;
+    let Definition { location, schedule, test_every } = change.wanted()?;
     let (every_secs, keep, calendar) = schedule.request();
     Ok((
         location,
@@ -101,20 +94,11 @@ impl Resource for Targets {
             let Ok(Kit(_, Destination::Storage(location))) = kit else {
                 return Ok(Item::named(name));
             };
-            let Schedule {
-                every_secs,
-                test_every_secs,
-                keep,
-                calendar,
-            } = target.schedule;
+            let Schedule { every_secs, test_every_secs, keep, calendar } = target.schedule;
             let schedule = ScheduleDefinition::new(every_secs.unwrap_or(0), keep, calendar);
             Ok(Item::defined(
                 name,
-                Definition {
-                    location,
-                    schedule,
-                    test_every: test_every_secs.map(Period),
-                },
+                Definition { location, schedule, test_every: test_every_secs.map(Period) },
             ))
         });
         items.collect()
@@ -142,13 +126,9 @@ impl Resource for Targets {
             (scope.host.require::<Backups>()?, wanted(change)?, &change.name);
         let destination = Destination::Storage(location);
         if change.is_new() {
-            return Ok(backups
-                .add_target(&scope.caller, name, destination, schedule)
-                .await?);
+            return Ok(backups.add_target(&scope.caller, name, destination, schedule).await?);
         }
         let kit = Kit(backups.target(name)?.1.0, destination);
-        Ok(backups
-            .save_target(&scope.caller, name, &kit, schedule, false)
-            .await?)
+        Ok(backups.save_target(&scope.caller, name, &kit, schedule, false).await?)
     }
 }

@@ -57,8 +57,7 @@ pub struct Job {
 }
 
 fn parse_tenant(name: &str) -> Result<Tenant> {
-    name.parse()
-        .map_err(|_| ApiError::invalid(format!("invalid tenant name {name:?}")))
+    name.parse().map_err(|_| ApiError::invalid(format!("invalid tenant name {name:?}")))
 }
 
 impl Job {
@@ -91,11 +90,7 @@ impl Job {
             self.marker(&scope, "bucket", bucket, into),
         );
         let has = |view: &stead_module::resources::View, name| {
-            view.context
-                .views
-                .names()?
-                .bucket(name)
-                .map(|bucket| bucket.is_some())
+            view.context.views.names()?.bucket(name).map(|bucket| bucket.is_some())
         };
         if has(&restore.view(&scope), bucket)? && !has(&scope.view(), into)? {
             marker.create()?;
@@ -129,12 +124,7 @@ impl Job {
             });
         }
         let (bytes, restored, notes) = restore.report();
-        Ok(ResourceRestored {
-            snapshot: self.replayed.number,
-            restored,
-            bytes,
-            notes,
-        })
+        Ok(ResourceRestored { snapshot: self.replayed.number, restored, bytes, notes })
     }
 
     /// Returns false if the name is in use.
@@ -175,31 +165,25 @@ impl Job {
         name: &str,
     ) -> Result {
         if kind.name == "bucket" {
-            let report = BucketRestore::new(scope, restore, &item.name, name)?
-                .run(self.replayed.number, true)
-                .await?;
+            let report =
+                BucketRestore::new(scope, restore, &item.name, name)?.run(self.replayed.number, true).await?;
             for note in &report.notes {
                 restore.note(note.clone());
             }
             return Ok(report.require_complete()?);
         }
-        kind.resource
-            .restore(&scope.of(kind), restore, item, name)
-            .await?;
+        kind.resource.restore(&scope.of(kind), restore, item, name).await?;
         if kind.name == "tenant" {
             let is_copy = name != item.name && scope.view().find(kind, &item.name).await?.is_some();
-            self.fill_tenant(restore, &parse_tenant(&item.name)?, &parse_tenant(name)?, is_copy)
-                .await?;
+            self.fill_tenant(restore, &parse_tenant(&item.name)?, &parse_tenant(name)?, is_copy).await?;
         }
         Ok(())
     }
 
     /// Restores everything that is intact before it reports damage.
     async fn fill_tenant(&self, outer: &Restore, source: &Tenant, target: &Tenant, is_copy: bool) -> Result {
-        let (scope, backup) = (
-            self.scope.clone().in_tenant(Some(target)).await?,
-            self.replayed.tenant(source)?,
-        );
+        let (scope, backup) =
+            (self.scope.clone().in_tenant(Some(target)).await?, self.replayed.tenant(source)?);
         let mut damage = Ok(());
         for kind in scope.kinds().iter().filter(|kind| kind.part().is_none()) {
             for item in backup.list(kind).await? {

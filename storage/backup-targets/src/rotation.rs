@@ -74,9 +74,7 @@ impl Backups {
             }
             let bytes = crate::kit::wrap(&Kit(context.rng.bytes().into(), destination));
             let event = KitReplaced {
-                sealed: context
-                    .secrets
-                    .seal(crate::NAME, &hex::encode(bytes), &context.rng),
+                sealed: context.secrets.seal(crate::NAME, &hex::encode(bytes), &context.rng),
                 paused: self.is_paused(&target),
             };
             transaction.expect(&subject("target", name), target.changed.0);
@@ -156,8 +154,7 @@ impl Backups {
         for old in target.old_kits.iter().rev() {
             deleted_snapshots += self.delete_backup(name, &target, &kit, old).await?;
         }
-        self.append(caller, &subject("kit", name), None, &OldKitsRevoked { through })
-            .await?;
+        self.append(caller, &subject("kit", name), None, &OldKitsRevoked { through }).await?;
         Ok(KitsRevoked {
             tested_snapshot: tested.snapshot.unwrap_or_default(),
             deleted_snapshots,
@@ -203,11 +200,7 @@ impl Backups {
         let storage = old_kit.connect(Purpose::Create, tasks).await?;
         let current_tag = kit.tag().map(hex::encode);
         // At a friend, all keys share one owner.
-        let owner = if current_tag.is_some() {
-            &target.owner
-        } else {
-            &old.owner
-        };
+        let owner = if current_tag.is_some() { &target.owner } else { &old.owner };
         if let Err(error) = crate::owner::check(&*storage, owner).await {
             let prefix = old_kit.prefix();
             let next =
@@ -230,9 +223,7 @@ impl Backups {
                 let storage = storage.clone();
                 async move { storage.delete(&format!("{directory}/{name}")).await }
             };
-            let deletes = stream::iter(names)
-                .map(delete)
-                .buffer_unordered(CONCURRENT_DELETES);
+            let deletes = stream::iter(names).map(delete).buffer_unordered(CONCURRENT_DELETES);
             deletes.try_collect::<()>().await.map_err(failed)?;
         }
         Ok(snapshots)

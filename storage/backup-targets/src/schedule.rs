@@ -19,18 +19,12 @@ const CHECK_SECONDS: u64 = 6 * 3600;
 const RETRY_SECONDS: u64 = 15 * 60;
 /// A test restore downloads everything.
 const TEST_RETRY_SECONDS: u64 = 24 * 3600;
-const JOBS: [(Job, &str); 3] = [
-    (Job::Backup, "backup"),
-    (Job::Test, "test restore"),
-    (Job::Check, "spot check"),
-];
+const JOBS: [(Job, &str); 3] =
+    [(Job::Backup, "backup"), (Job::Test, "test restore"), (Job::Check, "spot check")];
 
 /// By priority. Backups that take longer than their interval must not starve the test.
-const KINDS: [(Job, &str); 3] = [
-    (Job::Test, "backup-test"),
-    (Job::Backup, "backup"),
-    (Job::Check, "backup-check"),
-];
+const KINDS: [(Job, &str); 3] =
+    [(Job::Test, "backup-test"), (Job::Backup, "backup"), (Job::Check, "backup-check")];
 
 impl Target {
     fn job(&self, job: Job) -> JobState {
@@ -49,17 +43,11 @@ impl Target {
                 (None, (every, &calendar), RETRY_SECONDS)
             }
             Job::Backup => (state.succeeded, (every, &calendar), RETRY_SECONDS),
-            Job::Test => (
-                state.succeeded,
-                (backed_up.and(self.schedule.test_every_secs)?, &plain),
-                TEST_RETRY_SECONDS,
-            ),
+            Job::Test => {
+                (state.succeeded, (backed_up.and(self.schedule.test_every_secs)?, &plain), TEST_RETRY_SECONDS)
+            }
             // Every backup includes a spot check.
-            Job::Check => (
-                state.succeeded.max(Some(backed_up?)),
-                (CHECK_SECONDS, &plain),
-                RETRY_SECONDS,
-            ),
+            Job::Check => (state.succeeded.max(Some(backed_up?)), (CHECK_SECONDS, &plain), RETRY_SECONDS),
         };
         let mut listed = jobs::Job::new(kind, name, timing, state.started, now);
         let earliest = listed.next_run?.min(plain.next_run(retry, state.started, now));
@@ -83,17 +71,10 @@ impl Target {
     pub fn health(&self, name: &str, now: Timestamp) -> Check {
         let (check, backup) = (format!("backup-{name}"), self.job(Job::Backup));
         let create = format!("run `stead backup create --target {name}`");
-        let outcomes = || {
-            JOBS.into_iter()
-                .filter_map(|(job, label)| Some((label, self.job(job).outcome?)))
-        };
-        let (since, last) = (
-            backup.succeeded.unwrap_or(self.changed.1),
-            backup.succeeded.map(moment),
-        );
-        let last = last.map_or("no backup has finished yet".into(), |at| {
-            format!("the last backup is from {at}")
-        });
+        let outcomes = || JOBS.into_iter().filter_map(|(job, label)| Some((label, self.job(job).outcome?)));
+        let (since, last) = (backup.succeeded.unwrap_or(self.changed.1), backup.succeeded.map(moment));
+        let last =
+            last.map_or("no backup has finished yet".into(), |at| format!("the last backup is from {at}"));
         let (message, next) = if self.paused {
             (
                 format!("backups to {name} are paused, because this cluster was restored"),
@@ -102,10 +83,7 @@ impl Target {
         } else if let Some((label, error)) =
             outcomes().find_map(|(label, outcome)| Some((label, outcome.error?)))
         {
-            (
-                format!("the {label} of target {name} failed: {error}"),
-                format!("fix the cause, then {create}"),
-            )
+            (format!("the {label} of target {name} failed: {error}"), format!("fix the cause, then {create}"))
         } else if self
             .schedule
             .every_secs
@@ -123,18 +101,13 @@ impl Target {
                 format!("run `stead backup kit {name}`, and keep the kit away from this cluster"),
             )
         } else if self.awaits_first_backup() {
-            (
-                format!("backup target {name} has no snapshot for its new kit yet, so keep the old kit"),
-                create,
-            )
+            (format!("backup target {name} has no snapshot for its new kit yet, so keep the old kit"), create)
         } else {
             let tested = self.job(Job::Test).succeeded.map_or("never".into(), moment);
             let mut check = health::ok(&check, format!("{last}; last test restore: {tested}"));
             if let Some(old) = self.old_kits.last() {
-                check.message += &format!(
-                    "; a replaced kit still reads the snapshots up to {}",
-                    old.last_snapshot
-                );
+                check.message +=
+                    &format!("; a replaced kit still reads the snapshots up to {}", old.last_snapshot);
                 check.next = format!("to delete them, run `stead backup revoke-kit {name} --kit FILE`");
             }
             return check;
@@ -161,16 +134,10 @@ pub fn start(backups: &Arc<Backups>) {
         let now = checked.host.context().now();
         succeeded.clear();
         for ((name, target), (job, _)) in targets.iter().flat_map(|target| JOBS.map(|job| (target, job))) {
-            let labels = [
-                ("target", name.clone()),
-                ("kind", format!("{job:?}").to_lowercase()),
-            ];
-            succeeded.get_or_create(&labels).set(
-                target
-                    .job(job)
-                    .succeeded
-                    .map_or(0, |at| at.as_micros() / 1_000_000),
-            );
+            let labels = [("target", name.clone()), ("kind", format!("{job:?}").to_lowercase())];
+            succeeded
+                .get_or_create(&labels)
+                .set(target.job(job).succeeded.map_or(0, |at| at.as_micros() / 1_000_000));
         }
         let mut disk_warnings = checked.disk_warnings.lock().clone();
         let checks = targets
@@ -179,9 +146,7 @@ pub fn start(backups: &Arc<Backups>) {
             .chain(checked.hosting.health())
             .map(|check| (TARGET_FAILED.code, check));
         let advice = targets.iter().filter_map(|(name, _)| disk_warnings.remove(name));
-        checks
-            .chain(advice.map(|check| (stead_module::ADVICE.code, check)))
-            .collect()
+        checks.chain(advice.map(|check| (stead_module::ADVICE.code, check))).collect()
     });
     host.run_jobs(backups.clone());
     let backups = backups.clone();
@@ -207,13 +172,7 @@ impl Backups {
                     new_kit: false,
                     owner: None,
                 };
-                self.append(
-                    &own_caller(),
-                    &subject("target", &name),
-                    Some(target.changed.0),
-                    &event,
-                )
-                .await?;
+                self.append(&own_caller(), &subject("target", &name), Some(target.changed.0), &event).await?;
             }
         }
         Ok(())
@@ -226,11 +185,7 @@ impl Jobs for Backups {
         let (now, mut jobs) = (self.host.context().now(), Vec::new());
         for (name, mut target) in self.targets()? {
             target.paused = self.is_paused(&target);
-            jobs.extend(
-                KINDS
-                    .into_iter()
-                    .filter_map(|kind| target.scheduled(&name, kind, now)),
-            );
+            jobs.extend(KINDS.into_iter().filter_map(|kind| target.scheduled(&name, kind, now)));
         }
         Ok(jobs)
     }

@@ -54,13 +54,7 @@ pub fn not_found(kind: &str, name: &str) -> Failure {
 
 /// The module itself, as the author of its events.
 pub fn own_caller() -> Caller {
-    Caller::new(
-        Identity::local(crate::NAME),
-        Via {
-            protocol: crate::NAME.into(),
-            ..Via::default()
-        },
-    )
+    Caller::new(Identity::local(crate::NAME), Via { protocol: crate::NAME.into(), ..Via::default() })
 }
 
 impl Backups {
@@ -79,15 +73,12 @@ impl Backups {
         host.provide(backups.clone());
         let provider = backups.clone();
         host.provide(Arc::new(BackupSources(Box::new(move || provider.sources()))));
-        host.handle(&backups, |this, BackupsRunning| async move {
-            Ok(this.running.lock().clone())
-        });
-        host.handle(&backups, |this, FriendUsage(name)| async move {
-            Ok(this.friend_usage(&name).await)
-        });
-        host.handle(&backups, |this, FriendPurge(directory)| async move {
-            this.hosting.purge(directory).await
-        });
+        host.handle(&backups, |this, BackupsRunning| async move { Ok(this.running.lock().clone()) });
+        host.handle(&backups, |this, FriendUsage(name)| async move { Ok(this.friend_usage(&name).await) });
+        host.handle(
+            &backups,
+            |this, FriendPurge(directory)| async move { this.hosting.purge(directory).await },
+        );
         host.spawn("friends", backups.clone().host_friends());
         host.spawn("backup-disks", backups.clone().watch_disks());
         crate::schedule::start(&backups);
@@ -112,9 +103,7 @@ impl Backups {
 
     fn rows<V: serde::de::DeserializeOwned>(&self, table: &Table<V>) -> Result<Vec<(String, V)>, StateError> {
         let rows = self.tables()?.scan(table, b"", None, usize::MAX)?.into_iter();
-        Ok(rows
-            .map(|(name, row)| (String::from_utf8_lossy(&name).into_owned(), row))
-            .collect())
+        Ok(rows.map(|(name, row)| (String::from_utf8_lossy(&name).into_owned(), row)).collect())
     }
 
     pub fn targets(&self) -> Result<Vec<(String, Target)>, StateError> {
@@ -126,10 +115,7 @@ impl Backups {
     }
 
     pub fn target(&self, name: &str) -> Result<(Target, Kit), Failure> {
-        let target = self
-            .tables()?
-            .get(&TARGETS, name)?
-            .ok_or_else(|| not_found("backup target", name))?;
+        let target = self.tables()?.get(&TARGETS, name)?.ok_or_else(|| not_found("backup target", name))?;
         let kit = self.unseal(&target.sealed)?;
         Ok((target, kit))
     }
@@ -150,9 +136,7 @@ impl Backups {
         event: &impl EventKind,
     ) -> Result<Position, Failure> {
         let mut transaction = self.host.state().transaction(caller);
-        revision
-            .into_iter()
-            .for_each(|revision| transaction.expect(subject, revision));
+        revision.into_iter().for_each(|revision| transaction.expect(subject, revision));
         transaction.append(subject, event)?;
         Ok(transaction.commit().await?)
     }
@@ -172,10 +156,7 @@ impl Backups {
         }
         match targets.len() < MAX_ENTRIES {
             true => Ok(()),
-            false => Err(invalid(
-                format!("the limit of {MAX_ENTRIES} targets is reached"),
-                "remove one",
-            )),
+            false => Err(invalid(format!("the limit of {MAX_ENTRIES} targets is reached"), "remove one")),
         }
     }
 
@@ -203,10 +184,7 @@ impl Backups {
             ));
         }
         let timing = |schedule: &Schedule| (schedule.every_secs.unwrap_or(0), schedule.calendar.clone());
-        let current = self
-            .tables()?
-            .get(&TARGETS, name)?
-            .map(|target| timing(&target.schedule));
+        let current = self.tables()?.get(&TARGETS, name)?.map(|target| timing(&target.schedule));
         let (every_secs, calendar) = Calendar::resolve(timing(&schedule), current, self.host.context().now())
             .map_err(|error| invalid(error, "see `stead backup target --help`"))?;
         (schedule.every_secs, schedule.calendar) = (Some(every_secs).filter(|secs| *secs > 0), calendar);
@@ -230,11 +208,7 @@ impl Backups {
                 "use at most 1,400 bytes",
             ));
         }
-        let old = self
-            .tables()?
-            .get(&TARGETS, name)?
-            .map(|_| self.target(name))
-            .transpose()?;
+        let old = self.tables()?.get(&TARGETS, name)?.map(|_| self.target(name)).transpose()?;
         if old.as_ref().is_some_and(|(_, old)| old.0 != kit.0) {
             return Err(StateError::Conflict.into());
         }
@@ -250,10 +224,7 @@ impl Backups {
                 None => kit.clone(),
             };
             let next = "correct the address or copy the backup there; to start over, add a new target";
-            newest
-                .find(Purpose::Use, &context.tasks)
-                .await
-                .map_err(|failure| failure.next(next))?;
+            newest.find(Purpose::Use, &context.tasks).await.map_err(|failure| failure.next(next))?;
         }
         if new_kit && let Destination::Storage(location) = &kit.1 {
             if let stead_location::Location::Dir { path } = location {
@@ -269,9 +240,7 @@ impl Backups {
                 failure.next("correct the options or the storage, and repeat the command")
             })?;
         }
-        let sealed = context
-            .secrets
-            .seal(crate::NAME, &hex::encode(bytes), &context.rng);
+        let sealed = context.secrets.seal(crate::NAME, &hex::encode(bytes), &context.rng);
         let mut owner = None;
         if resume && let Some((target, _)) = &old {
             let claimed = crate::owner::claim(&*self.connect(target, kit).await?, &context.rng).await;
@@ -282,13 +251,7 @@ impl Backups {
         }
         let paused = !resume && old.as_ref().is_some_and(|(target, _)| self.is_paused(target));
         let revision = old.map_or(0, |(target, _)| target.changed.0);
-        let event = TargetSet {
-            sealed,
-            schedule,
-            paused,
-            new_kit,
-            owner,
-        };
+        let event = TargetSet { sealed, schedule, paused, new_kit, owner };
         let (subject, mut transaction) = (subject("target", name), self.host.state().transaction(caller));
         transaction.expect(&subject, revision);
         transaction.append(&subject, &event)?;
@@ -300,9 +263,7 @@ impl Backups {
 
     /// Forgets a target and stops its running job. Its backup stays where it is.
     pub async fn remove_target(&self, caller: &Caller, name: &str) -> Result<(), Failure> {
-        self.tables()?
-            .get(&TARGETS, name)?
-            .ok_or_else(|| not_found("backup target", name))?;
+        self.tables()?.get(&TARGETS, name)?.ok_or_else(|| not_found("backup target", name))?;
         self.require_no_archive(name, None)?;
         let mut transaction = self.host.state().transaction(caller);
         for kind in ["target", "job"] {
@@ -314,9 +275,6 @@ impl Backups {
     /// The targets with a running job, once for each reachable member that has one. A new job fences any that this misses.
     pub async fn running_jobs(&self) -> Vec<String> {
         let responses = self.host.request_all(&BackupsRunning, PEER_TIMEOUT).await;
-        responses
-            .into_iter()
-            .flat_map(|(_, names)| names.unwrap_or_default())
-            .collect()
+        responses.into_iter().flat_map(|(_, names)| names.unwrap_or_default()).collect()
     }
 }

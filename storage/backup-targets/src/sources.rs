@@ -29,10 +29,7 @@ impl Backups {
                 let repository = kit.read(Purpose::Use, &tasks).await;
                 repository.map(|repository| repository.blocks().clone())
             };
-            sources.push(BackupSource {
-                target,
-                open: Box::pin(open),
-            });
+            sources.push(BackupSource { target, open: Box::pin(open) });
         }
         sources
     }

@@ -53,12 +53,7 @@ impl Schedule {
 
 impl Default for Schedule {
     fn default() -> Self {
-        Self {
-            every_secs: Some(86_400),
-            test_every_secs: Some(30 * 86_400),
-            keep: 30,
-            calendar: None,
-        }
+        Self { every_secs: Some(86_400), test_every_secs: Some(30 * 86_400), keep: 30, calendar: None }
     }
 }
 
@@ -205,25 +200,14 @@ pub fn schema() -> Schema {
     Schema::new(1)
         .on::<CalendarSet>(|_, _| Ok(()))
         .on::<TargetSet>(|tables, event| {
-            let (
-                name,
-                TargetSet {
-                    sealed,
-                    schedule,
-                    paused,
-                    new_kit,
-                    owner,
-                },
-            ) = (name_of(&event.subject), event.data);
+            let (name, TargetSet { sealed, schedule, paused, new_kit, owner }) =
+                (name_of(&event.subject), event.data);
             let old = tables.get(&TARGETS, name)?;
             let kit_printed = !new_kit && old.as_ref().is_some_and(|old| old.kit_printed);
             let taken_over = owner.is_some() || old.as_ref().is_some_and(|old| old.taken_over);
-            let owner = owner
-                .or_else(|| Some(old.as_ref()?.owner.clone()))
-                .unwrap_or_default();
-            let (jobs, last_snapshot, damaged, old_kits) = old
-                .map(|old| (old.jobs, old.last_snapshot, old.damaged, old.old_kits))
-                .unwrap_or_default();
+            let owner = owner.or_else(|| Some(old.as_ref()?.owner.clone())).unwrap_or_default();
+            let (jobs, last_snapshot, damaged, old_kits) =
+                old.map(|old| (old.jobs, old.last_snapshot, old.damaged, old.old_kits)).unwrap_or_default();
             let changed = (event.position, event.at);
             tables.put(
                 &TARGETS,
@@ -262,9 +246,7 @@ pub fn schema() -> Schema {
             })
         })
         .on::<JobRan>(|tables, event| {
-            update(tables, &event.subject, |target| {
-                target.record(event.data, event.at)
-            })
+            update(tables, &event.subject, |target| target.record(event.data, event.at))
         })
 }
 
@@ -279,10 +261,7 @@ impl Target {
         (self.changed, self.paused, self.kit_printed, self.damaged) = (replaced, paused, false, false);
         // The last backup is still restorable, but the other results describe the old key's objects.
         let succeeded = self.jobs.get(&Job::Backup).and_then(|state| state.succeeded);
-        let backup = JobState {
-            succeeded,
-            ..JobState::default()
-        };
+        let backup = JobState { succeeded, ..JobState::default() };
         self.jobs = BTreeMap::from([(Job::Backup, backup)]);
     }
 
@@ -303,12 +282,7 @@ impl Target {
         // The backup has replaced what was damaged. Forgetting the failed jobs makes them due again.
         if job == Job::Backup && succeeded {
             self.damaged = false;
-            self.jobs.retain(|_, state| {
-                state
-                    .outcome
-                    .as_ref()
-                    .is_none_or(|outcome| outcome.error.is_none())
-            });
+            self.jobs.retain(|_, state| state.outcome.as_ref().is_none_or(|outcome| outcome.error.is_none()));
         }
     }
 }

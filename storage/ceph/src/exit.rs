@@ -15,10 +15,7 @@ struct State {
     is_exiting: bool,
 }
 
-static STATE: Mutex<State> = Mutex::new(State {
-    running_shutdowns: 0,
-    is_exiting: false,
-});
+static STATE: Mutex<State> = Mutex::new(State { running_shutdowns: 0, is_exiting: false });
 static FINISHED: Condvar = Condvar::new();
 
 unsafe extern "C" {

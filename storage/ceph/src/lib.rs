@@ -60,11 +60,7 @@ impl CephStorage {
     pub async fn connect(options: Options) -> Result<Self, StorageError> {
         let connect = move || {
             let pool = Arc::new(Pool::connect(&options, &[])?);
-            Ok(Self {
-                pool,
-                options,
-                in_flight: Arc::new(Semaphore::new(UNITS)),
-            })
+            Ok(Self { pool, options, in_flight: Arc::new(Semaphore::new(UNITS)) })
         };
         THREADS.run(connect).await
     }
@@ -74,9 +70,7 @@ impl CephStorage {
         let exchange = async {
             let permit = self.in_flight.clone().acquire_many_owned(units).await;
             let name = format!("{}/{name}", self.options.prefix);
-            let result = self
-                .pool
-                .submit(&name, request, permit.map_err(StorageError::failed)?)?;
+            let result = self.pool.submit(&name, request, permit.map_err(StorageError::failed)?)?;
             result.await.map_err(StorageError::failed)?
         };
         let result = tokio::time::timeout(TIMEOUT, exchange).await;
@@ -121,23 +115,15 @@ impl Storage for CephStorage {
 
     async fn status(&self) -> Result<Status, StorageError> {
         let pool = self.pool.clone();
-        let (health, usage) = THREADS
-            .run(move || (pool.command("health"), pool.command("df")))
-            .await;
+        let (health, usage) = THREADS.run(move || (pool.command("health"), pool.command("df"))).await;
         let health = health?;
-        let checks = health["checks"]
-            .as_object()
-            .into_iter()
-            .flat_map(|checks| checks.values());
+        let checks = health["checks"].as_object().into_iter().flat_map(|checks| checks.values());
         let messages = checks
             .filter(|check| check["muted"] != true)
             .filter_map(|check| check["summary"]["message"].as_str());
         let usage = usage.unwrap_or_default();
-        let pool = usage["pools"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .find(|pool| pool["name"] == *self.options.pool);
+        let pool =
+            usage["pools"].as_array().into_iter().flatten().find(|pool| pool["name"] == *self.options.pool);
         Ok(Status {
             warnings: messages.map(|message| format!("Ceph: {message}")).collect(),
             critical: health["status"] == "HEALTH_ERR",

@@ -13,11 +13,8 @@ use stead_remote::StorageError;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 /// librados waits forever by default.
-const TIMEOUTS: [(&CStr, &CStr); 3] = [
-    (c"client_mount_timeout", c"8"),
-    (c"rados_mon_op_timeout", c"8"),
-    (c"rados_osd_op_timeout", c"30"),
-];
+const TIMEOUTS: [(&CStr, &CStr); 3] =
+    [(c"client_mount_timeout", c"8"), (c"rados_mon_op_timeout", c"8"), (c"rados_osd_op_timeout", c"30")];
 
 pub(crate) struct Pool {
     api: &'static Api,
@@ -77,53 +74,34 @@ impl Pool {
     /// `settings` override the configuration file and the default timeouts.
     pub fn connect(options: &Options, settings: &[(&CStr, &CStr)]) -> Result<Self, StorageError> {
         let api = api()?;
-        let (user, name, namespace) = (
-            text(&*options.user)?,
-            text(&*options.pool)?,
-            text(&*options.namespace)?,
-        );
+        let (user, name, namespace) =
+            (text(&*options.user)?, text(&*options.pool)?, text(&*options.namespace)?);
         let (conf, path) = (options.conf.display(), text(options.conf.as_os_str().as_bytes())?);
         for file in options.keyring.iter().chain([&options.conf]) {
             let opened = std::fs::File::open(file);
             opened
                 .map_err(|error| StorageError::Failed(format!("cannot read {}: {error}", file.display())))?;
         }
-        let mut pool = Self {
-            api,
-            cluster: null_mut(),
-            io: null_mut(),
-        };
+        let mut pool = Self { api, cluster: null_mut(), io: null_mut() };
         // SAFETY: the strings outlive the calls, and each handle is used only after it was created.
         unsafe {
             check((api.create)(&raw mut pool.cluster, user.as_ptr()))?;
             if (api.conf_read_file)(pool.cluster, path.as_ptr()) < 0 {
-                return Err(StorageError::Failed(format!(
-                    "{conf} is not a valid Ceph configuration file"
-                )));
+                return Err(StorageError::Failed(format!("{conf} is not a valid Ceph configuration file")));
             }
             if let Some(keyring) = &options.keyring {
                 let keyring = text(keyring.as_os_str().as_bytes())?;
-                check((api.conf_set)(
-                    pool.cluster,
-                    c"keyring".as_ptr(),
-                    keyring.as_ptr(),
-                ))?;
+                check((api.conf_set)(pool.cluster, c"keyring".as_ptr(), keyring.as_ptr()))?;
             }
             for (option, value) in TIMEOUTS.iter().chain(settings) {
                 check((api.conf_set)(pool.cluster, option.as_ptr(), value.as_ptr()))?;
             }
-            let incomplete = || {
-                format!(
-                    "found no monitor in {conf}, or no keyring with client.{}",
-                    options.user
-                )
-            };
+            let incomplete =
+                || format!("found no monitor in {conf}, or no keyring with client.{}", options.user);
             require((api.connect)(pool.cluster), incomplete)?;
             exit::register_handler();
             let created = (api.ioctx_create)(pool.cluster, name.as_ptr(), &raw mut pool.io);
-            require(created, || {
-                format!("the Ceph pool {:?} does not exist", options.pool)
-            })?;
+            require(created, || format!("the Ceph pool {:?} does not exist", options.pool))?;
             (api.ioctx_set_namespace)(pool.io, namespace.as_ptr());
             // Otherwise writes to a full pool would wait, and deletes too.
             (api.set_pool_full_try)(pool.io);
@@ -139,19 +117,10 @@ impl Pool {
         permit: OwnedSemaphorePermit,
     ) -> Result<oneshot::Receiver<Result<Bytes, StorageError>>, StorageError> {
         let (api, name, (done, result)) = (self.api, text(name)?, oneshot::channel());
-        let capacity = if let Request::Read { length, .. } = request {
-            length
-        } else {
-            0
-        };
+        let capacity = if let Request::Read { length, .. } = request { length } else { 0 };
         let buffer = Vec::with_capacity(capacity);
-        let pending = Box::into_raw(Box::new(Pending {
-            pool: self.clone(),
-            request,
-            buffer,
-            done,
-            _permit: permit,
-        }));
+        let pending =
+            Box::into_raw(Box::new(Pending { pool: self.clone(), request, buffer, done, _permit: permit }));
         let mut completion = null_mut();
         // SAFETY: `pending` is freed exactly once: by the callback if the request starts, and otherwise here. The
         // buffers that it owns do not move until then.
@@ -187,12 +156,7 @@ impl Pool {
                 if code < 0 {
                     break check(code);
                 }
-                names.extend(
-                    CStr::from_ptr(entry)
-                        .to_string_lossy()
-                        .strip_prefix(prefix)
-                        .map(str::to_owned),
-                );
+                names.extend(CStr::from_ptr(entry).to_string_lossy().strip_prefix(prefix).map(str::to_owned));
             };
             (self.api.nobjects_list_close)(listing);
             end
@@ -221,11 +185,8 @@ impl Pool {
                 null_mut(),
                 null_mut(),
             );
-            let bytes = if output.is_null() {
-                &[]
-            } else {
-                std::slice::from_raw_parts(output.cast::<u8>(), length)
-            };
+            let bytes =
+                if output.is_null() { &[] } else { std::slice::from_raw_parts(output.cast::<u8>(), length) };
             let value = serde_json::from_slice(bytes).map_err(StorageError::failed);
             (api.buffer_free)(output);
             check(code).and(value)
@@ -265,12 +226,7 @@ extern "C" fn complete(completion: Handle, pending: *mut c_void) {
     // SAFETY: this is the pointer from `submit`, and the callback runs once. A read returns the number of bytes that
     // it has initialized.
     unsafe {
-        let Pending {
-            pool,
-            mut buffer,
-            done,
-            ..
-        } = *Box::from_raw(pending.cast::<Pending>());
+        let Pending { pool, mut buffer, done, .. } = *Box::from_raw(pending.cast::<Pending>());
         let result = check((pool.api.aio_get_return_value)(completion)).map(|length| {
             buffer.set_len(length.min(buffer.capacity()));
             buffer.into()

@@ -38,11 +38,7 @@ fn connect(
     name: &str,
     settings: &[(&CStr, &CStr)],
 ) -> io::Result<(&'static Rbd, Pool, CString)> {
-    Ok((
-        rbd()?,
-        Pool::connect(options, settings).map_err(io::Error::other)?,
-        CString::new(name)?,
-    ))
+    Ok((rbd()?, Pool::connect(options, settings).map_err(io::Error::other)?, CString::new(name)?))
 }
 
 impl RbdImage {
@@ -51,7 +47,7 @@ impl RbdImage {
         let ((rbd, pool, name), mut default_order) = (connect(options, name, &[])?, 0);
         // SAFETY: the pool is connected, and the arguments outlive the call.
         check(
-            unsafe { (rbd.create2)(pool.io, name.as_ptr(), size, FEATURES, &raw mut default_order) } as isize,
+            unsafe { (rbd.create2)(pool.io, name.as_ptr(), size, FEATURES, &raw mut default_order) } as isize
         )
     }
 
@@ -70,11 +66,7 @@ impl RbdImage {
         let ((rbd, pool, name), mut handle) = (connect(options, name, &ATTACH_SETTINGS)?, null_mut());
         // SAFETY: as in `create`.
         check(unsafe { (rbd.open)(pool.io, name.as_ptr(), &raw mut handle, null()) } as isize)?;
-        let image = Self {
-            rbd,
-            handle: RwLock::new(handle),
-            _pool: pool,
-        };
+        let image = Self { rbd, handle: RwLock::new(handle), _pool: pool };
         let (mut mode, mut owner, mut owners, mut current) = (LOCK_EXCLUSIVE, null_mut(), 1, 0);
         // SAFETY: the image is open. librbd returns at most `owners` strings, which are freed after their last use.
         unsafe {
@@ -100,37 +92,27 @@ impl RbdImage {
         }
         let done = request(*handle);
         check(done)?;
-        if done as usize == length {
-            Ok(())
-        } else {
-            Err(ErrorKind::UnexpectedEof.into())
-        }
+        if done as usize == length { Ok(()) } else { Err(ErrorKind::UnexpectedEof.into()) }
     }
 
     /// Reads `length` bytes.
     pub fn read(&self, offset: u64, length: usize) -> io::Result<Vec<u8>> {
         let mut buffer = vec![0; length];
         // SAFETY: the image is open, and the buffer has `length` bytes.
-        self.call(length, |image| unsafe {
-            (self.rbd.read)(image, offset, length, buffer.as_mut_ptr())
-        })?;
+        self.call(length, |image| unsafe { (self.rbd.read)(image, offset, length, buffer.as_mut_ptr()) })?;
         Ok(buffer)
     }
 
     /// Writes durably.
     pub fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         // SAFETY: the image is open, and the data outlives the call.
-        self.call(data.len(), |image| unsafe {
-            (self.rbd.write)(image, offset, data.len(), data.as_ptr())
-        })
+        self.call(data.len(), |image| unsafe { (self.rbd.write)(image, offset, data.len(), data.as_ptr()) })
     }
 
     /// Durably deallocates a range, which then reads as zeros.
     pub fn zero(&self, offset: u64, length: usize) -> io::Result<()> {
         // SAFETY: the image is open.
-        self.call(length, |image| unsafe {
-            (self.rbd.write_zeroes)(image, offset, length, 0, 0)
-        })
+        self.call(length, |image| unsafe { (self.rbd.write_zeroes)(image, offset, length, 0, 0) })
     }
 
     /// Waits for running requests and releases the lock. Later requests fail.

@@ -34,25 +34,15 @@ struct FileProtocols {
 
 pub fn routes() -> [Endpoint; 2] {
     [
-        get(
-            "/api/v1/files",
-            "files",
-            "The addresses of the file protocols",
-            protocols,
-        )
-        .access(Access::Monitor)
-        .json::<FileProtocols>(),
-        post(
-            "/api/v1/files/{bucket}",
-            "files",
-            "Runs one file system operation of `stead mount`",
-            call,
-        )
-        .takes_bytes()
-        .bytes(OCTET_STREAM)
-        .access(Access::Authenticated)
-        .allow_stale()
-        .label("FileOperation"),
+        get("/api/v1/files", "files", "The addresses of the file protocols", protocols)
+            .access(Access::Monitor)
+            .json::<FileProtocols>(),
+        post("/api/v1/files/{bucket}", "files", "Runs one file system operation of `stead mount`", call)
+            .takes_bytes()
+            .bytes(OCTET_STREAM)
+            .access(Access::Authenticated)
+            .allow_stale()
+            .label("FileOperation"),
     ]
 }
 
@@ -72,10 +62,7 @@ async fn call(
     body: Body,
 ) -> std::result::Result<Response, ApiError> {
     // Every mount lists the root. Other callers must not make the node search the bucket for an inode.
-    let root = ListQuery {
-        delimiter: Some("/".into()),
-        ..ListQuery::default()
-    };
+    let root = ListQuery { delimiter: Some("/".into()), ..ListQuery::default() };
     if let Err(denied @ ObjectError::Denied { .. }) = files.objects.browse(&caller.identity, &bucket, &root) {
         return Err(denied.into());
     }
@@ -96,24 +83,14 @@ async fn call(
             ..caller.via
         },
     );
-    let share = Share {
-        any_position: true,
-        samba: samba.map(|user| user.0),
-        ..files.share(&bucket, caller)
-    };
+    let share = Share { any_position: true, samba: samba.map(|user| user.0), ..files.share(&bucket, caller) };
     // A lost connection must not cancel the operation, which would discard the file's pending writes.
     let task = files
         .host
         .tasks()
-        .spawn(TaskKind::Connection, "file-operation", async move {
-            run(&share, request).await
-        });
-    let response = task
-        .await
-        .map_err(|error| ApiError::internal(error.to_string()))?;
-    Ok(respond(
-        response.map_err(|error| ApiError::internal(error.message))?,
-    ))
+        .spawn(TaskKind::Connection, "file-operation", async move { run(&share, request).await });
+    let response = task.await.map_err(|error| ApiError::internal(error.to_string()))?;
+    Ok(respond(response.map_err(|error| ApiError::internal(error.message))?))
 }
 
 fn respond(frames: Vec<Bytes>) -> Response {
@@ -121,10 +98,7 @@ fn respond(frames: Vec<Bytes>) -> Response {
         return only.clone().into_response();
     }
     let len: usize = frames.iter().map(Bytes::len).sum();
-    let headers = [
-        ("content-type", OCTET_STREAM.to_owned()),
-        ("content-length", len.to_string()),
-    ];
+    let headers = [("content-type", OCTET_STREAM.to_owned()), ("content-length", len.to_string())];
     let body = Body::from_stream(stream::iter(frames.into_iter().map(Ok::<_, Infallible>)));
     (headers, body).into_response()
 }
@@ -187,10 +161,8 @@ async fn run(share: &Share, request: Request) -> Result<Vec<Bytes>> {
 fn check_batch_size(entries: usize) -> Result<()> {
     match entries <= wire::MAX_BATCH_ENTRIES {
         true => Ok(()),
-        false => Err(ErrorKind::Invalid.with(format!(
-            "a request can name at most {} entries",
-            wire::MAX_BATCH_ENTRIES
-        ))),
+        false => Err(ErrorKind::Invalid
+            .with(format!("a request can name at most {} entries", wire::MAX_BATCH_ENTRIES))),
     }
 }
 
@@ -212,10 +184,5 @@ async fn root(share: &Share, at: Option<String>) -> Result<Stat> {
     if position == 0 || names.bucket_at(&share.bucket, position)?.is_none() {
         return Err(ErrorKind::NotFound.with(format!("bucket {} did not exist at {at}", share.bucket)));
     }
-    share
-        .stat(Node {
-            at: position,
-            ..Node::ROOT
-        })
-        .await
+    share.stat(Node { at: position, ..Node::ROOT }).await
 }

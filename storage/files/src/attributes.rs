@@ -212,11 +212,7 @@ impl Posix {
             return posix;
         }
         Self {
-            kind: if posix.kind == Kind::Symlink {
-                Kind::Symlink
-            } else {
-                Kind::File
-            },
+            kind: if posix.kind == Kind::Symlink { Kind::Symlink } else { Kind::File },
             mode: posix.mode.map(|mode| mode & 0o1777),
             uid: posix.uid,
             gid: posix.gid,
@@ -248,10 +244,7 @@ pub(crate) fn nanos(time: Timestamp) -> i64 {
 pub(crate) fn set_mtime(metadata: &mut TextMap, time: i64) {
     if mtime(metadata) != Some(time) {
         let (sign, time) = (if time < 0 { "-" } else { "" }, time.unsigned_abs());
-        metadata.insert(
-            MTIME.into(),
-            format!("{sign}{}.{:09}", time / NANOS as u64, time % NANOS as u64),
-        );
+        metadata.insert(MTIME.into(), format!("{sign}{}.{:09}", time / NANOS as u64, time % NANOS as u64));
     }
 }
 
@@ -274,11 +267,7 @@ mod tests {
     #[test]
     fn attributes_on_another_key_lose_their_privileges() {
         let secrets = SecretBox::new([1; 32]);
-        let signer = |key| Signer {
-            secrets: &secrets,
-            bucket: 1,
-            key,
-        };
+        let signer = |key| Signer { secrets: &secrets, bucket: 1, key };
         let posix = Posix {
             kind: Kind::Block,
             mode: Some(0o6755),
@@ -289,12 +278,6 @@ mod tests {
         let mut metadata = TextMap::new();
         posix.encode(&mut metadata, &signer("a"));
         assert_eq!(Posix::decode(&metadata, &signer("a")), posix);
-        assert_eq!(
-            Posix::decode(&metadata, &signer("b")),
-            Posix {
-                mode: Some(0o755),
-                ..Posix::default()
-            }
-        );
+        assert_eq!(Posix::decode(&metadata, &signer("b")), Posix { mode: Some(0o755), ..Posix::default() });
     }
 }

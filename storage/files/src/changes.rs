@@ -30,11 +30,7 @@ pub struct Changes {
 impl Changes {
     pub fn get(&mut self, context: &ReadContext, bucket: &str, key: &str) -> Result<i64> {
         self.follow(context)?;
-        let ctime = self
-            .directories
-            .get(&(bucket.to_owned(), key.to_owned()))
-            .copied()
-            .unwrap_or_default();
+        let ctime = self.directories.get(&(bucket.to_owned(), key.to_owned())).copied().unwrap_or_default();
         Ok(ctime.max(self.floor))
     }
 
@@ -44,19 +40,14 @@ impl Changes {
             self.directories = HashMap::new();
             self.position = 0;
         }
-        let first = head
-            .saturating_sub(WINDOW)
-            .max(archived(&context.tail, &context.tenant));
+        let first = head.saturating_sub(WINDOW).max(archived(&context.tail, &context.tenant));
         if self.position < first {
             self.position = first;
             self.floor = nanos(context.now()).max(self.floor + 1);
         }
         while self.position < head {
-            let lines = context.tail.read(
-                &context.tenant,
-                self.position + 1,
-                (head - self.position) as usize,
-            );
+            let lines =
+                context.tail.read(&context.tenant, self.position + 1, (head - self.position) as usize);
             let lines = lines.map_err(|error| ErrorKind::Io.with(error.to_string()))?;
             self.position = lines.last().map_or(head, |line| line.seq);
             for event in lines.iter().filter_map(|line| line.event().ok()) {
@@ -78,10 +69,7 @@ impl Changes {
                     && Posix::is_update(&put.metadata)
                 {
                     if put.source.is_none()
-                        || self
-                            .renamed
-                            .as_ref()
-                            .is_some_and(|renamed| key.starts_with(renamed))
+                        || self.renamed.as_ref().is_some_and(|renamed| key.starts_with(renamed))
                     {
                         continue;
                     }
@@ -97,10 +85,7 @@ impl Changes {
     fn touch(&mut self, bucket: &str, key: &str, time: i64, recursive: bool) {
         let mut directory = parent(key);
         loop {
-            let ctime = self
-                .directories
-                .entry((bucket.to_owned(), directory.to_owned()))
-                .or_default();
+            let ctime = self.directories.entry((bucket.to_owned(), directory.to_owned())).or_default();
             *ctime = time.max(self.floor.max(*ctime) + 1);
             if !recursive || directory.is_empty() {
                 return;
@@ -110,11 +95,8 @@ impl Changes {
     }
 
     fn rename(&mut self, DirectoryRename { bucket, from, to, .. }: &DirectoryRename, time: i64) {
-        self.directories
-            .retain(|(own, key), _| own != bucket || !key.starts_with(to));
-        let moved = self
-            .directories
-            .extract_if(|(own, key), _| own == bucket && key.starts_with(from));
+        self.directories.retain(|(own, key), _| own != bucket || !key.starts_with(to));
+        let moved = self.directories.extract_if(|(own, key), _| own == bucket && key.starts_with(from));
         let moved = Vec::from_iter(
             moved.map(|((own, key), ctime)| ((own, format!("{to}{}", &key[from.len()..])), ctime)),
         );

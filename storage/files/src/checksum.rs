@@ -12,14 +12,9 @@ pub fn remove(version: &mut Version) {
     version.headers.remove("content-encoding");
     version.metadata.remove(RCLONE_MD5);
     if let Some(fields) = version.metadata.remove(S3CMD_ATTRIBUTES) {
-        let kept: Vec<_> = fields
-            .split('/')
-            .filter(|field| !field.starts_with("md5:"))
-            .collect();
+        let kept: Vec<_> = fields.split('/').filter(|field| !field.starts_with("md5:")).collect();
         if !kept.is_empty() {
-            version
-                .metadata
-                .insert(S3CMD_ATTRIBUTES.to_owned(), kept.join("/"));
+            version.metadata.insert(S3CMD_ATTRIBUTES.to_owned(), kept.join("/"));
         }
     }
 }

@@ -48,9 +48,7 @@ fn normalize(definition: Value) -> Result<Value, ApiError> {
 impl FileDefaults {
     pub fn read(names: &Names, bucket: &str) -> Result<Self, ViewError> {
         let document = names.config(bucket, FILE_DEFAULTS)?;
-        Ok(document
-            .and_then(|text| serde_json::from_str(&text).ok())
-            .unwrap_or_default())
+        Ok(document.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default())
     }
 
     pub fn mode(&self, kind: Kind) -> Option<u32> {
@@ -65,15 +63,9 @@ impl FileDefaults {
     /// Checks the values, and spells the modes with four digits. An upload must not become a setuid program.
     fn validated(mut self) -> Result<Self, ApiError> {
         if [self.uid, self.gid].contains(&Some(u32::MAX)) {
-            return Err(ApiError::invalid(format!(
-                "{} is not a valid user or group id",
-                u32::MAX
-            )));
+            return Err(ApiError::invalid(format!("{} is not a valid user or group id", u32::MAX)));
         }
-        let modes = [
-            ("file", &mut self.file_mode, 0o777),
-            ("directory", &mut self.directory_mode, 0o3777),
-        ];
+        let modes = [("file", &mut self.file_mode, 0o777), ("directory", &mut self.directory_mode, 0o3777)];
         for (kind, text, max) in modes {
             let Some(text) = text else { continue };
             let mode = u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= max);

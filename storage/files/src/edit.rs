@@ -52,10 +52,8 @@ impl Share {
     }
 
     pub(crate) async fn back_off(&self, attempt: u64) {
-        tokio::time::sleep(Duration::from_millis(
-            self.files.host.context().rng.below(attempt * attempt),
-        ))
-        .await;
+        tokio::time::sleep(Duration::from_millis(self.files.host.context().rng.below(attempt * attempt)))
+            .await;
     }
 
     /// Stores the content of a new file. Above 64 KiB, keep the editor until the commit: it protects the blocks from GC.
@@ -81,10 +79,7 @@ impl<'a> Edit<'a> {
 
     /// Requires that an entry is unchanged.
     pub fn expect(&mut self, entry: &Entry) {
-        let expect = entry
-            .record
-            .as_ref()
-            .map_or(Expect::Absent, |record| Expect::Event(record.event));
+        let expect = entry.record.as_ref().map_or(Expect::Absent, |record| Expect::Event(record.event));
         self.batch.expect(&entry.key, expect);
     }
 
@@ -98,8 +93,7 @@ impl<'a> Edit<'a> {
             self.batch.expect(&first, Expect::Present);
         }
         for suffix in ["", "/"] {
-            self.batch
-                .expect(&format!("{}{name}{suffix}", directory.key), Expect::Absent);
+            self.batch.expect(&format!("{}{name}{suffix}", directory.key), Expect::Absent);
         }
         Ok(())
     }
@@ -124,8 +118,7 @@ impl<'a> Edit<'a> {
 
     /// Requires that no other client adds a key to either directory of a rename that moves `keys` one by one.
     pub fn expect_directories(&mut self, from: &str, to: &str, replaced: usize, keys: usize) -> Result<()> {
-        self.batch
-            .expect_directories(from, to, replaced as u64, keys as u64)?;
+        self.batch.expect_directories(from, to, replaced as u64, keys as u64)?;
         Ok(())
     }
 
@@ -140,9 +133,7 @@ impl<'a> Edit<'a> {
         // Programs write under a temporary name, whose extension says nothing.
         if !entry.is_directory() && version.headers.get("content-type") == content_type(&entry.key).as_ref() {
             version.headers.remove("content-type");
-            version
-                .headers
-                .extend(content_type(key).map(|kind| ("content-type".into(), kind)));
+            version.headers.extend(content_type(key).map(|kind| ("content-type".into(), kind)));
         }
         self.put(key, version)
     }
@@ -169,14 +160,10 @@ impl<'a> Edit<'a> {
     /// unchanged protects the row.
     fn row(&mut self, entry: &Entry) -> Result<&mut Vec<String>> {
         if !self.rows.contains_key(&entry.inode) {
-            let links = if entry.keys.len() > 1 {
-                self.tree.links(entry.inode)?
-            } else {
-                vec![entry.clone()]
-            };
+            let links =
+                if entry.keys.len() > 1 { self.tree.links(entry.inode)? } else { vec![entry.clone()] };
             links.iter().for_each(|link| self.expect(link));
-            self.rows
-                .insert(entry.inode, links.into_iter().map(|link| link.key).collect());
+            self.rows.insert(entry.inode, links.into_iter().map(|link| link.key).collect());
         }
         Ok(self.rows.entry(entry.inode).or_default())
     }
@@ -219,21 +206,12 @@ impl<'a> Edit<'a> {
         let (tree, bucket) = (self.tree, self.tree.bucket.id);
         let (mut moved, mut bytes) = (Vec::new(), 0);
         for (inode, keys) in std::mem::take(&mut self.rows) {
-            let mut locations = keys
-                .iter()
-                .map(|key| tree.locate(key))
-                .collect::<Result<Vec<_>>>()?;
+            let mut locations = keys.iter().map(|key| tree.locate(key)).collect::<Result<Vec<_>>>()?;
             if locations.len() > MAX_REPEATED_LOCATIONS {
                 let stored = tree.row(inode)?;
                 let removed = Vec::from_iter(stored.iter().filter(|old| !locations.contains(old)).cloned());
                 locations.retain(|new| !stored.contains(new));
-                self.attach(&Linked {
-                    bucket,
-                    inode,
-                    added: locations,
-                    removed,
-                })
-                .await?;
+                self.attach(&Linked { bucket, inode, added: locations, removed }).await?;
             // Removing the row of an implicit directory would renumber a later one at its original key.
             } else if inode & IMPLICIT == 0 || !locations.is_empty() {
                 bytes += 32 + locations.iter().map(String::len).sum::<usize>();
@@ -241,22 +219,12 @@ impl<'a> Edit<'a> {
             }
             if bytes > MOVED_BYTES_PER_EVENT {
                 bytes = 0;
-                self.attach(&Moved {
-                    bucket,
-                    inodes: std::mem::take(&mut moved),
-                })
-                .await?;
+                self.attach(&Moved { bucket, inodes: std::mem::take(&mut moved) }).await?;
             }
         }
         match moved.is_empty() {
             true => Ok(()),
-            false => {
-                self.attach(&Moved {
-                    bucket,
-                    inodes: moved,
-                })
-                .await
-            }
+            false => self.attach(&Moved { bucket, inodes: moved }).await,
         }
     }
 }

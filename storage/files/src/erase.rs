@@ -96,13 +96,9 @@ async fn handle(
         return Ok(Json(report));
     }
     let scope = Scope::new(&files.host, &caller);
-    let erased = Erased {
-        bucket: request.bucket,
-    };
+    let erased = Erased { bucket: request.bucket };
     for event in events {
-        let body = event
-            .into_body()
-            .map_err(|error| ApiError::internal(error.to_string()))?;
+        let body = event.into_body().map_err(|error| ApiError::internal(error.to_string()))?;
         let mut transaction = scope.transaction();
         transaction.attach([scope.draft(body)]);
         // Events with this subject may use the reserve of a full disk.
@@ -119,9 +115,7 @@ impl EraseRequest {
             (Some(prefix), None) if is_folder(prefix) => Ok(std::slice::from_ref(prefix)),
             (Some(_), None) => Err(ApiError::invalid("`prefix` must be empty or end with a slash")),
             (None, Some(keys)) if (1..=MAX_KEYS).contains(&keys.len()) => Ok(keys.as_slice()),
-            _ => Err(ApiError::invalid(format!(
-                "give either `prefix`, or 1 to {MAX_KEYS} `keys`"
-            ))),
+            _ => Err(ApiError::invalid(format!("give either `prefix`, or 1 to {MAX_KEYS} `keys`"))),
         }
     }
 }
@@ -146,10 +140,8 @@ fn authorize(context: &ReadContext, who: &Identity, bucket: &str, paths: &[Strin
         return Ok(());
     }
     let message = "only the owner of a home or bucket, or an administrator, may erase its deleted files";
-    Err(
-        ApiError::new(StatusCode::FORBIDDEN, codes::ACCESS_DENIED, message)
-            .next("sign in as the owner, or use one of the owner's keys that has no scope"),
-    )
+    Err(ApiError::new(StatusCode::FORBIDDEN, codes::ACCESS_DENIED, message)
+        .next("sign in as the owner, or use one of the owner's keys that has no scope"))
 }
 
 /// Selects and authorizes all keys before anything is erased.
@@ -165,15 +157,8 @@ fn plan(
         Some(prefix) => trash_below(context, &names, bucket, prefix)?,
         None => request.keys.iter().flatten().cloned().collect(),
     };
-    let mut report = EraseReport {
-        dry_run: request.dry_run,
-        ..EraseReport::default()
-    };
-    let renames = Renames {
-        context,
-        names: &names,
-        bucket,
-    };
+    let mut report = EraseReport { dry_run: request.dry_run, ..EraseReport::default() };
+    let renames = Renames { context, names: &names, bucket };
     let mut visited = BTreeSet::new();
     let mut selected = BTreeSet::new();
     let mut pending = Vec::from_iter(entries.iter().cloned());
@@ -302,10 +287,7 @@ fn unused_earlier_name(
     };
     let states = names.versions(bucket, &earlier)?;
     // Erasing a key removes all of its states. Those before an earlier deletion can belong to another file.
-    let was_reused = states
-        .windows(2)
-        .skip(1)
-        .any(|pair| pair[0].marker && !pair[1].marker);
+    let was_reused = states.windows(2).skip(1).any(|pair| pair[0].marker && !pair[1].marker);
     if was_reused {
         return Ok(None);
     }
@@ -316,7 +298,5 @@ fn unused_earlier_name(
 
 fn is_in_snapshot(state: &ObjectRecord, snapshots: &[SnapshotRecord]) -> bool {
     let ended = state.superseded.map_or(state.seq, |(position, _)| position);
-    snapshots
-        .iter()
-        .any(|snapshot| (state.seq..ended).contains(&snapshot.position))
+    snapshots.iter().any(|snapshot| (state.seq..ended).contains(&snapshot.position))
 }

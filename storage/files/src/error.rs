@@ -50,10 +50,7 @@ pub struct Error {
 impl ErrorKind {
     /// An error of this kind.
     pub fn with(self, message: impl Into<String>) -> Error {
-        Error {
-            kind: self,
-            message: message.into(),
-        }
+        Error { kind: self, message: message.into() }
     }
 }
 

@@ -108,11 +108,7 @@ pub fn earlier_name(names: &Names, bucket: &str, state: &ObjectRecord) -> Result
         return Ok(None);
     };
     let is_deletion = |old: &ObjectRecord| old.marker && old.seq == state.seq + 1;
-    Ok(names
-        .versions(bucket, &key)?
-        .iter()
-        .any(is_deletion)
-        .then_some(key))
+    Ok(names.versions(bucket, &key)?.iter().any(is_deletion).then_some(key))
 }
 
 /// Applies the renames of directories since a position to a key.

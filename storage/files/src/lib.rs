@@ -80,13 +80,7 @@ impl Files {
         // Not at startup, so that a node without file clients returns its memory.
         static IN_USE: std::sync::Once = std::sync::Once::new();
         IN_USE.call_once(stead_runtime::keep_large_buffers);
-        Share {
-            files: self.clone(),
-            bucket: bucket.to_owned(),
-            caller,
-            any_position: false,
-            samba: None,
-        }
+        Share { files: self.clone(), bucket: bucket.to_owned(), caller, any_position: false, samba: None }
     }
 
     /// The object service.

@@ -64,9 +64,7 @@ pub struct Table {
 
 pub fn start(files: &Arc<Files>) {
     let for_election = files.clone();
-    files.host.handle(files, |files, rpc: FileLock| async move {
-        Ok(files.decide(&rpc).await)
-    });
+    files.host.handle(files, |files, rpc: FileLock| async move { Ok(files.decide(&rpc).await) });
     files.host.spawn_on_leader("file-locks", move || {
         let files = for_election.clone();
         async move {
@@ -86,11 +84,7 @@ impl Share {
         let (user, own_ranges, max_ranges) = if self.samba.is_some() {
             (String::new(), request.wanted.as_slice(), MAX_SAMBA_RANGES)
         } else {
-            (
-                self.caller.identity.canonical_id.clone(),
-                request.ranges.as_slice(),
-                MAX_RANGES,
-            )
+            (self.caller.identity.canonical_id.clone(), request.ranges.as_slice(), MAX_RANGES)
         };
         if request.ranges.len() > max_ranges {
             return Err(ErrorKind::NoSpace.with("too many locks in one file"));
@@ -102,12 +96,7 @@ impl Share {
                 false => tree.authorize_read(&entry)?,
             }
         }
-        let rpc = FileLock {
-            bucket: tree.bucket.id,
-            inode: node.inode,
-            user,
-            request,
-        };
+        let rpc = FileLock { bucket: tree.bucket.id, inode: node.inode, user, request };
         let decision = match self.files.decide(&rpc).await {
             None => self.files.ask_leader(&rpc).await,
             decision => decision,
@@ -131,11 +120,7 @@ impl Files {
         context.log().term().filter(|current| *current == term)?;
         if table.term.is_none_or(|(known, ..)| known != term) {
             *table = Table {
-                term: Some((
-                    term,
-                    context.clock.instant(),
-                    context.views.position(&context.tenant),
-                )),
+                term: Some((term, context.clock.instant(), context.views.position(&context.tenant))),
                 files: HashMap::new(),
             };
         }
@@ -145,12 +130,7 @@ impl Files {
     /// Handles a request, if this node is the leader.
     async fn decide(
         &self,
-        FileLock {
-            bucket,
-            inode,
-            user,
-            request,
-        }: &FileLock,
+        FileLock { bucket, inode, user, request }: &FileLock,
     ) -> Option<Result<Option<LockRange>>> {
         let (elected, position) = self.confirm_term().await?;
         let now = self.host.context().clock.instant();
@@ -188,18 +168,10 @@ impl Table {
             return Err(ErrorKind::Unavailable.with("the new leader is waiting for locks to be reclaimed"));
         }
         let mut unlisted = Holders::new();
-        let holders = if is_full {
-            &mut unlisted
-        } else {
-            self.files.entry(file).or_default()
-        };
+        let holders = if is_full { &mut unlisted } else { self.files.entry(file).or_default() };
         expire(holders);
-        let others = || {
-            holders
-                .iter()
-                .filter(|(holder, _)| **holder != owner)
-                .flat_map(|(_, (_, ranges))| ranges)
-        };
+        let others =
+            || holders.iter().filter(|(holder, _)| **holder != owner).flat_map(|(_, (_, ranges))| ranges);
         let conflict = |range: &LockRange| others().find(|held| held.conflicts(range)).copied();
         let is_known = holders.contains_key(&owner);
         if request.holds && !is_known && !in_grace {
@@ -223,21 +195,11 @@ mod tests {
     #[test]
     fn locks_conflict_expire_and_are_reclaimed_only_in_the_grace_period() {
         let (mut table, start) = (Table::default(), stead_runtime::Clock::system().instant());
-        let range = LockRange {
-            start: 0,
-            end: 9,
-            exclusive: true,
-        };
+        let range = LockRange { start: 0, end: 9, exclusive: true };
         let mut send = |session, holds: bool, now, in_grace| {
-            let request = LockRequest {
-                session,
-                ranges: vec![range],
-                wanted: (!holds).then_some(range),
-                holds,
-            };
-            table
-                .apply((1, 1), (String::new(), session), &request, now, in_grace)
-                .map_err(|error| error.kind)
+            let request =
+                LockRequest { session, ranges: vec![range], wanted: (!holds).then_some(range), holds };
+            table.apply((1, 1), (String::new(), session), &request, now, in_grace).map_err(|error| error.kind)
         };
         assert_eq!(send(2, false, start, true), Err(ErrorKind::Unavailable));
         assert_eq!(send(1, true, start, true), Ok(None));

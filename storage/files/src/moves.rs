@@ -31,16 +31,11 @@ struct FileMove {
 }
 
 pub fn route() -> Endpoint {
-    post(
-        PATH,
-        "files",
-        "Renames or moves a file or folder within its bucket",
-        handle,
-    )
-    .access(Access::Authenticated)
-    .label("Move")
-    .takes::<FileMove>()
-    .json::<FileMove>()
+    post(PATH, "files", "Renames or moves a file or folder within its bucket", handle)
+        .access(Access::Authenticated)
+        .label("Move")
+        .takes::<FileMove>()
+        .json::<FileMove>()
 }
 
 async fn handle(
@@ -54,14 +49,10 @@ async fn handle(
     may.object(Action::PutObject, &request.bucket, &request.to, None)?;
     let share = files.share(&request.bucket, caller);
     // A lost connection must not separate the rename from the update of its shares and links.
-    let task = files
-        .host
-        .tasks()
-        .spawn(TaskKind::Connection, "move", async move {
-            run(&share, &request).await.map(|()| Json(request))
-        });
-    task.await
-        .map_err(|error| ApiError::internal(error.to_string()))?
+    let task = files.host.tasks().spawn(TaskKind::Connection, "move", async move {
+        run(&share, &request).await.map(|()| Json(request))
+    });
+    task.await.map_err(|error| ApiError::internal(error.to_string()))?
 }
 
 async fn run(share: &Share, request: &FileMove) -> Result<(), ApiError> {
@@ -81,9 +72,7 @@ async fn run(share: &Share, request: &FileMove) -> Result<(), ApiError> {
     }
     let (old, new) = (find(&from_parent).await?.node, find(&to_parent).await?.node);
     let renamed = share.rename((old, from_name), (new, to_name), false).await;
-    let is_too_large = renamed
-        .as_ref()
-        .is_err_and(|error| error.kind == ErrorKind::CrossDevice);
+    let is_too_large = renamed.as_ref().is_err_and(|error| error.kind == ErrorKind::CrossDevice);
     if is_too_large && changes_owner(&request.bucket, from, to) {
         return transfer::move_each_file(share, from, to).await;
     }
@@ -100,10 +89,8 @@ async fn run(share: &Share, request: &FileMove) -> Result<(), ApiError> {
 
 fn check_same_kind(from: &str, to: &str) -> Result<(), ApiError> {
     if from.ends_with('/') != to.ends_with('/') {
-        return Err(
-            ApiError::invalid("`from` and `to` must both be files or both be folders")
-                .next("end both with a slash to move a folder"),
-        );
+        return Err(ApiError::invalid("`from` and `to` must both be files or both be folders")
+            .next("end both with a slash to move a folder"));
     }
     Ok(())
 }
@@ -112,9 +99,8 @@ fn check_same_kind(from: &str, to: &str) -> Result<(), ApiError> {
 fn split(path: &str) -> Result<(Vec<&str>, &str), ApiError> {
     let mut names: Vec<_> = path.strip_suffix('/').unwrap_or(path).split('/').collect();
     if names.iter().any(|name| check_name(name).is_err()) {
-        return Err(ApiError::invalid(format!("invalid path {path:?}")).next(format!(
-            "use names of 1 to {MAX_NAME_BYTES} bytes, other than \".\" and \"..\""
-        )));
+        return Err(ApiError::invalid(format!("invalid path {path:?}"))
+            .next(format!("use names of 1 to {MAX_NAME_BYTES} bytes, other than \".\" and \"..\"")));
     }
     let name = names.pop().unwrap_or_default();
     Ok((names, name))
@@ -122,11 +108,9 @@ fn split(path: &str) -> Result<(Vec<&str>, &str), ApiError> {
 
 fn explain(error: Error, path: &str) -> ApiError {
     match error.kind {
-        ErrorKind::NotFound | ErrorKind::Stale => ApiError::new(
-            StatusCode::NOT_FOUND,
-            codes::NO_SUCH_KEY,
-            format!("{path:?} does not exist"),
-        ),
+        ErrorKind::NotFound | ErrorKind::Stale => {
+            ApiError::new(StatusCode::NOT_FOUND, codes::NO_SUCH_KEY, format!("{path:?} does not exist"))
+        }
         ErrorKind::Exists => {
             let message = format!("a file or folder named {path:?} already exists there");
             ApiError::new(StatusCode::CONFLICT, codes::CONFLICT, message)

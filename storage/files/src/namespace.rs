@@ -39,20 +39,12 @@ impl Share {
         self.edit(|edit| {
             let directory = edit.tree.directory(directory)?;
             let key = claim(edit, &directory, name, new.kind == Kind::Directory)?;
-            edit.create(
-                &key,
-                &edit.inherit(&directory, new)?,
-                Version::new(content.clone()),
-            )
+            edit.create(&key, &edit.inherit(&directory, new)?, Version::new(content.clone()))
         })
         .await?;
         // The directory may have been renamed since.
         let tree = self.local_tree(0)?;
-        tree.stat(
-            &tree
-                .child(&tree.directory(directory)?, name)?
-                .ok_or(ErrorKind::Stale)?,
-        )
+        tree.stat(&tree.child(&tree.directory(directory)?, name)?.ok_or(ErrorKind::Stale)?)
     }
 
     /// The attributes of a key that the caller has just written.
@@ -112,16 +104,7 @@ impl Share {
 
     /// Renames a file, or a directory with everything in it. With `replace`, an existing destination is removed.
     pub async fn rename(&self, from: (Node, &str), to: (Node, &str), replace: bool) -> Result<()> {
-        self.rename_with(
-            from,
-            to,
-            if replace {
-                Replace::SameKind
-            } else {
-                Replace::Nothing
-            },
-        )
-        .await
+        self.rename_with(from, to, if replace { Replace::SameKind } else { Replace::Nothing }).await
     }
 
     /// Like [`Self::rename`], but replaces any destination, even a directory with contents.
@@ -139,10 +122,7 @@ impl Share {
             if source.is_directory() && to_directory.key.starts_with(&source.key) {
                 return Err(ErrorKind::Invalid.with("a directory cannot be moved into itself"));
             }
-            let key = match tree
-                .child(&to_directory, to.1)?
-                .filter(|_| replace != Replace::Nothing)
-            {
+            let key = match tree.child(&to_directory, to.1)?.filter(|_| replace != Replace::Nothing) {
                 Some(old) if old.inode == source.inode => return Ok(None),
                 Some(old)
                     if old.is_directory()
@@ -204,10 +184,7 @@ fn move_directory(edit: &mut Edit<'_>, source: &Entry, key: &str) -> Result<()> 
     let tree = edit.tree;
     tree.authorize_list(&source.key)?;
     let replaced = tree.list(key, None, false, MAX_RENAME_ENTRIES + 1)?.objects.len();
-    let is_small = tree
-        .list(&source.key, None, false, SMALL_DIRECTORY_KEYS)?
-        .next
-        .is_none();
+    let is_small = tree.list(&source.key, None, false, SMALL_DIRECTORY_KEYS)?.next.is_none();
     if !is_small && !is_followed(tree.share, &source.key, key)? && edit.redirect(source, key, replaced)? {
         return Ok(());
     }
@@ -235,9 +212,7 @@ fn is_followed(share: &Share, from: &str, to: &str) -> Result<bool> {
 fn existing(tree: &Tree<'_>, directory: &Entry, name: &str) -> Result<Entry> {
     match tree.child(directory, name)? {
         Some(entry) => tree.authorize_stat(&entry).map(|()| entry),
-        None => tree
-            .authorize_list(&directory.key)
-            .and(Err(ErrorKind::NotFound.into())),
+        None => tree.authorize_list(&directory.key).and(Err(ErrorKind::NotFound.into())),
     }
 }
 
@@ -254,9 +229,7 @@ fn delete_tree(edit: &mut Edit<'_>, root: Entry) -> Result<()> {
         }
         false => vec![root],
     };
-    entries
-        .iter()
-        .try_for_each(|entry| edit.unlink(entry).and_then(|()| edit.delete(entry)))
+    entries.iter().try_for_each(|entry| edit.unlink(entry).and_then(|()| edit.delete(entry)))
 }
 
 /// Requires a name to be free, and returns its key.
@@ -280,12 +253,7 @@ fn check_removable(tree: &Tree<'_>, entry: &Entry, is_directory: bool) -> Result
     match (entry.is_directory(), is_directory) {
         (true, false) => Err(ErrorKind::IsDirectory.into()),
         (false, true) => Err(ErrorKind::NotDirectory.into()),
-        (true, true)
-            if !tree
-                .list(&entry.key, Some(entry.key.clone()), false, 1)?
-                .objects
-                .is_empty() =>
-        {
+        (true, true) if !tree.list(&entry.key, Some(entry.key.clone()), false, 1)?.objects.is_empty() => {
             Err(ErrorKind::NotEmpty.into())
         }
         _ => Ok(()),
@@ -332,22 +300,11 @@ fn subtree(tree: &Tree<'_>, root: &Entry, new_key_bytes: usize) -> Result<Vec<En
             }
         }
         let maps = [&record.metadata, &record.headers, &record.tags];
-        bytes += maps
-            .into_iter()
-            .flatten()
-            .map(|(name, value)| name.len() + value.len())
-            .sum::<usize>()
+        bytes += maps.into_iter().flatten().map(|(name, value)| name.len() + value.len()).sum::<usize>()
             + record.parts.len() * 100;
         previous.clone_from(&key);
         entries.push(tree.entry(key, record)?);
     }
-    bytes += entries
-        .iter()
-        .map(|entry| 900 + 5 * entry.key.len() + 2 * new_key_bytes)
-        .sum::<usize>();
-    if bytes > MAX_RENAME_BYTES {
-        Err(too_large())
-    } else {
-        Ok(entries)
-    }
+    bytes += entries.iter().map(|entry| 900 + 5 * entry.key.len() + 2 * new_key_bytes).sum::<usize>();
+    if bytes > MAX_RENAME_BYTES { Err(too_large()) } else { Ok(entries) }
 }

@@ -106,9 +106,7 @@ impl Writes {
         let slots: Vec<_> = self.slots.lock().values().cloned().collect();
         for slot in slots {
             let mut slot = slot.pending.lock().await;
-            if slot
-                .as_ref()
-                .is_some_and(|pending| bucket.is_none_or(|bucket| bucket == pending.share.bucket))
+            if slot.as_ref().is_some_and(|pending| bucket.is_none_or(|bucket| bucket == pending.share.bucket))
             {
                 commit_in_background(&mut slot).await;
             }
@@ -127,11 +125,8 @@ impl Writes {
             }
         }
         if self.is_used.load(Relaxed)
-            && let Err(error) = write_private(
-                host.mirror(),
-                &host.data().join(VERIFIER_FILE),
-                &self.verifiers.encode(),
-            )
+            && let Err(error) =
+                write_private(host.mirror(), &host.data().join(VERIFIER_FILE), &self.verifiers.encode())
         {
             tracing::warn!(%error, "cannot save the write verifiers; clients may report lost writes");
         }
@@ -161,11 +156,7 @@ impl Share {
         writable(node)?;
         let (host, tree) = (
             &self.files.host,
-            if self.slot(node)?.is_some() {
-                self.local_tree(0)?
-            } else {
-                self.tree(0).await?
-            },
+            if self.slot(node)?.is_some() { self.local_tree(0)? } else { self.tree(0).await? },
         );
         let entry = tree.inode(node.inode)?;
         tree.authorize_write(&entry.key)?;
@@ -177,10 +168,7 @@ impl Share {
                 used: Mutex::new(now),
                 failure: Mutex::default(),
             });
-            host.spawn(
-                "file-writeback",
-                write_back(self.files.writes.clone(), id, slot.clone()),
-            );
+            host.spawn("file-writeback", write_back(self.files.writes.clone(), id, slot.clone()));
             slot
         });
         *slot.used.lock() = now;
@@ -223,20 +211,13 @@ impl Share {
             }
             _ if stat.kind != Kind::File => return Err(ErrorKind::Invalid.with("not a regular file")),
             new if new > MAX_FILE_BYTES => return Err(ErrorKind::TooLarge.into()),
-            new if new > old => self
-                .files
-                .objects
-                .check_quota(&self.bucket, [(&*entry.key, Some(new))])?,
+            new if new > old => self.files.objects.check_quota(&self.bucket, [(&*entry.key, Some(new))])?,
             _ => {}
         }
         let mut pending = match slot.take() {
             Some(pending) => pending,
             None => Pending {
-                editor: self
-                    .files
-                    .objects
-                    .extent_editor(&self.bucket, Some(record))
-                    .await?,
+                editor: self.files.objects.extent_editor(&self.bucket, Some(record)).await?,
                 share: self.clone(),
                 inode: node.inode,
                 base: record.cid,
@@ -262,10 +243,7 @@ impl Share {
             return Err(ErrorKind::Invalid.with("a write must have 1 byte to 1 MiB"));
         }
         stead_objects::wait_for_budget(self.files.host.context(), &self.bucket, bytes.len() as u64).await?;
-        let (slot, end) = (
-            self.write_slot(node).await?,
-            offset.saturating_add(bytes.len() as u64),
-        );
+        let (slot, end) = (self.write_slot(node).await?, offset.saturating_add(bytes.len() as u64));
         let mut guard = slot.pending.clone().lock_owned().await;
         slot.check()?;
         if !self.files.host.context().store.has_space_for(bytes.len() as u64) {
@@ -338,8 +316,7 @@ impl Share {
             }
         }
         if *change != Change::default() {
-            self.edit(|edit| edit.update(&edit.tree.links(node.inode)?, change, None))
-                .await?;
+            self.edit(|edit| edit.update(&edit.tree.links(node.inode)?, change, None)).await?;
         }
         Ok((self.stat(node).await?, None))
     }
@@ -357,11 +334,8 @@ impl Pending {
     }
 
     fn add_range(&mut self, mut start: u64, mut end: u64) {
-        while let Some((&other, &other_end)) = self
-            .written
-            .range(..=end)
-            .next_back()
-            .filter(|(_, other_end)| **other_end >= start)
+        while let Some((&other, &other_end)) =
+            self.written.range(..=end).next_back().filter(|(_, other_end)| **other_end >= start)
         {
             self.written.remove(&other);
             (start, end) = (start.min(other), end.max(other_end));
@@ -377,9 +351,7 @@ impl Pending {
         let memory =
             self.editor.memory() + FILE_BYTES + (self.written.len() + self.punched.len()) * RANGE_BYTES;
         writes.memory.fetch_add(memory, Relaxed);
-        writes
-            .memory
-            .fetch_sub(std::mem::replace(&mut self.memory, memory), Relaxed);
+        writes.memory.fetch_sub(std::mem::replace(&mut self.memory, memory), Relaxed);
         *slot = Some(self);
         match writes.memory.load(Relaxed) > COMMIT_BYTES {
             true => commit(slot).await,
@@ -404,10 +376,7 @@ impl Pending {
         }
         for (&start, &end) in &self.written {
             for offset in (start..end).step_by(MAX_IO_BYTES) {
-                let bytes = self
-                    .editor
-                    .read(offset, MAX_IO_BYTES.min((end - offset) as usize))
-                    .await?;
+                let bytes = self.editor.read(offset, MAX_IO_BYTES.min((end - offset) as usize)).await?;
                 editor.write(offset, &bytes).await?;
                 editor.spill(MAX_DIRTY_LEAVES).await?;
             }
@@ -446,11 +415,8 @@ async fn commit(slot: &mut Option<Pending>) -> Result<()> {
     };
     for attempt in 1..=MAX_ATTEMPTS {
         let tree = share.tree(0).await;
-        let pending = slot.take_if(|_| {
-            !tree
-                .as_ref()
-                .is_err_and(|error| error.kind == ErrorKind::Unavailable)
-        });
+        let pending =
+            slot.take_if(|_| !tree.as_ref().is_err_and(|error| error.kind == ErrorKind::Unavailable));
         let (tree, mut pending) = (tree?, pending.ok_or(ErrorKind::Io)?);
         let links = tree.links(pending.inode)?;
         let current = links[0].file()?;
@@ -458,11 +424,7 @@ async fn commit(slot: &mut Option<Pending>) -> Result<()> {
         pending.editor.keep_parity_of(current);
         pending.keep_later_permissions(&links[0]);
         let (content, mut edit) = (pending.editor.finish().await?, Edit::new(&tree).await?);
-        edit.update(
-            &links,
-            &pending.change,
-            pending.changes_content().then_some(&content),
-        )?;
+        edit.update(&links, &pending.change, pending.changes_content().then_some(&content))?;
         let result = edit.commit().await;
         pending.committed = result.is_ok();
         match result {

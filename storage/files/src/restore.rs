@@ -58,12 +58,7 @@ impl Comparison<'_> {
 }
 
 fn without_inode(posix: Posix) -> Posix {
-    Posix {
-        inode: None,
-        moved: false,
-        token: None,
-        ..posix
-    }
+    Posix { inode: None, moved: false, token: None, ..posix }
 }
 
 /// The inode that an entry of a past state had at the time.
@@ -102,13 +97,9 @@ impl Tree<'_> {
         let mut inodes = Vec::new();
         self.for_each_file(|entry| inodes.push(past_inode(&entry)))?;
         inodes.sort_unstable();
-        let linked = inodes
-            .chunk_by(|a, b| a == b)
-            .filter(|same| same.len() > 1 && same[0] > after);
-        let mut files: BTreeMap<_, _> = linked
-            .take(FILES_PER_CALL)
-            .map(|same| (same[0], Vec::new()))
-            .collect();
+        let linked = inodes.chunk_by(|a, b| a == b).filter(|same| same.len() > 1 && same[0] > after);
+        let mut files: BTreeMap<_, _> =
+            linked.take(FILES_PER_CALL).map(|same| (same[0], Vec::new())).collect();
         if !files.is_empty() {
             self.for_each_file(|entry| {
                 if let Some(keys) = files.get_mut(&past_inode(&entry)) {
@@ -136,10 +127,7 @@ impl Share {
         target: &'a Share,
         target_at: Position,
     ) -> Result<Comparison<'a>> {
-        Ok(Comparison {
-            source: self.local_tree(at)?,
-            target: target.local_tree(target_at)?,
-        })
+        Ok(Comparison { source: self.local_tree(at)?, target: target.local_tree(target_at)? })
     }
 
     /// Gives `target` the attributes that the root directory had in a snapshot.
@@ -176,11 +164,7 @@ impl Share {
         for keys in files.values() {
             target.join(keys).await?;
         }
-        Ok(files
-            .keys()
-            .next_back()
-            .copied()
-            .filter(|_| files.len() == FILES_PER_CALL))
+        Ok(files.keys().next_back().copied().filter(|_| files.len() == FILES_PER_CALL))
     }
 
     /// Replaces the other keys with links to the first, where they have its content.

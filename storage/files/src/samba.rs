@@ -42,11 +42,7 @@ impl Share {
         if self.samba.is_none() {
             return snapshot.name.clone();
         }
-        let time = snapshot
-            .created
-            .to_string()
-            .replace(['-', ':'], ".")
-            .replace('T', "-");
+        let time = snapshot.created.to_string().replace(['-', ':'], ".").replace('T', "-");
         format!("@GMT-{time:.19}")
     }
 

@@ -87,12 +87,7 @@ impl Share {
                 snapshots_directory(&tree)?;
                 let snapshots = self.named_snapshots(&tree)?;
                 let at = snapshots.iter().find(|(own, _)| own == name).map(|(_, at)| *at);
-                return self
-                    .stat(Node {
-                        at: at.ok_or(ErrorKind::NotFound)?,
-                        ..Node::ROOT
-                    })
-                    .await;
+                return self.stat(Node { at: at.ok_or(ErrorKind::NotFound)?, ..Node::ROOT }).await;
             }
             _ => {}
         }
@@ -102,8 +97,7 @@ impl Share {
             ".." => tree.get(parent(&directory.key))?,
             name => tree.child(&directory, name)?,
         };
-        self.found(&tree, &format!("{}{name}", directory.key), found)
-            .await
+        self.found(&tree, &format!("{}{name}", directory.key), found).await
     }
 
     /// Finds a path from the root. It needs no access to the directories on the way.
@@ -113,17 +107,10 @@ impl Share {
         if let [SNAPSHOTS, snapshot, rest @ ..] = path
             && tree.find(SNAPSHOTS)?.is_none()
         {
-            (tree, path) = (
-                self.local_tree(self.lookup(Node::SNAPSHOTS, snapshot).await?.node.at)?,
-                rest,
-            );
+            (tree, path) = (self.local_tree(self.lookup(Node::SNAPSHOTS, snapshot).await?.node.at)?, rest);
         }
         let path = path.join("/");
-        let found = if path.is_empty() {
-            tree.get("")?
-        } else {
-            tree.find(&path)?
-        };
+        let found = if path.is_empty() { tree.get("")? } else { tree.find(&path)? };
         self.found(&tree, &path, found).await
     }
 
@@ -143,9 +130,7 @@ impl Share {
                 self.refresh(tree.stat(&entry)?).await
             }
             None if path == SNAPSHOTS && tree.at == 0 => snapshots_directory(tree),
-            None => tree
-                .authorize_list(parent(path))
-                .and(Err(ErrorKind::NotFound.into())),
+            None => tree.authorize_list(parent(path)).and(Err(ErrorKind::NotFound.into())),
         }
     }
 
@@ -171,11 +156,7 @@ impl Share {
                 let past = self.local_tree(at)?;
                 if past.authorize_browse("").is_ok() {
                     let root = past.directory(Node::ROOT)?;
-                    let listed = DirEntry {
-                        name,
-                        cookie: at + RESERVED_COOKIES,
-                        stat: past.stat(&root)?,
-                    };
+                    let listed = DirEntry { name, cookie: at + RESERVED_COOKIES, stat: past.stat(&root)? };
                     entries.push(convert(&past, &root, listed));
                 }
             }
@@ -185,16 +166,12 @@ impl Share {
         tree.authorize_browse(&prefix)?;
         let folders = tree.only_folders(&prefix);
         let is_filtered = tree.is_filtered_snapshot();
-        let mut after = (position != 0)
-            .then(|| key_of_cookie(&tree, &prefix, position))
-            .transpose()?;
+        let mut after = (position != 0).then(|| key_of_cookie(&tree, &prefix, position)).transpose()?;
         loop {
             let page = tree.list(&prefix, after, true, max.clamp(1, 1000))?;
             for entry in visible(&tree, &prefix, page.objects, page.prefixes)? {
                 let leads_to = |folder: &&str| entry.is_directory() && folder.starts_with(&entry.key);
-                let is_hidden = folders
-                    .as_ref()
-                    .is_some_and(|folders| !folders.iter().any(leads_to));
+                let is_hidden = folders.as_ref().is_some_and(|folders| !folders.iter().any(leads_to));
                 let is_private = is_filtered && tree.authorize_read(&entry).is_err();
                 if is_hidden || is_private || self.stops_samba(&tree, &entry)? {
                     continue;
@@ -233,18 +210,10 @@ impl Share {
         let mut stat = download.stat.clone();
         if let Some(mut pending) = pending {
             let editor = overlay(&mut pending, &download.record, &mut stat).await?;
-            return Ok((
-                vec![editor.read(offset, len).await?.into()],
-                stat,
-                ReadAhead::default(),
-            ));
+            return Ok((vec![editor.read(offset, len).await?.into()], stat, ReadAhead::default()));
         }
         let parts = download.parts(offset, len).await?;
-        Ok((
-            parts,
-            stat,
-            ReadAhead(Some((download, offset.saturating_add(len as u64)))),
-        ))
+        Ok((parts, stat, ReadAhead(Some((download, offset.saturating_add(len as u64))))))
     }
 
     /// The extended attributes of a node.
@@ -288,10 +257,7 @@ fn key_of_cookie(tree: &Tree<'_>, directory: &str, position: Position) -> Result
     let key = tree.key_at(position)?;
     let key = key.ok_or_else(|| ErrorKind::Invalid.with("invalid directory cookie"))?;
     let (location, past) = (tree.locate(directory)?, tree.locations.at(position));
-    for end in [0]
-        .into_iter()
-        .chain(key.match_indices('/').map(|(slash, _)| slash + 1))
-    {
+    for end in [0].into_iter().chain(key.match_indices('/').map(|(slash, _)| slash + 1)) {
         if past.locate(&key[..end])? == location {
             return Ok(format!("{directory}{}", &key[end..]));
         }
@@ -327,11 +293,7 @@ fn snapshots_directory(tree: &Tree<'_>) -> Result<Stat> {
         None => tree.authorize_list("")?,
     }
     let snapshots = tree.names.snapshots(&tree.share.bucket)?;
-    let time = nanos(
-        snapshots
-            .last()
-            .map_or(tree.bucket.created, |snapshot| snapshot.created),
-    );
+    let time = nanos(snapshots.last().map_or(tree.bucket.created, |snapshot| snapshot.created));
     Ok(Stat {
         node: Node::SNAPSHOTS,
         kind: Kind::Directory,

@@ -42,10 +42,7 @@ impl Tree<'_> {
             false => &FileDefaults::default(),
         };
         Ok(Stat {
-            node: Node {
-                at: self.at,
-                inode: entry.inode,
-            },
+            node: Node { at: self.at, inode: entry.inode },
             kind,
             mode: posix.mode.or(defaults.mode(kind)),
             uid: posix.uid.or(defaults.uid),

@@ -74,12 +74,7 @@ pub fn schema() -> Schema {
         .on::<crate::erase::Erased>(|_, _| Ok(()))
         .on::<DirectoryRenamed>(|_, _| Ok(()))
         .on::<Linked>(|tables, event| {
-            let Linked {
-                bucket,
-                inode,
-                added,
-                removed,
-            } = event.data;
+            let Linked { bucket, inode, added, removed } = event.data;
             let mut locations = tables.get(&MOVED, row(bucket, inode))?.unwrap_or_default();
             locations.retain(|location| !removed.contains(location));
             locations.extend(added);

@@ -72,11 +72,7 @@ impl Share {
         let base = current.as_ref().and_then(|entry| entry.record.as_ref());
         Ok(Upload {
             share: self.clone(),
-            editor: self
-                .files
-                .objects
-                .editor(&self.bucket, base.filter(|_| patch))
-                .await?,
+            editor: self.files.objects.editor(&self.bucket, base.filter(|_| patch)).await?,
             expected: (patch || exclusive).then(|| base.map(|record| record.seq)),
             md5: (!patch).then(Md5::new),
             mtime: Time::Now,
@@ -86,10 +82,7 @@ impl Share {
 
     /// Fails if a file of this size would exceed the bucket's quota.
     pub fn check_quota(&self, path: &[&str], size: u64) -> Result<()> {
-        Ok(self
-            .files
-            .objects
-            .check_quota(&self.bucket, [(&*path.join("/"), Some(size))])?)
+        Ok(self.files.objects.check_quota(&self.bucket, [(&*path.join("/"), Some(size))])?)
     }
 
     /// Copies a file, from this bucket or another, by sharing its blocks.
@@ -107,11 +100,7 @@ impl Share {
     /// Fails unless the caller may delete this file.
     pub async fn check_delete(&self, path: &[&str]) -> Result<()> {
         writable(self.resolve(path).await?.node)?;
-        Ok(self
-            .files
-            .objects
-            .batch(&self.bucket, &self.caller)
-            .delete(&path.join("/"))?)
+        Ok(self.files.objects.batch(&self.bucket, &self.caller).delete(&path.join("/"))?)
     }
 
     async fn copy_object(&self, source: Download, path: &[&str], replace: bool) -> Result<()> {
@@ -149,8 +138,7 @@ fn destination(tree: &Tree<'_>, path: &str) -> Result<(Entry, Option<Entry>)> {
 impl Download {
     /// Reads up to `len` bytes, if the caller is still authorized.
     pub async fn read(&self, offset: u64, len: usize) -> Result<Bytes> {
-        self.share
-            .authorize_get(self.stat.node.at, &self.key, &self.record)?;
+        self.share.authorize_get(self.stat.node.at, &self.key, &self.record)?;
         let bytes = concat(self.parts(offset, len).await?);
         self.read_ahead(offset.saturating_add(bytes.len() as u64));
         Ok(bytes)
@@ -168,10 +156,7 @@ impl Download {
     pub(crate) async fn parts(&self, offset: u64, len: usize) -> Result<Vec<Bytes>> {
         let end = offset.saturating_add(len as u64).min(self.record.size);
         let mut parts = Vec::new();
-        for start in (offset - offset % WINDOW..end)
-            .step_by(MAX_IO_BYTES)
-            .filter(|_| offset < end)
-        {
+        for start in (offset - offset % WINDOW..end).step_by(MAX_IO_BYTES).filter(|_| offset < end) {
             let range = offset.saturating_sub(start) as usize..(end - start).min(WINDOW) as usize;
             parts.push(self.window(start).await?.slice(range));
         }
@@ -192,11 +177,7 @@ impl Download {
 }
 
 pub fn concat(mut parts: Vec<Bytes>) -> Bytes {
-    if parts.len() == 1 {
-        parts.remove(0)
-    } else {
-        parts.concat().into()
-    }
+    if parts.len() == 1 { parts.remove(0) } else { parts.concat().into() }
 }
 
 impl Upload {
@@ -217,10 +198,7 @@ impl Upload {
             md5 => *md5 = None,
         }
         self.editor.write(offset, bytes).await?;
-        Ok(self
-            .editor
-            .spill(if self.md5.is_some() { 1 } else { MAX_DIRTY_LEAVES })
-            .await?)
+        Ok(self.editor.spill(if self.md5.is_some() { 1 } else { MAX_DIRTY_LEAVES }).await?)
     }
 
     /// Commits the content. An existing file keeps its inode and attributes.
@@ -236,16 +214,10 @@ impl Upload {
                 if expected.is_some_and(|expected| expected != current.as_ref().map(|entry| entry.event.0)) {
                     return Err(ErrorKind::Conflict.with("the file changed during the upload"));
                 }
-                let change = Change {
-                    mtime: Some(self.mtime),
-                    ..Change::default()
-                };
+                let change = Change { mtime: Some(self.mtime), ..Change::default() };
                 let Some(current) = current else {
                     let key = claim(edit, &directory, &path[directory.key.len()..], false)?;
-                    let new = NewFile {
-                        attributes: change,
-                        ..NewFile::default()
-                    };
+                    let new = NewFile { attributes: change, ..NewFile::default() };
                     let new = edit.inherit(&directory, &new)?;
                     return edit.create(&key, &new, Version::new(content.clone()));
                 };

@@ -32,10 +32,7 @@ fn creation(inode: u64) -> Position {
 /// The position of the line that leads from a file handle to this object, if that is not the object's own.
 pub fn origin(metadata: &TextMap) -> Option<Position> {
     let posix = Posix::unverified(metadata)?;
-    posix
-        .inode
-        .filter(|inode| !posix.moved && inode & IMPLICIT == 0)
-        .map(creation)
+    posix.inode.filter(|inode| !posix.moved && inode & IMPLICIT == 0).map(creation)
 }
 
 /// The key of the directory that contains a key. Directory keys end with a slash, and the root's is empty.
@@ -46,11 +43,7 @@ pub fn parent(key: &str) -> &str {
 
 /// The query that authorizes a directory's listing, without returning entries.
 fn entries_of(directory: &str) -> ListQuery {
-    ListQuery {
-        prefix: directory.to_owned(),
-        delimiter: Some("/".into()),
-        ..ListQuery::default()
-    }
+    ListQuery { prefix: directory.to_owned(), delimiter: Some("/".into()), ..ListQuery::default() }
 }
 
 /// The last seen locations of inodes, by bucket and inode. Files cannot evict implicit directories, which are costly to find.
@@ -105,10 +98,7 @@ impl Entry {
 
     /// The record of a file that has content.
     pub fn file(&self) -> Result<&ObjectRecord> {
-        self.record
-            .as_ref()
-            .filter(|_| !self.is_directory())
-            .ok_or_else(|| ErrorKind::IsDirectory.into())
+        self.record.as_ref().filter(|_| !self.is_directory()).ok_or_else(|| ErrorKind::IsDirectory.into())
     }
 }
 
@@ -141,28 +131,18 @@ impl Share {
         self.caller.identity.check_read(&self.bucket)?;
         // The names and the module's tables are separate snapshots, which must not straddle a rename.
         let (names, state) = loop {
-            let (names, state) = (
-                context.views.names()?,
-                self.files.host.state().read_local(&self.caller)?,
-            );
+            let (names, state) = (context.views.names()?, self.files.host.state().read_local(&self.caller)?);
             if names.position()? == context.views.names()?.position()? {
                 break (names, state);
             }
         };
-        let bucket = if at == 0 {
-            names.bucket(&self.bucket)?
-        } else {
-            names.bucket_at(&self.bucket, at)?
-        };
+        let bucket = if at == 0 { names.bucket(&self.bucket)? } else { names.bucket_at(&self.bucket, at)? };
         let (bucket, locations) = bucket
             .zip(names.locations(&self.bucket, (at != 0).then_some(at))?)
             .ok_or_else(|| ErrorKind::NotFound.with(format!("bucket {} does not exist", self.bucket)))?;
         if at != 0
             && !self.any_position
-            && !names
-                .snapshots(&self.bucket)?
-                .iter()
-                .any(|snapshot| snapshot.position == at)
+            && !names.snapshots(&self.bucket)?.iter().any(|snapshot| snapshot.position == at)
         {
             return Err(ErrorKind::Stale.with("the snapshot was deleted"));
         }
@@ -182,21 +162,13 @@ impl Share {
 impl Tree<'_> {
     /// Signs attributes for a [location](Self::locate).
     pub fn signer<'a>(&'a self, location: &'a str) -> Signer<'a> {
-        Signer {
-            secrets: &self.share.files.host.context().secrets,
-            bucket: self.bucket.id,
-            key: location,
-        }
+        Signer { secrets: &self.share.files.host.context().secrets, bucket: self.bucket.id, key: location }
     }
 
     /// Lists the keys below a directory, or with `shallow` only its entries.
     pub fn list(&self, prefix: &str, after: Option<String>, shallow: bool, max: usize) -> Result<Page> {
-        let query = ListQuery {
-            prefix: prefix.to_owned(),
-            after,
-            delimiter: shallow.then(|| "/".into()),
-            max,
-        };
+        let query =
+            ListQuery { prefix: prefix.to_owned(), after, delimiter: shallow.then(|| "/".into()), max };
         Ok(match self.at {
             0 => self.names.list(&self.share.bucket, &query)?,
             at => self.names.list_at(&self.share.bucket, &query, at)?,
@@ -234,17 +206,10 @@ impl Tree<'_> {
     }
 
     fn root(&self) -> Result<Entry> {
-        let (bucket, after) = (
-            self.bucket.id.to_be_bytes(),
-            row(self.bucket.id, !self.at.saturating_add(1)),
-        );
+        let (bucket, after) = (self.bucket.id.to_be_bytes(), row(self.bucket.id, !self.at.saturating_add(1)));
         let stored = match self.at {
             0 => self.state.get(&ROOTS, bucket)?,
-            _ => self
-                .state
-                .scan(&PAST_ROOTS, &bucket, Some(&after), 1)?
-                .pop()
-                .map(|(_, root)| root),
+            _ => self.state.scan(&PAST_ROOTS, &bucket, Some(&after), 1)?.pop().map(|(_, root)| root),
         };
         let (metadata, position, time) =
             stored.unwrap_or((TextMap::new(), self.bucket.id, self.bucket.created));
@@ -262,9 +227,8 @@ impl Tree<'_> {
 
     pub fn implicit(&self, key: &str, event: (Position, Timestamp)) -> Result<Entry> {
         let location = self.locate(key)?;
-        let (inode, keys) = self.first_free(key, |attempt| {
-            xxh3_64_with_seed(location.as_bytes(), attempt) >> 2 | IMPLICIT
-        })?;
+        let (inode, keys) =
+            self.first_free(key, |attempt| xxh3_64_with_seed(location.as_bytes(), attempt) >> 2 | IMPLICIT)?;
         Ok(Entry {
             key: key.to_owned(),
             location,
@@ -317,10 +281,7 @@ impl Tree<'_> {
     /// The locations in an inode's row.
     pub fn row(&self, inode: u64) -> Result<Vec<String>> {
         match self.at {
-            0 => Ok(self
-                .state
-                .get(&MOVED, row(self.bucket.id, inode))?
-                .unwrap_or_default()),
+            0 => Ok(self.state.get(&MOVED, row(self.bucket.id, inode))?.unwrap_or_default()),
             _ => Ok(Vec::new()),
         }
     }
@@ -330,10 +291,7 @@ impl Tree<'_> {
         if let Some((_, keys)) = self.last_row.lock().as_ref().filter(|(last, _)| *last == inode) {
             return Ok(keys.clone());
         }
-        let keys = self
-            .row(inode)?
-            .into_iter()
-            .map(|location| self.locations.key(&location));
+        let keys = self.row(inode)?.into_iter().map(|location| self.locations.key(&location));
         let keys: Arc<[String]> = keys.collect::<std::result::Result<_, _>>()?;
         *self.last_row.lock() = Some((inode, keys.clone()));
         Ok(keys)
@@ -385,8 +343,7 @@ impl Tree<'_> {
             None if inode & IMPLICIT == 0 => {
                 let position = creation(inode);
                 let key = self.key_at(position)?;
-                key.map(|key| self.locations.at(position).locate(&key))
-                    .transpose()?
+                key.map(|key| self.locations.at(position).locate(&key)).transpose()?
             }
             None => tokio::task::block_in_place(|| {
                 let _one_scan = cache.scan.lock();
@@ -404,15 +361,13 @@ impl Tree<'_> {
         let context = self.share.files.host.context();
         let line = log_archive::line(&context.tail, &context.tenant, position)
             .map_err(|error| ErrorKind::Io.with(error.to_string()))?;
-        Ok(
-            match line.and_then(|line| line.event().ok()).map(|event| event.body) {
-                Some(Body::ObjectPut(put)) if put.bucket == self.share.bucket => Some(put.key),
-                Some(body) => DirectoryRename::of(&body)
-                    .filter(|rename| rename.bucket == self.share.bucket)
-                    .map(|rename| rename.to),
-                None => None,
-            },
-        )
+        Ok(match line.and_then(|line| line.event().ok()).map(|event| event.body) {
+            Some(Body::ObjectPut(put)) if put.bucket == self.share.bucket => Some(put.key),
+            Some(body) => DirectoryRename::of(&body)
+                .filter(|rename| rename.bucket == self.share.bucket)
+                .map(|rename| rename.to),
+            None => None,
+        })
     }
 
     /// Searches the bucket for an implicit directory whose handle predates this process, and caches those it passes.
@@ -424,10 +379,7 @@ impl Tree<'_> {
                 let directories = key.match_indices('/').map(|(slash, _)| &key[..=slash]);
                 for directory in directories.filter(|directory| !previous.starts_with(directory)) {
                     let found = self.implicit(directory, (record.seq, record.at))?;
-                    self.share
-                        .files
-                        .keys
-                        .insert(self.bucket.id, found.inode, &found.location);
+                    self.share.files.keys.insert(self.bucket.id, found.inode, &found.location);
                     if found.inode == inode {
                         return Ok(Some(found.location));
                     }
@@ -444,19 +396,13 @@ impl Tree<'_> {
     /// Caches the location of an inode that a client is about to learn.
     pub fn remember(&self, entry: &Entry) {
         if entry.keys.is_empty() {
-            self.share
-                .files
-                .keys
-                .insert(self.bucket.id, entry.inode, &entry.location);
+            self.share.files.keys.insert(self.bucket.id, entry.inode, &entry.location);
         }
     }
 
     pub fn directory_ctime(&self, entry: &Entry) -> Result<i64> {
         let files = &self.share.files;
-        files
-            .changes
-            .lock()
-            .get(files.host.context(), &self.share.bucket, &entry.key)
+        files.changes.lock().get(files.host.context(), &self.share.bucket, &entry.key)
     }
 
     pub fn locate(&self, key: &str) -> Result<String> {
@@ -479,11 +425,7 @@ impl Tree<'_> {
         if self.at != 0 || who.folders().is_empty() {
             return None;
         }
-        let is_limited = self
-            .share
-            .files
-            .objects
-            .lists_only_folders(who, bucket, &entries_of(directory));
+        let is_limited = self.share.files.objects.lists_only_folders(who, bucket, &entries_of(directory));
         is_limited.then(|| who.folders_below(bucket, directory))
     }
 
@@ -499,12 +441,7 @@ impl Tree<'_> {
     }
 
     pub fn authorize_list(&self, directory: &str) -> Result<()> {
-        let Share {
-            files,
-            bucket,
-            caller,
-            ..
-        } = self.share;
+        let Share { files, bucket, caller, .. } = self.share;
         let query = entries_of(directory);
         match self.at {
             0 => drop(files.objects.list(&caller.identity, bucket, &query)?),
@@ -524,8 +461,7 @@ impl Tree<'_> {
 
     /// Attributes are visible to a caller who may read the entry or list its directory.
     pub fn authorize_stat(&self, entry: &Entry) -> Result<()> {
-        self.authorize_read(entry)
-            .or_else(|_| self.authorize_list(parent(&entry.key)))
+        self.authorize_read(entry).or_else(|_| self.authorize_list(parent(&entry.key)))
     }
 
     /// Whether the policy lets the caller read and change an entry.
@@ -540,16 +476,8 @@ impl Tree<'_> {
 
     pub fn authorize_write(&self, key: &str) -> Result<()> {
         self.check_unlocked(key, false)?;
-        let Share {
-            files,
-            bucket,
-            caller,
-            ..
-        } = self.share;
-        Ok(files
-            .host
-            .context()
-            .authorize_object(&caller.identity, Action::PutObject, bucket, key, None)?)
+        let Share { files, bucket, caller, .. } = self.share;
+        Ok(files.host.context().authorize_object(&caller.identity, Action::PutObject, bucket, key, None)?)
     }
 }
 
@@ -560,10 +488,7 @@ impl Share {
             AccessRequest::object(&self.caller.identity, Action::GetObject, &self.bucket, key),
         );
         Ok(match at {
-            0 => context.authorize_action(&AccessRequest {
-                object: ObjectState::Present(record),
-                ..ask
-            }),
+            0 => context.authorize_action(&AccessRequest { object: ObjectState::Present(record), ..ask }),
             _ => context.authorize_past_state(&ask, record),
         }?)
     }

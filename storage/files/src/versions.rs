@@ -23,10 +23,7 @@ impl Edit<'_> {
         if let Some(default) = xattrs::default_acl(&directory.metadata).filter(|_| new.kind != Kind::Symlink)
         {
             let is_directory = new.kind == Kind::Directory;
-            let requested = new
-                .attributes
-                .mode
-                .unwrap_or(if is_directory { 0o777 } else { 0o666 });
+            let requested = new.attributes.mode.unwrap_or(if is_directory { 0o777 } else { 0o666 });
             let access = default.clone().with_mode(default.mode() & requested);
             let mut inherited = vec![(ACCESS_ACL.to_owned(), Some(access.to_bytes().into()))];
             if is_directory {
@@ -48,9 +45,7 @@ impl Edit<'_> {
         stat.token = new.token;
         xattrs::change_xattrs(&mut version.metadata, &new.attributes.xattrs, &mut stat)?;
         if new.kind == Kind::File && !version.headers.contains_key("content-type") {
-            version
-                .headers
-                .extend(content_type(key).map(|kind| ("content-type".into(), kind)));
+            version.headers.extend(content_type(key).map(|kind| ("content-type".into(), kind)));
         }
         self.encode(key, &stat, None, &mut version.metadata)?;
         self.put(key, version)
@@ -94,10 +89,8 @@ impl Edit<'_> {
     }
 
     fn version_with(&self, entry: &Entry, key: &str, stat: &Stat, metadata: TextMap) -> Result<Version> {
-        let mut version = entry
-            .record
-            .as_ref()
-            .map_or_else(|| Ok(Version::new(self.empty.clone())), Version::of)?;
+        let mut version =
+            entry.record.as_ref().map_or_else(|| Ok(Version::new(self.empty.clone())), Version::of)?;
         version.metadata = metadata;
         let moved = self.is_moved(entry);
         self.encode(key, stat, Some((entry.inode, moved)), &mut version.metadata)?;
@@ -130,12 +123,7 @@ impl Edit<'_> {
 
 /// A file follows its bucket's defaults until a client sets its permissions.
 fn without_defaults(entry: &Entry, stat: &Stat) -> Stat {
-    Stat {
-        mode: entry.posix.mode,
-        uid: entry.posix.uid,
-        gid: entry.posix.gid,
-        ..stat.clone()
-    }
+    Stat { mode: entry.posix.mode, uid: entry.posix.uid, gid: entry.posix.gid, ..stat.clone() }
 }
 
 pub fn content_type(key: &str) -> Option<String> {

@@ -83,11 +83,7 @@ pub type Listed = (String, u64, Description);
 
 impl From<Stat> for Description {
     fn from(stat: Stat) -> Self {
-        Self {
-            stat,
-            xattrs: None,
-            permits: None,
-        }
+        Self { stat, xattrs: None, permits: None }
     }
 }
 

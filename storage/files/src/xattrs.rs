@@ -33,8 +33,7 @@ const HIDDEN_ACCESS_ACL: &str = "stead:acl";
 const HIDDEN_DEFAULT_ACL: &str = "stead:default-acl";
 
 fn is_user(name: &str) -> bool {
-    name.strip_prefix("user.")
-        .is_some_and(|rest| !rest.is_empty() && !rest.contains('\0'))
+    name.strip_prefix("user.").is_some_and(|rest| !rest.is_empty() && !rest.contains('\0'))
 }
 
 fn stored(metadata: &TextMap, name: &str) -> Option<Vec<u8>> {
@@ -42,9 +41,7 @@ fn stored(metadata: &TextMap, name: &str) -> Option<Vec<u8>> {
 }
 
 fn stored_map(metadata: &TextMap, name: &str) -> Xattrs {
-    stored(metadata, name)
-        .and_then(|bytes| serde_ipld_dagcbor::from_slice(&bytes).ok())
-        .unwrap_or_default()
+    stored(metadata, name).and_then(|bytes| serde_ipld_dagcbor::from_slice(&bytes).ok()).unwrap_or_default()
 }
 
 fn access_acl(metadata: &TextMap) -> Option<Acl> {
@@ -61,10 +58,7 @@ pub fn xattrs(metadata: &TextMap) -> Xattrs {
     all.retain(|name, _| is_user(name));
     let hidden = stored_map(metadata, HIDDEN).into_iter();
     all.extend(hidden.filter(|(name, _)| is_user(name) || name == WINDOWS_ACL));
-    for (name, acl) in [
-        (ACCESS_ACL, access_acl(metadata)),
-        (DEFAULT_ACL, default_acl(metadata)),
-    ] {
+    for (name, acl) in [(ACCESS_ACL, access_acl(metadata)), (DEFAULT_ACL, default_acl(metadata))] {
         all.extend(acl.map(|acl| (name.to_owned(), acl.to_bytes().into())));
     }
     all

@@ -26,10 +26,7 @@ impl Process {
         let is_supplementary = || {
             let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid)).unwrap_or_default();
             let groups = status.lines().find_map(|line| line.strip_prefix("Groups:"));
-            groups
-                .unwrap_or_default()
-                .split_whitespace()
-                .any(|group| group.parse() == Ok(gid))
+            groups.unwrap_or_default().split_whitespace().any(|group| group.parse() == Ok(gid))
         };
         self.uid == 0 || self.gid == gid || is_supplementary()
     }
@@ -168,10 +165,7 @@ impl Mount {
                 _ => {}
             }
         }
-        let change = Change {
-            xattrs: vec![(name, value)],
-            ..Change::default()
-        };
+        let change = Change { xattrs: vec![(name, value)], ..Change::default() };
         self.change(number, change).await.map(drop)
     }
 
@@ -222,9 +216,7 @@ impl Mount {
             && stat.kind == Kind::Directory
         {
             // Files that are created later rely on a narrower mode.
-            let narrows = change
-                .mode
-                .is_some_and(|mode| stat.mode.unwrap_or(0o777) & !mode & 0o077 != 0);
+            let narrows = change.mode.is_some_and(|mode| stat.mode.unwrap_or(0o777) & !mode & 0o077 != 0);
             let is_plain = can_wait && !narrows && change.xattrs.is_empty() && number != INodeNo::ROOT;
             if is_plain && self.permits(number).await?.1 {
                 self.reserve().await?;

@@ -174,10 +174,7 @@ impl Buffer {
     /// Changes the mode, owner or times of a committed directory.
     pub fn defer(&mut self, directory: INodeNo, change: &Change, now: Now) -> Option<()> {
         self.is_enabled.then(|| {
-            let (merged, _) = self
-                .deferred
-                .entry(directory)
-                .or_insert((Change::default(), now.instant));
+            let (merged, _) = self.deferred.entry(directory).or_insert((Change::default(), now.instant));
             merged.merge(change, now.nanos);
         })
     }
@@ -207,11 +204,7 @@ impl Buffer {
     fn attach(&mut self, number: INodeNo, entry: Entry, now: Now) {
         let parent = entry.parent;
         self.bytes += entry.data.len();
-        self.children
-            .entry(parent)
-            .or_default()
-            .names
-            .insert(entry.name.clone(), number);
+        self.children.entry(parent).or_default().names.insert(entry.name.clone(), number);
         self.entries.insert(number, entry);
         self.touch(parent, now);
     }
@@ -242,8 +235,5 @@ impl Buffer {
 }
 
 fn xattr_bytes(xattrs: &Xattrs) -> usize {
-    xattrs
-        .iter()
-        .map(|(name, value)| name.len() + value.len() + 8)
-        .sum()
+    xattrs.iter().map(|(name, value)| name.len() + value.len() + 8).sum()
 }

@@ -31,11 +31,7 @@ pub struct Version {
 
 impl From<&Stat> for Version {
     fn from(stat: &Stat) -> Self {
-        Self {
-            size: stat.size,
-            mtime: stat.mtime,
-            ctime: stat.ctime,
-        }
+        Self { size: stat.size, mtime: stat.mtime, ctime: stat.ctime }
     }
 }
 
@@ -48,11 +44,7 @@ pub struct Expiring<T, K = Node> {
 
 impl<T, K> Default for Expiring<T, K> {
     fn default() -> Self {
-        Self {
-            values: HashMap::new(),
-            changed: HashMap::new(),
-            cleared: None,
-        }
+        Self { values: HashMap::new(), changed: HashMap::new(), cleared: None }
     }
 }
 
@@ -72,17 +64,12 @@ impl<T, K: Clone + Eq + Hash> Expiring<T, K> {
 
     /// The time until a value expires.
     pub fn remaining(&self, key: K, now: Instant) -> Duration {
-        self.valid(key, now)
-            .map_or(Duration::ZERO, |(_, at)| *at + TTL - now)
+        self.valid(key, now).map_or(Duration::ZERO, |(_, at)| *at + TTL - now)
     }
 
     /// Whether nothing newer than a response of this time is known.
     pub fn accepts(&self, key: K, as_of: Instant) -> bool {
-        self.is_unchanged(&key, as_of)
-            && self
-                .values
-                .get(&(client(), key))
-                .is_none_or(|(_, at)| *at <= as_of)
+        self.is_unchanged(&key, as_of) && self.values.get(&(client(), key)).is_none_or(|(_, at)| *at <= as_of)
     }
 
     pub fn put(&mut self, key: K, value: T, as_of: Instant) {
@@ -242,9 +229,7 @@ impl Cache {
         let Some(directory) = self.directories.get(&directory) else {
             return Vec::new();
         };
-        let following = directory
-            .names
-            .range::<str, _>((Bound::Excluded(name), Bound::Unbounded));
+        let following = directory.names.range::<str, _>((Bound::Excluded(name), Bound::Unbounded));
         let is_unread = |node: &Option<Node>| node.is_some_and(|node| !self.contents.contains_key(&node));
         let unread = following.take(max).filter(|(_, (node, _))| is_unread(node));
         unread.map(|(name, _)| name.clone()).collect()
@@ -284,16 +269,8 @@ impl Cache {
         self.xattrs.expire(now);
         self.permits.expire(now);
         self.lookups.expire(now);
-        let names: usize = self
-            .directories
-            .values()
-            .map(|directory| directory.names.len())
-            .sum();
-        let keep = if names.max(self.origins.len()) > MAX_NAMES {
-            TTL
-        } else {
-            RETENTION
-        };
+        let names: usize = self.directories.values().map(|directory| directory.names.len()).sum();
+        let keep = if names.max(self.origins.len()) > MAX_NAMES { TTL } else { RETENTION };
         // The kernel counts its TTL from the reply, a little later than this cache.
         self.unconfirmed.retain(|_, names| {
             names.retain(|origin| now < origin.at + 2 * TTL);
@@ -308,10 +285,6 @@ impl Cache {
             directory.is_complete(now) || directory.partial.is_some() || !directory.names.is_empty()
         });
         self.contents.retain(|_, (_, _, at)| now < *at + RETENTION);
-        self.content_bytes = self
-            .contents
-            .values()
-            .map(|(_, content, _)| content.len() + FILE_BYTES)
-            .sum();
+        self.content_bytes = self.contents.values().map(|(_, content, _)| content.len() + FILE_BYTES).sum();
     }
 }

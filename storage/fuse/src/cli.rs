@@ -68,28 +68,13 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
 
 async fn serve(
     global: &Global,
-    Command::Mount {
-        bucket,
-        dir,
-        at,
-        read_only,
-        allow_other,
-        shared,
-        write_back,
-        direct_io,
-        samba,
-    }: Command,
+    Command::Mount { bucket, dir, at, read_only, allow_other, shared, write_back, direct_io, samba }: Command,
 ) -> Result<u8, Failure> {
     let at = when::at(at.as_deref())?;
     check_directory(&dir)?;
     stead_runtime::keep_large_buffers();
     let read_only = read_only || at.is_some();
-    let options = Options {
-        shared,
-        write_back,
-        direct_io,
-        samba,
-    };
+    let options = Options { shared, write_back, direct_io, samba };
     let mount = Mount::connect(find(global, Needs::Node).await?, &bucket, at, options).await?;
     let config = config(&bucket, allow_other, read_only);
     let mut signals = StopSignals::listen()?;
@@ -110,10 +95,9 @@ async fn serve(
     mount.spawn(mount.clone().write_back());
     match global.json {
         true => output::json(&serde_json::json!({"bucket": bucket, "dir": dir, "read_only": read_only})),
-        false => output::line(format_args!(
-            "Mounted {bucket} at {}. Press Ctrl-C to unmount.",
-            dir.display()
-        )),
+        false => {
+            output::line(format_args!("Mounted {bucket} at {}. Press Ctrl-C to unmount.", dir.display()))
+        }
     }
     let ended = tokio::select! {
         ended = blocking(move || session.run()) => ended,
@@ -133,11 +117,10 @@ async fn serve(
 async fn save(mount: &Mount) -> Result<(), Failure> {
     match (mount.finish_write_back().await, mount.flush_all().await) {
         (0, true) => Ok(()),
-        (0, false) => Err(Failure::new(
-            codes::UNAVAILABLE,
-            "writes to files that were still open could not be saved",
-        )
-        .next("check those files")),
+        (0, false) => {
+            Err(Failure::new(codes::UNAVAILABLE, "writes to files that were still open could not be saved")
+                .next("check those files"))
+        }
         (count, _) => Err(Failure::new(
             codes::UNAVAILABLE,
             format!("{count} of the mount's changes could not be saved as they were made"),
@@ -148,21 +131,13 @@ async fn save(mount: &Mount) -> Result<(), Failure> {
 
 fn config(bucket: &str, allow_other: bool, read_only: bool) -> Config {
     let mut config = Config::default();
-    config.acl = if allow_other {
-        SessionACL::All
-    } else {
-        SessionACL::Owner
-    };
+    config.acl = if allow_other { SessionACL::All } else { SessionACL::Owner };
     config.mount_options = vec![
         MountOption::FSName(bucket.to_owned()),
         MountOption::Subtype("stead".into()),
         MountOption::DefaultPermissions,
         MountOption::NoAtime,
-        if read_only {
-            MountOption::RO
-        } else {
-            MountOption::RW
-        },
+        if read_only { MountOption::RO } else { MountOption::RW },
     ];
     config
 }
@@ -172,17 +147,12 @@ fn check_directory(dir: &Path) -> Result<(), Failure> {
         Ok(metadata)
             if metadata.ino() == 1 && rustix::fs::statfs(dir).is_ok_and(|fs| fs.f_type == FUSE_MAGIC) =>
         {
-            Err(
-                Failure::usage(format!("{} is already a FUSE mount", dir.display()))
-                    .next("unmount it, or choose another directory"),
-            )
+            Err(Failure::usage(format!("{} is already a FUSE mount", dir.display()))
+                .next("unmount it, or choose another directory"))
         }
         Ok(metadata) if metadata.is_dir() => Ok(()),
         Err(error) if error.raw_os_error() == Some(libc::ENOTCONN) => Err(Failure::io(dir.display(), &error)
-            .next(format!(
-                "remove the earlier mount with `fusermount3 -u {}`",
-                dir.display()
-            ))),
+            .next(format!("remove the earlier mount with `fusermount3 -u {}`", dir.display()))),
         _ => Err(Failure::usage(format!("{} is not a directory", dir.display()))
             .next("create the mount point first")),
     }

@@ -34,9 +34,7 @@ impl Connection {
         let mut request = client::request(Method::POST, self.url.clone(), body)?;
         request.headers_mut().insert(CONTENT_LENGTH, len.into());
         if shared::client() != NO_CLIENT {
-            request
-                .headers_mut()
-                .insert(CLIENT_HEADER, shared::client().into());
+            request.headers_mut().insert(CLIENT_HEADER, shared::client().into());
         }
         client::read_bytes(self.client.send(request).await?).await
     }

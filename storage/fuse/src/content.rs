@@ -40,10 +40,7 @@ impl Reader {
     /// Starts over if the file has changed.
     pub fn observe(&mut self, version: Version) {
         if self.version != Some(version) {
-            *self = Self {
-                version: Some(version),
-                ..Self::default()
-            };
+            *self = Self { version: Some(version), ..Self::default() };
         }
     }
 
@@ -58,19 +55,14 @@ impl Reader {
     fn advance(&mut self, offset: u64, end: u64, size: u64) -> std::ops::Range<u64> {
         // The kernel's own read-ahead reorders requests a little.
         let is_sequential = offset.abs_diff(self.next) <= CHUNK_BYTES / 2;
-        self.streak = if is_sequential {
-            self.streak + (end - offset)
-        } else {
-            0
-        };
+        self.streak = if is_sequential { self.streak + (end - offset) } else { 0 };
         (self.next, self.was_used) = (end, true);
         let ahead = (1 + self.streak / CHUNK_BYTES).min(MAX_CHUNKS_AHEAD);
         let wanted = match self.streak > MIN_STREAK_BYTES {
             true => offset / CHUNK_BYTES..(end.div_ceil(CHUNK_BYTES) + ahead).min(size.div_ceil(CHUNK_BYTES)),
             false => 0..0,
         };
-        self.chunks
-            .retain(|index, _| wanted.contains(index) || index + 1 == wanted.start);
+        self.chunks.retain(|index, _| wanted.contains(index) || index + 1 == wanted.start);
         wanted
     }
 }
@@ -83,9 +75,7 @@ fn slice(data: &[u8], offset: u64, len: u64) -> std::ops::Range<usize> {
 impl Mount {
     pub async fn read(self: &Arc<Self>, number: INodeNo, offset: u64, len: u32) -> Result<Bytes> {
         if let Some(entry) = self.buffer.lock().get(number) {
-            return Ok(Bytes::copy_from_slice(
-                &entry.data[slice(&entry.data, offset, len.into())],
-            ));
+            return Ok(Bytes::copy_from_slice(&entry.data[slice(&entry.data, offset, len.into())]));
         }
         let node = self.node(number);
         let version = self.open.lock().get(&number).and_then(|file| file.reader.version);
@@ -100,9 +90,7 @@ impl Mount {
         if let Some(data) = early {
             return Ok(data);
         }
-        let response = self
-            .retrying_with(&Request::Read(node, offset, len), decode_read)
-            .await;
+        let response = self.retrying_with(&Request::Read(node, offset, len), decode_read).await;
         Ok(response.map_err(|error| self.report(error))?.0)
     }
 
@@ -135,18 +123,11 @@ impl Mount {
         }
         let mut parts = Vec::new();
         for (index, chunk) in needed {
-            let (data, _) = self
-                .chunk(node, index, &chunk)
-                .await
-                .filter(|(_, read)| *read == version)?;
+            let (data, _) = self.chunk(node, index, &chunk).await.filter(|(_, read)| *read == version)?;
             let start = offset.max(index * CHUNK_BYTES);
             parts.push(data.slice(slice(&data, start % CHUNK_BYTES, end - start)));
         }
-        let data = if parts.len() == 1 {
-            parts.remove(0)
-        } else {
-            parts.concat().into()
-        };
+        let data = if parts.len() == 1 { parts.remove(0) } else { parts.concat().into() };
         // The kernel would take a short read for the end of the file.
         (data.len() as u64 == end - offset).then_some(data)
     }
@@ -170,19 +151,12 @@ impl Mount {
             if content.is_some() {
                 return content;
             }
-            (
-                cache.origins.get(&node)?.clone(),
-                cache.bulk_credit.min(MAX_BULK_FILES),
-            )
+            (cache.origins.get(&node)?.clone(), cache.bulk_credit.min(MAX_BULK_FILES))
         };
         if credit <= CREDIT_PER_HIT {
             return None;
         }
-        let unread = || {
-            self.cache
-                .lock()
-                .unread_after(origin.directory, &origin.name, credit)
-        };
+        let unread = || self.cache.lock().unread_after(origin.directory, &origin.name, credit);
         if self.is_write_back && unread().is_empty() {
             self.list_if_small(origin.directory).await;
         }
@@ -204,12 +178,7 @@ impl Mount {
     pub async fn write(&self, number: INodeNo, offset: Option<u64>, data: Bytes) -> Result<()> {
         if self.is_buffered(number) {
             self.reserve().await?;
-            if self
-                .buffer
-                .lock()
-                .write(number, offset, &data, self.now())
-                .is_some()
-            {
+            if self.buffer.lock().write(number, offset, &data, self.now()).is_some() {
                 return Ok(());
             }
         }
@@ -246,10 +215,7 @@ impl Mount {
             self.punch(node, offset, end.min(size) - offset).await?;
         }
         if mode & libc::FALLOC_FL_KEEP_SIZE == 0 && size < end {
-            let change = Change {
-                size: Some(end),
-                ..Change::default()
-            };
+            let change = Change { size: Some(end), ..Change::default() };
             self.change(number, change).await?;
         }
         Ok(())
@@ -257,20 +223,15 @@ impl Mount {
 
     /// Handles `lseek` with `SEEK_DATA` or `SEEK_HOLE`.
     pub async fn seek(&self, number: INodeNo, offset: i64, whence: i32) -> Result<i64> {
-        let (offset, for_data) = (
-            u64::try_from(offset).map_err(|_| Errno::ENXIO)?,
-            whence == libc::SEEK_DATA,
-        );
+        let (offset, for_data) =
+            (u64::try_from(offset).map_err(|_| Errno::ENXIO)?, whence == libc::SEEK_DATA);
         let found = match self.is_buffered(number) {
             // A buffered file has no holes.
             true => {
                 let size = self.stat(number).await?.size;
                 (offset < size).then_some(if for_data { offset } else { size })
             }
-            false => {
-                self.call(Request::Seek(self.node(number), offset, for_data))
-                    .await?
-            }
+            false => self.call(Request::Seek(self.node(number), offset, for_data)).await?,
         };
         found.map(|offset| offset as i64).ok_or(Errno::ENXIO)
     }

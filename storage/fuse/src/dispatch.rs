@@ -43,13 +43,9 @@ macro_rules! respond {
 impl Dispatcher {
     fn make(&self, call: &Call, parent: INodeNo, name: &OsStr, new: NewFile, umask: u32, reply: ReplyEntry) {
         let name = text(name);
-        respond!(
-            self,
-            caller(call),
-            reply,
-            |mount| mount.create(parent, name?, new, umask).await,
-            |stat| mount.send_entry(reply, stat)
-        )
+        respond!(self, caller(call), reply, |mount| mount.create(parent, name?, new, umask).await, |stat| {
+            mount.send_entry(reply, stat)
+        })
     }
 }
 
@@ -84,13 +80,9 @@ impl Filesystem for Dispatcher {
 
     fn lookup(&self, call: &Call, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let name = text(name);
-        respond!(
-            self,
-            name_reader(call),
-            reply,
-            |mount| mount.lookup(parent, &name?).await,
-            |stat| { mount.send_entry(reply, stat) }
-        )
+        respond!(self, name_reader(call), reply, |mount| mount.lookup(parent, &name?).await, |stat| {
+            mount.send_entry(reply, stat)
+        })
     }
 
     fn forget(&self, _: &Call, ino: INodeNo, lookups: u64) {
@@ -174,76 +166,32 @@ impl Filesystem for Dispatcher {
             _ => Kind::File,
         };
         let device = (rustix::fs::major(device.into()), rustix::fs::minor(device.into()));
-        self.make(
-            call,
-            parent,
-            name,
-            NewFile {
-                device,
-                ..new_file(call, kind, mode)
-            },
-            umask,
-            reply,
-        );
+        self.make(call, parent, name, NewFile { device, ..new_file(call, kind, mode) }, umask, reply);
     }
 
     fn mkdir(&self, call: &Call, parent: INodeNo, name: &OsStr, mode: u32, umask: u32, reply: ReplyEntry) {
-        self.make(
-            call,
-            parent,
-            name,
-            new_file(call, Kind::Directory, mode),
-            umask,
-            reply,
-        );
+        self.make(call, parent, name, new_file(call, Kind::Directory, mode), umask, reply);
     }
 
     fn symlink(&self, call: &Call, parent: INodeNo, name: &OsStr, target: &Path, reply: ReplyEntry) {
         let target = Bytes::copy_from_slice(target.as_os_str().as_bytes());
-        self.make(
-            call,
-            parent,
-            name,
-            NewFile {
-                target,
-                ..new_file(call, Kind::Symlink, 0o777)
-            },
-            0,
-            reply,
-        );
+        self.make(call, parent, name, NewFile { target, ..new_file(call, Kind::Symlink, 0o777) }, 0, reply);
     }
 
     fn link(&self, call: &Call, ino: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let name = text(name);
-        respond!(
-            self,
-            caller(call),
-            reply,
-            |mount| mount.link(ino, parent, name?).await,
-            |stat| mount.send_entry(reply, stat)
-        )
+        respond!(self, caller(call), reply, |mount| mount.link(ino, parent, name?).await, |stat| mount
+            .send_entry(reply, stat))
     }
 
     fn unlink(&self, call: &Call, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
         let name = text(name);
-        respond!(
-            self,
-            caller(call),
-            reply,
-            |mount| mount.remove(parent, name?, false).await,
-            |()| reply.ok()
-        )
+        respond!(self, caller(call), reply, |mount| mount.remove(parent, name?, false).await, |()| reply.ok())
     }
 
     fn rmdir(&self, call: &Call, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
         let name = text(name);
-        respond!(
-            self,
-            caller(call),
-            reply,
-            |mount| mount.remove(parent, name?, true).await,
-            |()| reply.ok()
-        )
+        respond!(self, caller(call), reply, |mount| mount.remove(parent, name?, true).await, |()| reply.ok())
     }
 
     fn rename(
@@ -264,21 +212,14 @@ impl Filesystem for Dispatcher {
             self,
             caller(call),
             reply,
-            |mount| mount
-                .rename((parent, name?), (new_parent, new_name?), flags.is_empty())
-                .await,
+            |mount| mount.rename((parent, name?), (new_parent, new_name?), flags.is_empty()).await,
             |()| reply.ok()
         )
     }
 
     fn open(&self, call: &Call, ino: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
-        respond!(
-            self,
-            caller(call),
-            reply,
-            |mount| mount.open_file(ino, flags.0).await,
-            |handle| reply.opened(handle, mount.open_flags())
-        )
+        respond!(self, caller(call), reply, |mount| mount.open_file(ino, flags.0).await, |handle| reply
+            .opened(handle, mount.open_flags()))
     }
 
     fn create(
@@ -294,11 +235,7 @@ impl Filesystem for Dispatcher {
         let (name, new) = (text(name), new_file(call, Kind::File, mode));
         // If another client was first, a stale error makes the kernel look the name up again and open that file.
         let retry = move |errno: Errno| {
-            if errno.code() == libc::EEXIST && flags & libc::O_EXCL == 0 {
-                Errno::ESTALE
-            } else {
-                errno
-            }
+            if errno.code() == libc::EEXIST && flags & libc::O_EXCL == 0 { Errno::ESTALE } else { errno }
         };
         respond!(
             self,
@@ -310,13 +247,7 @@ impl Filesystem for Dispatcher {
             },
             |(handle, stat)| {
                 let ttl = if mount.is_write_back { TTL } else { Duration::ZERO };
-                reply.created(
-                    &ttl,
-                    &mount.attributes(stat),
-                    Generation(0),
-                    handle,
-                    mount.open_flags(),
-                );
+                reply.created(&ttl, &mount.attributes(stat), Generation(0), handle, mount.open_flags());
             }
         )
     }
@@ -332,13 +263,9 @@ impl Filesystem for Dispatcher {
         _: Option<LockOwner>,
         reply: ReplyData,
     ) {
-        respond!(
-            self,
-            Source::Handle(handle),
-            reply,
-            |mount| mount.read(ino, offset, size).await,
-            |data| { reply.data(&data) }
-        )
+        respond!(self, Source::Handle(handle), reply, |mount| mount.read(ino, offset, size).await, |data| {
+            reply.data(&data)
+        })
     }
 
     fn write(
@@ -356,13 +283,9 @@ impl Filesystem for Dispatcher {
         let (data, len) = (Bytes::copy_from_slice(data), data.len() as u32);
         let appends = flags.0 & libc::O_APPEND != 0 && !write_flags.contains(WriteFlags::FUSE_WRITE_CACHE);
         let offset = (!appends).then_some(offset);
-        respond!(
-            self,
-            Source::Handle(handle),
-            reply,
-            |mount| mount.write(ino, offset, data).await,
-            |()| { reply.written(len) }
-        )
+        respond!(self, Source::Handle(handle), reply, |mount| mount.write(ino, offset, data).await, |()| {
+            reply.written(len)
+        })
     }
 
     fn fallocate(
@@ -400,22 +323,13 @@ impl Filesystem for Dispatcher {
             self,
             Source::Handle(handle),
             reply,
-            |mount| mount
-                .close(node, handle)
-                .await
-                .and(mount.unlock(node, owner.0, 0, u64::MAX).await),
+            |mount| mount.close(node, handle).await.and(mount.unlock(node, owner.0, 0, u64::MAX).await),
             |()| reply.ok()
         )
     }
 
     fn fsync(&self, _: &Call, ino: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
-        respond!(
-            self,
-            Source::Handle(handle),
-            reply,
-            |mount| mount.sync(ino, handle).await,
-            |()| reply.ok()
-        )
+        respond!(self, Source::Handle(handle), reply, |mount| mount.sync(ino, handle).await, |()| reply.ok())
     }
 
     fn release(
@@ -434,13 +348,7 @@ impl Filesystem for Dispatcher {
             mount.unlock_handle(node, handle.0).await;
             mount.release(node).await
         };
-        respond!(
-            self,
-            Source::Handle(handle),
-            reply,
-            |mount| release(&mount).await,
-            |()| reply.ok()
-        )
+        respond!(self, Source::Handle(handle), reply, |mount| release(&mount).await, |()| reply.ok())
     }
 
     fn opendir(&self, _: &Call, _: INodeNo, _: OpenFlags, reply: ReplyOpen) {
@@ -448,16 +356,10 @@ impl Filesystem for Dispatcher {
     }
 
     fn readdir(&self, call: &Call, ino: INodeNo, handle: FileHandle, cookie: u64, mut reply: ReplyDirectory) {
-        respond!(
-            self,
-            name_reader(call),
-            reply,
-            |mount| mount.names(ino, handle, cookie).await,
-            |names| {
-                mount.fill_names(&mut reply, ino, cookie, &names);
-                reply.ok();
-            }
-        )
+        respond!(self, name_reader(call), reply, |mount| mount.names(ino, handle, cookie).await, |names| {
+            mount.fill_names(&mut reply, ino, cookie, &names);
+            reply.ok();
+        })
     }
 
     fn readdirplus(
@@ -468,16 +370,10 @@ impl Filesystem for Dispatcher {
         cookie: u64,
         mut reply: ReplyDirectoryPlus,
     ) {
-        respond!(
-            self,
-            caller(call),
-            reply,
-            |mount| mount.list(ino, handle, cookie).await,
-            |(page, range)| {
-                mount.fill(&mut reply, ino, cookie, &page, range);
-                reply.ok();
-            }
-        )
+        respond!(self, caller(call), reply, |mount| mount.list(ino, handle, cookie).await, |(page, range)| {
+            mount.fill(&mut reply, ino, cookie, &page, range);
+            reply.ok();
+        })
     }
 
     fn releasedir(&self, _: &Call, _: INodeNo, handle: FileHandle, _: OpenFlags, reply: ReplyEmpty) {
@@ -486,38 +382,23 @@ impl Filesystem for Dispatcher {
     }
 
     fn fsyncdir(&self, call: &Call, _: INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
-        respond!(
-            self,
-            caller(call),
-            reply,
-            |mount| mount.sync_directory().await,
-            |()| reply.ok()
-        )
+        respond!(self, caller(call), reply, |mount| mount.sync_directory().await, |()| reply.ok())
     }
 
     fn statfs(&self, call: &Call, inode: INodeNo, reply: ReplyStatfs) {
-        respond!(
-            self,
-            caller(call),
-            reply,
-            |mount| mount.usage_at(mount.node(inode)).await,
-            |usage| {
-                let (free, files) = (
-                    usage.free_bytes / 4096,
-                    usage.files.saturating_add(usage.free_files),
-                );
-                reply.statfs(
-                    usage.bytes.div_ceil(4096) + free,
-                    free,
-                    free,
-                    files,
-                    usage.free_files,
-                    4096,
-                    MAX_NAME_BYTES as u32,
-                    4096,
-                );
-            }
-        )
+        respond!(self, caller(call), reply, |mount| mount.usage_at(mount.node(inode)).await, |usage| {
+            let (free, files) = (usage.free_bytes / 4096, usage.files.saturating_add(usage.free_files));
+            reply.statfs(
+                usage.bytes.div_ceil(4096) + free,
+                free,
+                free,
+                files,
+                usage.free_files,
+                4096,
+                MAX_NAME_BYTES as u32,
+                4096,
+            );
+        })
     }
 
     fn setxattr(
@@ -561,23 +442,15 @@ impl Filesystem for Dispatcher {
         let Some(name) = self.0.xattr_name(name) else {
             return reply.error(Errno::NO_XATTR);
         };
-        respond!(
-            self,
-            caller(call),
-            reply,
-            |mount| mount.get_xattr(ino, &name).await,
-            |value| { send_xattr(reply, size, &value) }
-        )
+        respond!(self, caller(call), reply, |mount| mount.get_xattr(ino, &name).await, |value| {
+            send_xattr(reply, size, &value)
+        })
     }
 
     fn listxattr(&self, call: &Call, ino: INodeNo, size: u32, reply: ReplyXattr) {
-        respond!(
-            self,
-            caller(call),
-            reply,
-            |mount| mount.list_xattrs(ino).await,
-            |names| { send_xattr(reply, size, names.as_bytes()) }
-        )
+        respond!(self, caller(call), reply, |mount| mount.list_xattrs(ino).await, |names| {
+            send_xattr(reply, size, names.as_bytes())
+        })
     }
 
     fn getlk(
@@ -597,18 +470,12 @@ impl Filesystem for Dispatcher {
             self,
             Source::Handle(handle),
             reply,
-            |mount| mount
-                .try_lock(mount.settle(ino).await?, lock, false, thread)
-                .await,
+            |mount| mount.try_lock(mount.settle(ino).await?, lock, false, thread).await,
             |conflict| match conflict {
                 Some(Lock { range, pid, .. }) => reply.locked(
                     range.start,
                     range.end,
-                    if range.exclusive {
-                        libc::F_WRLCK
-                    } else {
-                        libc::F_RDLCK
-                    },
+                    if range.exclusive { libc::F_WRLCK } else { libc::F_RDLCK },
                     pid
                 ),
                 None => reply.locked(start, end, libc::F_UNLCK, 0),

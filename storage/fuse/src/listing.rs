@@ -54,22 +54,13 @@ impl Mount {
         let sent = self.clock.instant();
         let (entries, is_last): (Vec<Listed>, bool) =
             self.call(Request::DescribePage(directory, cookie)).await?;
-        let began = if cookie <= DOTS.len() as u64 {
-            Some(sent)
-        } else {
-            began
-        };
+        let began = if cookie <= DOTS.len() as u64 { Some(sent) } else { began };
         let mut cache = self.cache.lock();
         cache.learn_page(directory, &entries, sent);
         if let Some(began) = began {
             cache.listed(directory, began, is_last);
         }
-        Ok(Page {
-            entries,
-            is_last,
-            sent,
-            began,
-        })
+        Ok(Page { entries, is_last, sent, began })
     }
 
     /// Caches the names of a directory, unless they are cached or known to exceed a page.
@@ -96,11 +87,7 @@ impl Mount {
             && let Some(index) = page.entries.iter().position(|(_, own, _)| *own == cookie)
         {
             // An outdated size would overwrite the kernel's, so entries that this mount has changed are fetched again.
-            let (cache, now, rest) = (
-                self.cache.lock(),
-                self.clock.instant(),
-                &page.entries[index + 1..],
-            );
+            let (cache, now, rest) = (self.cache.lock(), self.clock.instant(), &page.entries[index + 1..]);
             let is_current = |(_, _, description): &&Listed| {
                 now < page.sent + TTL && cache.stats.accepts(description.stat.node, page.sent)
             };
@@ -136,11 +123,7 @@ impl Mount {
         let remaining = (page.sent + TTL).saturating_duration_since(self.clock.instant());
         for (name, cookie, description) in &page.entries[range] {
             // The node lists an entry as soon as it has committed it, which can be before the mount knows its inode.
-            let buffered = self
-                .buffer
-                .lock()
-                .child(number, name)
-                .map(|entry| entry.stat.clone());
+            let buffered = self.buffer.lock().child(number, name).map(|entry| entry.stat.clone());
             let stat = buffered.unwrap_or_else(|| description.stat.clone());
             let attributes = self.attributes(stat.clone());
             // By default the kernel keeps only the names that `revalidate` can confirm.
@@ -148,14 +131,8 @@ impl Mount {
             let is_kept = is_revalidated || self.is_write_back || stat.kind == Kind::Directory;
             let ttl = if is_kept { remaining } else { Duration::ZERO };
             let bytes = decode_name(name);
-            if reply.add(
-                attributes.ino,
-                *cookie,
-                OsStr::from_bytes(&bytes),
-                &ttl,
-                &attributes,
-                Generation(0),
-            ) {
+            if reply.add(attributes.ino, *cookie, OsStr::from_bytes(&bytes), &ttl, &attributes, Generation(0))
+            {
                 return;
             }
             self.remember(stat.node);

@@ -37,14 +37,7 @@ fn without(held: &[Lock], owner: u64, removed: LockRange) -> Vec<Lock> {
     let mut rest = Vec::new();
     for lock in held {
         let LockRange { start, end, .. } = lock.range;
-        let part = |start, end| Lock {
-            range: LockRange {
-                start,
-                end,
-                ..lock.range
-            },
-            ..*lock
-        };
+        let part = |start, end| Lock { range: LockRange { start, end, ..lock.range }, ..*lock };
         if lock.owner != owner || end < removed.start || removed.end < start {
             rest.push(*lock);
         } else {
@@ -58,10 +51,7 @@ fn without(held: &[Lock], owner: u64, removed: LockRange) -> Vec<Lock> {
 /// One of a thread's signal masks, such as `SigPnd:`.
 pub fn signal_mask(thread: u32, name: &str) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{thread}/status")).unwrap_or_default();
-    status
-        .lines()
-        .find_map(|line| u64::from_str_radix(line.strip_prefix(name)?.trim(), 16).ok())
-        .unwrap_or(0)
+    status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix(name)?.trim(), 16).ok()).unwrap_or(0)
 }
 
 /// The library does not pass on interrupts, so a waiting thread's signals are polled.
@@ -76,13 +66,7 @@ impl Mount {
 
     /// Fails if a lock on the file may have passed to another mount.
     pub fn check_locks(&self, node: Node) -> Result<()> {
-        match self
-            .locks
-            .0
-            .lock()
-            .get(&node)
-            .and_then(|file| *file.valid_until.lock())
-        {
+        match self.locks.0.lock().get(&node).and_then(|file| *file.valid_until.lock()) {
             Some(until) if until <= self.clock.instant() => Err(Errno::EIO),
             _ => Ok(()),
         }
@@ -125,9 +109,8 @@ impl Mount {
         loop {
             let mut held = file.held.lock().await;
             if !is_samba
-                && let Some(local) = held
-                    .iter()
-                    .find(|held| held.owner != lock.owner && held.range.conflicts(&lock.range))
+                && let Some(local) =
+                    held.iter().find(|held| held.owner != lock.owner && held.range.conflicts(&lock.range))
             {
                 return Ok(Some(*local));
             }
@@ -138,12 +121,7 @@ impl Mount {
             };
             match self.submit(node, &file, &wanted, Some(lock.range)).await {
                 Ok(Some(range)) => {
-                    return Ok(Some(Lock {
-                        owner: 0,
-                        handle: 0,
-                        pid: 0,
-                        range,
-                    }));
+                    return Ok(Some(Lock { owner: 0, handle: 0, pid: 0, range }));
                 }
                 Ok(None) => {
                     *held = wanted;
@@ -186,15 +164,7 @@ impl Mount {
         }
         let flushed = self.barrier().await.and(self.flush(node).await);
         let mut held = file.held.lock().await;
-        *held = without(
-            &held,
-            owner,
-            LockRange {
-                start,
-                end,
-                exclusive: true,
-            },
-        );
+        *held = without(&held, owner, LockRange { start, end, exclusive: true });
         // If this fails, the next renewal or the lease releases the range.
         let _ = self.submit(node, &file, &held, None).await;
         flushed
@@ -206,11 +176,8 @@ impl Mount {
             return;
         };
         let held = file.held.lock().await;
-        let owners: HashSet<u64> = held
-            .iter()
-            .filter(|lock| lock.handle == handle)
-            .map(|lock| lock.owner)
-            .collect();
+        let owners: HashSet<u64> =
+            held.iter().filter(|lock| lock.handle == handle).map(|lock| lock.owner).collect();
         drop(held);
         for owner in owners {
             // Only the flush can fail, and it reports its own errors.

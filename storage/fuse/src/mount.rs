@@ -146,10 +146,7 @@ impl Mount {
     /// Runs a task on the calling thread until it has to wait. A cached result therefore costs no context switch.
     pub fn start(self: &Arc<Self>, work: impl Future<Output = ()> + Send + 'static) {
         let (mut task, _runtime) = (self.clone().exclusive(work), self.runtime.enter());
-        if std::pin::Pin::new(&mut task)
-            .poll(&mut Context::from_waker(Waker::noop()))
-            .is_pending()
-        {
+        if std::pin::Pin::new(&mut task).poll(&mut Context::from_waker(Waker::noop())).is_pending() {
             self.runtime.spawn(task);
         }
     }
@@ -160,18 +157,12 @@ impl Mount {
             tokio::time::sleep(2 * TTL).await;
             self.cache.lock().expire(self.clock.instant());
             self.listings.scans.lock().expire(self.clock.instant());
-            self.open
-                .lock()
-                .values_mut()
-                .for_each(|file| file.reader.expire());
+            self.open.lock().values_mut().for_each(|file| file.reader.expire());
         }
     }
 
     pub fn now(&self) -> Now {
-        Now {
-            instant: self.clock.instant(),
-            nanos: self.clock.now_micros().saturating_mul(1000),
-        }
+        Now { instant: self.clock.instant(), nanos: self.clock.now_micros().saturating_mul(1000) }
     }
 
     /// Sends a request once.
@@ -226,10 +217,8 @@ impl Mount {
         let names = match request {
             Request::Write(node, ..) | Request::Sync(node) => return cache.stats.invalidate(*node, now),
             Request::Set(node, change, _) => {
-                let may_have_acl = cache
-                    .xattrs
-                    .get(*node, now)
-                    .is_none_or(|all| all.contains_key(ACCESS_ACL));
+                let may_have_acl =
+                    cache.xattrs.get(*node, now).is_none_or(|all| all.contains_key(ACCESS_ACL));
                 if !change.xattrs.is_empty() || change.mode.is_some() && may_have_acl {
                     cache.xattrs.invalidate(*node, now);
                 }
@@ -284,10 +273,7 @@ impl Mount {
         match self.past.lock().get(&number.0) {
             _ if number == INodeNo::ROOT => self.root,
             Some((node, _)) => *node,
-            None => Node {
-                at: 0,
-                inode: *self.aliases.lock().inodes.get(&number.0).unwrap_or(&number.0),
-            },
+            None => Node { at: 0, inode: *self.aliases.lock().inodes.get(&number.0).unwrap_or(&number.0) },
         }
     }
 
@@ -341,9 +327,7 @@ impl Mount {
             ctime: time(stat.ctime),
             crtime: UNIX_EPOCH,
             kind: file_type(stat.kind),
-            perm: stat
-                .mode
-                .unwrap_or(if stat.kind == Kind::File { 0o666 } else { 0o777 } & !self.umask)
+            perm: stat.mode.unwrap_or(if stat.kind == Kind::File { 0o666 } else { 0o777 } & !self.umask)
                 as u16,
             nlink: stat.links,
             uid: stat.uid.unwrap_or_else(|| rustix::process::geteuid().as_raw()),
@@ -358,11 +342,10 @@ impl Mount {
 /// Checks the response to [`Request::UsageAt`], which every supported release knows. Others reject it as invalid.
 fn check_release(response: std::result::Result<Bytes, Failure>) -> std::result::Result<(), Failure> {
     match response {
-        Err(failure) if failure.is(codes::INVALID) => Err(Failure::new(
-            codes::PROTOCOL,
-            "the node runs a release that this mount no longer supports",
-        )
-        .next("stop all nodes of the cluster, upgrade them, start them, and mount again")),
+        Err(failure) if failure.is(codes::INVALID) => {
+            Err(Failure::new(codes::PROTOCOL, "the node runs a release that this mount no longer supports")
+                .next("stop all nodes of the cluster, upgrade them, start them, and mount again"))
+        }
         response => response.map(drop),
     }
 }
@@ -428,11 +411,7 @@ pub fn file_type(kind: Kind) -> FileType {
 
 fn time(nanos: i64) -> SystemTime {
     let span = Duration::from_nanos(nanos.unsigned_abs());
-    if nanos < 0 {
-        UNIX_EPOCH - span
-    } else {
-        UNIX_EPOCH + span
-    }
+    if nanos < 0 { UNIX_EPOCH - span } else { UNIX_EPOCH + span }
 }
 
 #[cfg(test)]

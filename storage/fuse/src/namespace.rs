@@ -78,20 +78,12 @@ impl Mount {
         if stat.kind != Kind::File {
             return;
         }
-        let origin = Origin {
-            directory,
-            name: name.to_owned(),
-            version: stat.into(),
-            at: self.clock.instant(),
-        };
+        let origin =
+            Origin { directory, name: name.to_owned(), version: stat.into(), at: self.clock.instant() };
         let mut cache = self.cache.lock();
         cache.confirm(stat.node, directory, name);
         if is_listed {
-            cache
-                .unconfirmed
-                .entry(stat.node)
-                .or_default()
-                .push(origin.clone());
+            cache.unconfirmed.entry(stat.node).or_default().push(origin.clone());
         }
         cache.origins.insert(stat.node, origin);
     }
@@ -115,23 +107,14 @@ impl Mount {
     /// Confirms the names that the kernel knows only from listings. `ESTALE` makes it look the path up and try again.
     pub async fn revalidate(&self, number: INodeNo) -> Result<()> {
         let (node, now) = (self.node(number), self.clock.instant());
-        let names = self
-            .cache
-            .lock()
-            .unconfirmed
-            .get(&node)
-            .cloned()
-            .unwrap_or_default();
+        let names = self.cache.lock().unconfirmed.get(&node).cloned().unwrap_or_default();
         let mut result = Ok(());
         for origin in names.into_iter().filter(|origin| now < origin.at + 2 * TTL) {
             match self.describe_name(origin.directory, &origin.name).await {
                 Ok(stat) if stat.node == node && origin.version == Version::from(&stat) => {}
                 // A negative offset drops only the attributes, which cannot block.
                 Ok(stat) if stat.node == node => {
-                    let _ = self
-                        .notifier
-                        .get()
-                        .map(|notifier| notifier.inval_inode(number, -1, 0));
+                    let _ = self.notifier.get().map(|notifier| notifier.inval_inode(number, -1, 0));
                 }
                 Err(Errno::EIO) => return Err(Errno::EIO),
                 _ => {
@@ -166,22 +149,15 @@ impl Mount {
                 buffered.attributes.mode = new.attributes.mode.map(|mode| mode | inherited);
             }
             if let Some(stat) = self.buffer.lock().create(parent, &name, &buffered, self.now()) {
-                self.cache
-                    .lock()
-                    .extend_listing(self.node(parent), self.clock.instant());
+                self.cache.lock().extend_listing(self.node(parent), self.clock.instant());
                 self.writer.changed.notify_one();
                 return Ok(stat);
             }
         }
         self.barrier().await?;
         let (directory, sent) = (self.node(parent), self.clock.instant());
-        let stat: Stat = self
-            .call_and_describe(Request::Create(directory, name.clone(), new))
-            .await?;
-        self.listings
-            .scans
-            .lock()
-            .created(directory, &name, &stat, self.clock.instant());
+        let stat: Stat = self.call_and_describe(Request::Create(directory, name.clone(), new)).await?;
+        self.listings.scans.lock().created(directory, &name, &stat, self.clock.instant());
         let mut cache = self.cache.lock();
         cache.stats.put(stat.node, stat.clone(), sent);
         if !inherits_acl {
@@ -193,20 +169,14 @@ impl Mount {
     pub async fn link(&self, number: INodeNo, parent: INodeNo, name: String) -> Result<Stat> {
         self.check_name_is_current(number).await?;
         self.barrier().await?;
-        let stat: Stat = self
-            .call(Request::Link(self.node(number), self.node(parent), name))
-            .await?;
+        let stat: Stat = self.call(Request::Link(self.node(number), self.node(parent), name)).await?;
         self.forget_written_stat(stat.node);
         Ok(stat)
     }
 
     /// Removes a buffered name. An open file gets a hidden name instead.
     pub fn remove_buffered(&self, parent: INodeNo, name: &str) -> Option<Result<()>> {
-        let number = self
-            .buffer
-            .lock()
-            .child(parent, name)
-            .map(|entry| INodeNo(entry.stat.node.inode))?;
+        let number = self.buffer.lock().child(parent, name).map(|entry| INodeNo(entry.stat.node.inode))?;
         if !self.is_open(number) {
             return self.buffer.lock().remove(number, self.now());
         }
@@ -249,11 +219,7 @@ impl Mount {
         from: &(INodeNo, String),
         to: &(INodeNo, String),
     ) -> Result<Option<Result<()>>> {
-        let source = self
-            .buffer
-            .lock()
-            .child(from.0, &from.1)
-            .map(|entry| INodeNo(entry.stat.node.inode));
+        let source = self.buffer.lock().child(from.0, &from.1).map(|entry| INodeNo(entry.stat.node.inode));
         let Some(source) = source else { return Ok(None) };
         if !self.accepts_buffered(to.0).await? {
             return Ok(None);

@@ -55,10 +55,7 @@ impl OpenFile {
     }
 
     fn recent(&self, now: Instant) -> Option<Stat> {
-        self.stat
-            .as_ref()
-            .filter(|(_, at)| now < *at + TTL)
-            .map(|(stat, _)| stat.clone())
+        self.stat.as_ref().filter(|(_, at)| now < *at + TTL).map(|(stat, _)| stat.clone())
     }
 }
 
@@ -66,10 +63,8 @@ impl Mount {
     /// Handles `open`. `flags` are those of the system call.
     pub async fn open_file(&self, number: INodeNo, flags: i32) -> Result<FileHandle> {
         self.revalidate(number).await?;
-        let (reads, writes) = (
-            flags & libc::O_ACCMODE != libc::O_WRONLY,
-            flags & libc::O_ACCMODE != libc::O_RDONLY,
-        );
+        let (reads, writes) =
+            (flags & libc::O_ACCMODE != libc::O_WRONLY, flags & libc::O_ACCMODE != libc::O_RDONLY);
         let ((readable, writable), node) = (self.permits(number).await?, self.node(number));
         if writes && node.at != 0 {
             return Err(Errno::EROFS);
@@ -81,10 +76,7 @@ impl Mount {
     }
 
     pub fn is_open(&self, number: INodeNo) -> bool {
-        self.open
-            .lock()
-            .get(&number)
-            .is_some_and(|file| !file.handles.is_empty())
+        self.open.lock().get(&number).is_some_and(|file| !file.handles.is_empty())
     }
 
     /// Records the temporary name of an open file.
@@ -101,12 +93,7 @@ impl Mount {
     }
 
     pub fn opened(&self, node: Node, for_writing: bool) -> FileHandle {
-        let version = self
-            .cache
-            .lock()
-            .stats
-            .get(node, self.clock.instant())
-            .map(Into::into);
+        let version = self.cache.lock().stats.get(node, self.clock.instant()).map(Into::into);
         let mut open = self.open.lock();
         let file = open.entry(self.number(node)).or_default();
         match version {
@@ -115,23 +102,14 @@ impl Mount {
         }
         file.last_handle = file.last_handle.wrapping_add(1);
         let handle = shared::new_handle(file.last_handle);
-        file.handles.insert(
-            handle.0,
-            Handle {
-                for_writing,
-                error: None,
-            },
-        );
+        file.handles.insert(handle.0, Handle { for_writing, error: None });
         handle
     }
 
     /// A client that has a file open, for writing if possible. Background work on the file acts as that client.
     pub fn any_opener(&self, node: Node) -> u32 {
         let open = self.open.lock();
-        let handles = open
-            .get(&self.number(node))
-            .into_iter()
-            .flat_map(|file| &file.handles);
+        let handles = open.get(&self.number(node)).into_iter().flat_map(|file| &file.handles);
         let chosen = handles.max_by_key(|(_, handle)| handle.for_writing);
         chosen.map_or(NO_CLIENT, |(id, _)| shared::opener(FileHandle(*id)))
     }
@@ -150,9 +128,7 @@ impl Mount {
         action: impl FnOnce(&mut Handle) -> T,
     ) -> Result<T> {
         let mut open = self.open.lock();
-        let handle = open
-            .get_mut(&self.number(node))
-            .and_then(|file| file.handles.get_mut(&handle.0));
+        let handle = open.get_mut(&self.number(node)).and_then(|file| file.handles.get_mut(&handle.0));
         handle.map(action).ok_or(Errno::EBADF)
     }
 
@@ -178,8 +154,7 @@ impl Mount {
             return Ok(());
         }
         let flushed = self.flush(node).await;
-        self.with_handle(node, handle, |handle| handle.error)?
-            .map_or(flushed, Err)
+        self.with_handle(node, handle, |handle| handle.error)?.map_or(flushed, Err)
     }
 
     /// Commits what memory maps wrote after the last close, and removes a temporary name.
@@ -197,17 +172,12 @@ impl Mount {
     }
 
     async fn remove_hidden(&self, directory: INodeNo, name: String) -> Result<()> {
-        let buffered = self
-            .buffer
-            .lock()
-            .child(directory, &name)
-            .map(|entry| INodeNo(entry.stat.node.inode));
+        let buffered = self.buffer.lock().child(directory, &name).map(|entry| INodeNo(entry.stat.node.inode));
         if let Some(result) = buffered.and_then(|number| self.buffer.lock().remove(number, self.now())) {
             return result;
         }
         self.barrier().await?;
-        self.call(Request::Remove(self.node(directory), name, false))
-            .await
+        self.call(Request::Remove(self.node(directory), name, false)).await
     }
 
     /// Adds what only this mount knows about an open file.
@@ -221,18 +191,12 @@ impl Mount {
 
     /// The attributes that a recent write returned.
     pub fn written_stat(&self, node: Node) -> Option<Stat> {
-        self.open
-            .lock()
-            .get(&self.number(node))?
-            .recent(self.clock.instant())
+        self.open.lock().get(&self.number(node))?.recent(self.clock.instant())
     }
 
     /// Stops answering from the attributes of the last write.
     pub fn forget_written_stat(&self, node: Node) {
-        self.open
-            .lock()
-            .entry(self.number(node))
-            .and_modify(|file| file.stat = None);
+        self.open.lock().entry(self.number(node)).and_modify(|file| file.stat = None);
     }
 
     pub fn forget_written_stats(&self) {
@@ -242,10 +206,7 @@ impl Mount {
     /// Drops the data that was read ahead, and the cached attributes.
     fn forget_content(&self, node: Node) {
         self.cache.lock().forget_content(node, self.clock.instant());
-        self.open
-            .lock()
-            .entry(self.number(node))
-            .and_modify(|file| file.reader = Reader::default());
+        self.open.lock().entry(self.number(node)).and_modify(|file| file.reader = Reader::default());
     }
 
     /// Sends a write. A whole leaf is cheapest in one request, but some proxies refuse that size.
@@ -280,9 +241,7 @@ impl Mount {
         self.forget_content(node);
         let (mut stat, verifier) = result?;
         // Concurrent writes can return in any order.
-        stat.size = stat
-            .size
-            .max(self.written_stat(node).map_or(0, |earlier| earlier.size));
+        stat.size = stat.size.max(self.written_stat(node).map_or(0, |earlier| earlier.size));
         self.wrote(stat, verifier);
         Ok(())
     }
@@ -296,12 +255,7 @@ impl Mount {
             && change.xattrs.is_empty()
             && ![change.atime, change.mtime].contains(&Some(Time::Now));
         let mut is_open = false;
-        if let Some(file) = self
-            .open
-            .lock()
-            .get_mut(&self.number(node))
-            .filter(|file| file.has_writer())
-        {
+        if let Some(file) = self.open.lock().get_mut(&self.number(node)).filter(|file| file.has_writer()) {
             if let Some(stat) = file.recent(self.clock.instant()).filter(|_| is_plain) {
                 file.change.merge(&change, 0);
                 return Ok(stat);
@@ -317,13 +271,7 @@ impl Mount {
             None => self.forget_written_stat(node),
         }
         // Releases arrive asynchronously. If the last writer's overtook this request, nothing else would flush it.
-        if is_open
-            && !self
-                .open
-                .lock()
-                .get(&self.number(node))
-                .is_some_and(OpenFile::has_writer)
-        {
+        if is_open && !self.open.lock().get(&self.number(node)).is_some_and(OpenFile::has_writer) {
             self.release(node).await?;
         }
         Ok(stat)
@@ -340,14 +288,8 @@ impl Mount {
         else {
             return Ok(None);
         };
-        let sent = self
-            .call::<(Stat, Option<u64>)>(Request::Set(node, change.clone(), defer))
-            .await;
-        if let Some(file) = self
-            .open
-            .lock()
-            .get_mut(&self.number(node))
-            .filter(|file| file.change == change)
+        let sent = self.call::<(Stat, Option<u64>)>(Request::Set(node, change.clone(), defer)).await;
+        if let Some(file) = self.open.lock().get_mut(&self.number(node)).filter(|file| file.change == change)
         {
             (file.change, file.stat) = (Change::default(), None);
             if let Err(error) = &sent {
@@ -361,11 +303,7 @@ impl Mount {
     fn wrote(&self, stat: Stat, verifier: u64) {
         let mut open = self.open.lock();
         let file = open.entry(self.number(stat.node)).or_default();
-        if file
-            .verifier
-            .replace(verifier)
-            .is_some_and(|earlier| earlier != verifier)
-        {
+        if file.verifier.replace(verifier).is_some_and(|earlier| earlier != verifier) {
             self.lost_writes(file);
         }
         file.writes += 1;
@@ -376,11 +314,8 @@ impl Mount {
     pub async fn flush(&self, node: Node) -> Result<()> {
         // Without the attributes, no further change is left waiting.
         self.forget_written_stat(node);
-        let state = self
-            .open
-            .lock()
-            .get(&self.number(node))
-            .and_then(|file| Some((file.verifier?, file.writes)));
+        let state =
+            self.open.lock().get(&self.number(node)).and_then(|file| Some((file.verifier?, file.writes)));
         let committed = self.send_change(node, false).await?;
         let Some((expected, writes)) = state else {
             return Ok(());
@@ -407,16 +342,10 @@ impl Mount {
         for node in nodes {
             succeeded &= as_client(self.any_opener(node), self.flush(node)).await.is_ok();
             let has_error = |file: &OpenFile| {
-                file.handles
-                    .values()
-                    .any(|handle| handle.for_writing && handle.error.is_some())
+                file.handles.values().any(|handle| handle.for_writing && handle.error.is_some())
             };
             succeeded &= !self.open.lock().get(&self.number(node)).is_some_and(has_error);
-            let hidden = self
-                .open
-                .lock()
-                .get_mut(&self.number(node))
-                .and_then(|file| file.hidden.take());
+            let hidden = self.open.lock().get_mut(&self.number(node)).and_then(|file| file.hidden.take());
             if let Some((directory, name, client)) = hidden {
                 let _ = as_client(client, self.remove_hidden(directory, name)).await;
             }
@@ -427,10 +356,7 @@ impl Mount {
 
     /// Fails during an outage, because the removal could otherwise destroy a file that is still open.
     async fn lookup_before_removal(&self, directory: Node, name: &str) -> Result<Option<Stat>> {
-        match self
-            .call::<Stat>(Request::Lookup(directory, name.to_owned()))
-            .await
-        {
+        match self.call::<Stat>(Request::Lookup(directory, name.to_owned())).await {
             Err(Errno::EIO) => Err(Errno::EIO),
             result => Ok(result.ok()),
         }
@@ -438,11 +364,7 @@ impl Mount {
 
     /// Prepares an open file for the loss of its last name. Returns its temporary name, if it gets one.
     async fn before_last_unlink(&self, node: Node, directory: Node) -> Result<Option<String>> {
-        let is_hidden = self
-            .open
-            .lock()
-            .get(&self.number(node))
-            .is_some_and(|file| file.hidden.is_some());
+        let is_hidden = self.open.lock().get(&self.number(node)).is_some_and(|file| file.hidden.is_some());
         if !is_hidden {
             let temporary = hidden_name();
             let link = Request::Link(node, directory, temporary.clone());

@@ -132,10 +132,7 @@ impl Scan {
             true => Bound::Unbounded,
             false => Bound::Excluded(self.keys.get(&cookie).or(key)?),
         };
-        let rest = self
-            .entries
-            .range::<String, _>((start, Bound::Unbounded))
-            .take(CHUNK);
+        let rest = self.entries.range::<String, _>((start, Bound::Unbounded)).take(CHUNK);
         let chunk = Vec::from_iter(rest.map(|(key, name)| (key.clone(), *name)));
         (self.is_complete || !chunk.is_empty()).then_some(chunk)
     }
@@ -146,16 +143,11 @@ impl Mount {
         if self.shared.is_some() {
             // This also caches the attributes, which Samba reads next if it lists the directory for a client.
             let page = self.fetch_page(directory, cookie, None).await?;
-            let names = page
-                .entries
-                .iter()
-                .map(|(name, cookie, found)| entry(name, *cookie, &found.stat));
+            let names = page.entries.iter().map(|(name, cookie, found)| entry(name, *cookie, &found.stat));
             return Ok((names.collect(), page.is_last));
         }
         let (page, is_last): (Vec<DirEntry>, bool) = self.call(Request::List(directory, cookie)).await?;
-        let names = page
-            .iter()
-            .map(|found| entry(&found.name, found.cookie, &found.stat));
+        let names = page.iter().map(|found| entry(&found.name, found.cookie, &found.stat));
         Ok((names.collect(), is_last))
     }
 
@@ -195,13 +187,7 @@ impl Mount {
             (scan.directory == directory && self.clock.instant() < scan.until)
                 .then(|| scan.after(cookie, key.as_ref()))
         };
-        let known = self
-            .listings
-            .scans
-            .lock()
-            .by_client
-            .get(&client())
-            .and_then(cached);
+        let known = self.listings.scans.lock().by_client.get(&client()).and_then(cached);
         let chunk = match known {
             Some(chunk) => chunk,
             // A listing that has outlasted the cache continues page by page.
@@ -230,21 +216,11 @@ impl Mount {
     ) {
         let dots = DOTS.into_iter().filter(|(own, _)| *own > cookie);
         let dots = dots.map(|(own, name)| (number, own, Kind::Directory, name));
-        let names = names.iter().map(|(key, name)| {
-            (
-                self.number(name.node),
-                name.cookie,
-                name.kind,
-                key.trim_end_matches('/'),
-            )
-        });
+        let names = names
+            .iter()
+            .map(|(key, name)| (self.number(name.node), name.cookie, name.kind, key.trim_end_matches('/')));
         let _is_full = dots.chain(names).any(|(number, cookie, kind, name)| {
-            reply.add(
-                number,
-                cookie,
-                file_type(kind),
-                OsStr::from_bytes(&decode_name(name)),
-            )
+            reply.add(number, cookie, file_type(kind), OsStr::from_bytes(&decode_name(name)))
         });
     }
 }

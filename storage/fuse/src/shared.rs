@@ -131,8 +131,7 @@ impl Mount {
         // The node may have admitted the user since the last check.
         self.check_versions(shared, Duration::ZERO).await?;
         let own = shared.own_client(thread, uid);
-        own.or_else(|| shared.absent_client(thread, uid))
-            .ok_or(Errno::EACCES)
+        own.or_else(|| shared.absent_client(thread, uid)).ok_or(Errno::EACCES)
     }
 
     async fn check_versions(&self, shared: &Shared, max_age: Duration) -> Result<()> {
@@ -148,10 +147,7 @@ impl Mount {
         let versions: Versions = self.connection.get(VERSIONS_PATH).await.map_err(failed)?;
         if versions.callers != checked.versions.callers {
             let callers: Callers = self.connection.get(CALLERS_PATH).await.map_err(failed)?;
-            shared
-                .last_uids
-                .lock()
-                .retain(|process, _| callers.processes.contains_key(process));
+            shared.last_uids.lock().retain(|process, _| callers.processes.contains_key(process));
             *shared.callers.lock() = callers;
         }
         let now = self.clock.instant();

@@ -215,10 +215,7 @@ impl Mount {
         self.alias(number, stat.node);
         let widened = stat.mode.unwrap_or(0o755) & !entry.stat.mode.unwrap_or(0o777) & 0o077;
         if stat.kind == Kind::Directory && stat.token != Some(self.token(number)) && widened != 0 {
-            let cause = format!(
-                "the mode of {:?}: another client created the directory first",
-                entry.name
-            );
+            let cause = format!("the mode of {:?}: another client created the directory first", entry.name);
             self.record_refusal(&ErrorKind::Exists.with(cause), "", 1);
         }
         let mut cache = self.cache.lock();
@@ -240,20 +237,13 @@ impl Mount {
         let mut outcome = rescue(files).await;
         let dropped = self.buffer.lock().discard(number);
         if dropped.len() > 1 {
-            outcome = format!(
-                "; the {} entries below it are refused too{outcome}",
-                dropped.len() - 1
-            );
+            outcome = format!("; the {} entries below it are refused too{outcome}", dropped.len() - 1);
         }
         (dropped, outcome)
     }
 
     async fn refused(&self, number: INodeNo, error: &Error) {
-        let place = self
-            .buffer
-            .lock()
-            .get(number)
-            .map(|entry| (entry.parent, entry.name.clone()));
+        let place = self.buffer.lock().get(number).map(|entry| (entry.parent, entry.name.clone()));
         let Some((parent, name)) = place else { return };
         let (numbers, outcome) = match conflict_name(&name).filter(|_| error.kind == ErrorKind::Exists) {
             Some(other) => {
@@ -267,9 +257,7 @@ impl Mount {
         for number in numbers {
             self.fail_handles(number, errno);
         }
-        self.cache
-            .lock()
-            .learn_name(self.node(parent), &name, None, self.clock.instant());
+        self.cache.lock().learn_name(self.node(parent), &name, None, self.clock.instant());
         self.forget_name(parent, &name);
     }
 
@@ -282,9 +270,7 @@ impl Mount {
     }
 
     async fn set_all(&self, changes: &[(INodeNo, Change)]) -> Result<()> {
-        let nodes = changes
-            .iter()
-            .map(|(number, change)| (self.node(*number), change.clone()));
+        let nodes = changes.iter().map(|(number, change)| (self.node(*number), change.clone()));
         let request = Request::SetAll(nodes.collect());
         let results = self.send_batch::<()>(&request, changes.len()).await?;
         let now = self.clock.instant();

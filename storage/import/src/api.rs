@@ -70,30 +70,18 @@ pub(crate) struct Importer {
 impl Importer {
     pub fn start(host: &Host) {
         let running = Arc::new(Mutex::new(()));
-        host.provide(Arc::new(Self {
-            host: host.clone(),
-            running: running.clone(),
-        }));
-        host.handle(&running, |running, IsImportRunning| {
-            std::future::ready(Ok(running.try_lock().is_err()))
-        });
+        host.provide(Arc::new(Self { host: host.clone(), running: running.clone() }));
+        host.handle(&running, |running, IsImportRunning| std::future::ready(Ok(running.try_lock().is_err())));
     }
 
     async fn lock(&self) -> Option<OwnedMutexGuard<()>> {
-        let guard = tokio::time::timeout(LOCK_TIMEOUT, self.running.clone().lock_owned())
-            .await
-            .ok()?;
+        let guard = tokio::time::timeout(LOCK_TIMEOUT, self.running.clone().lock_owned()).await.ok()?;
         let responses = self.host.request_members(&IsImportRunning, LOCK_TIMEOUT).await;
-        let mut others = responses
-            .iter()
-            .filter(|(node, _)| *node != self.host.context().node);
+        let mut others = responses.iter().filter(|(node, _)| *node != self.host.context().node);
         // An offline member cannot commit, but one that is only slow can.
         others
             .all(|(_, running)| {
-                !matches!(
-                    running,
-                    Ok(true) | Err(MemberError::Failed(_) | MemberError::Unreachable)
-                )
+                !matches!(running, Ok(true) | Err(MemberError::Failed(_) | MemberError::Unreachable))
             })
             .then_some(guard)
     }
@@ -109,14 +97,9 @@ pub(crate) fn routes() -> [Endpoint; 2] {
         )
         .takes::<ImportRequest>()
         .steps::<ImportReport>(),
-        post(
-            "/api/v1/import/keys",
-            "import",
-            "Adds an existing access key",
-            key,
-        )
-        .takes::<ImportKeyRequest>()
-        .status(204),
+        post("/api/v1/import/keys", "import", "Adds an existing access key", key)
+            .takes::<ImportKeyRequest>()
+            .status(204),
     ]
 }
 
@@ -127,9 +110,7 @@ async fn buckets(
 ) -> Result<Response, ApiError> {
     let invalid = |message| ApiError::invalid(message).next("see `stead import s3 --help`");
     if !(1..=MAX_CONCURRENCY).contains(&request.concurrency) {
-        return Err(invalid(format!(
-            "the concurrency must be from 1 to {MAX_CONCURRENCY}"
-        )));
+        return Err(invalid(format!("the concurrency must be from 1 to {MAX_CONCURRENCY}")));
     }
     let source = Source::new(&importer.host, &request).map_err(|error| invalid(error.to_string()))?;
     let guard = importer.lock().await.ok_or_else(|| {
@@ -177,21 +158,14 @@ async fn key(
     }
     let request = KeyRequest {
         name: key.name,
-        scope: Scope {
-            read_only: key.read_only,
-            buckets: key.buckets,
-        },
+        scope: Scope { read_only: key.read_only, buckets: key.buckets },
         given: Some((key.access_key, key.secret_key)),
     };
-    Objects::new(api.write()?.clone())
-        .create_key(request, caller)
-        .await
-        .map_err(|error| match error {
-            ObjectError::AccessKeyExists(_) => ApiError::from(error).next(
-                "an access key cannot be reused, even if revoked; run `stead key create` for a new one",
-            ),
-            error => error.into(),
-        })?;
+    Objects::new(api.write()?.clone()).create_key(request, caller).await.map_err(|error| match error {
+        ObjectError::AccessKeyExists(_) => ApiError::from(error)
+            .next("an access key cannot be reused, even if revoked; run `stead key create` for a new one"),
+        error => error.into(),
+    })?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -46,12 +46,7 @@ impl Bucket<'_> {
     ) -> Result<Attributes> {
         let mut tags = TextMap::new();
         if fetch_tags || header(headers, "x-amz-tagging-count").is_some_and(|count| count != "0") {
-            match self
-                .job
-                .source
-                .document(&self.url(version).with("tagging", ""))
-                .await
-            {
+            match self.job.source.document(&self.url(version).with("tagging", "")).await {
                 Err(Error::Status(StatusCode::NOT_IMPLEMENTED, _)) => {}
                 xml => {
                     let tagging: Tagging = parse(&xml?)?;
@@ -70,9 +65,7 @@ impl Bucket<'_> {
     pub async fn update_attributes(&self, version: &Version, record: &ObjectRecord) -> Result {
         let job = self.job;
         let headers = job.source.head(&self.url(version)).await?;
-        let source = self
-            .attributes(version, &headers, !record.tags.is_empty())
-            .await?;
+        let source = self.attributes(version, &headers, !record.tags.is_empty()).await?;
         let local = (&record.tags, record.retention, record.hold);
         if local == (&source.tags, source.lock.retention, source.lock.hold) {
             return Ok(());
@@ -85,10 +78,7 @@ impl Bucket<'_> {
         if record.hold && !source.lock.hold {
             job.require_overwrite("the source no longer reports the legal hold")?;
         }
-        let Attributes {
-            tags,
-            lock: Lock { retention, hold },
-        } = source;
+        let Attributes { tags, lock: Lock { retention, hold } } = source;
         let target = || {
             (
                 self.name.clone(),
@@ -100,40 +90,15 @@ impl Bucket<'_> {
         if retention != record.retention {
             let (bucket, key, version, caller) = target();
             let bypass = job.options.overwrite;
-            job.objects
-                .retain(RetainRequest {
-                    bucket,
-                    key,
-                    version,
-                    retention,
-                    bypass,
-                    caller,
-                })
-                .await?;
+            job.objects.retain(RetainRequest { bucket, key, version, retention, bypass, caller }).await?;
         }
         if hold != record.hold {
             let (bucket, key, version, caller) = target();
-            job.objects
-                .hold(HoldRequest {
-                    bucket,
-                    key,
-                    version,
-                    hold,
-                    caller,
-                })
-                .await?;
+            job.objects.hold(HoldRequest { bucket, key, version, hold, caller }).await?;
         }
         if tags != record.tags {
             let (bucket, key, version, caller) = target();
-            job.objects
-                .tag(TagRequest {
-                    bucket,
-                    key,
-                    version,
-                    tags,
-                    caller,
-                })
-                .await?;
+            job.objects.tag(TagRequest { bucket, key, version, tags, caller }).await?;
         }
         job.report.lock().updated += 1;
         Ok(())

@@ -43,22 +43,13 @@ impl<'a> Bucket<'a> {
         };
         let mut listing = Listing::new(&name, versioning != Versioning::Off);
         while let Some(keys) = listing.next_page(&job.source).await? {
-            keys.iter()
-                .flatten()
-                .for_each(|version| job.advance(0, version.size));
+            keys.iter().flatten().for_each(|version| job.advance(0, version.size));
         }
-        Ok(Self {
-            job,
-            name,
-            versioning,
-        })
+        Ok(Self { job, name, versioning })
     }
 
     pub async fn import(&self) -> Result {
-        let (start, failures) = (
-            self.job.names()?.position()?,
-            self.job.report.lock().failures.count,
-        );
+        let (start, failures) = (self.job.names()?.position()?, self.job.report.lock().failures.count);
         self.prepare().await?;
         self.copy_keys().await?;
         let complete = self.job.report.lock().failures.count == failures;
@@ -68,9 +59,7 @@ impl<'a> Bucket<'a> {
     }
 
     pub fn url(&self, version: &Version) -> Url {
-        bucket_url(&self.name)
-            .key(&version.key)
-            .maybe("versionId", version.version_id.as_deref())
+        bucket_url(&self.name).key(&version.key).maybe("versionId", version.version_id.as_deref())
     }
 
     pub fn resource(&self, key: &str) -> String {
@@ -95,40 +84,22 @@ impl<'a> Bucket<'a> {
     }
 
     pub fn local_versioning(&self) -> Result<Option<Versioning>> {
-        Ok(self
-            .job
-            .names()?
-            .bucket(&self.name)?
-            .map(|bucket| bucket.versioning))
+        Ok(self.job.names()?.bucket(&self.name)?.map(|bucket| bucket.versioning))
     }
 
     async fn prepare(&self) -> Result {
-        let (
-            Job {
-                objects,
-                caller,
-                source,
-                ..
-            },
-            name,
-        ) = (self.job, &self.name);
+        let (Job { objects, caller, source, .. }, name) = (self.job, &self.name);
         let lock = source.configuration(name, "object-lock").await?;
         if self.local_versioning()?.is_none() {
-            objects
-                .create_bucket(name, Default::default(), caller.clone())
-                .await?;
+            objects.create_bucket(name, Default::default(), caller.clone()).await?;
         }
         configuration::adopt(self).await?;
         configuration::resume_versioning(self).await?;
         if self.versioning != Versioning::Off && self.local_versioning()? == Some(Versioning::Off) {
-            objects
-                .set_versioning(name, Versioning::Enabled, caller.clone())
-                .await?;
+            objects.set_versioning(name, Versioning::Enabled, caller.clone()).await?;
         }
         if lock.is_some_and(|xml| xml.contains(">Enabled<")) && objects.lock_config(name)?.is_none() {
-            objects
-                .configure_lock(name, LockConfig::default(), caller.clone())
-                .await?;
+            objects.configure_lock(name, LockConfig::default(), caller.clone()).await?;
         }
         Ok(())
     }
@@ -159,19 +130,12 @@ impl<'a> Bucket<'a> {
             }
             Ok(())
         };
-        pages
-            .try_flatten()
-            .boxed()
-            .try_for_each_concurrent(self.job.options.concurrency, copy)
-            .await
+        pages.try_flatten().boxed().try_for_each_concurrent(self.job.options.concurrency, copy).await
     }
 
     /// Reports objects that were imported up to position `start` and no longer exist at the source.
     async fn report_deleted(&self, start: Position) -> Result {
-        let mut query = ListQuery {
-            max: 1000,
-            ..ListQuery::default()
-        };
+        let mut query = ListQuery { max: 1000, ..ListQuery::default() };
         let check = |(key, record): (String, ObjectRecord)| async move {
             let url = bucket_url(&self.name).key(&key);
             match retry(|| self.job.source.head(&url)).await {
@@ -183,8 +147,7 @@ impl<'a> Bucket<'a> {
                         }
                         _ => "deleted at the source".into(),
                     };
-                    self.job
-                        .warn(self.resource(&key), reason + "; the local copy is kept");
+                    self.job.warn(self.resource(&key), reason + "; the local copy is kept");
                     Ok(())
                 }
                 result => result.map(drop),
@@ -192,8 +155,7 @@ impl<'a> Bucket<'a> {
         };
         loop {
             let mut page = self.job.names()?.list(&self.name, &query)?;
-            page.objects
-                .retain(|(_, record)| record.seq <= start && origin(&record.via).is_some());
+            page.objects.retain(|(_, record)| record.seq <= start && origin(&record.via).is_some());
             stream::iter(page.objects)
                 .map(Ok)
                 .try_for_each_concurrent(self.job.options.concurrency, check)

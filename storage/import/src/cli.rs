@@ -19,10 +19,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Subcommand)]
 pub(crate) enum Command {
     /// Copy buckets from another server
-    #[command(
-        subcommand,
-        after_help = "Example:\n  stead import s3 https://minio.example.org:9000"
-    )]
+    #[command(subcommand, after_help = "Example:\n  stead import s3 https://minio.example.org:9000")]
     Import(Protocol),
 }
 
@@ -72,9 +69,7 @@ pub(crate) async fn run(
         })
     };
     let read = |path: PathBuf| {
-        std::fs::read(&path)
-            .and_then(encoding::utf8)
-            .map_err(|error| Failure::io(path.display(), &error))
+        std::fs::read(&path).and_then(encoding::utf8).map_err(|error| Failure::io(path.display(), &error))
     };
     let request = ImportRequest {
         url: args.url,
@@ -120,11 +115,7 @@ async fn follow(global: &Global, request: &ImportRequest) -> Result<ImportReport
         progress::follow(&bar)(step);
         if bar.is_hidden() && !global.json && bar.elapsed() >= next_line {
             next_line = bar.elapsed() + LOG_INTERVAL;
-            output::notice(format_args!(
-                "importing: {} of {}",
-                size(step.done),
-                size(step.total)
-            ));
+            output::notice(format_args!("importing: {} of {}", size(step.done), size(step.total)));
         }
     });
     let report = report.await;
@@ -133,16 +124,11 @@ async fn follow(global: &Global, request: &ImportRequest) -> Result<ImportReport
 }
 
 fn print(report: &ImportReport) {
-    for (kind, problems) in [
-        ("warning", &report.warnings),
-        ("conflict", &report.conflicts),
-        ("failure", &report.failures),
-    ] {
+    for (kind, problems) in
+        [("warning", &report.warnings), ("conflict", &report.conflicts), ("failure", &report.failures)]
+    {
         for problem in &problems.items {
-            output::line(output::escape_line(&format!(
-                "{kind}: {}: {}",
-                problem.resource, problem.reason
-            )));
+            output::line(output::escape_line(&format!("{kind}: {}: {}", problem.resource, problem.reason)));
         }
         if let more @ 1.. = problems.count - problems.items.len() as u64 {
             output::line(format_args!("{kind}: {more} more are in the node's log"));
@@ -157,10 +143,7 @@ fn print(report: &ImportReport) {
         report.updated,
     ));
     if report.size_only > 0 {
-        output::line(format_args!(
-            "Verified by size only: {}.",
-            count(report.size_only, "version")
-        ));
+        output::line(format_args!("Verified by size only: {}.", count(report.size_only, "version")));
     }
     if report.copied > 0 {
         output::line("Copies have new version ids and modification times, and no object ACLs.");
@@ -199,17 +182,12 @@ pub async fn import_key(global: &Global, args: ImportKey) -> Result<(), Failure>
         read_only: args.read_only,
         buckets: args.bucket,
     };
-    client
-        .send(json_request(Method::POST, Url::new("/api/v1/import/keys"), &key)?)
-        .await?;
+    client.send(json_request(Method::POST, Url::new("/api/v1/import/keys"), &key)?).await?;
     match global.json {
         true => output::json(
             &serde_json::json!({ "access_key": key.access_key, "name": key.name, "imported": true }),
         ),
-        false => output::line(format_args!(
-            "Imported access key {} for {}.",
-            key.access_key, key.name
-        )),
+        false => output::line(format_args!("Imported access key {} for {}.", key.access_key, key.name)),
     }
     Ok(())
 }

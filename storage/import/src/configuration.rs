@@ -34,13 +34,9 @@ type InUse = fn(&str) -> bool;
 
 /// Settings that depend on the source's users or services, each with a test for whether it is in use.
 const NOT_COPIED: [(&str, InUse); 5] = [
-    ("acl", |xml| {
-        xml.matches("<Grant>").count() > 1 || xml.contains("<URI>")
-    }),
+    ("acl", |xml| xml.matches("<Grant>").count() > 1 || xml.contains("<URI>")),
     // MinIO returns an example inside an XML comment.
-    ("logging", |xml| {
-        xml.contains("<TargetBucket>") && !xml.contains("<!--")
-    }),
+    ("logging", |xml| xml.contains("<TargetBucket>") && !xml.contains("<!--")),
     ("notification", |xml| xml.contains("<Event>")),
     ("replication", |xml| xml.contains("<Rule>")),
     ("requestPayment", |xml| xml.contains(">Requester<")),
@@ -63,16 +59,12 @@ struct Fingerprints {
 impl Baseline {
     fn load(bucket: &Bucket<'_>) -> Result<Option<Self>> {
         let json = bucket.job.names()?.config(&bucket.name, BASELINE)?;
-        json.map(|json| serde_json::from_str(&json).map_err(Error::invalid))
-            .transpose()
+        json.map(|json| serde_json::from_str(&json).map_err(Error::invalid)).transpose()
     }
 
     async fn save(&self, Bucket { job, name, .. }: &Bucket<'_>) -> Result {
         let json = serde_json::to_string(self).map_err(Error::invalid)?;
-        Ok(job
-            .objects
-            .configure_bucket(name, BASELINE, Some(json), job.caller.clone())
-            .await?)
+        Ok(job.objects.configure_bucket(name, BASELINE, Some(json), job.caller.clone()).await?)
     }
 }
 
@@ -83,9 +75,7 @@ pub(crate) async fn adopt(bucket: &Bucket<'_>) -> Result {
     }
     let counts = bucket.job.names()?.counts(&bucket.name)?;
     if counts.objects + counts.versions > 0 {
-        bucket
-            .job
-            .require_overwrite("the local bucket already has objects that were not imported")?;
+        bucket.job.require_overwrite("the local bucket already has objects that were not imported")?;
     }
     Baseline::default().save(bucket).await
 }
@@ -95,9 +85,7 @@ pub(crate) async fn resume_versioning(bucket: &Bucket<'_>) -> Result {
     let Bucket { job, name, .. } = bucket;
     let mut baseline = Baseline::load(bucket)?.unwrap_or_default();
     if baseline.suspended && bucket.versioning == Versioning::Enabled {
-        job.objects
-            .set_versioning(name, Versioning::Enabled, job.caller.clone())
-            .await?;
+        job.objects.set_versioning(name, Versioning::Enabled, job.caller.clone()).await?;
         baseline.suspended = false;
         baseline.save(bucket).await?;
     }
@@ -109,18 +97,16 @@ pub(crate) async fn import(bucket: &Bucket<'_>, complete: bool) -> Result {
     let Bucket { job, name, .. } = bucket;
     let mut baseline = Baseline::load(bucket)?.unwrap_or_default();
     if complete && bucket.versioning == Versioning::Suspended && !baseline.suspended {
-        job.objects
-            .set_versioning(name, Versioning::Suspended, job.caller.clone())
-            .await?;
+        job.objects.set_versioning(name, Versioning::Suspended, job.caller.clone()).await?;
         baseline.suspended = true;
         baseline.save(bucket).await?;
     }
     let mut block_missing = false;
     for (setting, content) in COPIED {
         let result = match setting {
-            POLICY if block_missing => Err(Error::invalid(
-                "skipped, because the public access block was not copied",
-            )),
+            POLICY if block_missing => {
+                Err(Error::invalid("skipped, because the public access block was not copied"))
+            }
             _ => copy(bucket, setting, content, &mut baseline).await,
         };
         block_missing |= setting == ACCESS_BLOCK && result.is_err();
@@ -139,24 +125,14 @@ pub(crate) async fn import(bucket: &Bucket<'_>, complete: bool) -> Result {
 
 async fn copy(bucket: &Bucket<'_>, setting: &str, content: &str, baseline: &mut Baseline) -> Result {
     let hash = |document: &str| document.contains(content).then(|| fingerprint(document));
-    let document = bucket
-        .job
-        .source
-        .configuration(&bucket.name, setting)
-        .await?
-        .unwrap_or_default();
-    let (source, last) = (
-        hash(&document),
-        baseline.settings.get(setting).cloned().unwrap_or_default(),
-    );
+    let document = bucket.job.source.configuration(&bucket.name, setting).await?.unwrap_or_default();
+    let (source, last) = (hash(&document), baseline.settings.get(setting).cloned().unwrap_or_default());
     if source == last.source {
         return Ok(());
     }
     let local = hash(&call(bucket, Method::GET, setting, String::new()).await?);
     if local != last.local && local != source {
-        bucket
-            .job
-            .require_overwrite("changed both locally and at the source")?;
+        bucket.job.require_overwrite("changed both locally and at the source")?;
     }
     // Object lock cannot be deleted. A document without a rule removes the default retention.
     match source.is_some() || setting == "object-lock" {
@@ -164,9 +140,7 @@ async fn copy(bucket: &Bucket<'_>, setting: &str, content: &str, baseline: &mut 
         false => call(bucket, Method::DELETE, setting, String::new()).await?,
     };
     let local = hash(&call(bucket, Method::GET, setting, String::new()).await?);
-    baseline
-        .settings
-        .insert(setting.to_owned(), Fingerprints { source, local });
+    baseline.settings.insert(setting.to_owned(), Fingerprints { source, local });
     baseline.save(bucket).await
 }
 
@@ -201,10 +175,8 @@ fn fingerprint(document: &str) -> String {
             policy.to_string()
         }
         Err(_) if document.contains("<TagSet>") => {
-            let mut pieces: Vec<_> = document
-                .split("<Tag>")
-                .flat_map(|piece| piece.split("</Tag>"))
-                .collect();
+            let mut pieces: Vec<_> =
+                document.split("<Tag>").flat_map(|piece| piece.split("</Tag>")).collect();
             pieces.sort_unstable();
             pieces.concat()
         }

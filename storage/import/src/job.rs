@@ -84,11 +84,7 @@ impl Job {
 
     /// Fails unless the operator allowed replacing local changes.
     pub fn require_overwrite(&self, reason: &'static str) -> Result {
-        if self.options.overwrite {
-            Ok(())
-        } else {
-            Err(Error::Conflict(reason))
-        }
+        if self.options.overwrite { Ok(()) } else { Err(Error::Conflict(reason)) }
     }
 
     /// Adds bytes to the progress and to its total.

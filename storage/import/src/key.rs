@@ -17,26 +17,18 @@ impl Bucket<'_> {
         // Newest first. It includes deleted and overwritten versions until their retention ends.
         let history = job.names()?.versions(&self.name, &latest.key)?;
         let current = history.iter().find(|record| record.listed);
-        let copies: HashMap<_, _> = history
-            .iter()
-            .rev()
-            .filter_map(|record| Some((identity(record)?, record)))
-            .collect();
+        let copies: HashMap<_, _> =
+            history.iter().rev().filter_map(|record| Some((identity(record)?, record))).collect();
         let copy_of = |version: &Version| copies.get(version.identity().as_str()).copied();
 
-        let mut imported = versions
-            .iter()
-            .rposition(|version| copy_of(version).is_some())
-            .map_or(0, |last| last + 1);
+        let mut imported =
+            versions.iter().rposition(|version| copy_of(version).is_some()).map_or(0, |last| last + 1);
         let is_current = |version: &Version| current.and_then(identity) == Some(&version.identity());
         if !is_current(latest) {
             let is_ours = |record: &ObjectRecord| {
                 self.is_imported(&record.via) || versions[..imported].last().is_some_and(is_current)
             };
-            if history
-                .first()
-                .is_some_and(|newest| !newest.listed || !is_ours(newest))
-            {
+            if history.first().is_some_and(|newest| !newest.listed || !is_ours(newest)) {
                 job.require_overwrite("written or deleted locally, or imported from another source")?;
             }
             if imported == versions.len() {

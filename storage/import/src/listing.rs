@@ -38,11 +38,7 @@ impl Version {
         let id = self.version_id.as_deref().unwrap_or("null");
         let modified_ms = (self.last_modified.as_micros() / 1000).to_string();
         let etag = self.is_null().then_some(self.etag.as_str());
-        Url::new("")
-            .with("version", id)
-            .with("modified", &modified_ms)
-            .maybe("etag", etag)
-            .to_string()
+        Url::new("").with("version", id).with("modified", &modified_ms).maybe("etag", etag).to_string()
     }
 }
 
@@ -86,11 +82,7 @@ impl Listing {
             false => bucket_url(bucket).with("list-type", "2"),
         };
         let base = base.with("encoding-type", "url");
-        Self {
-            next: Some(base.clone()),
-            base,
-            open: BTreeMap::new(),
-        }
+        Self { next: Some(base.clone()), base, open: BTreeMap::new() }
     }
 
     /// The next keys, each with all its versions, oldest first.
@@ -112,43 +104,26 @@ impl Listing {
         for entry in parse::<Entries>(xml)?.entries {
             let mut version = match entry {
                 Entry::Contents(version) | Entry::Version(version) => version,
-                Entry::DeleteMarker(version) => Version {
-                    marker: true,
-                    ..version
-                },
+                Entry::DeleteMarker(version) => Version { marker: true, ..version },
                 Entry::Other => continue,
             };
             version.key = decode(version.key)?;
             version.etag = version.etag.trim_matches('"').to_owned();
             let versions = self.open.entry(version.key.clone()).or_default();
             if versions.len() == MAX_VERSIONS {
-                return Err(Error::Invalid(format!(
-                    "{} has more than {MAX_VERSIONS} versions",
-                    version.key
-                )));
+                return Err(Error::Invalid(format!("{} has more than {MAX_VERSIONS} versions", version.key)));
             }
             versions.push(version);
         }
-        let marker = page
-            .next_key_marker
-            .filter(|_| page.is_truncated)
-            .map(decode)
-            .transpose()?;
+        let marker = page.next_key_marker.filter(|_| page.is_truncated).map(decode).transpose()?;
         let next = self
             .base
             .clone()
             .maybe("key-marker", marker.as_deref())
-            .maybe(
-                "version-id-marker",
-                page.next_version_id_marker.as_deref().filter(|id| !id.is_empty()),
-            )
+            .maybe("version-id-marker", page.next_version_id_marker.as_deref().filter(|id| !id.is_empty()))
             .maybe("continuation-token", page.next_continuation_token.as_deref());
         if page.is_truncated
-            && self
-                .next
-                .iter()
-                .chain([&self.base])
-                .any(|url| url.to_string() == next.to_string())
+            && self.next.iter().chain([&self.base]).any(|url| url.to_string() == next.to_string())
         {
             return Err(Error::invalid("the source's listing does not advance"));
         }
@@ -186,12 +161,7 @@ pub(crate) async fn buckets(source: &Source) -> Result<Vec<String>> {
         name: String,
     }
     let document: Document = parse(&source.document(&Url::new("/")).await?)?;
-    Ok(document
-        .buckets
-        .list
-        .into_iter()
-        .map(|bucket| bucket.name)
-        .collect())
+    Ok(document.buckets.list.into_iter().map(|bucket| bucket.name).collect())
 }
 
 #[cfg(test)]
@@ -200,10 +170,7 @@ mod tests {
 
     /// Each entry is an element name, a key, and a digit that is both the version id and the time.
     fn add(listing: &mut Listing, marker: &str, entries: &[(&str, &str, u8)]) -> Result<Vec<String>> {
-        let mut xml = format!(
-            "<R><Name>b</Name><IsTruncated>{}</IsTruncated><Prefix/>",
-            !marker.is_empty()
-        );
+        let mut xml = format!("<R><Name>b</Name><IsTruncated>{}</IsTruncated><Prefix/>", !marker.is_empty());
         for (element, key, id) in entries {
             xml += &format!(
                 "<{element}><Key>{key}</Key><VersionId>{id}</VersionId>\
@@ -212,24 +179,15 @@ mod tests {
         }
         xml += &format!("<NextKeyMarker>{marker}</NextKeyMarker><EncodingType>url</EncodingType></R>");
         let versions = listing.add(xml.as_bytes())?.into_iter().flatten();
-        Ok(versions
-            .map(|version| version.key + &version.version_id.unwrap())
-            .collect())
+        Ok(versions.map(|version| version.key + &version.version_id.unwrap()).collect())
     }
 
     #[test]
     fn versions_are_ordered_across_pages() {
         let listing = &mut Listing::new("b", true);
-        let first = [
-            ("DeleteMarker", "b", 2),
-            ("Version", "a+%2B", 1),
-            ("Version", "b", 3),
-        ];
+        let first = [("DeleteMarker", "b", 2), ("Version", "a+%2B", 1), ("Version", "b", 3)];
         assert_eq!(add(listing, "b[cursor]", &first).unwrap(), ["a +1"]);
-        assert_eq!(
-            add(listing, "", &[("Version", "b", 1)]).unwrap(),
-            ["b1", "b2", "b3"]
-        );
+        assert_eq!(add(listing, "", &[("Version", "b", 1)]).unwrap(), ["b1", "b2", "b3"]);
         assert!(listing.next.is_none());
     }
 

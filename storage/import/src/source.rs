@@ -55,10 +55,7 @@ impl Source {
             file.write_all(pem.as_bytes()).map(|()| file)
         });
         let ca = ca.transpose().map_err(Error::invalid)?;
-        let (name, port) = url
-            .host_str()
-            .zip(url.port_or_known_default())
-            .ok_or_else(invalid)?;
+        let (name, port) = url.host_str().zip(url.port_or_known_default()).ok_or_else(invalid)?;
         let address = format!("{name}:{port}");
         let mut endpoint = TcpEndpoint::new(&address);
         endpoint.tls = url.scheme() == "https";
@@ -94,31 +91,12 @@ impl Source {
         if let Some(token) = &self.session_token {
             request = request.header("x-amz-security-token", token);
         }
-        let (mut head, body) = request
-            .body(Default::default())
-            .map_err(Error::invalid)?
-            .into_parts();
-        let (query, now) = (
-            head.uri.query().unwrap_or_default(),
-            self.host.context().system_now(),
-        );
+        let (mut head, body) = request.body(Default::default()).map_err(Error::invalid)?.into_parts();
+        let (query, now) = (head.uri.query().unwrap_or_default(), self.host.context().system_now());
         self.signer
-            .sign(
-                &head.method,
-                head.uri.path(),
-                query,
-                &mut head.headers,
-                UNSIGNED_PAYLOAD,
-                now,
-            )
+            .sign(&head.method, head.uri.path(), query, &mut head.headers, UNSIGNED_PAYLOAD, now)
             .map_err(Error::invalid)?;
-        if self
-            .waiting_since
-            .lock()
-            .get_or_insert_with(Instant::now)
-            .elapsed()
-            >= 2 * TIMEOUT
-        {
+        if self.waiting_since.lock().get_or_insert_with(Instant::now).elapsed() >= 2 * TIMEOUT {
             return Err(Error::Offline);
         }
         let response = with_timeout(self.client.send(Request::from_parts(head, body))).await?;

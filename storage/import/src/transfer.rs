@@ -31,15 +31,11 @@ impl Bucket<'_> {
             self.copy_parts(version, expect, parts, true).await?
         } else if version.size > objects.context().limits.put_bytes {
             let starts = (0..version.size).step_by(FALLBACK_PART_BYTES as usize);
-            let parts = starts
-                .map(|start| start..version.size.min(start + FALLBACK_PART_BYTES))
-                .collect();
+            let parts = starts.map(|start| start..version.size.min(start + FALLBACK_PART_BYTES)).collect();
             self.copy_parts(version, expect, parts, false).await?
         } else {
             let (head, body) = self.get(version, None).await?.into_parts();
-            let md5 = hex::decode(&version.etag)
-                .ok()
-                .and_then(|bytes| bytes.try_into().ok());
+            let md5 = hex::decode(&version.etag).ok().and_then(|bytes| bytes.try_into().ok());
             let verify = Verify {
                 content_length: Some(version.size),
                 md5: md5.filter(|_| self.trusts_etag(&head.headers)),
@@ -63,22 +59,16 @@ impl Bucket<'_> {
     async fn get(&self, version: &Version, range: Option<&Range<u64>>) -> Result<Response<Incoming>> {
         let mut headers = vec![("if-match", format!("\"{}\"", version.etag))];
         headers.extend(range.map(|range| ("range", format!("bytes={}-{}", range.start, range.end - 1))));
-        self.job
-            .source
-            .send(Method::GET, &self.url(version), &headers)
-            .await
+        self.job.source.send(Method::GET, &self.url(version), &headers).await
     }
 
     fn stream(&self, body: Incoming) -> impl Stream<Item = std::result::Result<Bytes, BodyError>> + Send {
         stream::unfold(body.into_data_stream(), move |mut body| async move {
             let chunk = match tokio::time::timeout(TIMEOUT, body.next()).await {
                 Ok(chunk) => chunk?.map_err(|error| BodyError::Interrupted(error.to_string())),
-                Err(_) => Err(BodyError::TooSlow(format!(
-                    "the source sent no data for {TIMEOUT:?}"
-                ))),
+                Err(_) => Err(BodyError::TooSlow(format!("the source sent no data for {TIMEOUT:?}"))),
             };
-            self.job
-                .advance(chunk.as_ref().map_or(0, |bytes| bytes.len() as u64), 0);
+            self.job.advance(chunk.as_ref().map_or(0, |bytes| bytes.len() as u64), 0);
             Some((chunk, body))
         })
         .fuse()
@@ -126,15 +116,9 @@ impl Bucket<'_> {
     async fn original_parts(&self, version: &Version) -> Result<Option<Vec<Range<u64>>>> {
         let limits = &self.job.objects.context().limits;
         if version.size > limits.object_bytes {
-            return Err(Error::Invalid(format!(
-                "the object exceeds {} bytes",
-                limits.object_bytes
-            )));
+            return Err(Error::Invalid(format!("the object exceeds {} bytes", limits.object_bytes)));
         }
-        let count = version
-            .etag
-            .split_once('-')
-            .and_then(|(_, count)| count.parse().ok());
+        let count = version.etag.split_once('-').and_then(|(_, count)| count.parse().ok());
         let Some(count) = count.filter(|count| (1..=limits.parts).contains(count)) else {
             return Ok(None);
         };
@@ -173,25 +157,12 @@ impl Bucket<'_> {
         for (number, range) in (1..).zip(ranges) {
             let etag = retry(|| self.copy_part(version, &upload, number, &range)).await?;
             digest.update(hex::decode(&etag).map_err(Error::invalid)?);
-            parts.push(CompletedPart {
-                number,
-                etag,
-                checksum: None,
-            });
+            parts.push(CompletedPart { number, etag, checksum: None });
         }
-        let PutRequest {
-            bucket,
-            key,
-            expect,
-            caller,
-            ..
-        } = request;
+        let PutRequest { bucket, key, expect, caller, .. } = request;
         let etag = format!("{}-{}", hex::encode(digest.finalize()), parts.len());
         if verify && !etag.eq_ignore_ascii_case(&version.etag) {
-            self.job
-                .objects
-                .abort_upload(&bucket, &key, &upload, caller)
-                .await?;
+            self.job.objects.abort_upload(&bucket, &key, &upload, caller).await?;
             return Err(Error::Invalid(format!(
                 "the data has the checksum {etag}, but the source's ETag is {}",
                 version.etag
@@ -212,22 +183,8 @@ impl Bucket<'_> {
 
     /// Resumes an interrupted upload of this version, or starts one. Aborts the key's outdated imports.
     async fn open_upload(&self, version: &Version, request: PutRequest) -> Result<String> {
-        let PutRequest {
-            bucket,
-            key,
-            headers,
-            metadata,
-            tags,
-            lock,
-            encryption,
-            caller,
-            ..
-        } = request;
-        let query = UploadQuery {
-            prefix: key.clone(),
-            max: 100,
-            ..UploadQuery::default()
-        };
+        let PutRequest { bucket, key, headers, metadata, tags, lock, encryption, caller, .. } = request;
+        let query = UploadQuery { prefix: key.clone(), max: 100, ..UploadQuery::default() };
         let mut uploads = self.job.names()?.uploads(&bucket, &query)?.uploads;
         uploads.retain(|upload| upload.key == key);
         for upload in uploads {
@@ -243,10 +200,7 @@ impl Bucket<'_> {
             {
                 return Ok(id);
             }
-            self.job
-                .objects
-                .abort_upload(&bucket, &key, &id, caller.clone())
-                .await?;
+            self.job.objects.abort_upload(&bucket, &key, &id, caller.clone()).await?;
         }
         let request = StartUploadRequest {
             bucket,
@@ -286,16 +240,9 @@ impl Bucket<'_> {
             customer_key: None,
             caller: self.caller(version),
         };
-        let verify = Verify {
-            content_length: Some(size),
-            ..Verify::default()
-        };
+        let verify = Verify { content_length: Some(size), ..Verify::default() };
         let body = self.get(version, Some(range)).await?.into_body();
-        let part = self
-            .job
-            .objects
-            .put_part(request, self.stream(body), verify)
-            .await?;
+        let part = self.job.objects.put_part(request, self.stream(body), verify).await?;
         self.job.report.lock().bytes += size;
         Ok(part.etag)
     }

@@ -95,23 +95,16 @@ impl Location {
     /// Fails if it names a directory that this node lacks.
     pub fn check_directory(&self) -> Result<(), ApiError> {
         match self {
-            Self::Dir { path } if !path.is_absolute() || !path.is_dir() => Err(ApiError::invalid(format!(
-                "{} is not the absolute path of a directory",
-                path.display()
-            ))),
+            Self::Dir { path } if !path.is_absolute() || !path.is_dir() => {
+                Err(ApiError::invalid(format!("{} is not the absolute path of a directory", path.display())))
+            }
             _ => Ok(()),
         }
     }
 
     /// The connection options, if this is a Ceph pool.
     pub fn ceph_options(&self, namespace: &str, prefix: &str) -> Option<Options> {
-        let Self::Ceph {
-            conf,
-            pool,
-            user,
-            keyring,
-        } = self
-        else {
+        let Self::Ceph { conf, pool, user, keyring } = self else {
             return None;
         };
         Some(Options {
@@ -130,22 +123,16 @@ impl Location {
             let value = std::env::var(name).ok().filter(|value| !value.trim().is_empty());
             let missing =
                 || Failure::usage(format!("{name} is not set")).next("export it and repeat the command");
-            value
-                .map(|value| value.trim_end_matches(['\r', '\n']).to_owned())
-                .ok_or_else(missing)
+            value.map(|value| value.trim_end_matches(['\r', '\n']).to_owned()).ok_or_else(missing)
         };
         let paths = match &mut self {
             Self::Ceph { conf, keyring, .. } => [Some(conf), keyring.as_mut()],
             Self::Dir { path } => [Some(path), None],
-            Self::S3 {
-                ca, key_id, secret, ..
-            } => {
+            Self::S3 { ca, key_id, secret, .. } => {
                 (*key_id, *secret) = (variable("AWS_ACCESS_KEY_ID")?, variable("AWS_SECRET_ACCESS_KEY")?);
                 [ca.as_mut(), None]
             }
-            Self::Webdav {
-                user, ca, password, ..
-            } => {
+            Self::Webdav { user, ca, password, .. } => {
                 if user.is_some() {
                     *password = variable("STEAD_WEBDAV_PASSWORD")?;
                 }
@@ -178,38 +165,20 @@ impl Location {
     ) -> Result<Arc<dyn Storage>, StorageError> {
         Ok(match self {
             Self::Ceph { .. } => {
-                let options = self
-                    .ceph_options(tenant, prefix)
-                    .expect("the location is a Ceph pool");
+                let options = self.ceph_options(tenant, prefix).expect("the location is a Ceph pool");
                 Arc::new(CephStorage::connect(options).await?)
             }
             Self::Dir { path } => Arc::new(OpendalStorage::directory(path, prefix, create).await?),
-            Self::S3 {
-                url,
-                region,
-                ca,
-                key_id,
-                secret,
-            } => {
+            Self::S3 { url, region, ca, key_id, secret } => {
                 let server = server(url, ca.as_deref(), (key_id, secret), tasks)?;
                 if server.path.trim_matches('/').is_empty() {
-                    return Err(StorageError::failed(
-                        "the URL must name a bucket: https://HOST/BUCKET",
-                    ));
+                    return Err(StorageError::failed("the URL must name a bucket: https://HOST/BUCKET"));
                 }
                 Arc::new(OpendalStorage::s3(server, region, prefix)?)
             }
-            Self::Webdav {
-                url,
-                user,
-                ca,
-                password,
-            } => {
+            Self::Webdav { url, user, ca, password } => {
                 let credentials = (user.as_deref().unwrap_or_default(), password.as_str());
-                Arc::new(OpendalStorage::webdav(
-                    server(url, ca.as_deref(), credentials, tasks)?,
-                    prefix,
-                )?)
+                Arc::new(OpendalStorage::webdav(server(url, ca.as_deref(), credentials, tasks)?, prefix)?)
             }
         })
     }
@@ -233,17 +202,10 @@ fn server<'a>(
         )
     };
     let mut endpoint = TcpEndpoint::from_url(url).map_err(|_| invalid())?;
-    let path = url
-        .strip_prefix(&endpoint.origin())
-        .filter(|path| !path.contains(['?', '#']))
-        .ok_or_else(invalid)?;
+    let path =
+        url.strip_prefix(&endpoint.origin()).filter(|path| !path.contains(['?', '#'])).ok_or_else(invalid)?;
     endpoint.ca = ca.map(Path::to_owned);
-    Ok(Server {
-        endpoint,
-        path,
-        credentials,
-        tasks: tasks.clone(),
-    })
+    Ok(Server { endpoint, path, credentials, tasks: tasks.clone() })
 }
 
 /// Shows no credentials.
@@ -271,10 +233,8 @@ pub fn require_local(caller: &Caller) -> Result<(), ApiError> {
         return Ok(());
     }
     let message = "this operation is only available through the node's local socket";
-    Err(
-        ApiError::new(StatusCode::FORBIDDEN, codes::ACCESS_DENIED, message)
-            .next("run the command on a member"),
-    )
+    Err(ApiError::new(StatusCode::FORBIDDEN, codes::ACCESS_DENIED, message)
+        .next("run the command on a member"))
 }
 
 /// Parses a name on the command line, where one that equals a type arrives with a trailing space.

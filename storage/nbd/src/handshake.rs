@@ -39,25 +39,13 @@ pub async fn negotiate(
     stream: TcpStream,
     peer: Peer,
 ) -> io::Result<Option<(Stream, Export)>> {
-    let mut session = Session {
-        server,
-        stream: Either::Left(stream),
-        peer,
-        option: 0,
-    };
+    let mut session = Session { server, stream: Either::Left(stream), peer, option: 0 };
     let flags = timeout(TIMEOUT, greet(&mut session.stream)).await??;
-    let limit = if session.trusted().is_some() {
-        usize::MAX
-    } else {
-        MAX_UNTRUSTED_OPTIONS
-    };
+    let limit = if session.trusted().is_some() { usize::MAX } else { MAX_UNTRUSTED_OPTIONS };
     for _ in 0..limit {
         let data;
         (session.option, data) = timeout(TIMEOUT, read_option(&mut session.stream)).await??;
-        let pending_tls = server
-            .tls
-            .as_ref()
-            .filter(|_| matches!(session.stream, Either::Left(_)));
+        let pending_tls = server.tls.as_ref().filter(|_| matches!(session.stream, Either::Left(_)));
         match (session.option, pending_tls) {
             (OPT_ABORT, _) => return session.reply(REP_ACK, &[]).await.map(|()| None),
             (OPT_STARTTLS | OPT_LIST, _) if !data.is_empty() => session.reply(REP_ERR_INVALID, &[]).await?,
@@ -68,15 +56,9 @@ pub async fn negotiate(
                 }
             }
             (OPT_STARTTLS, None) if server.tls.is_some() => {
-                session
-                    .reply(REP_ERR_INVALID, &[b"TLS is already active"])
-                    .await?
+                session.reply(REP_ERR_INVALID, &[b"TLS is already active"]).await?
             }
-            (OPT_STARTTLS, None) => {
-                session
-                    .reply(REP_ERR_POLICY, &[b"TLS is off on this node"])
-                    .await?
-            }
+            (OPT_STARTTLS, None) => session.reply(REP_ERR_POLICY, &[b"TLS is off on this node"]).await?,
             // This option has no error reply.
             (OPT_EXPORT_NAME, Some(_)) => return Err(protocol_error("TLS is required")),
             (_, Some(_)) => session.reply(REP_ERR_TLS_REQD, &[b"TLS is required"]).await?,
@@ -84,9 +66,7 @@ pub async fn negotiate(
                 let export = session.open(&String::from_utf8_lossy(&data)).await;
                 let export = export.map_err(|failure| protocol_error(&failure.message))?;
                 let padding = if flags & u32::from(NO_ZEROES) == 0 { 124 } else { 0 };
-                session
-                    .send(&[&describe(export.info()), &vec![0; padding]])
-                    .await?;
+                session.send(&[&describe(export.info()), &vec![0; padding]]).await?;
                 return Ok(Some((session.stream, export)));
             }
             (OPT_LIST, None) => session.list().await?,
@@ -103,25 +83,18 @@ pub async fn negotiate(
 
 /// Sends the greeting, and returns the client's flags.
 pub async fn greet(stream: &mut impl Duplex) -> io::Result<u32> {
-    stream
-        .write_all(&[GREETING, &(FIXED_NEWSTYLE | NO_ZEROES).to_be_bytes()].concat())
-        .await?;
+    stream.write_all(&[GREETING, &(FIXED_NEWSTYLE | NO_ZEROES).to_be_bytes()].concat()).await?;
     let flags = stream.read_u32().await?;
     match flags & !u32::from(NO_ZEROES) == u32::from(FIXED_NEWSTYLE) {
         true => Ok(flags),
-        false => Err(protocol_error(
-            "the client does not use fixed newstyle negotiation",
-        )),
+        false => Err(protocol_error("the client does not use fixed newstyle negotiation")),
     }
 }
 
 /// Unbuffered, so that no plaintext can be injected ahead of the TLS handshake.
 pub async fn read_option(stream: &mut impl Duplex) -> io::Result<(u32, Vec<u8>)> {
-    let (magic, option, length) = (
-        stream.read_u64().await?,
-        stream.read_u32().await?,
-        stream.read_u32().await?,
-    );
+    let (magic, option, length) =
+        (stream.read_u64().await?, stream.read_u32().await?, stream.read_u32().await?);
     if magic != OPTION_MAGIC || length > MAX_OPTION_BYTES {
         return Err(protocol_error("malformed option"));
     }
@@ -145,11 +118,7 @@ pub fn describe(info: ExportInfo) -> Vec<u8> {
             FLAG_SEND_FLUSH | FLAG_SEND_FUA | FLAG_SEND_TRIM | FLAG_SEND_WRITE_ZEROES | FLAG_SEND_FAST_ZERO
         }
     };
-    [
-        &info.size.to_be_bytes()[..],
-        &(FLAG_HAS_FLAGS | flags).to_be_bytes(),
-    ]
-    .concat()
+    [&info.size.to_be_bytes()[..], &(FLAG_HAS_FLAGS | flags).to_be_bytes()].concat()
 }
 
 impl Session<'_> {
@@ -170,23 +139,12 @@ impl Session<'_> {
             tracing::info!(remote = ?self.peer.remote, error = message, "refused an NBD client");
         }
         let message = &message[..message.floor_char_boundary(1024)];
-        self.reply(
-            if by_policy {
-                REP_ERR_POLICY
-            } else {
-                REP_ERR_UNKNOWN
-            },
-            &[message.as_bytes()],
-        )
-        .await
+        self.reply(if by_policy { REP_ERR_POLICY } else { REP_ERR_UNKNOWN }, &[message.as_bytes()]).await
     }
 
     /// The caller of a client that needs no token.
     fn trusted(&self) -> Option<Caller> {
-        let loopback = self
-            .peer
-            .remote
-            .is_some_and(|remote| remote.ip().to_canonical().is_loopback());
+        let loopback = self.peer.remote.is_some_and(|remote| remote.ip().to_canonical().is_loopback());
         (loopback && self.server.trust_loopback)
             .then(|| Caller::new(Identity::local("nbd"), via("nbd", self.peer)))
     }
@@ -194,12 +152,7 @@ impl Session<'_> {
     async fn caller(&self, name: ExportName<'_>) -> Result<Caller, Failure> {
         match self.trusted().filter(|_| name.credentials.is_none()) {
             Some(caller) => Ok(caller),
-            None => {
-                self.server
-                    .volumes
-                    .authenticate(name, via("nbd", self.peer))
-                    .await
-            }
+            None => self.server.volumes.authenticate(name, via("nbd", self.peer)).await,
         }
     }
 
@@ -214,16 +167,14 @@ impl Session<'_> {
     }
 
     async fn list(&mut self) -> io::Result<()> {
-        let caller = self
-            .trusted()
-            .unwrap_or_else(|| Caller::new(Identity::anonymous(), via("nbd", self.peer)));
+        let caller =
+            self.trusted().unwrap_or_else(|| Caller::new(Identity::anonymous(), via("nbd", self.peer)));
         let names = match self.server.volumes.names(&caller).await {
             Ok(names) => names,
             Err(failure) => return self.refuse(failure).await,
         };
         for name in names {
-            self.reply(REP_SERVER, &[&(name.len() as u32).to_be_bytes(), name.as_bytes()])
-                .await?;
+            self.reply(REP_SERVER, &[&(name.len() as u32).to_be_bytes(), name.as_bytes()]).await?;
         }
         self.reply(REP_ACK, &[]).await
     }
@@ -231,10 +182,7 @@ impl Session<'_> {
     /// Answers `OPT_INFO` or `OPT_GO`. Returns the export after a successful `OPT_GO`.
     async fn select(&mut self, data: &[u8]) -> io::Result<Option<Export>> {
         let Some(name) = export_name(data) else {
-            return self
-                .reply(REP_ERR_INVALID, &[b"malformed export name"])
-                .await
-                .map(|()| None);
+            return self.reply(REP_ERR_INVALID, &[b"malformed export name"]).await.map(|()| None);
         };
         let result = match self.option {
             OPT_GO => self.open(name).await.map(|export| (export.info(), Some(export))),
@@ -246,10 +194,8 @@ impl Session<'_> {
         };
         let (minimum, preferred) = (1, 4096);
         let sizes = [minimum, preferred, MAX_PAYLOAD_BYTES].map(u32::to_be_bytes);
-        self.reply(REP_INFO, &[&INFO_EXPORT.to_be_bytes(), &describe(info)])
-            .await?;
-        self.reply(REP_INFO, &[&INFO_BLOCK_SIZE.to_be_bytes(), sizes.as_flattened()])
-            .await?;
+        self.reply(REP_INFO, &[&INFO_EXPORT.to_be_bytes(), &describe(info)]).await?;
+        self.reply(REP_INFO, &[&INFO_BLOCK_SIZE.to_be_bytes(), sizes.as_flattened()]).await?;
         self.reply(REP_ACK, &[]).await?;
         Ok(export)
     }

@@ -45,9 +45,7 @@ struct Server {
 #[async_trait]
 impl Module for NbdModule {
     fn manifest(&self) -> Manifest {
-        Manifest::new("nbd", "Serves volumes over NBD")
-            .listen("nbd", 10809)
-            .settings::<Settings>()
+        Manifest::new("nbd", "Serves volumes over NBD").listen("nbd", 10809).settings::<Settings>()
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
@@ -69,10 +67,7 @@ impl Module for NbdModule {
                 }
             }
         };
-        host.serve(
-            "nbd",
-            net::serve_raw_tcp(listener, options, host.runtime(), handler),
-        );
+        host.serve("nbd", net::serve_raw_tcp(listener, options, host.runtime(), handler));
         Ok(())
     }
 }

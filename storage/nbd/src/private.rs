@@ -26,17 +26,11 @@ where
         Ok(export) => export,
         Err(failure) => {
             let message = &failure.message[..failure.message.floor_char_boundary(1024)];
-            return stream
-                .write_all(&frame(OPT_GO, REP_ERR_POLICY, &[message.as_bytes()]))
-                .await;
+            return stream.write_all(&frame(OPT_GO, REP_ERR_POLICY, &[message.as_bytes()])).await;
         }
     };
     stream
-        .write_all(&frame(
-            OPT_GO,
-            REP_INFO,
-            &[&INFO_EXPORT.to_be_bytes(), &describe(export.info())],
-        ))
+        .write_all(&frame(OPT_GO, REP_INFO, &[&INFO_EXPORT.to_be_bytes(), &describe(export.info())]))
         .await?;
     stream.write_all(&frame(OPT_GO, REP_ACK, &[])).await?;
     transmit(stream, export).await

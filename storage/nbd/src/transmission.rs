@@ -27,12 +27,7 @@ pub async fn serve(stream: impl Duplex, export: Export) -> io::Result<()> {
     let (reader, writer) = tokio::io::split(stream);
     let memory = Semaphore::new(MAX_PAYLOAD_BYTES as usize);
     let (sender, receiver) = mpsc::channel(MAX_IN_FLIGHT);
-    let requests = receive(
-        &export,
-        BufReader::with_capacity(BUFFER_BYTES, reader),
-        &memory,
-        sender,
-    );
+    let requests = receive(&export, BufReader::with_capacity(BUFFER_BYTES, reader), &memory, sender);
     let replies = send(BufWriter::with_capacity(BUFFER_BYTES, writer), receiver);
     tokio::select! {
         // The order matters: `send` finds new requests only because it is polled after `receive`.
@@ -58,19 +53,13 @@ async fn receive<'a>(
         let request = Request::parse(&header).ok_or(io::ErrorKind::InvalidData)?;
         let oversized = request.length > MAX_PAYLOAD_BYTES;
         let buffered = matches!(request.command, CMD_READ | CMD_WRITE) && !oversized;
-        let permit = memory
-            .acquire_many(if buffered { request.length } else { 0 })
-            .await
-            .ok();
+        let permit = memory.acquire_many(if buffered { request.length } else { 0 }).await.ok();
         let mut data = BytesMut::new();
         match request.command {
             CMD_DISC => return Ok(()),
             CMD_WRITE if oversized => {
-                tokio::io::copy(
-                    &mut (&mut reader).take(request.length.into()),
-                    &mut tokio::io::sink(),
-                )
-                .await?;
+                tokio::io::copy(&mut (&mut reader).take(request.length.into()), &mut tokio::io::sink())
+                    .await?;
             }
             CMD_WRITE => {
                 data.reserve(request.length as usize);
@@ -85,27 +74,14 @@ async fn receive<'a>(
         }
         let completion = start(export, request, data.freeze()).await;
         let completion = completion.unwrap_or_else(|failure| ready(Err(failure)).boxed());
-        let reply = completion.map(move |result| Reply {
-            request,
-            result,
-            _memory: permit,
-        });
-        replies
-            .send(reply.boxed())
-            .await
-            .map_err(|_| io::ErrorKind::BrokenPipe)?;
+        let reply = completion.map(move |result| Reply { request, result, _memory: permit });
+        replies.send(reply.boxed()).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
     }
 }
 
 /// Applies a change, or starts a read. The reply is due when the returned future completes.
 async fn start(export: &Export, request: Request, data: Bytes) -> Result<Completion, Failure> {
-    let Request {
-        flags,
-        command,
-        offset,
-        length,
-        ..
-    } = request;
+    let Request { flags, command, offset, length, .. } = request;
     let durable = flags & CMD_FLAG_FUA != 0;
     let invalid = || Failure::new(codes::INVALID, "invalid request");
     let allowed = match command {
@@ -149,12 +125,7 @@ async fn send<'a>(
                 .await
             }
         };
-        let Some(Reply {
-            request,
-            result,
-            _memory,
-        }) = next
-        else {
+        let Some(Reply { request, result, _memory }) = next else {
             return writer.shutdown().await;
         };
         let (error, data) = match result {

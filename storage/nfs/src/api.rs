@@ -49,30 +49,18 @@ pub fn routes() -> [Endpoint; 3] {
         get("/api/v1/exports", "files", "Lists the NFS exports", list)
             .access(Access::Monitor)
             .json::<ExportList>(),
-        put(
-            "/api/v1/exports/{bucket}",
-            "files",
-            "Exports a bucket to networks",
-            add,
-        )
-        .takes::<NewExport>()
-        .status(204),
-        delete(
-            "/api/v1/exports/{bucket}",
-            "files",
-            "Removes an export or one of its rules",
-            remove,
-        )
-        .query::<Removal>()
-        .status(204),
+        put("/api/v1/exports/{bucket}", "files", "Exports a bucket to networks", add)
+            .takes::<NewExport>()
+            .status(204),
+        delete("/api/v1/exports/{bucket}", "files", "Removes an export or one of its rules", remove)
+            .query::<Removal>()
+            .status(204),
     ]
 }
 
 pub fn network(text: &str) -> Result<IpNet, ApiError> {
-    let parsed = text
-        .parse::<IpNet>()
-        .ok()
-        .or_else(|| Some(text.parse::<IpAddr>().ok()?.to_canonical().into()));
+    let parsed =
+        text.parse::<IpNet>().ok().or_else(|| Some(text.parse::<IpAddr>().ok()?.to_canonical().into()));
     parsed.map(|network| network.trunc()).ok_or_else(|| {
         ApiError::invalid(format!("{text:?} is not an IP address or a network"))
             .next("write a network as in 192.168.1.0/24; host names are not supported")
@@ -96,28 +84,18 @@ async fn add(
 ) -> Result<StatusCode, ApiError> {
     let own = Some(caller.identity.access_key.clone())
         .filter(|key| !key.is_empty() && caller.identity.expires().is_none());
-    let access_key = new.access_key.or(own).unwrap_or_else(|| {
-        server
-            .host
-            .context()
-            .credentials()
-            .successor(server.host.root_access_key())
-    });
+    let access_key = new
+        .access_key
+        .or(own)
+        .unwrap_or_else(|| server.host.context().credentials().successor(server.host.root_access_key()));
     // The error must not repeat the text, which could be a secret key.
-    let identity = server
-        .host
-        .context()
-        .credentials()
-        .find(&access_key)
-        .map_err(|_| {
-            ApiError::invalid("the access key does not exist or was revoked")
-                .next("give --key an id from `stead key list`")
-        })?;
+    let identity = server.host.context().credentials().find(&access_key).map_err(|_| {
+        ApiError::invalid("the access key does not exist or was revoked")
+            .next("give --key an id from `stead key list`")
+    })?;
     identity.check_read(&bucket)?;
     if !(1..=MAX_RULES).contains(&new.allow.len()) {
-        return Err(ApiError::invalid(format!(
-            "an export needs 1 to {MAX_RULES} networks"
-        )));
+        return Err(ApiError::invalid(format!("an export needs 1 to {MAX_RULES} networks")));
     }
     change(&server, &caller, &bucket, |rules| {
         for text in &new.allow {
@@ -178,31 +156,15 @@ async fn change(
     let mut transaction = state.transaction(caller);
     transaction.expect(
         bucket,
-        state
-            .read_local(caller)
-            .and_then(|tables| tables.revision(bucket))
-            .map_err(Failure::from)?,
+        state.read_local(caller).and_then(|tables| tables.revision(bucket)).map_err(Failure::from)?,
     );
-    let mut rules = server
-        .export(id)
-        .map_err(Failure::from)?
-        .map(|export| export.rules)
-        .unwrap_or_default();
+    let mut rules = server.export(id).map_err(Failure::from)?.map(|export| export.rules).unwrap_or_default();
     change(&mut rules)?;
     match rules.len() {
         0 => transaction.append(bucket, &Unexported { id }),
-        1..=MAX_RULES => transaction.append(
-            bucket,
-            &Export {
-                bucket: bucket.to_owned(),
-                id,
-                rules,
-            },
-        ),
+        1..=MAX_RULES => transaction.append(bucket, &Export { bucket: bucket.to_owned(), id, rules }),
         _ => {
-            return Err(ApiError::invalid(format!(
-                "an export is limited to {MAX_RULES} networks"
-            )));
+            return Err(ApiError::invalid(format!("an export is limited to {MAX_RULES} networks")));
         }
     }
     .map_err(Failure::from)?;

@@ -64,34 +64,18 @@ pub async fn run(global: &Global, Command::Export(action): Command) -> Result<u8
     let (client, url) = (find(global, Needs::Node).await?, Url::new("/api/v1/exports"));
     let message = match action {
         Action::List => None,
-        Action::Add {
-            bucket,
-            allow,
-            key,
-            read_only,
-            no_root_squash,
-            secure,
-        } => {
+        Action::Add { bucket, allow, key, read_only, no_root_squash, secure } => {
             client
                 .put(
                     url.clone().segment(&bucket),
-                    &NewExport {
-                        allow,
-                        access_key: key,
-                        read_only,
-                        no_root_squash,
-                        secure,
-                    },
+                    &NewExport { allow, access_key: key, read_only, no_root_squash, secure },
                 )
                 .await?;
             Some((bucket, true))
         }
         Action::Remove { bucket, allow } => {
             client
-                .call(
-                    Method::DELETE,
-                    url.clone().segment(&bucket).maybe("allow", allow.as_deref()),
-                )
+                .call(Method::DELETE, url.clone().segment(&bucket).maybe("allow", allow.as_deref()))
                 .await?;
             Some((bucket, false))
         }
@@ -100,10 +84,8 @@ pub async fn run(global: &Global, Command::Export(action): Command) -> Result<u8
     match message {
         _ if global.json => output::json(&list),
         Some((bucket, true)) => {
-            let address = list
-                .endpoint
-                .as_deref()
-                .and_then(|url| url.strip_prefix("nfs://")?.rsplit_once(':'));
+            let address =
+                list.endpoint.as_deref().and_then(|url| url.strip_prefix("nfs://")?.rsplit_once(':'));
             let (host, port) = address.unwrap_or(("HOST", "2049"));
             output::line(format_args!("Exported {bucket}. Mount it with:"));
             output::line(format_args!(
@@ -123,11 +105,7 @@ fn print(list: &ExportList) {
         for rule in &export.rules {
             let mut options = vec![
                 if rule.read_only { "ro" } else { "rw" },
-                if rule.root_squash {
-                    "root_squash"
-                } else {
-                    "no_root_squash"
-                },
+                if rule.root_squash { "root_squash" } else { "no_root_squash" },
             ];
             options.extend(rule.secure.then_some("secure"));
             table.row([

@@ -28,18 +28,13 @@ pub async fn serve(server: Arc<Server>, stream: TcpStream, peer: Peer) {
     let (Some(client), Ok(local)) = (peer.remote, stream.local_addr()) else {
         return;
     };
-    let ends = Client {
-        address: client,
-        server: local.ip(),
-    };
+    let ends = Client { address: client, server: local.ip() };
     let _ = stream.set_nodelay(true);
     let (input, mut output) = stream.into_split();
     let (replies, mut queue) = mpsc::unbounded_channel::<(Reply, _, _)>();
     let (mut input, mut shutdown) = (BufReader::new(input), server.host.tasks().shutdown_signal());
-    let (own_limit, metrics) = (
-        Arc::new(Semaphore::new(MAX_REQUESTS)),
-        server.host.context().metrics.clone(),
-    );
+    let (own_limit, metrics) =
+        (Arc::new(Semaphore::new(MAX_REQUESTS)), server.host.context().metrics.clone());
     let receive = async move {
         let mut admitted = false;
         loop {
@@ -53,23 +48,16 @@ pub async fn serve(server: Arc<Server>, stream: TcpStream, peer: Peer) {
             // Other hosts must not be able to use up the shared limit.
             admitted = admitted || server.admits(client);
             let own = own_limit.clone().acquire_owned().await.ok();
-            let shared = if admitted {
-                server.requests.clone().acquire_owned().await.ok()
-            } else {
-                None
-            };
+            let shared = if admitted { server.requests.clone().acquire_owned().await.ok() } else { None };
             let max = SMALL_RECORD + if admitted { MAX_IO_BYTES } else { 0 };
             let record = timeout(TRANSFER_TIMEOUT, read_record(&mut input, max)).await??;
             server.host.context().metrics.received(NAME, record.len() as u64);
             let (id, call) = request::parse(record).ok_or(io::ErrorKind::InvalidData)?;
             let (handler, replies) = (server.clone(), replies.clone());
             // The task outlives a closed connection: cancelling it would discard the file's pending writes.
-            server
-                .host
-                .tasks()
-                .spawn(TaskKind::Connection, "nfs-request", async move {
-                    let _ = replies.send((handler.reply(ends, id, call).await, own, shared));
-                });
+            server.host.tasks().spawn(TaskKind::Connection, "nfs-request", async move {
+                let _ = replies.send((handler.reply(ends, id, call).await, own, shared));
+            });
         }
     };
     let send = async move {
@@ -120,14 +108,8 @@ impl Server {
             Call::ListMounts => _ = reply.head.words(&[0]),
             Call::ListExports => self.list_exports(client, &mut reply.head),
             Call::Mount(path) => self.mount(client, &path, &mut reply.head).await,
-            Call::Nfs {
-                procedure,
-                user,
-                handle,
-                operation,
-            } => {
-                self.call(client, procedure, user, &handle, *operation, &mut reply)
-                    .await
+            Call::Nfs { procedure, user, handle, operation } => {
+                self.call(client, procedure, user, &handle, *operation, &mut reply).await
             }
         }
         reply

@@ -66,13 +66,7 @@ impl Writer {
             Kind::Socket => 6,
             Kind::Fifo => 7,
         };
-        self.words(&[
-            kind,
-            mode(stat),
-            stat.links,
-            stat.uid.unwrap_or(NOBODY),
-            stat.gid.unwrap_or(NOBODY),
-        ]);
+        self.words(&[kind, mode(stat), stat.links, stat.uid.unwrap_or(NOBODY), stat.gid.unwrap_or(NOBODY)]);
         self.u64(stat.size)
             .u64(stat.size)
             .words(&[stat.device.0, stat.device.1])

@@ -62,10 +62,7 @@ pub fn schema() -> Schema {
 
 impl Export {
     pub fn rule(&self, client: SocketAddr) -> Option<&Rule> {
-        let matching = self
-            .rules
-            .iter()
-            .filter(|rule| rule.network.contains(&client.ip().to_canonical()));
+        let matching = self.rules.iter().filter(|rule| rule.network.contains(&client.ip().to_canonical()));
         matching
             .max_by_key(|rule| rule.network.prefix_len())
             .filter(|rule| !rule.secure || client.port() < 1024)
@@ -80,23 +77,14 @@ impl Server {
     /// The exports of existing buckets, as this node knows them.
     pub fn exports(&self) -> Result<Vec<Export>, StateError> {
         let mut exports = Vec::new();
-        for (_, export) in self
-            .host
-            .state()
-            .read_local(&node())?
-            .scan(&EXPORTS, b"", None, usize::MAX)?
-        {
+        for (_, export) in self.host.state().read_local(&node())?.scan(&EXPORTS, b"", None, usize::MAX)? {
             exports.extend(self.if_current(export)?);
         }
         Ok(exports)
     }
 
     pub fn export(&self, id: u64) -> Result<Option<Export>, StateError> {
-        let export = self
-            .host
-            .state()
-            .read_local(&node())?
-            .get(&EXPORTS, id.to_be_bytes())?;
+        let export = self.host.state().read_local(&node())?.get(&EXPORTS, id.to_be_bytes())?;
         export.map_or(Ok(None), |export| self.if_current(export))
     }
 
@@ -132,17 +120,14 @@ impl Server {
     pub fn health(&self) -> Vec<(Code, Check)> {
         let credentials = self.host.context().credentials();
         let check = match self.exports() {
-            Err(error) => health::warn(
-                NAME,
-                format!("cannot read the exports: {error}"),
-                "check the node's log",
-            ),
+            Err(error) => {
+                health::warn(NAME, format!("cannot read the exports: {error}"), "check the node's log")
+            }
             Ok(exports) => match exports.iter().find(|export| {
-                export.rules.iter().any(|rule| {
-                    credentials
-                        .find(&credentials.successor(&rule.access_key))
-                        .is_err()
-                })
+                export
+                    .rules
+                    .iter()
+                    .any(|rule| credentials.find(&credentials.successor(&rule.access_key)).is_err())
             }) {
                 Some(Export { bucket, .. }) => health::warn(
                     NAME,

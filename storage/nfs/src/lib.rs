@@ -77,10 +77,7 @@ impl Module for NfsModule {
         {
             portmapper::start(&server, address, listener.allow_list().clone()).await;
         }
-        let options = ListenOptions {
-            max_connections: MAX_CONNECTIONS,
-            ..host.listen_options()
-        };
+        let options = ListenOptions { max_connections: MAX_CONNECTIONS, ..host.listen_options() };
         let handler = move |stream, peer| connection::serve(server.clone(), stream, peer);
         host.serve(NAME, serve_raw_tcp(listener, options, host.runtime(), handler));
         Ok(())

@@ -24,10 +24,7 @@ impl Server {
         };
         let (bucket, node) = (
             u64::from_be_bytes(bucket),
-            Node {
-                at: u64::from_be_bytes(at),
-                inode: u64::from_be_bytes(inode),
-            },
+            Node { at: u64::from_be_bytes(at), inode: u64::from_be_bytes(inode) },
         );
         match self.handle(bucket, node) == handle {
             true => Ok((bucket, node)),
@@ -38,11 +35,7 @@ impl Server {
     /// Mounts `/BUCKET`, or a directory in it that every user can reach.
     pub async fn mount(&self, client: SocketAddr, path: &[u8], reply: &mut Writer) {
         let handle = async {
-            self.host
-                .context()
-                .caught_up()
-                .await
-                .map_err(stead_files::Error::from)?;
+            self.host.context().caught_up().await.map_err(stead_files::Error::from)?;
             let mut path = path.split(|byte| *byte == b'/').filter(|name| !name.is_empty());
             let (bucket, exports) = (path.next(), self.exports().map_err(stead_files::Error::from)?);
             let export = exports
@@ -74,10 +67,7 @@ impl Server {
         for export in self.exports().unwrap_or_default() {
             if let Some(rule) = export.rule(client) {
                 reply.words(&[1]).opaque(format!("/{}", export.bucket).as_bytes());
-                reply
-                    .words(&[1])
-                    .opaque(rule.network.to_string().as_bytes())
-                    .words(&[0]);
+                reply.words(&[1]).opaque(rule.network.to_string().as_bytes()).words(&[0]);
             }
         }
         reply.words(&[0]);

@@ -95,9 +95,7 @@ impl Server {
         client: Client,
         call: &LockCall,
     ) -> Result<(Status, Option<LockRange>)> {
-        let (bucket, node) = self
-            .parse_handle(&call.lock.handle)
-            .map_err(|_| ErrorKind::Stale)?;
+        let (bucket, node) = self.parse_handle(&call.lock.handle).map_err(|_| ErrorKind::Stale)?;
         let ((share, rule), range) = (self.open(bucket, client.address).await?, call.lock.range);
         if matches!(call.action, Action::Test | Action::Lock { .. }) {
             let mut user = call.user.clone();
@@ -122,11 +120,7 @@ impl Server {
                 Some(held) => return Ok((Status::Denied, Some(held))),
                 None => Status::Granted,
             },
-            Action::Lock {
-                block,
-                reclaim,
-                state,
-            } => {
+            Action::Lock { block, reclaim, state } => {
                 holder.state = state;
                 match self.acquire(&mut holder, range, reclaim).await? {
                     true => Status::Granted,
@@ -187,10 +181,7 @@ impl Server {
                 return Ok(true);
             }
             let mut arguments = Writer::default();
-            arguments
-                .opaque(&[])
-                .words(&[lock.range.exclusive.into()])
-                .lock(lock);
+            arguments.opaque(&[]).words(&[lock.range.exclusive.into()]).lock(lock);
             // Without a reply the client may be using the lock, so only a refusal releases it.
             let reply = callback.call(GRANTED_PROCEDURE, &arguments).await.ok();
             let status = reply.and_then(|mut reply| reply.opaque().and_then(|_cookie| reply.u32()));

@@ -34,8 +34,7 @@ impl std::ops::Deref for File {
 }
 
 pub fn mode(stat: &Stat) -> u32 {
-    stat.mode
-        .unwrap_or(if stat.kind == Kind::File { 0o666 } else { 0o777 })
+    stat.mode.unwrap_or(if stat.kind == Kind::File { 0o666 } else { 0o777 })
 }
 
 /// The mode of a file after its content or owner changes, if that removes privileges.
@@ -46,19 +45,11 @@ pub fn unprivileged(stat: &Stat) -> Option<u32> {
 
 impl User {
     pub fn nobody() -> Self {
-        Self {
-            uid: NOBODY,
-            gid: NOBODY,
-            groups: Vec::new(),
-        }
+        Self { uid: NOBODY, gid: NOBODY, groups: Vec::new() }
     }
 
     pub fn squash_root(&mut self) {
-        for id in [&mut self.uid, &mut self.gid]
-            .into_iter()
-            .chain(&mut self.groups)
-            .filter(|id| **id == 0)
-        {
+        for id in [&mut self.uid, &mut self.gid].into_iter().chain(&mut self.groups).filter(|id| **id == 0) {
             *id = NOBODY;
         }
     }
@@ -120,9 +111,7 @@ impl User {
         let (owns, times) = (self.owns(stat), [change.atime, change.mtime]);
         let sets_time = times.iter().any(|time| matches!(time, Some(Time::At(_))));
         let gives_away = change.uid.is_some_and(|uid| !self.is_root() && uid != self.uid);
-        let joins_group = change
-            .gid
-            .is_some_and(|gid| Some(gid) != stat.gid && !self.is_in(gid));
+        let joins_group = change.gid.is_some_and(|gid| Some(gid) != stat.gid && !self.is_in(gid));
         let changes_owner = change.uid.is_some() || change.gid.is_some();
         if gives_away || joins_group || !owns && (sets_time || changes_owner || change.mode.is_some()) {
             return Err(ErrorKind::NotPermitted);

@@ -54,11 +54,7 @@ pub async fn start(server: &Arc<Server>, nfs: SocketAddr, allowed: AllowList) {
             return;
         }
     };
-    let mapper = Portmapper {
-        server: server.clone(),
-        nfs_port: nfs.port(),
-        allowed,
-    };
+    let mapper = Portmapper { server: server.clone(), nfs_port: nfs.port(), allowed };
     let options = ListenOptions {
         max_connections: MAX_CONNECTIONS,
         drain: Duration::ZERO,
@@ -70,10 +66,7 @@ pub async fn start(server: &Arc<Server>, nfs: SocketAddr, allowed: AllowList) {
         let connection = mapper.clone().serve_tcp(stream, peer);
         async move { drop(timeout(TIMEOUT, connection).await) }
     };
-    host.serve(
-        options.name,
-        serve_raw_tcp(listener, options, host.runtime(), handler),
-    );
+    host.serve(options.name, serve_raw_tcp(listener, options, host.runtime(), handler));
 }
 
 impl Portmapper {

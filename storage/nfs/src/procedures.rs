@@ -47,13 +47,7 @@ impl Server {
             if rule.root_squash {
                 user.squash_root();
             }
-            let request = Request {
-                server: self,
-                bucket,
-                share,
-                rule,
-                user,
-            };
+            let request = Request { server: self, bucket, share, rule, user };
             reply.head.words(&[0]);
             match operation {
                 Operation::Read { offset, count } => request.read(node, offset, count, reply).await,
@@ -73,12 +67,7 @@ impl Server {
             }
         };
         let took = context.clock.instant() - started;
-        context.metrics.record_request(CompletedRequest {
-            gateway: NAME,
-            operation: name,
-            status,
-            took,
-        });
+        context.metrics.record_request(CompletedRequest { gateway: NAME, operation: name, status, took });
     }
 }
 
@@ -89,18 +78,13 @@ impl Request<'_> {
         self.user.require_io(&stat, READ)?;
         let len = data.iter().map(|part| part.len() as u32).sum::<u32>();
         let is_end = offset.saturating_add(len.into()) >= stat.size;
-        reply
-            .head
-            .after(self.bucket, &stat)
-            .words(&[len, is_end.into(), len]);
+        reply.head.after(self.bucket, &stat).words(&[len, is_end.into(), len]);
         (reply.data, reply.read_ahead) = (data, read_ahead);
         Ok(())
     }
 
     async fn run(&self, node: Node, operation: Operation, reply: &mut Writer) -> Result<()> {
-        let Self {
-            share, user, bucket, ..
-        } = self;
+        let Self { share, user, bucket, .. } = self;
         let stat = user.with_acl(share, share.stat(node).await?)?;
         match operation {
             Operation::GetAttributes => reply.attributes(*bucket, &stat),
@@ -112,26 +96,14 @@ impl Request<'_> {
                     .after(*bucket, &child)
                     .after(*bucket, &stat)
             }
-            Operation::Access(wanted) => reply
-                .after(*bucket, &stat)
-                .words(&[wanted & self.access(&stat).await?]),
+            Operation::Access(wanted) => {
+                reply.after(*bucket, &stat).words(&[wanted & self.access(&stat).await?])
+            }
             Operation::ReadLink if stat.kind != Kind::Symlink => return Err(ErrorKind::Invalid.into()),
-            Operation::ReadLink => reply
-                .after(*bucket, &stat)
-                .opaque(&share.read(node, 0, 4096).await?.0),
-            Operation::ReadDirectory {
-                cookie,
-                max_bytes,
-                plus,
-            } => {
+            Operation::ReadLink => reply.after(*bucket, &stat).opaque(&share.read(node, 0, 4096).await?.0),
+            Operation::ReadDirectory { cookie, max_bytes, plus } => {
                 return self
-                    .list(
-                        &stat,
-                        cookie,
-                        MAX_LISTING_BYTES.min(max_bytes as usize),
-                        plus,
-                        reply,
-                    )
+                    .list(&stat, cookie, MAX_LISTING_BYTES.min(max_bytes as usize), plus, reply)
                     .await;
             }
             Operation::Statistics => {
@@ -144,17 +116,13 @@ impl Request<'_> {
             }
             Operation::Information => {
                 let io = MAX_IO_BYTES as u32;
-                reply
-                    .after(*bucket, &stat)
-                    .words(&[io, io, 4096, io, io, 4096, MAX_LISTING_BYTES as u32]);
+                reply.after(*bucket, &stat).words(&[io, io, 4096, io, io, 4096, MAX_LISTING_BYTES as u32]);
                 // Nanosecond times. Hard links, symbolic links, uniform limits and setting times are supported.
                 reply.u64(MAX_FILE_BYTES).words(&[0, 1, 0x1b])
             }
             // Long names are refused, only root gives files away, and names are case-sensitive.
             Operation::Limits => {
-                reply
-                    .after(*bucket, &stat)
-                    .words(&[MAX_LINKS as u32, MAX_NAME_BYTES as u32, 1, 1, 0, 1])
+                reply.after(*bucket, &stat).words(&[MAX_LINKS as u32, MAX_NAME_BYTES as u32, 1, 1, 0, 1])
             }
             _ if self.rule.read_only => return Err(ErrorKind::ReadOnly.into()),
             operation => return self.change(stat, operation, reply).await,
@@ -163,38 +131,19 @@ impl Request<'_> {
     }
 
     async fn change(&self, stat: File, operation: Operation, reply: &mut Writer) -> Result<()> {
-        let (
-            Self {
-                share, user, bucket, ..
-            },
-            node,
-        ) = (self, stat.node);
+        let (Self { share, user, bucket, .. }, node) = (self, stat.node);
         match operation {
-            Operation::SetAttributes {
-                guard: Some(ctime), ..
-            } if ctime != stat.ctime => return Err(Status::NOT_SYNC),
+            Operation::SetAttributes { guard: Some(ctime), .. } if ctime != stat.ctime => {
+                return Err(Status::NOT_SYNC);
+            }
             Operation::SetAttributes { change, .. } => {
                 reply.changed(*bucket, &self.set(&stat, change).await?)
             }
-            Operation::Write {
-                offset,
-                count,
-                stable,
-                data,
-            } => {
+            Operation::Write { offset, count, stable, data } => {
                 user.require_io(&stat, WRITE)?;
                 let data = data.get(..count as usize).ok_or(ErrorKind::Invalid)?;
                 if let Some(mode) = unprivileged(&stat).filter(|_| !user.is_root()) {
-                    share
-                        .set(
-                            node,
-                            &Change {
-                                mode: Some(mode),
-                                ..Change::default()
-                            },
-                            false,
-                        )
-                        .await?;
+                    share.set(node, &Change { mode: Some(mode), ..Change::default() }, false).await?;
                 }
                 let (mut stat, verifier) = match data.is_empty() {
                     true => (stat.stat, share.sync(node).await?),
@@ -202,25 +151,16 @@ impl Request<'_> {
                 };
                 if stable {
                     // Another request's failure can have discarded the write before this commit.
-                    (share.sync(node).await? == verifier)
-                        .then_some(())
-                        .ok_or(Status::JUKEBOX)?;
+                    (share.sync(node).await? == verifier).then_some(()).ok_or(Status::JUKEBOX)?;
                     stat = share.stat(node).await?;
                 }
-                reply
-                    .changed(*bucket, &stat)
-                    .words(&[count, if stable { 2 } else { 0 }])
-                    .u64(verifier)
+                reply.changed(*bucket, &stat).words(&[count, if stable { 2 } else { 0 }]).u64(verifier)
             }
             Operation::Commit => {
                 let verifier = share.sync(node).await?;
                 reply.changed(*bucket, &share.stat(node).await?).u64(verifier)
             }
-            Operation::Create {
-                name: child,
-                new,
-                unchecked,
-            } => {
+            Operation::Create { name: child, new, unchecked } => {
                 let child = self.create(&stat, &name(&child)?, new, unchecked).await?;
                 reply
                     .words(&[1])
@@ -228,31 +168,19 @@ impl Request<'_> {
                     .after(*bucket, &child)
                     .words(&NO_CHANGE_DATA)
             }
-            Operation::Remove {
-                name: child,
-                is_directory,
-            } => {
+            Operation::Remove { name: child, is_directory } => {
                 self.check_removal(&stat, &name(&child)?).await?;
                 share.remove(node, &name(&child)?, is_directory).await?;
                 reply.words(&NO_CHANGE_DATA)
             }
-            Operation::Rename {
-                name: from_name,
-                to,
-                to_name,
-            } => {
+            Operation::Rename { name: from_name, to, to_name } => {
                 let (from_name, to, to_name) = (name(&from_name)?, self.other(&to).await?, name(&to_name)?);
                 self.check_removal(&stat, &from_name).await?;
                 self.check_removal(&to, &to_name).await?;
-                share
-                    .rename((node, &from_name), (to.node, &to_name), true)
-                    .await?;
+                share.rename((node, &from_name), (to.node, &to_name), true).await?;
                 reply.words(&NO_CHANGE_DATA).words(&NO_CHANGE_DATA)
             }
-            Operation::Link {
-                directory,
-                name: link,
-            } => {
+            Operation::Link { directory, name: link } => {
                 let directory = self.other(&directory).await?;
                 user.require(&directory, WRITE | EXECUTE)?;
                 reply
@@ -279,21 +207,14 @@ impl Request<'_> {
         let is_directory = stat.kind == Kind::Directory;
         let rights = [
             (readable && self.user.can(stat, READ), 0x01),
-            (
-                self.user.can(stat, EXECUTE),
-                if is_directory { 0x02 } else { 0x20 },
-            ),
+            (self.user.can(stat, EXECUTE), if is_directory { 0x02 } else { 0x20 }),
             // Modify and extend; in a directory also delete.
             (
                 writable && !self.rule.read_only && self.user.can(stat, WRITE),
                 if is_directory { 0x1c } else { 0x0c },
             ),
         ];
-        Ok(rights
-            .into_iter()
-            .filter(|(granted, _)| *granted)
-            .map(|(_, bits)| bits)
-            .sum())
+        Ok(rights.into_iter().filter(|(granted, _)| *granted).map(|(_, bits)| bits).sum())
     }
 
     async fn set(&self, stat: &File, mut change: Change) -> Result<Stat> {
@@ -321,13 +242,9 @@ impl Request<'_> {
         attributes.mode = attributes.mode.or(new.token.map(|_| 0o600));
         if !user.is_root() && new.kind != Kind::Directory {
             // The file may inherit a group that the user is not in.
-            attributes.mode = attributes.mode.map(|mode| {
-                if directory.gid == Some(user.gid) {
-                    mode
-                } else {
-                    mode & !0o2000
-                }
-            });
+            attributes.mode = attributes
+                .mode
+                .map(|mode| if directory.gid == Some(user.gid) { mode } else { mode & !0o2000 });
         }
         let size = attributes.size.take().filter(|_| new.kind == Kind::File);
         let stat = match share.create(directory.node, name, &new).await {
@@ -341,14 +258,7 @@ impl Request<'_> {
         };
         match size.filter(|size| *size != stat.size) {
             Some(size) => {
-                self.set(
-                    &user.with_acl(share, stat)?,
-                    Change {
-                        size: Some(size),
-                        ..Change::default()
-                    },
-                )
-                .await
+                self.set(&user.with_acl(share, stat)?, Change { size: Some(size), ..Change::default() }).await
             }
             None => Ok(stat),
         }
@@ -377,27 +287,13 @@ impl Request<'_> {
         self.user.require(directory, READ)?;
         let (start, mut entries) = (reply.0.len(), Vec::new());
         for (own, name) in [(1, "."), (2, "..")].into_iter().filter(|(own, _)| *own > cookie) {
-            let stat = self
-                .share
-                .lookup(directory.node, name)
-                .await
-                .unwrap_or_else(|_| directory.stat.clone());
-            entries.push(DirEntry {
-                name: name.into(),
-                cookie: own,
-                stat,
-            });
+            let stat =
+                self.share.lookup(directory.node, name).await.unwrap_or_else(|_| directory.stat.clone());
+            entries.push(DirEntry { name: name.into(), cookie: own, stat });
         }
-        let listed = self
-            .share
-            .list(directory.node, cookie, max_bytes / if plus { 160 } else { 32 })
-            .await;
+        let listed = self.share.list(directory.node, cookie, max_bytes / if plus { 160 } else { 32 }).await;
         let (listed, mut is_end) = listed.map_err(|error| {
-            if error.kind == ErrorKind::Invalid {
-                Status::BAD_COOKIE
-            } else {
-                error.into()
-            }
+            if error.kind == ErrorKind::Invalid { Status::BAD_COOKIE } else { error.into() }
         })?;
         // Cookies stay valid, so their verifier is constant.
         reply.after(self.bucket, directory).u64(0);

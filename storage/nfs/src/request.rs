@@ -157,10 +157,7 @@ fn call(input: &mut Reader) -> Option<Call> {
         (MOUNT, 5) => Call::ListExports,
         (nlm::PROGRAM, 1..=4 | 6..=9) => Call::Lock(Box::new(nlm::parse(procedure, caller()?, input)?)),
         (portmapper::PROGRAM, GET_PORT) => Call::GetPort([input.u32()?, input.u32()?, input.u32()?]),
-        (STATUS_PROGRAM, NOTIFY) => Call::Rebooted {
-            host: input.opaque()?,
-            state: input.u32()?,
-        },
+        (STATUS_PROGRAM, NOTIFY) => Call::Rebooted { host: input.opaque()?, state: input.u32()? },
         _ => Call::Refused(&[0, 0, 0, 3]), // PROC_UNAVAIL
     })
 }
@@ -168,27 +165,17 @@ fn call(input: &mut Reader) -> Option<Call> {
 fn user(input: &mut Reader) -> Option<User> {
     let (_stamp, _machine, uid, gid) = (input.u32()?, input.opaque()?, input.u32()?, input.u32()?);
     let count = input.u32().filter(|count| *count <= 16)?;
-    Some(User {
-        uid,
-        gid,
-        groups: (0..count).map(|_| input.u32()).collect::<Option<_>>()?,
-    })
+    Some(User { uid, gid, groups: (0..count).map(|_| input.u32()).collect::<Option<_>>()? })
 }
 
 fn operation(procedure: usize, input: &mut Reader) -> Option<Operation> {
     Some(match procedure {
         1 => Operation::GetAttributes,
-        2 => Operation::SetAttributes {
-            change: change(input)?,
-            guard: input.optional(time)?,
-        },
+        2 => Operation::SetAttributes { change: change(input)?, guard: input.optional(time)? },
         3 => Operation::Lookup(input.opaque()?),
         4 => Operation::Access(input.u32()?),
         5 => Operation::ReadLink,
-        6 => Operation::Read {
-            offset: input.u64()?,
-            count: input.u32()?,
-        },
+        6 => Operation::Read { offset: input.u64()?, count: input.u32()? },
         7 => Operation::Write {
             offset: input.u64()?,
             count: input.u32()?,
@@ -196,27 +183,13 @@ fn operation(procedure: usize, input: &mut Reader) -> Option<Operation> {
             data: input.opaque()?,
         },
         8..=11 => create(procedure, input)?,
-        12 | 13 => Operation::Remove {
-            name: input.opaque()?,
-            is_directory: procedure == 13,
-        },
-        14 => Operation::Rename {
-            name: input.opaque()?,
-            to: input.opaque()?,
-            to_name: input.opaque()?,
-        },
-        15 => Operation::Link {
-            directory: input.opaque()?,
-            name: input.opaque()?,
-        },
+        12 | 13 => Operation::Remove { name: input.opaque()?, is_directory: procedure == 13 },
+        14 => Operation::Rename { name: input.opaque()?, to: input.opaque()?, to_name: input.opaque()? },
+        15 => Operation::Link { directory: input.opaque()?, name: input.opaque()? },
         16 | 17 => {
             let (cookie, _verifier, plus) = (input.u64()?, input.u64()?, procedure == 17);
             let count = input.u32()?;
-            Operation::ReadDirectory {
-                cookie,
-                max_bytes: if plus { input.u32()? } else { count },
-                plus,
-            }
+            Operation::ReadDirectory { cookie, max_bytes: if plus { input.u32()? } else { count }, plus }
         }
         18 => Operation::Statistics,
         19 => Operation::Information,
@@ -227,11 +200,7 @@ fn operation(procedure: usize, input: &mut Reader) -> Option<Operation> {
 
 fn create(procedure: usize, input: &mut Reader) -> Option<Operation> {
     let (name, mut new) = (input.opaque()?, NewFile::default());
-    let variant = if matches!(procedure, 8 | 11) {
-        input.u32()?
-    } else {
-        0
-    };
+    let variant = if matches!(procedure, 8 | 11) { input.u32()? } else { 0 };
     new.kind = match (procedure, variant) {
         (8, 0..=2) => Kind::File,
         (9, _) => Kind::Directory,
@@ -252,11 +221,7 @@ fn create(procedure: usize, input: &mut Reader) -> Option<Operation> {
         Kind::Block | Kind::Character => new.device = (input.u32()?, input.u32()?),
         _ => {}
     }
-    Some(Operation::Create {
-        name,
-        unchecked: (procedure, variant) == (8, 0),
-        new,
-    })
+    Some(Operation::Create { name, unchecked: (procedure, variant) == (8, 0), new })
 }
 
 fn change(input: &mut Reader) -> Option<Change> {

@@ -12,18 +12,23 @@ use stead_module::resources::{
     Change, Item, Kind, Plan, Resource, Restore, Result, Scope, Stage, Value, View, decode, json,
 };
 
-#[rustfmt::skip]
 pub fn declare(manifest: Manifest) -> Manifest {
     manifest
         .resource(Kind::new("bucket.nfs", Stage::Data, Exports))
-        .sentences("", &[
-            ("monitored?process", "~started to serve the locks of NFS client {client} at {server}"),
-            ("monitored", "~stopped serving the locks of NFS client {client} at {server}"),
-        ])
-        .sentences("bucket/{subject}", &[
-            ("exported", "set the NFS export of bucket {subject}"),
-            ("unexported", "removed the NFS export of bucket {subject}"),
-        ])
+        .sentences(
+            "",
+            &[
+                ("monitored?process", "~started to serve the locks of NFS client {client} at {server}"),
+                ("monitored", "~stopped serving the locks of NFS client {client} at {server}"),
+            ],
+        )
+        .sentences(
+            "bucket/{subject}",
+            &[
+                ("exported", "set the NFS export of bucket {subject}"),
+                ("unexported", "removed the NFS export of bucket {subject}"),
+            ],
+        )
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -72,11 +77,8 @@ struct Exports;
 #[stead_module::async_trait]
 impl Resource for Exports {
     fn list(&self, view: &View) -> Result<Vec<Item>> {
-        let (names, credentials, mut items) = (
-            view.context.views.names()?,
-            view.context.credentials(),
-            Vec::new(),
-        );
+        let (names, credentials, mut items) =
+            (view.context.views.names()?, view.context.credentials(), Vec::new());
         let is_root = |key: &str| {
             credentials
                 .find(&credentials.successor(key))
@@ -90,10 +92,7 @@ impl Resource for Exports {
                 no_root_squash: !rule.root_squash,
                 secure: rule.secure,
             });
-            if names
-                .bucket(&export.bucket)?
-                .is_some_and(|bucket| bucket.id == export.id)
-            {
+            if names.bucket(&export.bucket)?.is_some_and(|bucket| bucket.id == export.id) {
                 items.push(Item::defined(export.bucket, Vec::from_iter(rules)));
             }
         }
@@ -108,9 +107,7 @@ impl Resource for Exports {
         let networks = BTreeSet::from_iter(rules.iter().map(|rule| &rule.allow)).len();
         match networks == rules.len() && (1..=MAX_RULES).contains(&networks) {
             true => Ok(json!(rules)),
-            false => Err(ApiError::invalid(format!(
-                "an export needs 1 to {MAX_RULES} different networks"
-            ))),
+            false => Err(ApiError::invalid(format!("an export needs 1 to {MAX_RULES} different networks"))),
         }
     }
 
@@ -128,14 +125,7 @@ impl Resource for Exports {
     }
 
     async fn delete(&self, scope: &Scope, name: &str) -> Result {
-        scope
-            .append(
-                name,
-                &Unexported {
-                    id: bucket_id(scope, name)?,
-                },
-            )
-            .await
+        scope.append(name, &Unexported { id: bucket_id(scope, name)? }).await
     }
 
     /// An export needs no password, and the backup may predate its removal.

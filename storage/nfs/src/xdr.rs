@@ -16,9 +16,7 @@ impl Reader {
 
     pub fn opaque(&mut self) -> Option<Bytes> {
         let len = self.u32()? as usize;
-        let padded = len
-            .checked_next_multiple_of(4)
-            .filter(|padded| *padded <= self.0.len())?;
+        let padded = len.checked_next_multiple_of(4).filter(|padded| *padded <= self.0.len())?;
         Some(self.0.split_to(padded).slice(..len))
     }
 

@@ -54,11 +54,7 @@ impl OpendalStorage {
             require_directory(&directory)?;
             let operator =
                 Operator::new(services::Fs::default().root(&root.to_string_lossy())).map_err(convert)?;
-            Ok(Self {
-                operator,
-                prefix,
-                directory: Some(directory),
-            })
+            Ok(Self { operator, prefix, directory: Some(directory) })
         };
         THREADS.run(open).await
     }
@@ -82,11 +78,7 @@ impl OpendalStorage {
     /// Stores objects in a WebDAV collection.
     pub fn webdav(server: Server<'_>, prefix: &str) -> Result<Self, StorageError> {
         let builder = services::Webdav::default()
-            .endpoint(&format!(
-                "{}{}",
-                server.endpoint.origin(),
-                server.path.trim_end_matches('/')
-            ))
+            .endpoint(&format!("{}{}", server.endpoint.origin(), server.path.trim_end_matches('/')))
             .username(server.credentials.0)
             .password(server.credentials.1);
         Self::http(builder, server, prefix)
@@ -95,18 +87,9 @@ impl OpendalStorage {
     fn http(builder: impl Builder, server: Server<'_>, prefix: &str) -> Result<Self, StorageError> {
         let transport = transport::Transport(HttpClient::new(Endpoint::Tcp(server.endpoint), server.tasks));
         let context = OperationContext::new().with_http_transport(HttpTransporter::new(transport));
-        let retry = RetryLayer::new()
-            .with_min_delay(Duration::from_millis(200))
-            .with_max_times(3);
-        let operator = Operator::new(builder)
-            .map_err(convert)?
-            .with_context(context)
-            .layer(retry);
-        Ok(Self {
-            operator,
-            prefix: prefix.to_owned(),
-            directory: None,
-        })
+        let retry = RetryLayer::new().with_min_delay(Duration::from_millis(200)).with_max_times(3);
+        let operator = Operator::new(builder).map_err(convert)?.with_context(context).layer(retry);
+        Ok(Self { operator, prefix: prefix.to_owned(), directory: None })
     }
 
     fn path(&self, name: &str) -> String {
@@ -155,9 +138,7 @@ impl OpendalStorage {
 
 fn require_directory(path: &Path) -> Result<(), StorageError> {
     let missing = |error| format!("cannot open {}: {error}; is its disk mounted?", path.display());
-    path.read_dir()
-        .map(drop)
-        .map_err(|error| StorageError::Failed(missing(error)))
+    path.read_dir().map(drop).map_err(|error| StorageError::Failed(missing(error)))
 }
 
 /// Omits OpenDAL's context, which holds whole requests and responses.
@@ -165,9 +146,7 @@ fn convert(error: opendal::Error) -> StorageError {
     let source = std::error::Error::source(&error).map(ToString::to_string);
     let text = source.unwrap_or_else(|| error.message().to_owned());
     // Proxies respond with HTML pages.
-    let title = text
-        .split_once("<title>")
-        .and_then(|(_, rest)| rest.split_once("</title>"));
+    let title = text.split_once("<title>").and_then(|(_, rest)| rest.split_once("</title>"));
     let words = Vec::from_iter(title.map_or(&*text, |(title, _)| title).split_whitespace());
     let detail: String = words.join(" ").chars().take(300).collect();
     match error.kind() {
@@ -199,9 +178,9 @@ impl Storage for OpendalStorage {
     }
 
     async fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, StorageError> {
-        let bytes = range.as_ref().map_or(MAX_OBJECT_BYTES / 2, |range| {
-            range.end.saturating_sub(range.start) as usize
-        });
+        let bytes = range
+            .as_ref()
+            .map_or(MAX_OBJECT_BYTES / 2, |range| range.end.saturating_sub(range.start) as usize);
         let read = async {
             let path = self.path(name);
             let result = match range {
@@ -222,10 +201,9 @@ impl Storage for OpendalStorage {
                 None => self.operator.read(&path).await,
             };
             match result.map_err(convert) {
-                Err(StorageError::NotFound) => self
-                    .on_directory(|_| Ok(()))
-                    .await
-                    .and(Err(StorageError::NotFound)),
+                Err(StorageError::NotFound) => {
+                    self.on_directory(|_| Ok(())).await.and(Err(StorageError::NotFound))
+                }
                 result => Ok(result?.to_bytes()),
             }
         };
@@ -233,19 +211,13 @@ impl Storage for OpendalStorage {
     }
 
     async fn delete(&self, name: &str) -> Result<(), StorageError> {
-        limit(0, async {
-            self.operator.delete(&self.path(name)).await.map_err(convert)
-        })
-        .await
+        limit(0, async { self.operator.delete(&self.path(name)).await.map_err(convert) }).await
     }
 
     async fn list(&self, directory: &str) -> Result<Vec<String>, StorageError> {
         let list = async {
             self.on_directory(|_| Ok(())).await?;
-            self.operator
-                .list(&format!("{}/", self.path(directory)))
-                .await
-                .map_err(convert)
+            self.operator.list(&format!("{}/", self.path(directory))).await.map_err(convert)
         };
         match limit(MAX_OBJECT_BYTES, list).await {
             Err(StorageError::NotFound) => Ok(Vec::new()),
@@ -257,14 +229,8 @@ impl Storage for OpendalStorage {
     }
 
     async fn status(&self) -> Result<Status, StorageError> {
-        let free_bytes = limit(
-            0,
-            self.on_directory(|path| stead_runtime::free_bytes(path).map(Some)),
-        )
-        .await?;
-        Ok(Status {
-            free_bytes,
-            ..Status::default()
-        })
+        let free_bytes =
+            limit(0, self.on_directory(|path| stead_runtime::free_bytes(path).map(Some))).await?;
+        Ok(Status { free_bytes, ..Status::default() })
     }
 }

@@ -40,17 +40,11 @@ pub struct BucketQuota {
 
 impl QuotaLimits {
     fn of(quota: Quota) -> Self {
-        Self {
-            bytes: quota.bytes,
-            objects: quota.objects,
-        }
+        Self { bytes: quota.bytes, objects: quota.objects }
     }
 
     pub fn quota(&self) -> Quota {
-        Quota {
-            bytes: self.bytes,
-            objects: self.objects,
-        }
+        Quota { bytes: self.bytes, objects: self.objects }
     }
 }
 
@@ -96,33 +90,18 @@ pub struct QuotaList {
 
 pub fn routes() -> [Endpoint; 3] {
     [
-        get(
-            "/api/v1/quotas",
-            "quotas",
-            "Lists the quotas of the caller's buckets and folders",
-            list,
-        )
-        .access(Access::Authenticated)
-        .for_tenants()
-        .json::<QuotaList>(),
-        put(
-            "/api/v1/quotas/{bucket}",
-            "quotas",
-            "Replaces a bucket's quota",
-            set,
-        )
-        .for_tenants()
-        .takes::<QuotaLimits>()
-        .status(204),
-        put(
-            "/api/v1/quotas/{bucket}/folders",
-            "quotas",
-            "Replaces a folder's quota",
-            set_folder,
-        )
-        .for_tenants()
-        .takes::<NewFolderQuota>()
-        .status(204),
+        get("/api/v1/quotas", "quotas", "Lists the quotas of the caller's buckets and folders", list)
+            .access(Access::Authenticated)
+            .for_tenants()
+            .json::<QuotaList>(),
+        put("/api/v1/quotas/{bucket}", "quotas", "Replaces a bucket's quota", set)
+            .for_tenants()
+            .takes::<QuotaLimits>()
+            .status(204),
+        put("/api/v1/quotas/{bucket}/folders", "quotas", "Replaces a folder's quota", set_folder)
+            .for_tenants()
+            .takes::<NewFolderQuota>()
+            .status(204),
     ]
 }
 
@@ -133,11 +112,7 @@ pub fn bucket_quota(context: &ReadContext, bucket: &str) -> Result<Option<Bucket
 }
 
 fn first_key(prefix: &str) -> ListQuery {
-    ListQuery {
-        prefix: prefix.to_owned(),
-        max: 1,
-        ..ListQuery::default()
-    }
+    ListQuery { prefix: prefix.to_owned(), max: 1, ..ListQuery::default() }
 }
 
 async fn list(api: ApiContext, caller: Caller) -> Result<Json<QuotaList>, ApiError> {
@@ -148,9 +123,7 @@ async fn list(api: ApiContext, caller: Caller) -> Result<Json<QuotaList>, ApiErr
     for (bucket, _) in reader.list_buckets(who)? {
         list.quotas.extend(bucket_quota(api.read(), &bucket)?);
         if bucket == HOME_BUCKET {
-            list.home_default = folders::stored(&names, &bucket)?
-                .remove(EACH_HOME)
-                .map(QuotaLimits::of);
+            list.home_default = folders::stored(&names, &bucket)?.remove(EACH_HOME).map(QuotaLimits::of);
         }
     }
     for (bucket, _) in names.buckets()? {
@@ -189,13 +162,7 @@ async fn set_folder(
     folders::validate(&bucket, &prefix)?;
     check_exists(api.read(), &bucket, &prefix)?;
     let host = quotas.host.for_tenant(&api.read().tenant).await?;
-    folders::set(
-        &Scope::new(&host, &caller),
-        &bucket,
-        &prefix,
-        wanted.limits.quota(),
-    )
-    .await?;
+    folders::set(&Scope::new(&host, &caller), &bucket, &prefix, wanted.limits.quota()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

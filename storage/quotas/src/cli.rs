@@ -25,10 +25,8 @@ pub enum Command {
 pub enum Action {
     /// Set the limits of a bucket or folder; a limit that is not given stays as it is
     #[command(group = ArgGroup::new("limit").args(["size", "objects"]).required(true).multiple(true))]
-    #[command(
-        after_help = "Examples:\n  stead quota set photos --size 500GB --objects 1000000\n  \
-                            stead quota set home/ben --size 200GB\n  stead quota set 'home/*' --size 50GB"
-    )]
+    #[command(after_help = "Examples:\n  stead quota set photos --size 500GB --objects 1000000\n  \
+                            stead quota set home/ben --size 200GB\n  stead quota set 'home/*' --size 50GB")]
     Set {
         /// BUCKET, BUCKET/FOLDER, or 'home/*' for each home without a quota of its own
         bucket: String,
@@ -63,9 +61,7 @@ fn current_limits(list: QuotaList, path: &str) -> Option<QuotaLimits> {
         Some(EACH_HOME) => return list.home_default,
         Some(prefix) => {
             let mut folders = list.folders.into_iter();
-            folders
-                .find(|folder| folder.quota.bucket == bucket && folder.prefix == prefix)?
-                .quota
+            folders.find(|folder| folder.quota.bucket == bucket && folder.prefix == prefix)?.quota
         }
     };
     Some(quota.limits)
@@ -75,11 +71,7 @@ async fn save(client: &Client, url: Url, path: &str, limits: QuotaLimits) -> Res
     let (bucket, prefix) = split(path);
     let url = url.segment(bucket);
     match prefix {
-        Some(prefix) => {
-            client
-                .put(url.segment("folders"), &NewFolderQuota { prefix, limits })
-                .await?
-        }
+        Some(prefix) => client.put(url.segment("folders"), &NewFolderQuota { prefix, limits }).await?,
         None => client.put(url, &limits).await?,
     }
     Ok(())
@@ -90,11 +82,7 @@ pub async fn run(global: &Global, Command::Quota(action): Command) -> Result<u8,
     let list = async || client.get::<QuotaList>(url.clone()).await;
     match action {
         Action::List => {}
-        Action::Set {
-            bucket,
-            size,
-            objects,
-        } => {
+        Action::Set { bucket, size, objects } => {
             let old = current_limits(list().await?, &bucket).unwrap_or_default();
             let limits = QuotaLimits {
                 bytes: size.map(|size| size.0).or(old.bytes),
@@ -103,10 +91,7 @@ pub async fn run(global: &Global, Command::Quota(action): Command) -> Result<u8,
             save(&client, url.clone(), &bucket, limits).await?;
             // The quota is set, so a failure only omits the hint. The caller may lack access to this route.
             let history: Overview = client.get(Url::new(OVERVIEW_PATH)).await.unwrap_or_default();
-            if let Some(status) = history
-                .get(&bucket)
-                .filter(|status| status.from_quota && !global.json)
-            {
+            if let Some(status) = history.get(&bucket).filter(|status| status.from_quota && !global.json) {
                 output::notice(format_args!(
                     "History limit: {status}. Content from before the quota is exempt. \
                      Change it with `stead bucket set {bucket} --history-size SIZE`."
@@ -141,15 +126,9 @@ pub async fn run(global: &Global, Command::Quota(action): Command) -> Result<u8,
 fn row(path: String, limits: &QuotaLimits, usage: Option<&BucketQuota>) -> [String; 5] {
     [
         path,
-        usage
-            .map(|usage| output::size(usage.used_bytes))
-            .unwrap_or_default(),
+        usage.map(|usage| output::size(usage.used_bytes)).unwrap_or_default(),
         limits.bytes.map_or_else(|| "none".into(), output::size),
-        usage
-            .map(|usage| usage.used_objects.to_string())
-            .unwrap_or_default(),
-        limits
-            .objects
-            .map_or_else(|| "none".into(), |count| count.to_string()),
+        usage.map(|usage| usage.used_objects.to_string()).unwrap_or_default(),
+        limits.objects.map_or_else(|| "none".into(), |count| count.to_string()),
     ]
 }

@@ -28,10 +28,7 @@ pub fn declare(manifest: Manifest) -> Manifest {
     manifest
         .state(Schema::new(1).on::<Enabled>(|_, _| Ok(())))
         .resource(Kind::new("bucket.quotas", Stage::Data, Definition).for_tenants())
-        .sentences(
-            "bucket/{name}",
-            &[("folder-quotas-enabled", "~enabled folder quotas in bucket/{name}")],
-        )
+        .sentences("bucket/{name}", &[("folder-quotas-enabled", "~enabled folder quotas in bucket/{name}")])
 }
 
 /// The quotas that apply to a bucket's folders.
@@ -74,19 +71,12 @@ pub fn prefix_of(path: &str) -> String {
 
 pub fn validate(bucket: &str, prefix: &str) -> Result {
     if prefix == EACH_HOME && bucket != HOME_BUCKET {
-        return Err(ApiError::invalid(
-            "only the bucket `home` has a default quota for its folders",
-        ));
+        return Err(ApiError::invalid("only the bucket `home` has a default quota for its folders"));
     }
-    let has_bad_name = prefix
-        .split_terminator('/')
-        .any(|name| matches!(name, "" | "." | ".."));
+    let has_bad_name = prefix.split_terminator('/').any(|name| matches!(name, "" | "." | ".."));
     if has_bad_name || prefix.contains('\0') || prefix.len() > MAX_PREFIX_BYTES {
-        return Err(
-            ApiError::invalid(format!("invalid folder {prefix:?}")).next(format!(
-                "use a path such as ben/videos, of at most {MAX_PREFIX_BYTES} bytes"
-            )),
-        );
+        return Err(ApiError::invalid(format!("invalid folder {prefix:?}"))
+            .next(format!("use a path such as ben/videos, of at most {MAX_PREFIX_BYTES} bytes")));
     }
     Ok(())
 }
@@ -96,9 +86,7 @@ pub async fn set(scope: &Scope, bucket: &str, prefix: &str, quota: Quota) -> Res
     let context = scope.host.context();
     let text = (quota != Quota::default()).then(|| json!(quota).to_string());
     let objects = Objects::new(context.clone());
-    objects
-        .configure_bucket(bucket, &document(prefix), text, scope.caller.clone())
-        .await?;
+    objects.configure_bucket(bucket, &document(prefix), text, scope.caller.clone()).await?;
     Ok(())
 }
 
@@ -139,9 +127,7 @@ impl Resource for Definition {
             }
             let quota = decode::<crate::api::QuotaLimits>(&limits)?.quota();
             if quota == Quota::default() {
-                return Err(ApiError::invalid(format!(
-                    "the quota of {path:?} needs `bytes` or `objects`"
-                )));
+                return Err(ApiError::invalid(format!("the quota of {path:?} needs `bytes` or `objects`")));
             }
             if prefix_of(&path) != path {
                 let message = format!("the folder {path:?} must end with a slash");
@@ -149,18 +135,12 @@ impl Resource for Definition {
             }
             quotas.insert(path, quota);
         }
-        Ok(if quotas.is_empty() {
-            Value::Null
-        } else {
-            json!(quotas)
-        })
+        Ok(if quotas.is_empty() { Value::Null } else { json!(quotas) })
     }
 
     async fn check(&self, _: &Scope, change: &Change, _: &Plan) -> Result {
         let wanted: ByFolder = change.wanted()?;
-        wanted
-            .keys()
-            .try_for_each(|prefix| validate(&change.name, prefix))
+        wanted.keys().try_for_each(|prefix| validate(&change.name, prefix))
     }
 
     async fn apply(&self, scope: &Scope, change: &Change) -> Result {

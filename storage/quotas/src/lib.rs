@@ -18,13 +18,10 @@ struct Quotas {
 #[async_trait]
 impl Module for QuotasModule {
     fn manifest(&self) -> Manifest {
-        folders::declare(Manifest::new(
-            "quotas",
-            "Limits on the size of buckets and folders",
-        ))
-        .always_on()
-        .routes(api::routes())
-        .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))
+        folders::declare(Manifest::new("quotas", "Limits on the size of buckets and folders"))
+            .always_on()
+            .routes(api::routes())
+            .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {

@@ -24,10 +24,7 @@ fn used_ratio(quota: &BucketQuota) -> f64 {
         Some(0) => 1.0,
         Some(limit) => used as f64 / limit as f64,
     };
-    f64::max(
-        ratio(quota.used_bytes, quota.limits.bytes),
-        ratio(quota.used_objects, quota.limits.objects),
-    )
+    f64::max(ratio(quota.used_bytes, quota.limits.bytes), ratio(quota.used_objects, quota.limits.objects))
 }
 
 fn fullest(context: &ReadContext) -> Result<[(&'static str, f64); 2], ApiError> {

@@ -43,9 +43,7 @@ impl Codec {
     fn key(&self, pack: &PackId) -> Option<LessSafeKey> {
         let info = [&pack.0[..]];
         let key = self.0.as_ref()?.expand(&info, &CHACHA20_POLY1305);
-        Some(LessSafeKey::new(UnboundKey::from(
-            key.expect("HKDF can produce 32 bytes"),
-        )))
+        Some(LessSafeKey::new(UnboundKey::from(key.expect("HKDF can produce 32 bytes"))))
     }
 
     /// Returns the data of a record, or `None` if it is not what was written at this offset with this label.
@@ -56,8 +54,7 @@ impl Codec {
             return (sum[..] == checksum(label, &record)).then_some(record);
         };
         let mut data = Vec::from(record);
-        key.open_in_place(nonce(offset), Aad::from(label), &mut data)
-            .ok()?;
+        key.open_in_place(nonce(offset), Aad::from(label), &mut data).ok()?;
         data.truncate(length);
         Some(data.into())
     }
@@ -88,11 +85,7 @@ pub struct PackBuilder {
 impl PackBuilder {
     /// Starts a pack in an empty buffer.
     pub fn new(codec: &Codec, id: PackId, bytes: Buffer) -> Self {
-        Self {
-            id,
-            key: codec.key(&id),
-            bytes,
-        }
+        Self { id, key: codec.key(&id), bytes }
     }
 
     /// The size so far.
@@ -111,8 +104,7 @@ impl PackBuilder {
                     Aad::from(label),
                     &mut self.bytes[offset..],
                 );
-                self.bytes
-                    .extend_from_slice(tag.expect("a block is far below the cipher's limit").as_ref());
+                self.bytes.extend_from_slice(tag.expect("a block is far below the cipher's limit").as_ref());
             }
             None => self.bytes.extend(checksum(label, data)),
         }
@@ -148,10 +140,7 @@ mod tests {
         for key in [None, Some(&[7; 32])] {
             let codec = Codec::new(key);
             let object = codec.seal("name", data, &rng);
-            assert_eq!(
-                object.windows(data.len()).any(|window| window == data),
-                key.is_none()
-            );
+            assert_eq!(object.windows(data.len()).any(|window| window == data), key.is_none());
             assert_eq!(codec.unseal("name", object.clone()).unwrap(), data[..]);
             assert_eq!(codec.unseal("other", object.clone()), None);
             assert_eq!(Codec::new(Some(&[8; 32])).unseal("name", object.clone()), None);

@@ -34,10 +34,7 @@ impl Storage for MemoryStorage {
 
     async fn list(&self, directory: &str) -> Result<Vec<String>, StorageError> {
         let (objects, prefix) = (self.0.lock(), format!("{directory}/"));
-        Ok(objects
-            .keys()
-            .filter_map(|name| Some(name.strip_prefix(&prefix)?.to_owned()))
-            .collect())
+        Ok(objects.keys().filter_map(|name| Some(name.strip_prefix(&prefix)?.to_owned())).collect())
     }
 }
 
@@ -47,31 +44,17 @@ pub async fn storage_conformance(storage: Arc<dyn Storage>) {
     probe(&*storage, 0, &Rng::system()).await.expect("probe");
     assert_eq!(storage.list("test").await.expect("list nothing"), [""; 0]);
     for range in [None, Some(0..10)] {
-        assert!(matches!(
-            storage.get("test/a", range).await,
-            Err(StorageError::NotFound)
-        ));
+        assert!(matches!(storage.get("test/a", range).await, Err(StorageError::NotFound)));
     }
     let large = Bytes::from_iter((0..9_000_000_u32).map(|index| (index % 251) as u8));
-    for (name, bytes) in [
-        ("test/a", large.clone()),
-        ("test/b", "b".into()),
-        ("tests/c", "c".into()),
-    ] {
+    for (name, bytes) in [("test/a", large.clone()), ("test/b", "b".into()), ("tests/c", "c".into())] {
         storage.put(name, bytes.clone()).await.expect("put");
         assert!(storage.get(name, None).await.expect("get") == bytes);
     }
     let end = storage.get("test/a", Some(8_999_000..9_000_000)).await;
     assert_eq!(end.expect("get a range"), large[8_999_000..]);
     for range in [0..10, 5..10] {
-        assert!(
-            storage
-                .get("test/b", Some(range))
-                .await
-                .expect("get past the end")
-                .len()
-                <= 1
-        );
+        assert!(storage.get("test/b", Some(range)).await.expect("get past the end").len() <= 1);
     }
     let mut names = storage.list("test").await.expect("list");
     names.sort();
@@ -85,8 +68,5 @@ pub async fn storage_conformance(storage: Arc<dyn Storage>) {
     let backend = Arc::new(open().await.expect("open"));
     backend_conformance(backend.clone()).await;
     let reopened = open().await.expect("reopen");
-    assert_eq!(
-        reopened.list(None, 1000).expect("list"),
-        backend.list(None, 1000).expect("list")
-    );
+    assert_eq!(reopened.list(None, 1000).expect("list"), backend.list(None, 1000).expect("list"));
 }

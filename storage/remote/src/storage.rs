@@ -76,9 +76,9 @@ pub async fn probe(storage: &dyn Storage, size: usize, rng: &Rng) -> Result<(), 
     storage.delete(&name).await?;
     match read {
         Ok(read) if read == bytes[100..4000] => Ok(()),
-        Ok(_) | Err(StorageError::NotFound) => Err(StorageError::failed(
-            "a test object was read back with wrong bytes",
-        )),
+        Ok(_) | Err(StorageError::NotFound) => {
+            Err(StorageError::failed("a test object was read back with wrong bytes"))
+        }
         Err(error) => Err(error),
     }
 }

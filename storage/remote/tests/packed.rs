@@ -12,18 +12,12 @@ use stead_runtime::{Clock, Tasks};
 use tokio::runtime::Runtime;
 
 fn open(runtime: &Runtime, storage: Arc<dyn Storage>) -> BlockStore {
-    let backend = runtime.block_on(PackedBackend::open(
-        storage,
-        Codec::new(Some(&[1; 32])),
-        Tasks::new(),
-    ));
+    let backend = runtime.block_on(PackedBackend::open(storage, Codec::new(Some(&[1; 32])), Tasks::new()));
     BlockStore::new(Arc::new(backend.expect("open")), Clock::system())
 }
 
 fn blocks(numbers: Range<u8>) -> Vec<Block> {
-    numbers
-        .map(|number| Block::raw(vec![number; 1000].into()))
-        .collect()
+    numbers.map(|number| Block::raw(vec![number; 1000].into())).collect()
 }
 
 fn write(store: &BlockStore, blocks: &[Block]) -> Result<(), Box<BlockError>> {
@@ -35,9 +29,7 @@ fn write(store: &BlockStore, blocks: &[Block]) -> Result<(), Box<BlockError>> {
 }
 
 fn has_all(store: &BlockStore, blocks: &[Block]) -> bool {
-    blocks
-        .iter()
-        .all(|block| store.read(&block.cid).is_ok_and(|bytes| bytes == block.bytes))
+    blocks.iter().all(|block| store.read(&block.cid).is_ok_and(|bytes| bytes == block.bytes))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -48,22 +40,13 @@ async fn memory_storage_conforms() {
 #[test]
 fn a_lost_index_is_rebuilt_and_damaged_packs_are_replaced() {
     let (runtime, all) = (Runtime::new().unwrap(), blocks(0..10));
-    for (directory, change) in [
-        ("index/", 0),
-        ("index/", 1),
-        ("packs/", 0),
-        ("packs/", 1),
-        ("packs/", 2),
-    ] {
+    for (directory, change) in [("index/", 0), ("index/", 1), ("packs/", 0), ("packs/", 1), ("packs/", 2)] {
         let storage = Arc::new(MemoryStorage::default());
         write(&open(&runtime, storage.clone()), &all).unwrap();
         storage.0.lock().retain(|name, bytes| {
             if name.starts_with(directory) {
-                *bytes = if change == 1 {
-                    vec![0; bytes.len()].into()
-                } else {
-                    bytes.slice(..bytes.len() / 2)
-                };
+                *bytes =
+                    if change == 1 { vec![0; bytes.len()].into() } else { bytes.slice(..bytes.len() / 2) };
             }
             !name.starts_with(directory) || change > 0
         });
@@ -110,27 +93,16 @@ impl Storage for Interrupted {
 fn gc_can_be_interrupted_at_every_step() {
     let (runtime, all) = (Runtime::new().unwrap(), blocks(0..20));
     let collect = |store: BlockStore| {
-        let options = CollectOptions {
-            grace: Duration::ZERO,
-            ..CollectOptions::default()
-        };
-        store
-            .collect(|| all[..3].iter().map(|block| Ok(block.cid)), options)
-            .is_ok()
+        let options = CollectOptions { grace: Duration::ZERO, ..CollectOptions::default() };
+        store.collect(|| all[..3].iter().map(|block| Ok(block.cid)), options).is_ok()
     };
     for steps in 0.. {
         let storage = Arc::new(MemoryStorage::default());
         for batch in all.chunks(10) {
             write(&open(&runtime, storage.clone()), batch).unwrap();
         }
-        let finished = collect(open(
-            &runtime,
-            Arc::new(Interrupted(storage.clone(), steps.into())),
-        ));
-        assert!(
-            has_all(&open(&runtime, storage.clone()), &all[..3]),
-            "after {steps} steps"
-        );
+        let finished = collect(open(&runtime, Arc::new(Interrupted(storage.clone(), steps.into()))));
+        assert!(has_all(&open(&runtime, storage.clone()), &all[..3]), "after {steps} steps");
         assert!(collect(open(&runtime, storage.clone())));
         assert!(has_all(&open(&runtime, storage.clone()), &all[..3]));
         assert!(storage.0.lock().values().map(Bytes::len).sum::<usize>() < 7000);

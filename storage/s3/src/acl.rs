@@ -9,37 +9,22 @@ use stead_event::body::{Grant, Grantee, Permission};
 /// The most grants that a list may have.
 const MANY: usize = 100;
 const GROUPS: [(&str, Grantee); 3] = [
-    (
-        "http://acs.amazonaws.com/groups/global/AllUsers",
-        Grantee::Everyone,
-    ),
-    (
-        "http://acs.amazonaws.com/groups/global/AuthenticatedUsers",
-        Grantee::Authenticated,
-    ),
-    (
-        "http://acs.amazonaws.com/groups/s3/LogDelivery",
-        Grantee::LogDelivery,
-    ),
+    ("http://acs.amazonaws.com/groups/global/AllUsers", Grantee::Everyone),
+    ("http://acs.amazonaws.com/groups/global/AuthenticatedUsers", Grantee::Authenticated),
+    ("http://acs.amazonaws.com/groups/s3/LogDelivery", Grantee::LogDelivery),
 ];
 const PERMISSIONS: [(&str, &str, Permission); 5] = [
     ("READ", "x-amz-grant-read", Permission::Read),
     ("WRITE", "x-amz-grant-write", Permission::Write),
     ("READ_ACP", "x-amz-grant-read-acp", Permission::ReadAcp),
     ("WRITE_ACP", "x-amz-grant-write-acp", Permission::WriteAcp),
-    (
-        "FULL_CONTROL",
-        "x-amz-grant-full-control",
-        Permission::FullControl,
-    ),
+    ("FULL_CONTROL", "x-amz-grant-full-control", Permission::FullControl),
 ];
 
 /// Whether a request has ACL headers.
 pub fn has_acl_headers(facts: &ConditionValues<'_>) -> bool {
     facts.header("x-amz-acl").is_some()
-        || PERMISSIONS
-            .iter()
-            .any(|(_, header, _)| facts.header(header).is_some())
+        || PERMISSIONS.iter().any(|(_, header, _)| facts.header(header).is_some())
 }
 
 /// Parses a request's ACL headers.
@@ -62,10 +47,9 @@ pub fn in_headers(facts: &ConditionValues<'_>, users: &Users) -> S3Result<AclSpe
         }
     }
     match canned {
-        Some(_) if given => Err(s3_error!(
-            InvalidRequest,
-            "Specifying both Canned ACLs and Header Grants is not allowed"
-        )),
+        Some(_) if given => {
+            Err(s3_error!(InvalidRequest, "Specifying both Canned ACLs and Header Grants is not allowed"))
+        }
         Some(name) => CannedAcl::parse(&name)
             .map(AclSpec::Canned)
             .ok_or_else(|| s3_error!(InvalidArgument, "Unknown canned ACL {name:?}.")),
@@ -105,9 +89,7 @@ fn user(id: &str, users: &Users) -> S3Result<Grantee> {
 
 fn group(uri: &str) -> S3Result<Grantee> {
     let found = GROUPS.iter().find(|(known, _)| *known == uri);
-    found
-        .map(|(_, grantee)| grantee.clone())
-        .ok_or_else(|| s3_error!(InvalidArgument, "Invalid group uri"))
+    found.map(|(_, grantee)| grantee.clone()).ok_or_else(|| s3_error!(InvalidArgument, "Invalid group uri"))
 }
 
 /// A user has no address here, unless its name is one.
@@ -141,10 +123,8 @@ pub fn in_document(document: dto::AccessControlPolicy, owner: &str, users: &User
     let mut grants = Vec::new();
     for grant in document.grants.ok_or_else(malformed)? {
         let permission = grant.permission.ok_or_else(malformed)?;
-        let (.., permission) = PERMISSIONS
-            .into_iter()
-            .find(|(name, ..)| *name == permission.as_str())
-            .ok_or_else(malformed)?;
+        let (.., permission) =
+            PERMISSIONS.into_iter().find(|(name, ..)| *name == permission.as_str()).ok_or_else(malformed)?;
         let to = in_grant(grant.grantee.ok_or_else(malformed)?, users)?;
         grants.push(Grant { permission, to });
     }
@@ -153,12 +133,7 @@ pub fn in_document(document: dto::AccessControlPolicy, owner: &str, users: &User
 
 /// Parses the grantee of a document.
 pub fn in_grant(grantee: dto::Grantee, users: &Users) -> S3Result<Grantee> {
-    match (
-        grantee.type_.as_str(),
-        grantee.id,
-        grantee.uri,
-        grantee.email_address,
-    ) {
+    match (grantee.type_.as_str(), grantee.id, grantee.uri, grantee.email_address) {
         (dto::Type::CANONICAL_USER, Some(id), None, None) => user(&id, users),
         (dto::Type::GROUP, None, Some(uri), None) => group(&uri),
         (dto::Type::AMAZON_CUSTOMER_BY_EMAIL, None, None, Some(address)) => by_mail(&address, users),
@@ -201,8 +176,5 @@ fn one_shown(grant: &Grant, users: &Users) -> dto::Grant {
 
 /// A user, as documents name owners.
 pub fn owner(id: &str, users: &Users) -> dto::Owner {
-    dto::Owner {
-        display_name: Some(users.name_of(id).unwrap_or(id).to_owned()),
-        id: Some(id.to_owned()),
-    }
+    dto::Owner { display_name: Some(users.name_of(id).unwrap_or(id).to_owned()), id: Some(id.to_owned()) }
 }

@@ -103,21 +103,9 @@ fn bucket_rule(operation: &str) -> Rule {
 fn unimplemented_rule(operation: &str) -> Rule {
     use Action as A;
     let families = [
-        (
-            "Analytics",
-            A::GetAnalyticsConfiguration,
-            A::PutAnalyticsConfiguration,
-        ),
-        (
-            "IntelligentTiering",
-            A::GetIntelligentTieringConfiguration,
-            A::PutIntelligentTieringConfiguration,
-        ),
-        (
-            "Inventory",
-            A::GetInventoryConfiguration,
-            A::PutInventoryConfiguration,
-        ),
+        ("Analytics", A::GetAnalyticsConfiguration, A::PutAnalyticsConfiguration),
+        ("IntelligentTiering", A::GetIntelligentTieringConfiguration, A::PutIntelligentTieringConfiguration),
+        ("Inventory", A::GetInventoryConfiguration, A::PutInventoryConfiguration),
         ("Metrics", A::GetMetricsConfiguration, A::PutMetricsConfiguration),
     ];
     let reads = operation.starts_with("Get") || operation.starts_with("List");
@@ -134,9 +122,7 @@ pub fn check_put(access: &Access, facts: &ConditionValues<'_>, bucket: &str, key
     let who = &facts.caller.identity;
     let request = |action| AccessRequest::object(who, action, bucket, key).values(facts);
     let permit = |action, requirement: Requirement<'_>| {
-        access
-            .permit(&request(action), requirement)
-            .map_err(errors::from_object)
+        access.permit(&request(action), requirement).map_err(errors::from_object)
     };
     let has = |name: &str| facts.header(name).is_some();
     permit(Action::PutObject, Requirement::Allowed)?;
@@ -167,18 +153,9 @@ mod tests {
     fn operations_are_known_for_what_they_do() {
         assert_eq!(rule("ListBuckets"), Rule::Is(Action::ListAllMyBuckets));
         assert_eq!(rule("HeadObject"), Rule::Is(Action::GetObject));
-        assert_eq!(
-            rule("DeleteBucketLifecycle"),
-            Rule::Is(Action::PutLifecycleConfiguration)
-        );
-        assert_eq!(
-            rule("DeleteBucketMetricsConfiguration"),
-            Rule::Is(Action::PutMetricsConfiguration)
-        );
-        assert_eq!(
-            rule("ListBucketInventoryConfigurations"),
-            Rule::Is(Action::GetInventoryConfiguration)
-        );
+        assert_eq!(rule("DeleteBucketLifecycle"), Rule::Is(Action::PutLifecycleConfiguration));
+        assert_eq!(rule("DeleteBucketMetricsConfiguration"), Rule::Is(Action::PutMetricsConfiguration));
+        assert_eq!(rule("ListBucketInventoryConfigurations"), Rule::Is(Action::GetInventoryConfiguration));
         assert_eq!(rule("DeleteObjects"), Rule::Own);
         assert_eq!(rule("Novelty"), Rule::Unknown);
     }

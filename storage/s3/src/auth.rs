@@ -32,17 +32,14 @@ pub struct Keys {
 impl Keys {
     /// The identity of an access key.
     pub fn find(&self, access_key: &str) -> S3Result<Arc<Identity>> {
-        self.context
-            .credentials()
-            .find(access_key)
-            .map_err(|error| match error {
-                CredentialError::Unknown(key) => errors::from_object(ObjectError::NoSuchAccessKey(key)),
-                CredentialError::View(error) => errors::from_object((*error).into()),
-                other => {
-                    tracing::error!(error = %other, "an access key cannot be used");
-                    s3_error!(InternalError, "{other}")
-                }
-            })
+        self.context.credentials().find(access_key).map_err(|error| match error {
+            CredentialError::Unknown(key) => errors::from_object(ObjectError::NoSuchAccessKey(key)),
+            CredentialError::View(error) => errors::from_object((*error).into()),
+            other => {
+                tracing::error!(error = %other, "an access key cannot be used");
+                s3_error!(InternalError, "{other}")
+            }
+        })
     }
 
     /// The signer, or else the anonymous identity.
@@ -80,11 +77,7 @@ impl Keys {
 
     /// Whether a request continues an upload that its caller started, if that can matter to a policy.
     pub fn continues_upload(&self, caller: &Caller, bucket: &str, key: &str, upload: &str) -> S3Result<bool> {
-        let known = self
-            .context
-            .access()
-            .bucket(bucket)
-            .map_err(errors::from_object)?;
+        let known = self.context.access().bucket(bucket).map_err(errors::from_object)?;
         if caller.identity.is_anonymous() || known.is_none_or(|bucket| bucket.policy.is_none()) {
             return Ok(false);
         }
@@ -96,10 +89,7 @@ impl Keys {
 
     /// Refuses early, because S3 reports `AccessDenied` before other errors. The service accepts the permit.
     pub fn permit(&self, ask: &AccessRequest<'_>) -> S3Result<()> {
-        self.context
-            .access()
-            .permit(ask, Requirement::Allowed)
-            .map_err(errors::from_object)
+        self.context.access().permit(ask, Requirement::Allowed).map_err(errors::from_object)
     }
 
     /// Authorizes an operation, given its name in `s3s`.
@@ -116,9 +106,7 @@ impl Keys {
             Rule::Is(action) => action,
             Rule::Own => return Ok(()),
             Rule::Unknown => {
-                return Permission::AdministerTenant
-                    .require(who)
-                    .map_err(errors::from_object);
+                return Permission::AdministerTenant.require(who).map_err(errors::from_object);
             }
         };
         let makes = matches!(operation, "PutObject" | "CopyObject" | "CreateMultipartUpload");
@@ -127,21 +115,15 @@ impl Keys {
         }
         let version = query_value(facts.query, "versionId");
         let upload = query_value(facts.query, "uploadId");
-        let ask = AccessRequest {
-            key,
-            upload: upload.as_deref(),
-            ..AccessRequest::bucket(who, action, bucket)
-        };
+        let ask =
+            AccessRequest { key, upload: upload.as_deref(), ..AccessRequest::bucket(who, action, bucket) };
         let continues_upload = match (key, &upload) {
             (Some(key), Some(upload)) if action == Action::PutObject => {
                 self.continues_upload(facts.caller, bucket, key, upload)?
             }
             _ => false,
         };
-        let facts = ConditionValues {
-            continues_upload,
-            ..*facts
-        };
+        let facts = ConditionValues { continues_upload, ..*facts };
         let ask = ask.version(version.as_deref()).values(&facts);
         if action == Action::ListBucket && !who.folders().is_empty() {
             // `Reader::browse` authorizes the listing, and filters it.
@@ -206,8 +188,5 @@ pub fn enter(extensions: &mut Extensions, identity: Arc<Identity>) -> Caller {
 
 /// The caller that [`enter`] left.
 pub fn caller(extensions: &Extensions) -> S3Result<Caller> {
-    extensions
-        .get::<Caller>()
-        .cloned()
-        .ok_or_else(|| s3_error!(AccessDenied, "Requests must be signed."))
+    extensions.get::<Caller>().cloned().ok_or_else(|| s3_error!(AccessDenied, "Requests must be signed."))
 }

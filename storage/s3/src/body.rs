@@ -112,15 +112,7 @@ impl Checked {
             .filter(|left| *left > 0 || kind == Kind::Chunks);
         let mut headers = headers.clone();
         crate::normalize::drop_empty_headers(&http::Method::PUT, &mut headers);
-        Self {
-            inner,
-            kind,
-            headers,
-            read: BytesMut::new(),
-            left,
-            ended: false,
-            findings,
-        }
+        Self { inner, kind, headers, read: BytesMut::new(), left, ended: false, findings }
     }
 
     fn take(&mut self, chunk: &Bytes) -> S3Result<()> {
@@ -207,10 +199,7 @@ fn check(headers: &HeaderMap, document: &[u8], checksums: bool) -> S3Result<()> 
     if let Some(expected) = claims::md5(headers)?
         && expected != Md5::checksum(document)
     {
-        return Err(s3_error!(
-            BadDigest,
-            "The Content-MD5 you specified did not match what we received."
-        ));
+        return Err(s3_error!(BadDigest, "The Content-MD5 you specified did not match what we received."));
     }
     // Some clients name an algorithm without sending a checksum.
     if checksums
@@ -240,14 +229,8 @@ const DRAINED_MAX: u64 = 256 << 10;
 impl UnreadBody {
     /// Creates it for a request with these headers.
     pub fn new(headers: &HeaderMap) -> Self {
-        let announced = headers
-            .get(CONTENT_LENGTH)
-            .and_then(|length| length.to_str().ok()?.parse().ok());
-        Self {
-            left: Arc::default(),
-            announced,
-            waits: headers.contains_key(EXPECT),
-        }
+        let announced = headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
+        Self { left: Arc::default(), announced, waits: headers.contains_key(EXPECT) }
     }
 
     /// The announced length, in bytes.
@@ -282,10 +265,7 @@ pub struct Tracked {
 impl Tracked {
     /// Watches `inner`.
     pub fn new(inner: listen::Body, rest: UnreadBody) -> Self {
-        Self {
-            inner: Some(inner),
-            rest,
-        }
+        Self { inner: Some(inner), rest }
     }
 }
 
@@ -322,9 +302,7 @@ impl http_body::Body for Tracked {
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.inner
-            .as_ref()
-            .map_or(SizeHint::with_exact(0), http_body::Body::size_hint)
+        self.inner.as_ref().map_or(SizeHint::with_exact(0), http_body::Body::size_hint)
     }
 }
 
@@ -333,10 +311,7 @@ mod tests {
     use super::*;
 
     async fn read(document: &'static str, headers: &[(&'static str, &str)]) -> Result<(), String> {
-        let headers = headers
-            .iter()
-            .map(|(n, v)| (n.parse().unwrap(), v.parse().unwrap()))
-            .collect();
+        let headers = headers.iter().map(|(n, v)| (n.parse().unwrap(), v.parse().unwrap())).collect();
         let findings = ErrorSlot::default();
         let body = Body::from(Bytes::from_static(document.as_bytes()));
         let checked = Checked::new(body, Kind::Document, &headers, findings.clone());
@@ -355,10 +330,7 @@ mod tests {
         assert_eq!(read("abc", &[]).await, Ok(()));
         assert_eq!(read("abc", &[md5]).await, Ok(()));
         assert_eq!(read("abd", &[md5]).await, Err("BadDigest".into()));
-        assert_eq!(
-            read("abc", &[("content-md5", "x")]).await,
-            Err("InvalidDigest".into())
-        );
+        assert_eq!(read("abc", &[("content-md5", "x")]).await, Err("InvalidDigest".into()));
         let empty = ("content-length", "0");
         assert_eq!(read("", &[empty]).await, Ok(()));
         assert_eq!(read("", &[empty, md5]).await, Err("BadDigest".into()));
@@ -371,10 +343,7 @@ mod tests {
         assert!(ends_in_empty_chunk(last.as_bytes()));
         assert!(ends_in_empty_chunk(format!("{last}\r\n").as_bytes()));
         for cut in 1..60 {
-            assert!(
-                !ends_in_empty_chunk(&last.as_bytes()[..last.len() - cut]),
-                "{cut}"
-            );
+            assert!(!ends_in_empty_chunk(&last.as_bytes()[..last.len() - cut]), "{cut}");
         }
         assert!(!ends_in_empty_chunk(b""));
     }
@@ -382,26 +351,11 @@ mod tests {
     #[test]
     fn errors_of_streams_are_told_apart() {
         let of = |text: &str| classify(&StdError::from(text.to_owned()));
-        assert!(matches!(
-            of("AwsChunkedStreamError: SignatureMismatch"),
-            BodyError::Signature(_)
-        ));
-        assert!(matches!(
-            of("UploadStreamError: Sha256Mismatch"),
-            BodyError::Sha256Mismatch
-        ));
-        assert!(matches!(
-            of("AwsChunkedStreamError: Incomplete"),
-            BodyError::Interrupted(_)
-        ));
-        assert!(matches!(
-            of("AwsChunkedStreamError: FormatError"),
-            BodyError::Malformed(_)
-        ));
+        assert!(matches!(of("AwsChunkedStreamError: SignatureMismatch"), BodyError::Signature(_)));
+        assert!(matches!(of("UploadStreamError: Sha256Mismatch"), BodyError::Sha256Mismatch));
+        assert!(matches!(of("AwsChunkedStreamError: Incomplete"), BodyError::Interrupted(_)));
+        assert!(matches!(of("AwsChunkedStreamError: FormatError"), BodyError::Malformed(_)));
         let slow = listen::BodyError::TooSlow(256).to_string();
-        assert!(matches!(
-            of(&format!("UploadStreamError: Underlying: {slow}")),
-            BodyError::TooSlow(_)
-        ));
+        assert!(matches!(of(&format!("UploadStreamError: Underlying: {slow}")), BodyError::TooSlow(_)));
     }
 }

@@ -29,9 +29,7 @@ pub const WANTED: &str = "x-amz-checksum-algorithm";
 /// Whether the request declares a digest, which some operations require.
 pub fn has_digest(headers: &HeaderMap) -> bool {
     let checksums = Algorithm::ALL.iter().map(|algorithm| algorithm.header());
-    checksums
-        .chain(["content-md5", "x-amz-trailer"])
-        .any(|name| headers.contains_key(name))
+    checksums.chain(["content-md5", "x-amz-trailer"]).any(|name| headers.contains_key(name))
 }
 
 /// Parses the declarations of a PUT. `trailers` provides any trailing headers after the body has ended.
@@ -47,14 +45,7 @@ pub fn of_put(headers: &HeaderMap, trailers: Option<TrailingHeaders>) -> S3Resul
     }
     let checksum = match trailing(headers)? {
         Some(algorithm) => {
-            let value = move || {
-                trailers?
-                    .take()?
-                    .get(algorithm.header())?
-                    .to_str()
-                    .ok()
-                    .map(str::to_owned)
-            };
+            let value = move || trailers?.take()?.get(algorithm.header())?.to_str().ok().map(str::to_owned);
             ChecksumSpec::Trailer(algorithm, Box::new(value))
         }
         None => in_headers(headers)?,
@@ -111,9 +102,7 @@ pub fn md5(headers: &HeaderMap) -> S3Result<Option<[u8; 16]>> {
         return Ok(None);
     };
     let invalid = || s3_error!(InvalidDigest, "The Content-MD5 you specified is not valid.");
-    let bytes = STANDARD
-        .decode(value.as_bytes().trim_ascii())
-        .map_err(|_| invalid())?;
+    let bytes = STANDARD.decode(value.as_bytes().trim_ascii()).map_err(|_| invalid())?;
     bytes.try_into().map(Some).map_err(|_| invalid())
 }
 
@@ -129,14 +118,8 @@ fn trailing(headers: &HeaderMap) -> S3Result<Option<Algorithm>> {
             "The value specified in the x-amz-trailer header is not supported"
         ));
     };
-    if Algorithm::ALL
-        .iter()
-        .any(|other| headers.contains_key(other.header()))
-    {
-        return Err(s3_error!(
-            InvalidRequest,
-            "Expecting a single x-amz-checksum- header"
-        ));
+    if Algorithm::ALL.iter().any(|other| headers.contains_key(other.header())) {
+        return Err(s3_error!(InvalidRequest, "Expecting a single x-amz-checksum- header"));
     }
     if named(headers)?.is_some_and(|named| named != algorithm) {
         return Err(s3_error!(
@@ -149,9 +132,7 @@ fn trailing(headers: &HeaderMap) -> S3Result<Option<Algorithm>> {
 
 /// The checksum in a header, or the algorithm that one is to be computed by.
 pub fn in_headers(headers: &HeaderMap) -> S3Result<ChecksumSpec> {
-    let mut found = Algorithm::ALL
-        .into_iter()
-        .filter(|a| headers.contains_key(a.header()));
+    let mut found = Algorithm::ALL.into_iter().filter(|a| headers.contains_key(a.header()));
     let named = named(headers)?;
     let Some(algorithm) = found.next() else {
         // An SDK that names its algorithm must also send the checksum.
@@ -171,25 +152,12 @@ pub fn in_headers(headers: &HeaderMap) -> S3Result<ChecksumSpec> {
         ));
     }
     if named.is_some_and(|named| named != algorithm) {
-        return Err(s3_error!(
-            BadDigest,
-            "The checksum header does not match x-amz-sdk-checksum-algorithm."
-        ));
+        return Err(s3_error!(BadDigest, "The checksum header does not match x-amz-sdk-checksum-algorithm."));
     }
-    let value = headers[algorithm.header()]
-        .to_str()
-        .unwrap_or_default()
-        .trim()
-        .to_owned();
-    let right = STANDARD
-        .decode(&value)
-        .is_ok_and(|bytes| bytes.len() == algorithm.width());
+    let value = headers[algorithm.header()].to_str().unwrap_or_default().trim().to_owned();
+    let right = STANDARD.decode(&value).is_ok_and(|bytes| bytes.len() == algorithm.width());
     if !right {
-        return Err(s3_error!(
-            InvalidRequest,
-            "Value for {} header is invalid.",
-            algorithm.header()
-        ));
+        return Err(s3_error!(InvalidRequest, "Value for {} header is invalid.", algorithm.header()));
     }
     Ok(ChecksumSpec::Expect(algorithm, value))
 }
@@ -197,9 +165,7 @@ pub fn in_headers(headers: &HeaderMap) -> S3Result<ChecksumSpec> {
 /// Removes the algorithm header if a part also has a checksum. UploadPart then uses only the checksum, whereas
 /// PutObject requires both to agree.
 pub fn prefer_checksum(headers: &mut HeaderMap) {
-    let has_one = Algorithm::ALL
-        .iter()
-        .any(|algorithm| headers.contains_key(algorithm.header()));
+    let has_one = Algorithm::ALL.iter().any(|algorithm| headers.contains_key(algorithm.header()));
     if has_one {
         headers.remove(BY_SDK);
     }
@@ -247,10 +213,7 @@ mod tests {
     use super::*;
 
     fn from(pairs: &[(&'static str, &str)]) -> HeaderMap {
-        pairs
-            .iter()
-            .map(|(n, v)| (n.parse().unwrap(), v.parse().unwrap()))
-            .collect()
+        pairs.iter().map(|(n, v)| (n.parse().unwrap(), v.parse().unwrap())).collect()
     }
 
     fn claims(pairs: &[(&'static str, &str)]) -> Result<Verify, String> {
@@ -259,21 +222,12 @@ mod tests {
 
     #[test]
     fn lengths() {
-        assert_eq!(
-            claims(&[("content-length", "7")]).unwrap().content_length,
-            Some(7)
-        );
+        assert_eq!(claims(&[("content-length", "7")]).unwrap().content_length, Some(7));
         let chunked = [("content-length", "99"), ("x-amz-decoded-content-length", "7")];
         assert_eq!(claims(&chunked).unwrap().content_length, Some(7));
         assert_eq!(claims(&[]).unwrap_err(), "MissingContentLength");
-        assert_eq!(
-            claims(&[("content-length", "-7")]).unwrap_err(),
-            "InvalidArgument"
-        );
-        assert_eq!(
-            claims(&[("content-length", "5368709121")]).unwrap_err(),
-            "EntityTooLarge"
-        );
+        assert_eq!(claims(&[("content-length", "-7")]).unwrap_err(), "InvalidArgument");
+        assert_eq!(claims(&[("content-length", "5368709121")]).unwrap_err(), "EntityTooLarge");
     }
 
     #[test]
@@ -302,10 +256,7 @@ mod tests {
         let mut headers = from(&[("x-amz-checksum-crc32", "AAAAAA=="), (BY_SDK, "SHA256")]);
         assert!(in_headers(&headers).is_err());
         prefer_checksum(&mut headers);
-        assert!(matches!(
-            in_headers(&headers),
-            Ok(ChecksumSpec::Expect(Algorithm::Crc32, _))
-        ));
+        assert!(matches!(in_headers(&headers), Ok(ChecksumSpec::Expect(Algorithm::Crc32, _))));
         let mut alone = from(&[(BY_SDK, "SHA256")]);
         prefer_checksum(&mut alone);
         assert!(alone.contains_key(BY_SDK));
@@ -318,45 +269,20 @@ mod tests {
         };
         assert!(matches!(with(&[]), Ok(ChecksumSpec::Default)));
         let named = [("x-amz-checksum-algorithm", "SHA256")];
-        assert!(matches!(
-            with(&named),
-            Ok(ChecksumSpec::Compute(Algorithm::Sha256))
-        ));
+        assert!(matches!(with(&named), Ok(ChecksumSpec::Compute(Algorithm::Sha256))));
         let crc = ("x-amz-checksum-crc32", "AAAAAA==");
-        assert!(matches!(
-            with(&[crc]),
-            Ok(ChecksumSpec::Expect(Algorithm::Crc32, _))
-        ));
+        assert!(matches!(with(&[crc]), Ok(ChecksumSpec::Expect(Algorithm::Crc32, _))));
         assert_eq!(with(&[crc, named[0]]).unwrap_err(), "BadDigest");
         assert_eq!(with(&[(BY_SDK, "SHA256")]).unwrap_err(), "InvalidRequest");
-        assert_eq!(
-            with(&[crc, ("x-amz-checksum-crc32c", "AAAAAA==")]).unwrap_err(),
-            "InvalidRequest"
-        );
-        assert_eq!(
-            with(&[("x-amz-checksum-crc32", "AAAA")]).unwrap_err(),
-            "InvalidRequest"
-        );
-        assert_eq!(
-            with(&[("x-amz-sdk-checksum-algorithm", "MD4")]).unwrap_err(),
-            "InvalidRequest"
-        );
+        assert_eq!(with(&[crc, ("x-amz-checksum-crc32c", "AAAAAA==")]).unwrap_err(), "InvalidRequest");
+        assert_eq!(with(&[("x-amz-checksum-crc32", "AAAA")]).unwrap_err(), "InvalidRequest");
+        assert_eq!(with(&[("x-amz-sdk-checksum-algorithm", "MD4")]).unwrap_err(), "InvalidRequest");
         let length = ("content-length", "1");
         let trailer = claims(&[length, ("x-amz-trailer", "x-amz-checksum-crc32c")]).unwrap();
-        assert!(matches!(
-            trailer.checksum,
-            ChecksumSpec::Trailer(Algorithm::Crc32c, _)
-        ));
-        let other = [
-            length,
-            (BY_SDK, "SHA256"),
-            ("x-amz-trailer", "x-amz-checksum-crc32c"),
-        ];
+        assert!(matches!(trailer.checksum, ChecksumSpec::Trailer(Algorithm::Crc32c, _)));
+        let other = [length, (BY_SDK, "SHA256"), ("x-amz-trailer", "x-amz-checksum-crc32c")];
         assert_eq!(claims(&other).unwrap_err(), "BadDigest");
-        assert_eq!(
-            claims(&[length, ("x-amz-trailer", "expires")]).unwrap_err(),
-            "InvalidRequest"
-        );
+        assert_eq!(claims(&[length, ("x-amz-trailer", "expires")]).unwrap_err(), "InvalidRequest");
         assert_eq!(
             claims(&[length, crc, ("x-amz-trailer", "x-amz-checksum-crc32")]).unwrap_err(),
             "InvalidRequest"

@@ -41,20 +41,14 @@ pub fn evaluate(names: &Names, headers: &HeaderMap, etag: &str, changed: i64) ->
         if !any_tag(expected, etag) {
             return Outcome::Failed;
         }
-    } else if text(unmodified)
-        .and_then(dates::parse_http)
-        .is_some_and(|since| changed > since)
-    {
+    } else if text(unmodified).and_then(dates::parse_http).is_some_and(|since| changed > since) {
         return Outcome::Failed;
     }
     if let Some(known) = text(none_match) {
         if any_tag(known, etag) {
             return Outcome::NotModified;
         }
-    } else if text(modified)
-        .and_then(dates::parse_http)
-        .is_some_and(|since| changed <= since)
-    {
+    } else if text(modified).and_then(dates::parse_http).is_some_and(|since| changed <= since) {
         return Outcome::NotModified;
     }
     Outcome::Met
@@ -82,9 +76,7 @@ pub fn any_tag(list: &str, etag: &str) -> bool {
 pub fn bare_tag(tag: &str) -> &str {
     let tag = tag.trim();
     let tag = tag.strip_prefix("W/").unwrap_or(tag);
-    tag.strip_prefix('"')
-        .and_then(|tag| tag.strip_suffix('"'))
-        .unwrap_or(tag)
+    tag.strip_prefix('"').and_then(|tag| tag.strip_suffix('"')).unwrap_or(tag)
 }
 
 #[cfg(test)]
@@ -96,9 +88,7 @@ mod tests {
     const BEFORE: &str = "Sun, 06 Nov 1994 08:49:36 GMT";
 
     fn verdict(pairs: &[(&'static str, &str)]) -> Outcome {
-        let headers = pairs
-            .iter()
-            .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
+        let headers = pairs.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
         evaluate(&READ, &headers.collect(), "abc", CHANGED)
     }
 
@@ -132,17 +122,8 @@ mod tests {
 
     #[test]
     fn a_tag_outweighs_a_date() {
-        assert_eq!(
-            verdict(&[("if-match", "abc"), ("if-unmodified-since", BEFORE)]),
-            Outcome::Met
-        );
-        assert_eq!(
-            verdict(&[("if-none-match", "abc"), ("if-modified-since", BEFORE)]),
-            Outcome::NotModified
-        );
-        assert_eq!(
-            verdict(&[("if-none-match", "x"), ("if-modified-since", THEN)]),
-            Outcome::Met
-        );
+        assert_eq!(verdict(&[("if-match", "abc"), ("if-unmodified-since", BEFORE)]), Outcome::Met);
+        assert_eq!(verdict(&[("if-none-match", "abc"), ("if-modified-since", BEFORE)]), Outcome::NotModified);
+        assert_eq!(verdict(&[("if-none-match", "x"), ("if-modified-since", THEN)]), Outcome::Met);
     }
 }

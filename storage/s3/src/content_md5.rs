@@ -88,25 +88,15 @@ impl Hasher {
                 Ok(None) => {}
                 Err(error) => tracing::warn!(%error, "cannot compute a file's MD5"),
             }
-            this.running
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .remove(&key);
+            this.running.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
         };
-        self.objects
-            .context()
-            .tasks
-            .spawn(TaskKind::Background, "file-md5", task);
+        self.objects.context().tasks.spawn(TaskKind::Background, "file-md5", task);
         result
     }
 
     /// Returns `None` if the node is stopping, or too busy with other files.
     async fn hash(&self, record: &ObjectRecord) -> Result<Option<Sum>, ObjectError> {
-        let queue = if record.size > MAX_SMALL_BYTES {
-            &self.large_files
-        } else {
-            &self.small_files
-        };
+        let queue = if record.size > MAX_SMALL_BYTES { &self.large_files } else { &self.small_files };
         // The timeout keeps the versions of a busy file from piling up in the queue.
         let Ok(Ok(_permit)) = tokio::time::timeout(MAX_WAIT, queue.acquire()).await else {
             return Ok(None);
@@ -152,17 +142,9 @@ impl S3Gateway {
         let stored = record.metadata.remove(S3CMD_ATTRIBUTES).unwrap_or_default();
         let md5_field = format!("md5:{}", hex::encode(sum));
         let mut fields = vec![md5_field.as_str()];
-        fields.extend(
-            stored
-                .split_terminator('/')
-                .filter(|field| !field.starts_with("md5:")),
-        );
-        record
-            .metadata
-            .insert(S3CMD_ATTRIBUTES.to_owned(), fields.join("/"));
-        record
-            .metadata
-            .insert(RCLONE_MD5.to_owned(), BASE64_STANDARD.encode(sum));
+        fields.extend(stored.split_terminator('/').filter(|field| !field.starts_with("md5:")));
+        record.metadata.insert(S3CMD_ATTRIBUTES.to_owned(), fields.join("/"));
+        record.metadata.insert(RCLONE_MD5.to_owned(), BASE64_STANDARD.encode(sum));
         Ok(())
     }
 }

@@ -67,9 +67,7 @@ impl Rules {
             ));
         }
         let rules = rules.into_iter().map(Rule::from_s3);
-        Ok(Self {
-            rules: rules.collect::<S3Result<_>>()?,
-        })
+        Ok(Self { rules: rules.collect::<S3Result<_>>()? })
     }
 
     /// Converts it to an S3 document.
@@ -106,11 +104,7 @@ impl Rule {
                 "A CORS rule's ID must not be longer than {ID_MAX} characters."
             ));
         }
-        if let Some(method) = self
-            .methods
-            .iter()
-            .find(|method| !METHODS.contains(&method.as_str()))
-        {
+        if let Some(method) = self.methods.iter().find(|method| !METHODS.contains(&method.as_str())) {
             return Err(s3_error!(
                 InvalidRequest,
                 "Found unsupported HTTP method in CORS config. Unsupported method is {method}"
@@ -150,13 +144,8 @@ impl Rule {
             let mut allowed = self.headers.iter();
             allowed.any(|pattern| fits(&pattern.to_ascii_lowercase(), wanted))
         };
-        self.methods
-            .iter()
-            .any(|method| method == preflight_request.method)
-            && self
-                .origins
-                .iter()
-                .any(|pattern| fits(pattern, preflight_request.origin))
+        self.methods.iter().any(|method| method == preflight_request.method)
+            && self.origins.iter().any(|pattern| fits(pattern, preflight_request.origin))
             && preflight_request.headers.iter().all(header)
     }
 
@@ -194,11 +183,7 @@ fn text(headers: &HeaderMap, name: HeaderName) -> Option<&str> {
 }
 
 fn forbidden(why: &str) -> S3Error {
-    custom(
-        "AccessForbidden",
-        StatusCode::FORBIDDEN,
-        format!("CORSResponse: {why}"),
-    )
+    custom("AccessForbidden", StatusCode::FORBIDDEN, format!("CORSResponse: {why}"))
 }
 
 fn bad(why: String) -> S3Error {
@@ -215,11 +200,7 @@ fn preflight_request(headers: &HeaderMap) -> S3Result<Preflight<'_>> {
     }
     let wanted = text(headers, ACCESS_CONTROL_REQUEST_HEADERS).unwrap_or_default();
     let names = wanted.split(',').map(|name| name.trim().to_ascii_lowercase());
-    Ok(Preflight {
-        origin,
-        method,
-        headers: names.filter(|name| !name.is_empty()).collect(),
-    })
+    Ok(Preflight { origin, method, headers: names.filter(|name| !name.is_empty()).collect() })
 }
 
 impl S3Gateway {
@@ -229,12 +210,9 @@ impl S3Gateway {
         let Some(kept) = kept.map_err(|error| errors::from_object(error.into()))? else {
             return Ok(None);
         };
-        serde_json::from_str(&kept).map(Some).map_err(|error| {
-            s3_error!(
-                InternalError,
-                "the CORS rules of {bucket} cannot be read: {error}"
-            )
-        })
+        serde_json::from_str(&kept)
+            .map(Some)
+            .map_err(|error| s3_error!(InternalError, "the CORS rules of {bucket} cannot be read: {error}"))
     }
 
     /// Responds to a preflight request, which is never signed.
@@ -256,11 +234,7 @@ impl S3Gateway {
         let headers = answer.headers_mut();
         rule.add_headers(preflight_request.origin, headers);
         if !preflight_request.headers.is_empty() {
-            errors::insert(
-                headers,
-                ACCESS_CONTROL_ALLOW_HEADERS,
-                &preflight_request.headers.join(", "),
-            );
+            errors::insert(headers, ACCESS_CONTROL_ALLOW_HEADERS, &preflight_request.headers.join(", "));
         }
         headers.insert(VARY, VARIES);
         Ok(answer)
@@ -277,11 +251,7 @@ impl S3Gateway {
         };
         answer.append(VARY, VARIES);
         let method = text(asked, ACCESS_CONTROL_REQUEST_METHOD).unwrap_or(method.as_str());
-        let preflight_request = Preflight {
-            origin,
-            method,
-            headers: Vec::new(),
-        };
+        let preflight_request = Preflight { origin, method, headers: Vec::new() };
         if let Some(rule) = rules.find(&preflight_request) {
             rule.add_headers(origin, answer);
         }
@@ -318,18 +288,9 @@ mod tests {
             rule(&["*"], &["PATCH"]),
             rule(&["*"], &["get"]),
             rule(&["http://*.a.*"], &["GET"]),
-            CORSRule {
-                allowed_headers: Some(vec!["x-*-*".into()]),
-                ..rule(&["*"], &["GET"])
-            },
-            CORSRule {
-                expose_headers: Some(vec!["x-*".into()]),
-                ..rule(&["*"], &["GET"])
-            },
-            CORSRule {
-                id: Some("i".repeat(256)),
-                ..rule(&["*"], &["GET"])
-            },
+            CORSRule { allowed_headers: Some(vec!["x-*-*".into()]), ..rule(&["*"], &["GET"]) },
+            CORSRule { expose_headers: Some(vec!["x-*".into()]), ..rule(&["*"], &["GET"]) },
+            CORSRule { id: Some("i".repeat(256)), ..rule(&["*"], &["GET"]) },
         ] {
             assert_eq!(rules(vec![bad]), Err("InvalidRequest".into()));
         }
@@ -365,11 +326,7 @@ mod tests {
         .unwrap();
         let find = |origin, method, headers: &[&str]| {
             let headers = headers.iter().map(ToString::to_string).collect();
-            let found = kept.find(&Preflight {
-                origin,
-                method,
-                headers,
-            });
+            let found = kept.find(&Preflight { origin, method, headers });
             found.map(|rule| rule.origins[0].clone())
         };
         let first = Some("http://*.example.com".to_owned());

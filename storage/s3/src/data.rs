@@ -53,18 +53,13 @@ impl ObjectRequest<'_> {
     }
 
     fn part_number(&self) -> S3Result<Option<u32>> {
-        self.value("partNumber")
-            .map(|text| part_number(&text))
-            .transpose()
+        self.value("partNumber").map(|text| part_number(&text)).transpose()
     }
 }
 
 /// A part number in a query: 1 to 10,000.
 pub fn part_number(text: &str) -> S3Result<u32> {
-    text.parse()
-        .ok()
-        .filter(|number| (1..=10_000).contains(number))
-        .ok_or_else(errors::part_number)
+    text.parse().ok().filter(|number| (1..=10_000).contains(number)).ok_or_else(errors::part_number)
 }
 
 /// The bytes of an object that a response carries.
@@ -93,9 +88,7 @@ impl S3Gateway {
         let mut record = self.seen(ask, Action::GetObject, &request)?;
         self.show_class(&mut record);
         let key = sse::of_read(ask.headers)?;
-        self.objects
-            .check_key(&record, key.as_ref())
-            .map_err(errors::from_object)?;
+        self.objects.check_key(&record, key.as_ref()).map_err(errors::from_object)?;
         check_conditions(ask.headers, &record)?;
         let slice = slice(ask, &record)?;
         self.show_md5(ask, &mut record, with_body).await?;
@@ -157,9 +150,7 @@ impl S3Gateway {
         action: Action,
         request: &GetRequest<'_>,
     ) -> S3Result<ObjectRecord> {
-        self.objects
-            .head_for(request, action, &ask.facts(self))
-            .map_err(errors::from_object)
+        self.objects.head_for(request, action, &ask.facts(self)).map_err(errors::from_object)
     }
 
     /// The version id for a response. The null version appears only if the bucket is versioned, or the request named
@@ -182,11 +173,7 @@ impl S3Gateway {
             return Ok(Body::empty());
         }
         let range = (start > 0 || end < record.size).then(|| ByteRange::From(start, Some(end - 1)));
-        let mut opened = self
-            .objects
-            .body(record, range, key)
-            .await
-            .map_err(errors::from_object)?;
+        let mut opened = self.objects.body(record, range, key).await.map_err(errors::from_object)?;
         match opened.body.take_frame() {
             Some(bytes) => Ok(Body::from(bytes)),
             None => Ok(Body::http_body(opened.body)),
@@ -225,11 +212,7 @@ impl S3Gateway {
             expect,
             caller: ask.caller.clone(),
         };
-        let done = self
-            .objects
-            .put(request, body, verify)
-            .await
-            .map_err(errors::from_object)?;
+        let done = self.objects.put(request, body, verify).await.map_err(errors::from_object)?;
         let mut response = Response::new(Body::empty());
         let answer = response.headers_mut();
         headers::etag(answer, &done.etag);
@@ -275,13 +258,9 @@ impl S3Gateway {
 
     /// The state that the conditions of an authorized write are compared with.
     pub(crate) fn current(&self, ask: &ObjectRequest<'_>) -> S3Result<Option<ObjectRecord>> {
-        self.objects
-            .require_bucket(ask.bucket)
-            .map_err(errors::from_object)?;
-        let found = self
-            .names()?
-            .object(ask.bucket, ask.key)
-            .map_err(|error| errors::from_object(error.into()))?;
+        self.objects.require_bucket(ask.bucket).map_err(errors::from_object)?;
+        let found =
+            self.names()?.object(ask.bucket, ask.key).map_err(|error| errors::from_object(error.into()))?;
         Ok(found.filter(|record| !record.marker))
     }
 
@@ -306,11 +285,7 @@ impl S3Gateway {
             number,
             caller: ask.caller.clone(),
         };
-        let done = self
-            .objects
-            .put_part(request, body, verify)
-            .await
-            .map_err(sse::of_part)?;
+        let done = self.objects.put_part(request, body, verify).await.map_err(sse::of_part)?;
         let mut response = Response::new(Body::empty());
         let answer = response.headers_mut();
         headers::etag(answer, &done.etag);
@@ -350,11 +325,7 @@ fn slice(ask: &ObjectRequest<'_>, record: &ObjectRecord) -> S3Result<Slice> {
     let range = ask
         .header(header::RANGE)
         .filter(|_| conditions::range_applies(ask.headers, &record.etag, record.at.as_secs()));
-    let whole = Slice {
-        bytes: 0..record.size,
-        status: StatusCode::OK,
-        part: None,
-    };
+    let whole = Slice { bytes: 0..record.size, status: StatusCode::OK, part: None };
     if let Some(number) = ask.part_number()? {
         if range.is_some() {
             return Err(s3_error!(
@@ -369,16 +340,8 @@ fn slice(ask: &ObjectRequest<'_>, record: &ObjectRecord) -> S3Result<Slice> {
                 "The requested partnumber is not satisfiable".into(),
             )
         })?;
-        let status = if bytes.is_empty() {
-            StatusCode::OK
-        } else {
-            StatusCode::PARTIAL_CONTENT
-        };
-        return Ok(Slice {
-            bytes,
-            status,
-            part: Some(number),
-        });
+        let status = if bytes.is_empty() { StatusCode::OK } else { StatusCode::PARTIAL_CONTENT };
+        return Ok(Slice { bytes, status, part: Some(number) });
     }
 
     // S3 ignores a header that is malformed or has several ranges.
@@ -412,11 +375,7 @@ fn describe_slice(ask: &ObjectRequest<'_>, record: &ObjectRecord, slice: &Slice,
     let Range { start, end } = slice.bytes;
     answer.insert(CONTENT_LENGTH, HeaderValue::from(end - start));
     if slice.status == StatusCode::PARTIAL_CONTENT {
-        errors::insert(
-            answer,
-            CONTENT_RANGE,
-            &format!("bytes {start}-{}/{}", end - 1, record.size),
-        );
+        errors::insert(answer, CONTENT_RANGE, &format!("bytes {start}-{}/{}", end - 1, record.size));
     }
     if slice.part.is_some() && !record.parts.is_empty() {
         answer.insert("x-amz-mp-parts-count", HeaderValue::from(record.parts.len()));

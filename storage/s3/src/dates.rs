@@ -17,9 +17,7 @@ pub fn parse_http(text: &str) -> Option<i64> {
     }
 
     let (_weekday, date) = text.split_once(' ')?;
-    let at = HTTP_FORMATS
-        .iter()
-        .find_map(|format| DateTime::strptime(format, date).ok())?;
+    let at = HTTP_FORMATS.iter().find_map(|format| DateTime::strptime(format, date).ok())?;
     Some(Timestamp::from(at).as_secs())
 }
 

@@ -64,10 +64,7 @@ pub fn take(headers: &mut HeaderMap, code: &str, about: &RequestInfo<'_>) -> Str
             elements.push((name.to_owned(), value));
         }
     }
-    elements
-        .iter()
-        .map(|(name, value)| format!("<{name}>{}</{name}>", escape(value)))
-        .collect()
+    elements.iter().map(|(name, value)| format!("<{name}>{}</{name}>", escape(value))).collect()
 }
 
 fn of_error(error: &ObjectError) -> Vec<Element> {
@@ -86,17 +83,11 @@ fn of_error(error: &ObjectError) -> Vec<Element> {
         ObjectError::NoSuchUpload { upload, .. } => vec![("UploadId", upload.clone())],
         ObjectError::NoSuchAccessKey(key) => vec![("AWSAccessKeyId", key.clone())],
         ObjectError::Md5 { expected, got } => {
-            vec![
-                ("ExpectedDigest", expected.clone()),
-                ("CalculatedDigest", got.clone()),
-            ]
+            vec![("ExpectedDigest", expected.clone()), ("CalculatedDigest", got.clone())]
         }
         ObjectError::Range { size } => vec![("ActualObjectSize", size.to_string())],
         ObjectError::KeyTooLong { bytes } => {
-            vec![
-                ("Size", bytes.to_string()),
-                ("MaxSizeAllowed", rules::KEY_MAX.to_string()),
-            ]
+            vec![("Size", bytes.to_string()), ("MaxSizeAllowed", rules::KEY_MAX.to_string())]
         }
         ObjectError::PartTooSmall { number, size, min } => vec![
             ("PartNumber", number.to_string()),
@@ -116,10 +107,7 @@ fn of_request(code: &str, about: &RequestInfo<'_>) -> Vec<Element> {
                 Some(Target::Bucket(_)) => "BUCKET",
                 Some(Target::Root) | None => "SERVICE",
             };
-            vec![
-                ("Method", about.method.to_string()),
-                ("ResourceType", kind.to_owned()),
-            ]
+            vec![("Method", about.method.to_string()), ("ResourceType", kind.to_owned())]
         }
         Some(bucket) if OF_BUCKETS.contains(&code) => vec![("BucketName", bucket.to_owned())],
         _ => Vec::new(),
@@ -136,12 +124,7 @@ mod tests {
         if let Some(error) = error {
             attach(&mut headers, error);
         }
-        let about = RequestInfo {
-            method: &Method::GET,
-            path: "/b",
-            request: "0",
-            target,
-        };
+        let about = RequestInfo { method: &Method::GET, path: "/b", request: "0", target };
         let xml = take(&mut headers, code, &about);
         assert!(headers.is_empty(), "{headers:?}");
         xml
@@ -149,18 +132,9 @@ mod tests {
 
     #[test]
     fn what_failed_is_named() {
-        let missing = ObjectError::NoSuchKey {
-            bucket: "b".into(),
-            key: "a&b+c=ü".into(),
-        };
-        assert_eq!(
-            written(Some(&missing), "NoSuchKey", None),
-            "<Key>a&amp;b+c=ü</Key>"
-        );
-        let digest = ObjectError::Md5 {
-            expected: "a+/==".into(),
-            got: "b".into(),
-        };
+        let missing = ObjectError::NoSuchKey { bucket: "b".into(), key: "a&b+c=ü".into() };
+        assert_eq!(written(Some(&missing), "NoSuchKey", None), "<Key>a&amp;b+c=ü</Key>");
+        let digest = ObjectError::Md5 { expected: "a+/==".into(), got: "b".into() };
         assert_eq!(
             written(Some(&digest), "BadDigest", None),
             "<ExpectedDigest>a+/==</ExpectedDigest><CalculatedDigest>b</CalculatedDigest>"
@@ -170,17 +144,11 @@ mod tests {
     #[test]
     fn the_request_says_the_rest() {
         let bucket = Target::Bucket("b".into());
-        assert_eq!(
-            written(None, "NoSuchTagSet", Some(&bucket)),
-            "<BucketName>b</BucketName>"
-        );
+        assert_eq!(written(None, "NoSuchTagSet", Some(&bucket)), "<BucketName>b</BucketName>");
         assert_eq!(written(None, "AccessDenied", Some(&bucket)), "");
         // The source of a copy differs from the request's target.
         let source = ObjectError::NoSuchBucket("source".into());
-        assert_eq!(
-            written(Some(&source), "NoSuchBucket", Some(&bucket)),
-            "<BucketName>source</BucketName>"
-        );
+        assert_eq!(written(Some(&source), "NoSuchBucket", Some(&bucket)), "<BucketName>source</BucketName>");
         assert_eq!(
             written(None, "MethodNotAllowed", Some(&bucket)),
             "<Method>GET</Method><ResourceType>BUCKET</ResourceType>"

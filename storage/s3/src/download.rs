@@ -21,27 +21,18 @@ impl S3Gateway {
             return body;
         }
         let (keys, caller, headers) = (self.keys.clone(), ask.caller.clone(), ask.headers.clone());
-        let (bucket, key, query) = (
-            ask.bucket.to_owned(),
-            ask.key.to_owned(),
-            ask.query.map(str::to_owned),
-        );
+        let (bucket, key, query) = (ask.bucket.to_owned(), ask.key.to_owned(), ask.query.map(str::to_owned));
         // As in Amazon S3, the age of a signature counts only when the request starts.
         let now = self.context().now();
         let check = move || {
             keys.context.check_not_revoked(&caller.identity)?;
             keys.context.refresh_record(&bucket, &key, &mut record)?;
-            let facts = ConditionValues {
-                now,
-                ..keys.facts(&caller, &headers, query.as_deref())
-            };
+            let facts = ConditionValues { now, ..keys.facts(&caller, &headers, query.as_deref()) };
             let request = access::AccessRequest {
                 object: ObjectState::Present(&record),
                 ..access::AccessRequest::object(&caller.identity, Action::GetObject, &bucket, &key)
             };
-            keys.context
-                .access()
-                .check(&request.version(version.as_deref()).values(&facts))
+            keys.context.access().check(&request.version(version.as_deref()).values(&facts))
         };
         Body::http_body(Guarded::new(self.context(), body, check))
     }

@@ -24,15 +24,7 @@ const KNOWN: &[(&str, &[&str])] = &[
     ("Delete", &["Object", "Quiet"]),
     ("LegalHold", &["Status"]),
     ("LifecycleConfiguration", &["Rule"]),
-    (
-        "LoggingEnabled",
-        &[
-            "TargetBucket",
-            "TargetGrants",
-            "TargetObjectKeyFormat",
-            "TargetPrefix",
-        ],
-    ),
+    ("LoggingEnabled", &["TargetBucket", "TargetGrants", "TargetObjectKeyFormat", "TargetPrefix"]),
     (
         "NotificationConfiguration",
         &[
@@ -46,12 +38,7 @@ const KNOWN: &[(&str, &[&str])] = &[
     ("OwnershipControls", &["Rule"]),
     (
         "PublicAccessBlockConfiguration",
-        &[
-            "BlockPublicAcls",
-            "BlockPublicPolicy",
-            "IgnorePublicAcls",
-            "RestrictPublicBuckets",
-        ],
+        &["BlockPublicAcls", "BlockPublicPolicy", "IgnorePublicAcls", "RestrictPublicBuckets"],
     ),
     ("RequestPaymentConfiguration", &["Payer"]),
     ("Retention", &["Mode", "RetainUntilDate"]),
@@ -61,24 +48,12 @@ const KNOWN: &[(&str, &[&str])] = &[
     ("Tagging", &["TagSet"]),
     ("TargetGrants", &["Grant"]),
     ("VersioningConfiguration", &["MfaDelete", "Status"]),
-    (
-        "WebsiteConfiguration",
-        &[
-            "ErrorDocument",
-            "IndexDocument",
-            "RedirectAllRequestsTo",
-            "RoutingRules",
-        ],
-    ),
+    ("WebsiteConfiguration", &["ErrorDocument", "IndexDocument", "RedirectAllRequestsTo", "RoutingRules"]),
 ];
 
 /// Documented elements for features that Stead lacks.
-const UNSUPPORTED: [&str; 4] = [
-    "BlockedEncryptionTypes",
-    "DefaultEventHold",
-    "EventHold",
-    "EventHoldDuration",
-];
+const UNSUPPORTED: [&str; 4] =
+    ["BlockedEncryptionTypes", "DefaultEventHold", "EventHold", "EventHoldDuration"];
 /// The elements that contain an integer.
 const NUMBERS: [&str; 10] = [
     "Days",
@@ -196,9 +171,7 @@ mod tests {
     fn numbers_are_whole() {
         let days = |text: &str| {
             let expiration = format!("<Expiration><Days>{text}</Days></Expiration>");
-            verdict(&format!(
-                "<LifecycleConfiguration><Rule>{expiration}</Rule></LifecycleConfiguration>"
-            ))
+            verdict(&format!("<LifecycleConfiguration><Rule>{expiration}</Rule></LifecycleConfiguration>"))
         };
         for good in ["1", "0", "-1", "1\n"] {
             assert_eq!(days(good), "good", "{good}");
@@ -213,9 +186,7 @@ mod tests {
     #[test]
     fn text_that_would_be_lost_is_refused() {
         let key = |text: &str| {
-            verdict(&format!(
-                "<Tagging><TagSet><Tag><Key>{text}</Key></Tag></TagSet></Tagging>"
-            ))
+            verdict(&format!("<Tagging><TagSet><Tag><Key>{text}</Key></Tag></TagSet></Tagging>"))
         };
         assert_eq!(key("<![CDATA[a]]>"), "NotImplemented");
         assert_eq!(key("&lt;![CDATA[a]]"), "good");
@@ -225,13 +196,7 @@ mod tests {
     #[test]
     fn what_is_no_document_of_these_is_left_to_others() {
         let deep = "<a>".repeat(100_000);
-        for other in [
-            "",
-            "{\"Version\": \"2012-10-17\"}",
-            "<Other><x/></Other>",
-            "<Tagging>",
-            &deep,
-        ] {
+        for other in ["", "{\"Version\": \"2012-10-17\"}", "<Other><x/></Other>", "<Tagging>", &deep] {
             assert_eq!(verdict(other), "good");
         }
     }

@@ -33,27 +33,17 @@ pub fn from_object(error: ObjectError) -> S3Error {
     let mut headers = HeaderMap::new();
     details::attach(&mut headers, &error);
     let mut answer = match error {
-        ObjectError::DeleteMarker {
-            version, named, made, ..
-        } => {
+        ObjectError::DeleteMarker { version, named, made, .. } => {
             insert(&mut headers, X_AMZ_DELETE_MARKER, "true");
             insert(&mut headers, X_AMZ_VERSION_ID, &version);
             if named {
                 insert(&mut headers, http::header::ALLOW, "DELETE");
                 insert(&mut headers, http::header::LAST_MODIFIED, &dates::http(made));
             }
-            s3(if named {
-                S3ErrorCode::MethodNotAllowed
-            } else {
-                S3ErrorCode::NoSuchKey
-            })
+            s3(if named { S3ErrorCode::MethodNotAllowed } else { S3ErrorCode::NoSuchKey })
         }
         ObjectError::Range { size } => {
-            insert(
-                &mut headers,
-                http::header::CONTENT_RANGE,
-                &format!("bytes */{size}"),
-            );
+            insert(&mut headers, http::header::CONTENT_RANGE, &format!("bytes */{size}"));
             s3(S3ErrorCode::InvalidRange)
         }
         other => plain(other, text),
@@ -185,10 +175,7 @@ pub fn sha256_mismatch() -> S3Error {
 
 /// A part number out of range.
 pub fn part_number() -> S3Error {
-    s3_error!(
-        InvalidArgument,
-        "Part number must be an integer between 1 and 10000, inclusive"
-    )
+    s3_error!(InvalidArgument, "Part number must be an integer between 1 and 10000, inclusive")
 }
 
 fn custom_status(code: S3ErrorCode, status: StatusCode, text: &str) -> S3Error {
@@ -332,9 +319,7 @@ pub fn render(answer: Response<Body>, about: &RequestInfo<'_>) -> Response<Body>
     }
     let code = code.unwrap_or_else(|| "InternalError".into());
     let message = element(&text, "Message").unwrap_or_else(|| message(&code).to_owned());
-    parts
-        .headers
-        .insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
+    parts.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
     Response::from_parts(parts, Body::from(document(&code, &message, &details, about)))
 }
 
@@ -377,19 +362,10 @@ mod tests {
     use s3s::s3_error;
 
     fn rendered(error: S3Error, method: &Method) -> (StatusCode, HeaderMap, String) {
-        let about = RequestInfo {
-            method,
-            path: "/b/a&b",
-            request: "0123456789ABCDEF",
-            target: None,
-        };
+        let about = RequestInfo { method, path: "/b/a&b", request: "0123456789ABCDEF", target: None };
         let answer = render(answer(error), &about);
         let text = answer.body().bytes().unwrap_or_default();
-        (
-            answer.status(),
-            answer.headers().clone(),
-            String::from_utf8(text.to_vec()).unwrap(),
-        )
+        (answer.status(), answer.headers().clone(), String::from_utf8(text.to_vec()).unwrap())
     }
 
     #[test]
@@ -412,31 +388,16 @@ mod tests {
     fn object_errors_have_s3_names() {
         let named = |error: ObjectError| {
             let error = plain(error, "text".into());
-            (
-                error.code().as_str().to_owned(),
-                error.status_code().unwrap().as_u16(),
-            )
+            (error.code().as_str().to_owned(), error.status_code().unwrap().as_u16())
         };
         assert_eq!(named(ObjectError::Full), ("InsufficientStorage".into(), 507));
         assert_eq!(named(ObjectError::Busy), ("SlowDown".into(), 503));
-        for error in [
-            ObjectError::Unavailable("x".into()),
-            ObjectError::Behind("x".into()),
-        ] {
+        for error in [ObjectError::Unavailable("x".into()), ObjectError::Behind("x".into())] {
             assert_eq!(named(error), ("ServiceUnavailable".into(), 503));
         }
         assert_eq!(named(ObjectError::NoParts), ("MalformedXML".into(), 400));
-        assert_eq!(
-            named(ObjectError::Precondition("x".into())),
-            ("PreconditionFailed".into(), 412)
-        );
-        assert_eq!(
-            named(ObjectError::BucketExists("x".into())),
-            ("BucketAlreadyOwnedByYou".into(), 409)
-        );
-        assert_eq!(
-            named(ObjectError::Length { expected: 1, got: 0 }),
-            ("IncompleteBody".into(), 400)
-        );
+        assert_eq!(named(ObjectError::Precondition("x".into())), ("PreconditionFailed".into(), 412));
+        assert_eq!(named(ObjectError::BucketExists("x".into())), ("BucketAlreadyOwnedByYou".into(), 409));
+        assert_eq!(named(ObjectError::Length { expected: 1, got: 0 }), ("IncompleteBody".into(), 400));
     }
 }

@@ -84,9 +84,7 @@ impl ConditionValues<'_> {
 
     /// Whether the request creates an object. Starting an upload and uploading a part do not.
     fn creates_object(&self) -> bool {
-        ["uploads", "partNumber"]
-            .iter()
-            .all(|name| query_value(self.query, name).is_none())
+        ["uploads", "partNumber"].iter().all(|name| query_value(self.query, name).is_none())
     }
 
     /// The location and the version of the signature.
@@ -172,9 +170,9 @@ impl Values for ConditionValues<'_> {
                 let tags = self.request_tags()?;
                 Some(tags.keys().cloned().collect::<Vec<_>>()).filter(|keys| !keys.is_empty())
             }
-            name => one(name
-                .strip_prefix("s3:x-amz-")
-                .and_then(|rest| self.header(&format!("x-amz-{rest}")))),
+            name => {
+                one(name.strip_prefix("s3:x-amz-").and_then(|rest| self.header(&format!("x-amz-{rest}"))))
+            }
         }
     }
 }

@@ -17,9 +17,7 @@ use stead_auth::sigv4::Rechunker;
 struct Detached(Arc<Mutex<Body>>);
 
 fn payload(headers: &HeaderMap) -> &[u8] {
-    headers
-        .get("x-amz-content-sha256")
-        .map_or(&[], |value| value.as_bytes())
+    headers.get("x-amz-content-sha256").map_or(&[], |value| value.as_bytes())
 }
 
 /// Whether the body is a plain HTTP chunked stream.
@@ -49,18 +47,11 @@ pub fn prepare(mut head: Parts, mut body: Body, is_document: bool) -> Request<Bo
         false => has_unknown_length(&head.headers),
     };
     if is_detached {
-        head.extensions
-            .insert(Detached(Arc::new(Mutex::new(std::mem::take(&mut body)))));
+        head.extensions.insert(Detached(Arc::new(Mutex::new(std::mem::take(&mut body)))));
     } else if is_decoded && payload(&head.headers) == b"STREAMING-UNSIGNED-PAYLOAD-TRAILER" {
         let mut rechunker = Rechunker::default();
         let frames = body.map_ok(move |frame| {
-            stream::iter(
-                rechunker
-                    .push(frame)
-                    .into_iter()
-                    .map(Frame::data)
-                    .map(Ok::<_, StdError>),
-            )
+            stream::iter(rechunker.push(frame).into_iter().map(Frame::data).map(Ok::<_, StdError>))
         });
         body = Body::http_body_unsync(StreamBody::new(frames.try_flatten()));
     }

@@ -33,17 +33,9 @@ pub fn enter(head: &Parts, host: Option<&str>, region: &str) -> S3Result<Target>
     if target == Target::Root && !matches!(head.method, Method::GET | Method::HEAD) {
         return Err(s3_error!(MethodNotAllowed));
     }
-    let query: Vec<_> = head
-        .uri
-        .query()
-        .map(|query| query_pairs(query).collect())
-        .unwrap_or_default();
+    let query: Vec<_> = head.uri.query().map(|query| query_pairs(query).collect()).unwrap_or_default();
     signature(head, &query, region)?;
-    if head
-        .headers
-        .get("x-amz-copy-source")
-        .is_some_and(HeaderValue::is_empty)
-    {
+    if head.headers.get("x-amz-copy-source").is_some_and(HeaderValue::is_empty) {
         return Err(s3_error!(
             InvalidArgument,
             "Copy Source must mention the source bucket and key: sourcebucket/sourcekey"
@@ -113,16 +105,9 @@ fn in_header(headers: &HeaderMap, value: &str, region: &str) -> S3Result<()> {
     let Some(rest) = value.strip_prefix("AWS4-HMAC-SHA256") else {
         return Err(s3_error!(InvalidArgument, "Unsupported Authorization Type"));
     };
-    let fields: Vec<(&str, &str)> = rest
-        .split(',')
-        .map(|field| field.trim().split_once('=').unwrap_or_default())
-        .collect();
-    let [
-        ("Credential", credential),
-        ("SignedHeaders", signed),
-        ("Signature", _),
-    ] = fields[..]
-    else {
+    let fields: Vec<(&str, &str)> =
+        rest.split(',').map(|field| field.trim().split_once('=').unwrap_or_default()).collect();
+    let [("Credential", credential), ("SignedHeaders", signed), ("Signature", _)] = fields[..] else {
         return Err(malformed(
             "The authorization header is malformed; expecting Credential, SignedHeaders and Signature, in this order.",
         ));
@@ -137,10 +122,7 @@ fn in_header(headers: &HeaderMap, value: &str, region: &str) -> S3Result<()> {
         )
     })?;
     if !headers.contains_key("x-amz-date") && !headers.contains_key(header::DATE) {
-        return Err(s3_error!(
-            AccessDenied,
-            "AWS authentication requires a valid Date or x-amz-date header"
-        ));
+        return Err(s3_error!(AccessDenied, "AWS authentication requires a valid Date or x-amz-date header"));
     }
     all_signed(headers, signed, false)
 }
@@ -171,12 +153,7 @@ fn check_region(named: &str, region: &str, refusal: impl Fn(String) -> S3Error) 
 }
 
 fn in_query(headers: &HeaderMap, query: &Query, region: &str) -> S3Result<()> {
-    let value = |name: &str| {
-        query
-            .iter()
-            .find(|(found, _)| found == name)
-            .map(|(_, value)| value.as_str())
-    };
+    let value = |name: &str| query.iter().find(|(found, _)| found == name).map(|(_, value)| value.as_str());
     let bad =
         |text: &'static str| S3Error::with_message(S3ErrorCode::AuthorizationQueryParametersError, text);
     let times = |name: &str| query.iter().filter(|(found, _)| found == name).count();
@@ -367,38 +344,22 @@ fn sub_resource(method: &Method, target: &Target, query: &Query) -> S3Result<()>
             "retention",
             "legal-hold",
         ],
-        (&Method::PUT, Target::Object { .. }) => &[
-            "uploads",
-            "restore",
-            "select",
-            "delete",
-            "versioning",
-            "encryption",
-            "cors",
-            "policy",
-        ],
+        (&Method::PUT, Target::Object { .. }) => {
+            &["uploads", "restore", "select", "delete", "versioning", "encryption", "cors", "policy"]
+        }
         // A policy on object creation would mistake this completion for a part.
         (&Method::POST, Target::Object { .. }) => &["partNumber"],
         _ => &[],
     };
     if let Some(name) = only.iter().find(|name| has(query, name)) {
-        return Err(s3_error!(
-            MethodNotAllowed,
-            "{method} is not allowed for the sub-resource {name:?}."
-        ));
+        return Err(s3_error!(MethodNotAllowed, "{method} is not allowed for the sub-resource {name:?}."));
     }
     if *method == Method::PUT && has(query, "partNumber") != has(query, "uploadId") {
-        return Err(s3_error!(
-            InvalidArgument,
-            "partNumber and uploadId must be given together."
-        ));
+        return Err(s3_error!(InvalidArgument, "partNumber and uploadId must be given together."));
     }
     let writes = matches!(*method, Method::PUT | Method::POST);
     if writes && has(query, "versionId") && !VERSIONED.iter().any(|name| has(query, name)) {
-        return Err(s3_error!(
-            InvalidArgument,
-            "This operation does not accept a version-id."
-        ));
+        return Err(s3_error!(InvalidArgument, "This operation does not accept a version-id."));
     }
     Ok(())
 }
@@ -422,18 +383,11 @@ mod tests {
 
     #[test]
     fn an_ordinary_request_enters() {
-        let headers = [
-            ("authorization", SIGNED),
-            DATE,
-            ("x-amz-content-sha256", "UNSIGNED-PAYLOAD"),
-        ];
+        let headers = [("authorization", SIGNED), DATE, ("x-amz-content-sha256", "UNSIGNED-PAYLOAD")];
         assert!(verdict("PUT", "/bucket/key", &headers).is_ok());
         assert!(verdict("GET", "/bucket?list-type=2", &headers).is_ok());
         assert!(verdict("PUT", "/bucket/key?x-id=PutObject", &headers).is_ok());
-        assert!(
-            verdict("GET", "/", &[]).is_ok(),
-            "who is anonymous is refused later"
-        );
+        assert!(verdict("GET", "/", &[]).is_ok(), "who is anonymous is refused later");
     }
 
     #[test]
@@ -445,31 +399,16 @@ mod tests {
         let v2 = "/b1b/k?AWSAccessKeyId=AK&Expires=1&%53ignature=s";
         assert!(verdict("GET", v2, &[]).is_ok(), "it is verified behind the gate");
         assert!(verdict("PUT", &format!("{v2}&content-type=a%2Fb"), &[]).is_ok());
-        assert_eq!(
-            verdict("GET", v2, &[("authorization", "AWS AK:sig")]).unwrap_err(),
-            "InvalidRequest"
-        );
+        assert_eq!(verdict("GET", v2, &[("authorization", "AWS AK:sig")]).unwrap_err(), "InvalidRequest");
         for other in ["&X-Amz-Signature=0", "&X-Amz-Algorithm=AWS4-HMAC-SHA256"] {
             let both = format!("{v2}{other}");
             assert_eq!(verdict("GET", &both, &[]).unwrap_err(), "InvalidArgument");
         }
-        assert_eq!(
-            verdict("GET", v2, &[("authorization", SIGNED), DATE]).unwrap_err(),
-            "InvalidArgument"
-        );
-        assert_eq!(
-            verdict("PUT", "/b1b/k?Expires=1", &[]).unwrap_err(),
-            "NotImplemented"
-        );
-        assert_eq!(
-            verdict("GET", "/b1b/k", &[("authorization", "Basic x")]).unwrap_err(),
-            "InvalidArgument"
-        );
+        assert_eq!(verdict("GET", v2, &[("authorization", SIGNED), DATE]).unwrap_err(), "InvalidArgument");
+        assert_eq!(verdict("PUT", "/b1b/k?Expires=1", &[]).unwrap_err(), "NotImplemented");
+        assert_eq!(verdict("GET", "/b1b/k", &[("authorization", "Basic x")]).unwrap_err(), "InvalidArgument");
         let half = [("authorization", "AWS4-HMAC-SHA256 Credential=x"), DATE];
-        assert_eq!(
-            verdict("GET", "/b1b/k", &half).unwrap_err(),
-            "AuthorizationHeaderMalformed"
-        );
+        assert_eq!(verdict("GET", "/b1b/k", &half).unwrap_err(), "AuthorizationHeaderMalformed");
         let more = format!("{SIGNED}, More=x");
         assert_eq!(
             verdict("GET", "/b1b/k", &[("authorization", &more), DATE]).unwrap_err(),
@@ -480,10 +419,7 @@ mod tests {
             verdict("GET", "/b1b/k", &[("authorization", &sts), DATE]).unwrap_err(),
             "AuthorizationHeaderMalformed"
         );
-        assert_eq!(
-            verdict("GET", "/b1b/k", &[("authorization", SIGNED)]).unwrap_err(),
-            "AccessDenied"
-        );
+        assert_eq!(verdict("GET", "/b1b/k", &[("authorization", SIGNED)]).unwrap_err(), "AccessDenied");
         for (region, right) in [("eu-west-1", true), ("garage", true), ("US", false), ("", false)] {
             let signed = SIGNED.replace("us-east-1", region);
             let found = verdict("GET", "/b1b/k", &[("authorization", &signed), DATE]);
@@ -493,23 +429,13 @@ mod tests {
 
     #[test]
     fn headers_that_matter_must_be_signed() {
-        let sneaked = [
-            ("authorization", SIGNED),
-            DATE,
-            ("x-amz-copy-source", "/other/secret"),
-        ];
+        let sneaked = [("authorization", SIGNED), DATE, ("x-amz-copy-source", "/other/secret")];
         assert_eq!(verdict("PUT", "/b1b/k", &sneaked).unwrap_err(), "AccessDenied");
         let presigned = presigned();
         assert!(verdict("PUT", &presigned, &[]).is_ok());
-        assert_eq!(
-            verdict("PUT", &presigned, &[("x-amz-copy-source", "/o/s")]).unwrap_err(),
-            "AccessDenied"
-        );
+        assert_eq!(verdict("PUT", &presigned, &[("x-amz-copy-source", "/o/s")]).unwrap_err(), "AccessDenied");
         let long = presigned.replace("Expires=60", "Expires=604801");
-        assert_eq!(
-            verdict("PUT", &long, &[]).unwrap_err(),
-            "AuthorizationQueryParametersError"
-        );
+        assert_eq!(verdict("PUT", &long, &[]).unwrap_err(), "AuthorizationQueryParametersError");
         let hostless = presigned.replace("SignedHeaders=host", "SignedHeaders=date");
         assert_eq!(verdict("PUT", &hostless, &[]).unwrap_err(), "AccessDenied");
         let token = format!("{presigned}&X-Amz-Security-Token=abc");
@@ -527,21 +453,9 @@ mod tests {
     #[test]
     fn presigned_queries_are_refused_by_what_is_wrong() {
         for (right, wrong, code) in [
-            (
-                "Date=20260101T000000Z",
-                "Date=2026-01-01",
-                "AuthorizationQueryParametersError",
-            ),
-            (
-                "%2F20260101%2F",
-                "%2F20260102%2F",
-                "AuthorizationQueryParametersError",
-            ),
-            (
-                "Expires=60",
-                "Expires=60&X-Amz-Expires=60",
-                "AuthorizationQueryParametersError",
-            ),
+            ("Date=20260101T000000Z", "Date=2026-01-01", "AuthorizationQueryParametersError"),
+            ("%2F20260101%2F", "%2F20260102%2F", "AuthorizationQueryParametersError"),
+            ("Expires=60", "Expires=60&X-Amz-Expires=60", "AuthorizationQueryParametersError"),
             ("%2Fr%2F", "%2FUS%2F", "AuthorizationQueryParametersError"),
             ("Signature=0a", "Signature=0A", "SignatureDoesNotMatch"),
         ] {
@@ -552,14 +466,8 @@ mod tests {
 
     #[test]
     fn unknown_sub_resources_are_not_taken_for_the_resource() {
-        assert_eq!(
-            verdict("DELETE", "/bucket?acl", &[]).unwrap_err(),
-            "MethodNotAllowed"
-        );
-        assert_eq!(
-            verdict("DELETE", "/bucket?novelty", &[]).unwrap_err(),
-            "NotImplemented"
-        );
+        assert_eq!(verdict("DELETE", "/bucket?acl", &[]).unwrap_err(), "MethodNotAllowed");
+        assert_eq!(verdict("DELETE", "/bucket?novelty", &[]).unwrap_err(), "NotImplemented");
         for (method, uri) in [
             ("PUT", "/bucket/key?renameObject"),
             ("GET", "/bucket/key?annotation"),
@@ -572,25 +480,13 @@ mod tests {
         for uri in ["/bucket?foo=bar", "/bucket/key?foo=bar", "/bucket/key?session=1"] {
             assert!(verdict("GET", uri, &[]).is_ok(), "{uri}");
         }
-        assert_eq!(
-            verdict("PUT", "/bucket/key?versionId=null", &[]).unwrap_err(),
-            "InvalidArgument"
-        );
+        assert_eq!(verdict("PUT", "/bucket/key?versionId=null", &[]).unwrap_err(), "InvalidArgument");
         assert!(verdict("PUT", "/bucket/key?tagging&versionId=null", &[]).is_ok());
-        assert_eq!(
-            verdict("PUT", "/bucket/key?partNumber=1", &[]).unwrap_err(),
-            "InvalidArgument"
-        );
-        for (method, uri) in [
-            ("PATCH", "/bucket/key"),
-            ("PUT", "/"),
-            ("POST", "/bucket/key?uploadId=x&partNumber=1"),
-        ] {
-            assert_eq!(
-                verdict(method, uri, &[]).unwrap_err(),
-                "MethodNotAllowed",
-                "{uri}"
-            );
+        assert_eq!(verdict("PUT", "/bucket/key?partNumber=1", &[]).unwrap_err(), "InvalidArgument");
+        for (method, uri) in
+            [("PATCH", "/bucket/key"), ("PUT", "/"), ("POST", "/bucket/key?uploadId=x&partNumber=1")]
+        {
+            assert_eq!(verdict(method, uri, &[]).unwrap_err(), "MethodNotAllowed", "{uri}");
         }
     }
 }

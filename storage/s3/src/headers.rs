@@ -27,13 +27,8 @@ pub const CLASS: &str = "x-amz-storage-class";
 pub const STANDARD: &str = "STANDARD";
 /// Storage classes with immediate access. Stead stores them like `STANDARD`, which meets their guarantees, and keeps
 /// the name.
-const IMMEDIATE_CLASSES: [&str; 5] = [
-    "GLACIER_IR",
-    "INTELLIGENT_TIERING",
-    "ONEZONE_IA",
-    "REDUCED_REDUNDANCY",
-    "STANDARD_IA",
-];
+const IMMEDIATE_CLASSES: [&str; 5] =
+    ["GLACIER_IR", "INTELLIGENT_TIERING", "ONEZONE_IA", "REDUCED_REDUNDANCY", "STANDARD_IA"];
 /// The content headers that are stored with an object.
 const CONTENT: [&str; 7] = [
     "cache-control",
@@ -78,9 +73,7 @@ pub fn described(headers: &HeaderMap) -> S3Result<ObjectAttributes> {
         let Some(short) = name.as_str().strip_prefix(META).filter(|short| !short.is_empty()) else {
             continue;
         };
-        described
-            .metadata
-            .insert(short.to_owned(), metadata(headers, name)?);
+        described.metadata.insert(short.to_owned(), metadata(headers, name)?);
     }
     if let Some(value) = headers.get("x-amz-tagging") {
         described.tags = tags::from_header(text(value)?)?;
@@ -94,25 +87,16 @@ fn content(headers: &HeaderMap, name: &str) -> S3Result<Option<String>> {
         return Ok(None);
     };
     if values.next().is_some() {
-        return Err(s3_error!(
-            InvalidArgument,
-            "The header {name} appears more than once."
-        ));
+        return Err(s3_error!(InvalidArgument, "The header {name} appears more than once."));
     }
     let value = text(value)?.trim();
-    let value = if name == "content-encoding" {
-        without_chunked(value)
-    } else {
-        value.to_owned()
-    };
+    let value = if name == "content-encoding" { without_chunked(value) } else { value.to_owned() };
     Ok(Some(value).filter(|value| !value.is_empty()))
 }
 
 /// An object redirects to another key of its bucket, or to a URL.
 fn check_redirect(place: &str) -> S3Result<()> {
-    let leads = ["/", "http://", "https://"]
-        .iter()
-        .any(|start| place.starts_with(start));
+    let leads = ["/", "http://", "https://"].iter().any(|start| place.starts_with(start));
     if leads && place.len() <= REDIRECT_MAX {
         return Ok(());
     }
@@ -130,11 +114,8 @@ fn without_chunked(value: &str) -> String {
     if !value.split(',').any(is_chunked) {
         return value.to_owned();
     }
-    let kept: Vec<_> = value
-        .split(',')
-        .map(str::trim)
-        .filter(|coding| !is_chunked(coding) && !coding.is_empty())
-        .collect();
+    let kept: Vec<_> =
+        value.split(',').map(str::trim).filter(|coding| !is_chunked(coding) && !coding.is_empty()).collect();
     kept.join(",")
 }
 
@@ -155,10 +136,7 @@ fn text(value: &HeaderValue) -> S3Result<&str> {
 fn refuse_unsupported(headers: &HeaderMap) -> S3Result<()> {
     let has = |name: &str| headers.contains_key(name);
     if has("x-amz-write-offset-bytes") {
-        return Err(s3_error!(
-            NotImplemented,
-            "Appending to an object is not implemented."
-        ));
+        return Err(s3_error!(NotImplemented, "Appending to an object is not implemented."));
     }
     Ok(())
 }
@@ -171,9 +149,7 @@ fn requested_class(headers: &HeaderMap) -> S3Result<Option<&'static str>> {
     if value == STANDARD.as_bytes() {
         return Ok(None);
     }
-    let known = IMMEDIATE_CLASSES
-        .into_iter()
-        .find(|class| class.as_bytes() == value);
+    let known = IMMEDIATE_CLASSES.into_iter().find(|class| class.as_bytes() == value);
     known.map(Some).ok_or_else(|| s3_error!(InvalidStorageClass))
 }
 
@@ -186,21 +162,13 @@ pub fn class(kept: &TextMap) -> &str {
 /// `None` if the result equals the source's.
 pub fn of_copy(source: &TextMap, asked: &ObjectAttributes) -> Option<TextMap> {
     let own = [REDIRECT, CLASS];
-    if own
-        .iter()
-        .all(|name| source.get(*name) == asked.headers.get(*name))
-    {
+    if own.iter().all(|name| source.get(*name) == asked.headers.get(*name)) {
         return None;
     }
     let mut kept = source.clone();
     for name in own {
         kept.remove(name);
-        kept.extend(
-            asked
-                .headers
-                .get_key_value(name)
-                .map(|(n, v)| (n.clone(), v.clone())),
-        );
+        kept.extend(asked.headers.get_key_value(name).map(|(n, v)| (n.clone(), v.clone())));
     }
     Some(kept)
 }
@@ -239,19 +207,12 @@ pub fn checksum(headers: &mut HeaderMap, checksum: &Checksum) {
         return;
     };
     insert(headers, name, &checksum.value);
-    headers.insert(
-        "x-amz-checksum-type",
-        HeaderValue::from_static(checksum_type(checksum)),
-    );
+    headers.insert("x-amz-checksum-type", HeaderValue::from_static(checksum_type(checksum)));
 }
 
 /// `COMPOSITE` or `FULL_OBJECT`.
 pub fn checksum_type(checksum: &Checksum) -> &'static str {
-    if checksum.composite {
-        "COMPOSITE"
-    } else {
-        "FULL_OBJECT"
-    }
+    if checksum.composite { "COMPOSITE" } else { "FULL_OBJECT" }
 }
 
 /// Adds the headers that identify a version, which a 304 also has.
@@ -284,10 +245,7 @@ pub fn object(record: &ObjectRecord, request: &HeaderMap) -> HeaderMap {
 }
 
 fn stored(headers: &mut HeaderMap, name: &str, value: &str) {
-    if let (Ok(name), Ok(value)) = (
-        HeaderName::try_from(name),
-        HeaderValue::from_bytes(value.as_bytes()),
-    ) {
+    if let (Ok(name), Ok(value)) = (HeaderName::try_from(name), HeaderValue::from_bytes(value.as_bytes())) {
         headers.insert(name, value);
     }
 }
@@ -383,23 +341,12 @@ mod tests {
         ]))
         .unwrap();
         let map = |pairs: &[(&str, &str)]| -> TextMap {
-            pairs
-                .iter()
-                .map(|(n, v)| (n.to_string(), v.to_string()))
-                .collect()
+            pairs.iter().map(|(n, v)| (n.to_string(), v.to_string())).collect()
         };
-        assert_eq!(
-            found.headers,
-            map(&[("content-type", "text/plain"), ("content-encoding", "gzip")])
-        );
+        assert_eq!(found.headers, map(&[("content-type", "text/plain"), ("content-encoding", "gzip")]));
         assert_eq!(found.metadata, map(&[("colour", "é"), ("raw", "é")]));
         assert_eq!(found.tags, map(&[("a", "b"), ("c", "")]));
-        assert!(
-            described(&from(&[("content-encoding", "aws-chunked")]))
-                .unwrap()
-                .headers
-                .is_empty()
-        );
+        assert!(described(&from(&[("content-encoding", "aws-chunked")])).unwrap().headers.is_empty());
     }
 
     #[test]
@@ -408,13 +355,7 @@ mod tests {
         for place in ["elsewhere", "ftp://a", &format!("/{}", "x".repeat(2048))] {
             assert_eq!(code(&[(REDIRECT, place)]), "InvalidRedirectLocation", "{place}");
         }
-        assert!(
-            described(&from(&[
-                ("x-amz-acl", "private"),
-                ("x-amz-storage-class", "STANDARD")
-            ]))
-            .is_ok()
-        );
+        assert!(described(&from(&[("x-amz-acl", "private"), ("x-amz-storage-class", "STANDARD")])).is_ok());
     }
 
     #[test]

@@ -39,10 +39,7 @@ impl Domains {
             .collect();
         // The longest matching domain wins.
         names.sort_by_key(|name| std::cmp::Reverse(name.len()));
-        self.0.set(Arc::new(Names {
-            domains: names,
-            cluster,
-        }));
+        self.0.set(Arc::new(Names { domains: names, cluster }));
     }
 
     /// The bucket of a website host, which may include a port.
@@ -106,11 +103,7 @@ mod tests {
 
     #[test]
     fn a_host_below_a_domain_is_a_bucket() {
-        let domains = Domains::new(&[
-            "localhost".into(),
-            "S3.localhost.".into(),
-            "s3.example.com".into(),
-        ]);
+        let domains = Domains::new(&["localhost".into(), "S3.localhost.".into(), "s3.example.com".into()]);
         for (host, bucket) in [
             ("photos.localhost:7300", Some("photos")),
             ("photos.s3.localhost", Some("photos")),

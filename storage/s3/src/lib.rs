@@ -110,11 +110,7 @@ impl S3 {
             tasks: context.tasks.clone(),
             metrics: context.metrics.clone(),
         };
-        Self {
-            service: service(context, options),
-            limits,
-            runtime,
-        }
+        Self { service: service(context, options), limits, runtime }
     }
 }
 
@@ -129,12 +125,6 @@ impl Gateway for S3 {
     }
 
     async fn serve(self: Arc<Self>, listener: Listener) {
-        listen::serve(
-            listener,
-            self.service.clone(),
-            self.limits.clone(),
-            self.runtime.clone(),
-        )
-        .await;
+        listen::serve(listener, self.service.clone(), self.limits.clone(), self.runtime.clone()).await;
     }
 }

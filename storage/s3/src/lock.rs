@@ -54,10 +54,7 @@ pub fn hold_name(hold: bool) -> &'static str {
 /// Retention, which ends in the future.
 pub fn retention(mode: LockMode, until: Timestamp, now: Timestamp) -> S3Result<Retention> {
     if until <= now {
-        return Err(s3_error!(
-            InvalidArgument,
-            "The retain until date must be in the future!"
-        ));
+        return Err(s3_error!(InvalidArgument, "The retain until date must be in the future!"));
     }
     Ok(Retention { mode, until })
 }
@@ -75,10 +72,7 @@ pub fn requested(headers: &HeaderMap, now: Timestamp) -> S3Result<Option<Lock>> 
             let mode =
                 mode(found).ok_or_else(|| s3_error!(InvalidArgument, "Unknown wormMode directive."))?;
             let until = until.trim().parse().map_err(|_| {
-                s3_error!(
-                    InvalidArgument,
-                    "The retain until date must be provided in ISO 8601 format"
-                )
+                s3_error!(InvalidArgument, "The retain until date must be provided in ISO 8601 format")
             })?;
             Some(retention(mode, until, now)?)
         }
@@ -95,10 +89,7 @@ pub fn requested(headers: &HeaderMap, now: Timestamp) -> S3Result<Option<Lock>> 
         })
         .transpose()?;
     let none = retention.is_none() && hold.is_none();
-    Ok((!none).then(|| Lock {
-        retention,
-        hold: hold == Some(true),
-    }))
+    Ok((!none).then(|| Lock { retention, hold: hold == Some(true) }))
 }
 
 /// Adds an object's lock to a response.
@@ -117,10 +108,7 @@ mod tests {
     use super::*;
 
     fn read(pairs: &[(HeaderName, &'static str)]) -> Result<Option<Lock>, String> {
-        let headers = pairs
-            .iter()
-            .cloned()
-            .map(|(name, value)| (name, HeaderValue::from_static(value)));
+        let headers = pairs.iter().cloned().map(|(name, value)| (name, HeaderValue::from_static(value)));
         let now = "2026-01-01T00:00:00Z".parse().unwrap();
         requested(&headers.collect(), now).map_err(|error| error.message().unwrap_or_default().to_owned())
     }
@@ -128,18 +116,11 @@ mod tests {
     #[test]
     fn headers_ask_for_a_whole_lock_or_none() {
         assert_eq!(read(&[]).unwrap(), None);
-        let lock = read(&[
-            (MODE, "GOVERNANCE"),
-            (UNTIL, "2026-01-02T00:00:00.5Z"),
-            (HOLD, "ON"),
-        ]);
+        let lock = read(&[(MODE, "GOVERNANCE"), (UNTIL, "2026-01-02T00:00:00.5Z"), (HOLD, "ON")]);
         let lock = lock.unwrap().unwrap();
         let until = "2026-01-02T00:00:00.5Z".parse().unwrap();
         let mode = LockMode::Governance;
-        assert_eq!(
-            (lock.retention, lock.hold),
-            (Some(Retention { mode, until }), true)
-        );
+        assert_eq!((lock.retention, lock.hold), (Some(Retention { mode, until }), true));
         assert_eq!(read(&[(HOLD, "OFF")]).unwrap(), Some(Lock::default()));
     }
 
@@ -149,15 +130,9 @@ mod tests {
         for (pairs, said) in [
             (vec![(MODE, "GOVERNANCE")], both),
             (vec![(UNTIL, "2027-01-01T00:00:00Z")], both),
-            (
-                vec![(MODE, "governance"), (UNTIL, "2027-01-01T00:00:00Z")],
-                "wormMode",
-            ),
+            (vec![(MODE, "governance"), (UNTIL, "2027-01-01T00:00:00Z")], "wormMode"),
             (vec![(MODE, "GOVERNANCE"), (UNTIL, "tomorrow")], "ISO 8601"),
-            (
-                vec![(MODE, "COMPLIANCE"), (UNTIL, "2026-01-01T00:00:00Z")],
-                "in the future",
-            ),
+            (vec![(MODE, "COMPLIANCE"), (UNTIL, "2026-01-01T00:00:00Z")], "in the future"),
             (vec![(HOLD, "on")], "Legal Hold"),
             (vec![(HeaderName::from_static(EVENT_HOLD), "ON")], "Event holds"),
         ] {

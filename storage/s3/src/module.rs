@@ -59,15 +59,10 @@ impl Module for S3Module {
             lifecycle_day: Day::of_seconds(settings.lifecycle_day_seconds),
             ..S3Options::default()
         };
-        host.spawn(
-            "lifecycle",
-            Lifecycle::new(context.clone(), options.lifecycle_day).run(),
-        );
+        host.spawn("lifecycle", Lifecycle::new(context.clone(), options.lifecycle_day).run());
         webhooks.spawn(context, &options.region);
         host.health_check(move || webhooks.states().into_iter().map(check_webhook).collect());
-        options
-            .access_logs
-            .spawn(context, Duration::from_secs(settings.access_log_seconds));
+        options.access_logs.spawn(context, Duration::from_secs(settings.access_log_seconds));
         host.provide(Arc::new(options.access_logs.clone()));
         let service = crate::service(context.clone(), options);
         service.enable_md5(host.data().join("state/md5"));
@@ -81,14 +76,8 @@ impl Module for S3Module {
         host.provide::<Box<dyn InProcessS3>>(Arc::new(Box::new(service.clone())));
         host.provide(Arc::new(service.clone()));
         if context.is_main() {
-            let router = Router {
-                host: host.clone(),
-                main: service,
-            };
-            host.serve(
-                "s3",
-                listen::serve(host.listener()?, router, host.listen_options(), host.runtime()),
-            );
+            let router = Router { host: host.clone(), main: service };
+            host.serve("s3", listen::serve(host.listener()?, router, host.listen_options(), host.runtime()));
         }
         Ok(())
     }
@@ -103,10 +92,7 @@ impl Module for S3Module {
 fn check_webhook((name, state): (String, State)) -> (Code, Check) {
     let name = format!("webhook {name}");
     let check = match state.failing {
-        None => health::ok(
-            &name,
-            format!("delivered {} records since startup", state.delivered),
-        ),
+        None => health::ok(&name, format!("delivered {} records since startup", state.delivered)),
         Some((times, why)) => health::warn(
             &name,
             format!("delivery failed {times} times in a row: {why}"),

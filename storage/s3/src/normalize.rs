@@ -59,11 +59,7 @@ pub fn drop_empty_headers(method: &Method, headers: &mut HeaderMap) {
 
 /// The copy source, if it contains a `+`.
 fn ambiguous_source(headers: &HeaderMap) -> Option<&str> {
-    headers
-        .get(COPY_SOURCE)?
-        .to_str()
-        .ok()
-        .filter(|source| source.contains('+'))
+    headers.get(COPY_SOURCE)?.to_str().ok().filter(|source| source.contains('+'))
 }
 
 /// Whether the request is a `CompleteMultipartUpload`.
@@ -82,9 +78,7 @@ pub fn is_needed(method: &Method, uri: &Uri, headers: &HeaderMap) -> bool {
 
 /// Normalizes the headers and the query.
 pub fn head(gateway: &S3Gateway, request: &mut S3Request<Body>) -> S3Result<()> {
-    let S3Request {
-        method, uri, headers, ..
-    } = request;
+    let S3Request { method, uri, headers, .. } = request;
     drop_empty_headers(method, headers);
     if has_empty_option(method, uri) {
         *uri = without_parameters(uri, |name, value| is_empty_option(method, name, value))?;
@@ -101,12 +95,7 @@ pub fn head(gateway: &S3Gateway, request: &mut S3Request<Body>) -> S3Result<()> 
 
 /// Ignores permissions: a denied source must fail the copy, not select another object.
 fn exists(gateway: &S3Gateway, source: &str) -> S3Result<bool> {
-    let Ok(CopySource::Bucket {
-        bucket,
-        key,
-        version_id,
-    }) = CopySource::parse(source)
-    else {
+    let Ok(CopySource::Bucket { bucket, key, version_id }) = CopySource::parse(source) else {
         return Ok(false);
     };
     let names = gateway.names()?;
@@ -121,13 +110,10 @@ fn exists(gateway: &S3Gateway, source: &str) -> S3Result<bool> {
 /// Removes the query parameters whose decoded name and value match. The others keep their encoding.
 pub fn without_parameters(uri: &Uri, matches: impl Fn(&str, &str) -> bool) -> S3Result<Uri> {
     let pairs = uri.query().unwrap_or_default().split('&');
-    let kept: Vec<_> = pairs
-        .filter(|pair| query_pairs(pair).any(|(name, value)| !matches(&name, &value)))
-        .collect();
+    let kept: Vec<_> =
+        pairs.filter(|pair| query_pairs(pair).any(|(name, value)| !matches(&name, &value))).collect();
     let separator = if kept.is_empty() { "" } else { "?" };
-    format!("{}{separator}{}", uri.path(), kept.join("&"))
-        .parse()
-        .map_err(|_| s3_error!(InvalidURI))
+    format!("{}{separator}{}", uri.path(), kept.join("&")).parse().map_err(|_| s3_error!(InvalidURI))
 }
 
 /// Renames the root element that early versions of the AWS SDK for JavaScript v3 send in a completion.

@@ -27,10 +27,7 @@ impl Owners {
     pub fn of_marker(&self, actor: &Principal) -> Owner {
         let id = match actor.0.as_str() {
             ANONYMOUS => Some(ANONYMOUS_ID),
-            name => self
-                .users
-                .id_of(name)
-                .filter(|id| self.users.has_unrestricted_key(id)),
+            name => self.users.id_of(name).filter(|id| self.users.has_unrestricted_key(id)),
         };
         self.of(id)
     }
@@ -38,10 +35,7 @@ impl Owners {
     /// The initiator of an upload.
     pub fn initiator(&self, actor: &Principal) -> Initiator {
         let id = self.users.id_of(&actor.0).unwrap_or(&self.bucket.owner);
-        Initiator {
-            display_name: Some(actor.0.clone()),
-            id: Some(id.to_owned()),
-        }
+        Initiator { display_name: Some(actor.0.clone()), id: Some(id.to_owned()) }
     }
 }
 
@@ -53,18 +47,12 @@ impl S3Gateway {
 
     /// The access configuration of an existing bucket.
     pub(crate) fn access_of(&self, bucket: &str) -> S3Result<Arc<BucketAccess>> {
-        self.context()
-            .access()
-            .existing(bucket)
-            .map_err(errors::from_object)
+        self.context().access().existing(bucket).map_err(errors::from_object)
     }
 
     /// The owners in an existing bucket.
     pub(crate) fn owners(&self, bucket: &str) -> S3Result<Owners> {
-        Ok(Owners {
-            users: self.users()?,
-            bucket: self.access_of(bucket)?,
-        })
+        Ok(Owners { users: self.users()?, bucket: self.access_of(bucket)? })
     }
 
     /// The ACL that a request's headers specify.

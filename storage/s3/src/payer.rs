@@ -66,9 +66,7 @@ impl S3Gateway {
     pub(crate) fn charge(&self, arrival: &RequestContext, bucket: &str, answer: &mut Response<Body>) {
         let pays = |who: &Identity| self.keys.pays(who, bucket).unwrap_or(false);
         if answer.status().is_success() && arrival.who().is_some_and(pays) {
-            answer
-                .headers_mut()
-                .insert(CHARGED, HeaderValue::from_static(REQUESTER));
+            answer.headers_mut().insert(CHARGED, HeaderValue::from_static(REQUESTER));
         }
     }
 }

@@ -44,11 +44,7 @@ pub fn hoist(headers: &mut HeaderMap, query: Option<&str>) {
             continue;
         };
         // An invalid option must stay invalid; an empty one would count as absent.
-        let invalid = if name.as_str().starts_with("x-amz-meta-") {
-            ""
-        } else {
-            "?"
-        };
+        let invalid = if name.as_str().starts_with("x-amz-meta-") { "" } else { "?" };
         let value = HeaderValue::from_bytes(value.as_bytes());
         headers.insert(name, value.unwrap_or(HeaderValue::from_static(invalid)));
     }
@@ -67,10 +63,7 @@ pub fn unfold(head: &mut Parts) -> S3Result<()> {
         let name = HeaderName::try_from(header);
         let value = HeaderValue::from_bytes(value.trim().as_bytes());
         let (Ok(name), Ok(value)) = (name, value) else {
-            return Err(s3_error!(
-                InvalidArgument,
-                "The presigned URL's query contains an invalid header."
-            ));
+            return Err(s3_error!(InvalidArgument, "The presigned URL's query contains an invalid header."));
         };
         head.headers.insert(name, value);
     }
@@ -120,12 +113,7 @@ fn check_signature(
     keys: &Keys,
     now: Timestamp,
 ) -> S3Result<Result<(), PresignError>> {
-    let request = Signable {
-        method: &head.method,
-        path,
-        query,
-        headers: &head.headers,
-    };
+    let request = Signable { method: &head.method, path, query, headers: &head.headers };
     let claim = sigv2::parse(&request, now).map_err(refusal)?;
     let identity = keys.find(&claim.access_key)?;
     Ok(sigv2::verify(&claim, identity.secret()))
@@ -136,16 +124,15 @@ fn plain_body(headers: &HeaderMap) -> S3Result<()> {
     let hashed = headers
         .get("x-amz-content-sha256")
         .is_some_and(|hash| hash.as_bytes() != UNSIGNED_PAYLOAD.as_bytes());
-    let chunked = ["x-amz-decoded-content-length", "x-amz-trailer"]
-        .iter()
-        .any(|name| headers.contains_key(*name))
-        || headers.get_all(CONTENT_ENCODING).iter().any(|coding| {
-            coding
-                .as_bytes()
-                .to_ascii_lowercase()
-                .split(|byte| *byte == b',')
-                .any(|coding| coding.trim_ascii() == b"aws-chunked")
-        });
+    let chunked =
+        ["x-amz-decoded-content-length", "x-amz-trailer"].iter().any(|name| headers.contains_key(*name))
+            || headers.get_all(CONTENT_ENCODING).iter().any(|coding| {
+                coding
+                    .as_bytes()
+                    .to_ascii_lowercase()
+                    .split(|byte| *byte == b',')
+                    .any(|coding| coding.trim_ascii() == b"aws-chunked")
+            });
     if hashed || chunked {
         return Err(s3_error!(
             InvalidRequest,
@@ -184,14 +171,8 @@ mod tests {
 
     #[test]
     fn headers_in_the_query_stand_in_for_the_clients() {
-        let sent = [
-            ("content-type", "application/x-www-form-urlencoded"),
-            ("x-amz-meta-b", "1"),
-        ];
-        let mut seen = head(
-            "/b/k?Signature=x&Content-Type=a%2Fb&x-amz-meta-a=c+d&prefix=p",
-            &sent,
-        );
+        let sent = [("content-type", "application/x-www-form-urlencoded"), ("x-amz-meta-b", "1")];
+        let mut seen = head("/b/k?Signature=x&Content-Type=a%2Fb&x-amz-meta-a=c+d&prefix=p", &sent);
         unfold(&mut seen).unwrap();
         assert_eq!(seen.headers["content-type"], "a/b");
         assert_eq!(seen.headers["x-amz-meta-a"], "c d");
@@ -229,36 +210,21 @@ mod tests {
     #[test]
     fn bodies_are_plain() {
         let plain = |headers: &[(&str, &str)]| plain_body(&head("/", headers).headers).is_ok();
-        assert!(plain(&[
-            ("content-encoding", "gzip"),
-            ("x-amz-content-sha256", UNSIGNED_PAYLOAD)
-        ]));
+        assert!(plain(&[("content-encoding", "gzip"), ("x-amz-content-sha256", UNSIGNED_PAYLOAD)]));
         assert!(!plain(&[("content-encoding", "gzip, AWS-chunked")]));
         assert!(!plain(&[("x-amz-trailer", "x-amz-checksum-crc32")]));
-        assert!(!plain(&[(
-            "x-amz-content-sha256",
-            "STREAMING-UNSIGNED-PAYLOAD-TRAILER"
-        )]));
+        assert!(!plain(&[("x-amz-content-sha256", "STREAMING-UNSIGNED-PAYLOAD-TRAILER")]));
     }
 
     #[test]
     fn refusals_have_the_documented_names() {
         let named = |error| {
             let error = refusal(error);
-            (
-                error.code().as_str().to_owned(),
-                error.message().unwrap_or_default().to_owned(),
-            )
+            (error.code().as_str().to_owned(), error.message().unwrap_or_default().to_owned())
         };
-        assert_eq!(
-            named(PresignError::Expired),
-            ("AccessDenied".into(), "Request has expired".into())
-        );
+        assert_eq!(named(PresignError::Expired), ("AccessDenied".into(), "Request has expired".into()));
         assert_eq!(named(PresignError::Mismatch).0, "SignatureDoesNotMatch");
-        assert_eq!(
-            named(PresignError::TooFarAhead).0,
-            "AuthorizationQueryParametersError"
-        );
+        assert_eq!(named(PresignError::TooFarAhead).0, "AuthorizationQueryParametersError");
         assert_eq!(named(PresignError::Repeated("a".into())).0, "InvalidArgument");
     }
 }

@@ -21,14 +21,7 @@ pub struct Verified {
 /// Authorizes and runs an authenticated request.
 pub async fn call(gateway: &Arc<S3Gateway>, request: S3Request<Body>) -> S3Result<Response<Body>> {
     let identity = gateway.keys.signed_by(request.credentials.as_ref())?;
-    let S3Request {
-        input,
-        method,
-        uri,
-        headers,
-        extensions,
-        ..
-    } = request;
+    let S3Request { input, method, uri, headers, extensions, .. } = request;
     // `body::Checked` limits the size of these bodies. Other methods have no document.
     let mut document = match method {
         Method::PUT | Method::POST => body::whole(input).await?,
@@ -45,11 +38,7 @@ pub async fn call(gateway: &Arc<S3Gateway>, request: S3Request<Body>) -> S3Resul
     head.headers.remove(AUTHORIZATION);
     head.headers.insert(CONTENT_LENGTH, document.len().into());
     head.extensions = extensions;
-    head.extensions.insert(Arc::new(Verified {
-        identity,
-        headers,
-        uri,
-    }));
+    head.extensions.insert(Arc::new(Verified { identity, headers, uri }));
     let service = gateway.dispatcher().build();
     let response = service.call(Request::from_parts(head, document.into())).await;
     response.map_err(|error| s3_error!(InternalError, "cannot build the response: {error:?}"))

@@ -119,12 +119,9 @@ mod tests {
 
     #[test]
     fn other_text_round_trips_in_short_words() {
-        for text in [
-            "é",
-            "Grüße aus Köln",
-            "日本語のメタデータ、それもかなり長いので何語にも分かれる",
-            "a\u{7f}b",
-        ] {
+        for text in
+            ["é", "Grüße aus Köln", "日本語のメタデータ、それもかなり長いので何語にも分かれる", "a\u{7f}b"]
+        {
             let coded = encode(text);
             assert!(coded.is_ascii());
             assert!(coded.split(' ').all(|word| word.len() <= 75), "{coded}");

@@ -78,12 +78,7 @@ impl S3Route for DataPlane {
     async fn check_access(&self, request: &mut S3Request<Body>) -> S3Result<()> {
         framing::reattach(request);
         normalize::head(&self.0, request)?;
-        if !is_direct(
-            &request.method,
-            &request.uri,
-            &request.headers,
-            &request.extensions,
-        ) {
+        if !is_direct(&request.method, &request.uri, &request.headers, &request.extensions) {
             // `call` redispatches it, and `Keys::check` authorizes it once the operation is known.
             return Ok(());
         }
@@ -114,10 +109,7 @@ impl S3Route for DataPlane {
         match query_value(facts.query, "uploadId") {
             Some(upload) => {
                 let continues_upload = keys.continues_upload(&caller, &bucket, &key, &upload)?;
-                let facts = ConditionValues {
-                    continues_upload,
-                    ..facts
-                };
+                let facts = ConditionValues { continues_upload, ..facts };
                 keys.permit(
                     &AccessRequest::object(&caller.identity, Action::PutObject, &bucket, &key).values(&facts),
                 )
@@ -127,12 +119,7 @@ impl S3Route for DataPlane {
     }
 
     async fn call(&self, request: S3Request<Body>) -> S3Result<S3Response<Body>> {
-        if !is_direct(
-            &request.method,
-            &request.uri,
-            &request.headers,
-            &request.extensions,
-        ) {
+        if !is_direct(&request.method, &request.uri, &request.headers, &request.extensions) {
             return Box::pin(redispatch::call(&self.0, request)).await.map(into_s3s);
         }
         let caller = auth::caller(&request.extensions)?;
@@ -200,11 +187,7 @@ mod tests {
     #[test]
     fn bytes_are_told_from_documents() {
         assert!(data(Method::GET, "/bucket/key", false));
-        assert!(data(
-            Method::GET,
-            "/bucket/key?versionId=null&partNumber=2",
-            false
-        ));
+        assert!(data(Method::GET, "/bucket/key?versionId=null&partNumber=2", false));
         assert!(data(Method::PUT, "/bucket/key?partNumber=1&uploadId=x", false));
         assert!(!data(Method::PUT, "/bucket/key?partNumber=1&uploadId=x", true));
         assert!(!data(Method::PUT, "/bucket/key", true));

@@ -79,10 +79,7 @@ impl RequestContext {
 
     /// The caller of this request.
     pub(crate) fn caller(&self, who: &Identity) -> Caller {
-        let conditions = Conditions {
-            secure: self.secure,
-            ..Conditions::default()
-        };
+        let conditions = Conditions { secure: self.secure, ..Conditions::default() };
         Caller::for_request(who, self.via(), conditions)
     }
 
@@ -109,18 +106,9 @@ pub struct S3Gateway {
 
 impl S3Gateway {
     pub(crate) fn new(context: WriteContext, options: S3Options) -> Self {
-        let keys = Keys {
-            context: context.read_only().clone(),
-            region: options.region.as_str().into(),
-        };
+        let keys = Keys { context: context.read_only().clone(), region: options.region.as_str().into() };
         let domains = Domains::new(&options.domains);
-        Self {
-            domains,
-            objects: Objects::new(context),
-            options,
-            keys,
-            md5: OnceLock::new(),
-        }
+        Self { domains, objects: Objects::new(context), options, keys, md5: OnceLock::new() }
     }
 
     /// A copy whose writes require a lock.
@@ -160,12 +148,7 @@ impl S3Gateway {
         let target = self.target(head).ok()?;
         let logged = self.options.access_logs.of(self.context(), target.bucket()?)?;
         let at = (self.context().now(), began);
-        Some(CapturedRequest::new(
-            logged,
-            arrival,
-            (head, &target, is_site),
-            at,
-        ))
+        Some(CapturedRequest::new(logged, arrival, (head, &target, is_site), at))
     }
 
     /// The bucket of a website request. CORS preflights are not website requests.
@@ -181,10 +164,7 @@ impl S3Gateway {
 
     /// Buckets and objects as they are now.
     pub(crate) fn names(&self) -> S3Result<stead_view::Names> {
-        self.context()
-            .views
-            .names()
-            .map_err(|error| errors::from_object(error.into()))
+        self.context().views.names().map_err(|error| errors::from_object(error.into()))
     }
 
     /// The record of an existing bucket.
@@ -228,28 +208,19 @@ impl Service {
     fn of(gateway: Arc<S3Gateway>) -> Self {
         let mut builder = gateway.dispatcher();
         builder.set_route(route::DataPlane(gateway.clone()));
-        Self {
-            gateway,
-            s3s: builder.build(),
-        }
+        Self { gateway, s3s: builder.build() }
     }
 
     /// A copy for one request whose writes require the named lock.
     fn fenced(&self, named: &HeaderValue) -> S3Result<Self> {
-        let fence = named
-            .to_str()
-            .map_err(|_| s3_error!(InvalidRequest, "x-stead-lock is not valid text"));
+        let fence = named.to_str().map_err(|_| s3_error!(InvalidRequest, "x-stead-lock is not valid text"));
         let fence = Fence::parse(fence?).map_err(errors::from_object)?;
         Ok(Self::of(Arc::new(self.gateway.fenced(fence))))
     }
 
     /// Throttles wrong signatures, and ends an upload whose key is revoked.
     async fn guarded(&self, arrival: &RequestContext, head: Parts, body: Body) -> Response<Body> {
-        let (context, key, via) = (
-            self.gateway.context(),
-            claimed_key(&head),
-            via(NAME, arrival.peer),
-        );
+        let (context, key, via) = (self.gateway.context(), claimed_key(&head), via(NAME, arrival.peer));
         if let Some(Err(blocked)) = key.as_ref().map(|key| context.check_throttle(key, &via)) {
             return errors::answer(errors::from_object(blocked));
         }
@@ -293,11 +264,7 @@ impl Service {
             Err(error) => return errors::answer(error),
         };
         // Use a single call, because a second one would enlarge the future of every connection.
-        fenced
-            .as_ref()
-            .unwrap_or(self)
-            .answer_as(arrival, head, body)
-            .await
+        fenced.as_ref().unwrap_or(self).answer_as(arrival, head, body).await
     }
 
     async fn answer_as(&self, arrival: &RequestContext, mut head: Parts, body: Body) -> Response<Body> {
@@ -312,11 +279,9 @@ impl Service {
             return self.preflight(&head).unwrap_or_else(errors::answer);
         }
         match self.enter(&mut head) {
-            Ok(Target::Bucket(bucket)) if is_upload_form(&head) => self
-                .gateway
-                .post(arrival, &head, &bucket, body)
-                .await
-                .unwrap_or_else(errors::answer),
+            Ok(Target::Bucket(bucket)) if is_upload_form(&head) => {
+                self.gateway.post(arrival, &head, &bucket, body).await.unwrap_or_else(errors::answer)
+            }
             Ok(target) if is_plain_post(&head) => errors::answer(not_a_form(&target)),
             Ok(target) => self.through_s3s(arrival, head, &target, body).await,
             Err(error) => errors::answer(error),
@@ -337,8 +302,7 @@ impl Service {
         presigned::hoist(&mut head.headers, head.uri.query());
         if let Some(bucket) = target.bucket() {
             let expected = head.headers.get("x-amz-expected-bucket-owner");
-            self.gateway
-                .check_expected_owner(bucket, expected.filter(|owner| !owner.is_empty()))?;
+            self.gateway.check_expected_owner(bucket, expected.filter(|owner| !owner.is_empty()))?;
         }
         let now = Timestamp::from_micros(self.gateway.context().clock.system_micros());
         signed_date::settle(&mut head.headers, now)?;
@@ -432,10 +396,9 @@ fn is_plain_post(head: &Parts) -> bool {
 
 fn not_a_form(target: &Target) -> s3s::S3Error {
     match target {
-        Target::Bucket(_) => s3_error!(
-            PreconditionFailed,
-            "Bucket POST must be of the enclosure-type multipart/form-data"
-        ),
+        Target::Bucket(_) => {
+            s3_error!(PreconditionFailed, "Bucket POST must be of the enclosure-type multipart/form-data")
+        }
         _ => s3_error!(MethodNotAllowed),
     }
 }
@@ -472,10 +435,7 @@ impl Page {
         Some(Self {
             bucket: target.bucket()?.to_owned(),
             method: head.method.clone(),
-            headers: [ORIGIN, ACCESS_CONTROL_REQUEST_METHOD]
-                .into_iter()
-                .filter_map(asked)
-                .collect(),
+            headers: [ORIGIN, ACCESS_CONTROL_REQUEST_METHOD].into_iter().filter_map(asked).collect(),
         })
     }
 
@@ -501,12 +461,7 @@ impl listen::Service for Service {
         let rest = UnreadBody::new(&head.headers);
         let body = Body::http_body(Tracked::new(body, rest.clone()));
         let answer = in_request(&arrival.id, self.guarded(&arrival, head, body)).await;
-        let about = RequestInfo {
-            method: &method,
-            path: uri.path(),
-            request: &arrival.id,
-            target: None,
-        };
+        let about = RequestInfo { method: &method, path: uri.path(), request: &arrival.id, target: None };
         let answer = match is_site {
             true => answer, // its errors are pages
             false => self.rendered(answer, &about, named_host.as_ref()),
@@ -524,9 +479,7 @@ impl listen::Service for Service {
         }
         log(&about, answer.status().as_u16());
         if !rest.drained().await {
-            answer
-                .headers_mut()
-                .insert(CONNECTION, HeaderValue::from_static("close"));
+            answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         let sent = http_body::Body::size_hint(answer.body()).exact().unwrap_or(0);
         context.metrics.received(NAME, rest.announced());
@@ -552,12 +505,7 @@ fn finish(mut answer: Response<Body>, arrival: &RequestContext) -> Response<Body
 /// Logs a response without its headers or query, which can contain a signature. The statuses 501, 503 and 507 are not
 /// logged as server faults.
 fn log(about: &RequestInfo<'_>, status: u16) {
-    let RequestInfo {
-        method,
-        path,
-        request,
-        ..
-    } = *about;
+    let RequestInfo { method, path, request, .. } = *about;
     match status {
         503 | 507 => tracing::warn!(request, %method, path, status, "request failed: service unavailable"),
         501 => tracing::debug!(request, %method, path, status, "request failed: not implemented"),
@@ -613,14 +561,8 @@ mod tests {
             request: "0123456789ABCDEF",
             target: None,
         };
-        let statuses = [
-            (200, "DEBUG"),
-            (404, "DEBUG"),
-            (500, "ERROR"),
-            (501, "DEBUG"),
-            (503, "WARN"),
-            (507, "WARN"),
-        ];
+        let statuses =
+            [(200, "DEBUG"), (404, "DEBUG"), (500, "ERROR"), (501, "DEBUG"), (503, "WARN"), (507, "WARN")];
         tracing::subscriber::with_default(subscriber, || {
             for (status, _) in statuses {
                 log(&about, status);
@@ -630,12 +572,7 @@ mod tests {
         assert_eq!(text.lines().count(), statuses.len(), "{text}");
         for (line, (status, level)) in text.lines().zip(statuses) {
             assert!(line.contains(level), "{line}");
-            for field in [
-                "0123456789ABCDEF",
-                "method=GET",
-                "/bucket/key",
-                &format!("status={status}"),
-            ] {
+            for field in ["0123456789ABCDEF", "method=GET", "/bucket/key", &format!("status={status}")] {
                 assert!(line.contains(field), "{field}: {line}");
             }
         }

@@ -32,10 +32,7 @@ pub fn settle(headers: &mut HeaderMap, now: Timestamp) -> S3Result<()> {
         return Ok(());
     }
     let at = signed_at(headers).ok_or_else(|| {
-        s3_error!(
-            AccessDenied,
-            "AWS authentication requires a valid Date or x-amz-date header"
-        )
+        s3_error!(AccessDenied, "AWS authentication requires a valid Date or x-amz-date header")
     })?;
     if (now.as_secs() - at.as_secs()).unsigned_abs() > MAX_SKEW.as_secs() {
         return Err(s3_error!(RequestTimeTooSkewed));
@@ -56,11 +53,7 @@ pub fn settle(headers: &mut HeaderMap, now: Timestamp) -> S3Result<()> {
 
 /// The day in the scope of the credential: `AK/20260101/us-east-1/s3/aws4_request`.
 fn scope_day(headers: &HeaderMap) -> Option<&str> {
-    let (_, rest) = headers
-        .get(AUTHORIZATION)?
-        .to_str()
-        .ok()?
-        .split_once("Credential=")?;
+    let (_, rest) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once("Credential=")?;
     let (day, _) = gate::scope(rest.split(',').next()?)?;
     Some(day)
 }
@@ -98,10 +91,7 @@ mod tests {
         let signed = ("authorization", "AWS4-HMAC-SHA256 x");
         let at = |name, value| settled(&[signed, (name, value)]);
         assert_eq!(at("x-amz-date", "20260101T001000Z").unwrap(), "20260101T001000Z");
-        assert_eq!(
-            at("date", "Thu, 01 Jan 2026 00:05:00 GMT").unwrap(),
-            "20260101T000500Z"
-        );
+        assert_eq!(at("date", "Thu, 01 Jan 2026 00:05:00 GMT").unwrap(), "20260101T000500Z");
         assert_eq!(at("date", "20260101T000500Z").unwrap(), "20260101T000500Z");
         let mail = at("date", "Thu, 01 Jan 2026 00:05:00 -0000");
         assert_eq!(mail.unwrap(), "20260101T000500Z");
@@ -115,10 +105,7 @@ mod tests {
             "AWS4-HMAC-SHA256 Credential=AK/20260101/r/s3/aws4_request, SignedHeaders=host, Signature=0";
         let at = |date| settled(&[("authorization", scoped), ("x-amz-date", date)]);
         assert!(at("20260101T000500Z").is_ok());
-        assert_eq!(
-            at("20251231T235500Z").unwrap_err(),
-            "AuthorizationHeaderMalformed"
-        );
+        assert_eq!(at("20251231T235500Z").unwrap_err(), "AuthorizationHeaderMalformed");
         assert_eq!(settled(&[signed]).unwrap_err(), "AccessDenied");
         assert_eq!(settled(&[("x-amz-date", "x")]).unwrap(), "x", "nobody signed");
         assert_eq!(settled(&[("authorization", "")]).unwrap(), "");

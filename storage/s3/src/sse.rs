@@ -77,10 +77,7 @@ impl CustomerKeyHeaders {
                  calculated MD5 of the secret key.",
             ));
         };
-        let bytes: Option<[u8; 32]> = BASE64
-            .decode(key.as_bytes())
-            .ok()
-            .and_then(|key| key.try_into().ok());
+        let bytes: Option<[u8; 32]> = BASE64.decode(key.as_bytes()).ok().and_then(|key| key.try_into().ok());
         let Some(bytes) = bytes else {
             return Err(invalid("The secret key was invalid for the specified algorithm."));
         };
@@ -98,9 +95,7 @@ impl CustomerKeyHeaders {
 pub fn requested(headers: &HeaderMap) -> S3Result<EncryptionMode> {
     let customer = OBJECT.read(headers)?;
     let method = headers.get(&ENCRYPTION).map(HeaderValue::as_bytes);
-    let of_kms = [KMS_KEY, KMS_CONTEXT]
-        .iter()
-        .any(|name| headers.contains_key(name));
+    let of_kms = [KMS_KEY, KMS_CONTEXT].iter().any(|name| headers.contains_key(name));
     if of_kms && !method.is_some_and(|method| method.starts_with(b"aws:kms")) {
         return Err(invalid(
             "Server Side Encryption with AWS KMS managed key requires HTTP header x-amz-server-side-encryption : aws:kms",
@@ -123,10 +118,9 @@ pub fn requested(headers: &HeaderMap) -> S3Result<EncryptionMode> {
 pub fn check_method(method: &str) -> S3Result<()> {
     match method {
         AES256 => Ok(()),
-        "aws:kms" | "aws:kms:dsse" => Err(s3_error!(
-            NotImplemented,
-            "KMS is not supported: use AES256 or customer-provided keys."
-        )),
+        "aws:kms" | "aws:kms:dsse" => {
+            Err(s3_error!(NotImplemented, "KMS is not supported: use AES256 or customer-provided keys."))
+        }
         _ => Err(invalid("The encryption method specified is not supported")),
     }
 }
@@ -134,9 +128,7 @@ pub fn check_method(method: &str) -> S3Result<()> {
 /// The customer key of a read, which must not name an encryption method.
 pub fn of_read(headers: &HeaderMap) -> S3Result<Option<CustomerKey>> {
     if headers.contains_key(&ENCRYPTION) {
-        return Err(invalid(
-            "x-amz-server-side-encryption header is not supported for this operation.",
-        ));
+        return Err(invalid("x-amz-server-side-encryption header is not supported for this operation."));
     }
     OBJECT.read(headers)
 }
@@ -186,11 +178,7 @@ mod tests {
     fn a_key_is_taken_whole_or_not_at_all() {
         let key = BASE64.encode([7; 32]);
         let md5 = BASE64.encode(Md5::digest([7; 32]));
-        let CustomerKeyHeaders {
-            algorithm,
-            key: k,
-            md5: m,
-        } = &OBJECT;
+        let CustomerKeyHeaders { algorithm, key: k, md5: m } = &OBJECT;
         let code = |pairs: &[(&HeaderName, &str)]| match requested(&headers(pairs)) {
             Ok(_) => "ok".to_owned(),
             Err(error) => error.code().as_str().to_owned(),
@@ -199,32 +187,17 @@ mod tests {
         assert_eq!(code(&[(k, &key), (m, &md5)]), "InvalidArgument");
         assert_eq!(code(&[(algorithm, AES256), (m, &md5)]), "InvalidArgument");
         assert_eq!(code(&[(algorithm, AES256), (k, &key)]), "InvalidArgument");
-        assert_eq!(
-            code(&[(algorithm, AES256), (k, "AAAA"), (m, &md5)]),
-            "InvalidArgument"
-        );
-        assert_eq!(
-            code(&[(algorithm, AES256), (k, &key), (m, "AAAA")]),
-            "InvalidArgument"
-        );
-        assert_eq!(
-            code(&[(algorithm, "AES128"), (k, &key), (m, &md5)]),
-            "InvalidEncryptionAlgorithmError"
-        );
+        assert_eq!(code(&[(algorithm, AES256), (k, "AAAA"), (m, &md5)]), "InvalidArgument");
+        assert_eq!(code(&[(algorithm, AES256), (k, &key), (m, "AAAA")]), "InvalidArgument");
+        assert_eq!(code(&[(algorithm, "AES128"), (k, &key), (m, &md5)]), "InvalidEncryptionAlgorithmError");
         let both = [(algorithm, AES256), (k, &key), (m, &md5), (&ENCRYPTION, AES256)];
         assert_eq!(code(&both), "InvalidArgument");
     }
 
     #[test]
     fn a_method_is_there_or_refused() {
-        assert!(matches!(
-            requested(&headers(&[(&ENCRYPTION, AES256)])),
-            Ok(EncryptionMode::Node)
-        ));
-        assert!(matches!(
-            requested(&HeaderMap::new()),
-            Ok(EncryptionMode::BucketDefault)
-        ));
+        assert!(matches!(requested(&headers(&[(&ENCRYPTION, AES256)])), Ok(EncryptionMode::Node)));
+        assert!(matches!(requested(&HeaderMap::new()), Ok(EncryptionMode::BucketDefault)));
         let code = |method| check_method(method).unwrap_err().code().as_str().to_owned();
         assert_eq!(code("aws:kms"), "NotImplemented");
         assert_eq!(code("aes256"), "InvalidArgument");

@@ -32,12 +32,7 @@ pub fn from_set(set: TagSet, max: usize) -> S3Result<TextMap> {
 
 /// Converts tags to a `Tagging` document.
 pub fn to_set(tags: &TextMap) -> TagSet {
-    tags.iter()
-        .map(|(key, value)| Tag {
-            key: Some(key.clone()),
-            value: Some(value.clone()),
-        })
-        .collect()
+    tags.iter().map(|(key, value)| Tag { key: Some(key.clone()), value: Some(value.clone()) }).collect()
 }
 
 /// Encodes tags as a URL query, which is the stored form of a bucket's tags.
@@ -45,10 +40,8 @@ pub fn to_query(tags: &TextMap) -> String {
     let encode = |text: &str| {
         percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()
     };
-    let pairs: Vec<_> = tags
-        .iter()
-        .map(|(key, value)| format!("{}={}", encode(key), encode(value)))
-        .collect();
+    let pairs: Vec<_> =
+        tags.iter().map(|(key, value)| format!("{}={}", encode(key), encode(value))).collect();
     pairs.join("&")
 }
 
@@ -73,16 +66,10 @@ fn checked(pairs: impl Iterator<Item = (String, String)>, max: usize) -> S3Resul
     for (key, value) in pairs {
         check(&key, &value)?;
         if key.starts_with("aws:") {
-            return Err(s3_error!(
-                InvalidTag,
-                "System tags cannot be added/updated by requester"
-            ));
+            return Err(s3_error!(InvalidTag, "System tags cannot be added/updated by requester"));
         }
         if tags.insert(key, value).is_some() {
-            return Err(s3_error!(
-                InvalidTag,
-                "Cannot provide multiple Tags with the same key"
-            ));
+            return Err(s3_error!(InvalidTag, "Cannot provide multiple Tags with the same key"));
         }
     }
     if tags.len() > max {
@@ -98,8 +85,7 @@ fn checked(pairs: impl Iterator<Item = (String, String)>, max: usize) -> S3Resul
 
 /// Letters, numbers and spaces of any script, and `+ - = . _ : / @`.
 fn legal(text: &str) -> bool {
-    text.chars()
-        .all(|c| c.is_alphanumeric() || c.is_whitespace() || "+-=._:/@".contains(c))
+    text.chars().all(|c| c.is_alphanumeric() || c.is_whitespace() || "+-=._:/@".contains(c))
 }
 
 #[cfg(test)]

@@ -9,12 +9,7 @@ use stead_event::EventId;
 use stead_objects::rules;
 
 /// The characters of a key to percent-encode in a URL.
-pub const KEY: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'_')
-    .remove(b'.')
-    .remove(b'~')
-    .remove(b'/');
+pub const KEY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'/');
 
 /// The resource that a request addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,10 +51,7 @@ impl Target {
             return Ok(Self::Bucket(bucket.to_owned()));
         }
         check_key(key)?;
-        Ok(Self::Object {
-            bucket: bucket.to_owned(),
-            key: key.to_owned(),
-        })
+        Ok(Self::Object { bucket: bucket.to_owned(), key: key.to_owned() })
     }
 
     /// The bucket, if any.
@@ -79,10 +71,7 @@ pub fn check_key(key: &str) -> Result<(), S3Error> {
 /// Rejects a malformed version id.
 pub fn check_version(version: &str) -> Result<(), S3Error> {
     if version.is_empty() {
-        return Err(s3_error!(
-            InvalidArgument,
-            "Version id cannot be the empty string"
-        ));
+        return Err(s3_error!(InvalidArgument, "Version id cannot be the empty string"));
     }
     if version != "null" && version.parse::<EventId>().is_err() {
         return Err(s3_error!(InvalidArgument, "Invalid version id specified"));
@@ -105,9 +94,7 @@ pub fn is_extension(name: &str) -> bool {
 
 /// The first value of `name` in a query.
 pub fn query_value(query: Option<&str>, name: &str) -> Option<String> {
-    query_pairs(query?)
-        .find(|(found, _)| found == name)
-        .map(|(_, value)| value)
+    query_pairs(query?).find(|(found, _)| found == name).map(|(_, value)| value)
 }
 
 fn decode_form(text: &str) -> String {
@@ -136,13 +123,7 @@ mod tests {
         assert_eq!(parse("/abc").unwrap(), Target::Bucket("abc".into()));
         assert_eq!(parse("/abc/").unwrap(), Target::Bucket("abc".into()));
         let object = parse("/abc/d%20e//f+%C3%A9").unwrap();
-        assert_eq!(
-            object,
-            Target::Object {
-                bucket: "abc".into(),
-                key: "d e//f+é".into()
-            }
-        );
+        assert_eq!(object, Target::Object { bucket: "abc".into(), key: "d e//f+é".into() });
         assert_eq!(object.bucket(), Some("abc"));
     }
 
@@ -150,10 +131,7 @@ mod tests {
     fn a_host_that_says_the_bucket_leaves_the_key_to_the_path() {
         let parse = |path| Target::parse(Some("abc"), path);
         assert_eq!(parse("/").unwrap(), Target::Bucket("abc".into()));
-        let object = |key: &str| Target::Object {
-            bucket: "abc".into(),
-            key: key.into(),
-        };
+        let object = |key: &str| Target::Object { bucket: "abc".into(), key: key.into() };
         assert_eq!(parse("/d%20e/f").unwrap(), object("d e/f"));
         assert_eq!(parse("//f").unwrap(), object("/f"));
         assert!(Target::parse(Some("A_B"), "/").is_err());

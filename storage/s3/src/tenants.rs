@@ -30,14 +30,7 @@ impl Router {
     /// Only a hint: each tenant's service accepts no other tenant's keys.
     fn tenant(&self, head: &Parts) -> Option<Tenant> {
         match claimed_key(head) {
-            Some(key) => self
-                .host
-                .context()
-                .credentials()
-                .find_in_any_tenant(&key)
-                .ok()?
-                .tenant()
-                .cloned(),
+            Some(key) => self.host.context().credentials().find_in_any_tenant(&key).ok()?.tenant().cloned(),
             None => query_value(head.uri.query(), TENANT)?.parse().ok(),
         }
     }
@@ -53,27 +46,15 @@ impl Router {
         let Some(tenant) = tenant.filter(|tenant| *tenant != self.host.context().tenant) else {
             return Ok(None);
         };
-        if self
-            .host
-            .context()
-            .credentials()
-            .tenant(&tenant)?
-            .is_none_or(|row| row.deleted)
-        {
+        if self.host.context().credentials().tenant(&tenant)?.is_none_or(|row| row.deleted) {
             return Err(ObjectError::Denied {
                 who: "anonymous".into(),
                 what: "access tenant".into(),
                 on: tenant.to_string(),
             });
         }
-        let service = self
-            .host
-            .for_tenant(&tenant)
-            .await
-            .and_then(|host| host.require::<Service>());
-        Ok(Some(Service::clone(
-            &*service.map_err(|failure| ObjectError::Behind(failure.message))?,
-        )))
+        let service = self.host.for_tenant(&tenant).await.and_then(|host| host.require::<Service>());
+        Ok(Some(Service::clone(&*service.map_err(|failure| ObjectError::Behind(failure.message))?)))
     }
 
     async fn security_tokens(
@@ -82,11 +63,8 @@ impl Router {
         head: Parts,
         body: listen::Body,
     ) -> Response<Body> {
-        let body = Limited::new(body, MAX_STS_BYTES)
-            .collect()
-            .await
-            .map(|body| body.to_bytes())
-            .unwrap_or_default();
+        let body =
+            Limited::new(body, MAX_STS_BYTES).collect().await.map(|body| body.to_bytes()).unwrap_or_default();
         let parameters = [head.uri.query().unwrap_or_default().as_bytes(), b"&", &body].concat();
         service.call(via("sts", peer), &parameters).await.map(Body::from)
     }
@@ -115,11 +93,7 @@ impl listen::Service for Router {
         }
         match self.service(&head).await {
             Ok(service) => {
-                service
-                    .as_ref()
-                    .unwrap_or(&self.main)
-                    .call(peer, Request::from_parts(head, body))
-                    .await
+                service.as_ref().unwrap_or(&self.main).call(peer, Request::from_parts(head, body)).await
             }
             Err(error) => {
                 let about = errors::RequestInfo {

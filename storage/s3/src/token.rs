@@ -28,12 +28,7 @@ pub fn read(token: &str) -> S3Result<String> {
 }
 
 /// The characters that S3 encodes in listings.
-const KEPT: AsciiSet = NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'_')
-    .remove(b'.')
-    .remove(b'*')
-    .remove(b'/');
+const KEPT: AsciiSet = NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'*').remove(b'/');
 
 /// The requested encoding of keys in a listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,20 +40,13 @@ impl Encoding {
         match asked.map(EncodingType::as_str) {
             None | Some("") => Ok(Self(false)),
             Some("url") => Ok(Self(true)),
-            Some(_) => Err(s3_error!(
-                InvalidArgument,
-                "Invalid Encoding Method specified in Request"
-            )),
+            Some(_) => Err(s3_error!(InvalidArgument, "Invalid Encoding Method specified in Request")),
         }
     }
 
     /// Encodes a key, prefix, delimiter or marker. Keys that XML cannot hold need `encoding-type=url`.
     pub fn text(self, text: &str) -> String {
-        if self.0 {
-            utf8_percent_encode(text, &KEPT).to_string()
-        } else {
-            printable(text)
-        }
+        if self.0 { utf8_percent_encode(text, &KEPT).to_string() } else { printable(text) }
     }
 }
 

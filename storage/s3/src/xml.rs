@@ -54,9 +54,7 @@ pub fn add_namespace(mut answer: Response<Body>) -> Response<Body> {
 fn root_without_namespace(document: &[u8]) -> Option<usize> {
     let is_root = |pair: &[u8]| pair[0] == b'<' && pair[1].is_ascii_alphabetic();
     let start = document.windows(2).position(is_root)? + 1;
-    let length = document[start..]
-        .iter()
-        .position(|byte| !byte.is_ascii_alphanumeric())?;
+    let length = document[start..].iter().position(|byte| !byte.is_ascii_alphanumeric())?;
     let end = start + length;
     let is_bare = matches!(document[end], b'>' | b'/') && &document[start..end] != b"Error";
     is_bare.then_some(end)
@@ -148,10 +146,7 @@ mod tests {
 
     #[test]
     fn only_what_xml_cannot_hold_is_replaced() {
-        assert_eq!(
-            printable("a\u{1}b\u{fffe}c\u{ffff}"),
-            "a\u{fffd}b\u{fffd}c\u{fffd}"
-        );
+        assert_eq!(printable("a\u{1}b\u{fffe}c\u{ffff}"), "a\u{fffd}b\u{fffd}c\u{fffd}");
         for kept in ["", "a\t\r\n b", "ä\u{7f}\u{e000}\u{fffd}\u{10ffff}", "<&>"] {
             assert_eq!(printable(kept), kept);
         }
@@ -180,17 +175,7 @@ mod tests {
     fn references_to_emoji_become_characters() {
         let with = |text: &str| String::from_utf8(expand_references(text.into())).unwrap();
         assert_eq!(with("a&#128512;&#x1f600;b"), "a😀😀b");
-        for kept in [
-            "",
-            "a",
-            "&#38;&#xe9;",
-            "&#",
-            "&#;",
-            "&#x;",
-            "&#+128512;",
-            "&#x110000;",
-            "&#128512",
-        ] {
+        for kept in ["", "a", "&#38;&#xe9;", "&#", "&#;", "&#x;", "&#+128512;", "&#x110000;", "&#128512"] {
             assert_eq!(with(kept), kept);
         }
     }

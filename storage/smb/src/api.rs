@@ -78,36 +78,18 @@ pub fn routes() -> [Endpoint; 7] {
             .access(Access::Monitor)
             .allow_stale()
             .json::<ShareList>(),
-        put(share, "files", "Shares a bucket over SMB", add_share)
-            .takes::<Options>()
-            .status(204),
+        put(share, "files", "Shares a bucket over SMB", add_share).takes::<Options>().status(204),
         delete(share, "files", "Removes an SMB share", remove_share).status(204),
-        get(
-            "/api/v1/smb/sessions",
-            "files",
-            "Lists the SMB sessions",
-            list_sessions,
-        )
-        .json::<SessionList>(),
-        get(
-            "/api/v1/smb/passwords",
-            "access",
-            "Lists the users who have an SMB password",
-            list_users,
-        )
-        .json::<UserList>(),
+        get("/api/v1/smb/sessions", "files", "Lists the SMB sessions", list_sessions).json::<SessionList>(),
+        get("/api/v1/smb/passwords", "access", "Lists the users who have an SMB password", list_users)
+            .json::<UserList>(),
         post(password, "access", "Sets a user's SMB password", set_password)
             .access(Access::Authenticated)
             .takes::<NewPassword>()
             .json::<User>(),
-        delete(
-            password,
-            "access",
-            "Removes a user's SMB password",
-            remove_password,
-        )
-        .access(Access::Authenticated)
-        .status(204),
+        delete(password, "access", "Removes a user's SMB password", remove_password)
+            .access(Access::Authenticated)
+            .status(204),
     ]
 }
 
@@ -116,23 +98,14 @@ async fn list_shares(Service(server): Service<Server>) -> Result<Json<ShareList>
     shares.sort_by(|a, b| a.name.cmp(&b.name));
     let endpoint = match global.public_address() {
         own if own == global.listen.ip() => server.host.registry().reachable_endpoints().remove(NAME),
-        floating => Some(format!(
-            "smb://{}",
-            SocketAddr::new(floating, global.listen.port())
-        )),
+        floating => Some(format!("smb://{}", SocketAddr::new(floating, global.listen.port()))),
     };
     let (status, next) = match server.status.lock().clone() {
         Ok(text) => (text, None),
         Err(failure) => (failure.message, Some(failure.next)),
     };
     let serving = server.metrics.serving.get() == 1;
-    Ok(Json(ShareList {
-        endpoint,
-        serving,
-        status,
-        next,
-        shares,
-    }))
+    Ok(Json(ShareList { endpoint, serving, status, next, shares }))
 }
 
 async fn add_share(
@@ -155,10 +128,7 @@ async fn remove_share(
 ) -> Result<StatusCode> {
     server.host.context().check_caller(&caller.identity)?;
     Permission::ManageExports.require(&caller.identity)?;
-    if !shares::all(&server.host)?
-        .iter()
-        .any(|share| share.bucket == bucket)
-    {
+    if !shares::all(&server.host)?.iter().any(|share| share.bucket == bucket) {
         return Err(
             not_found(format!("bucket {bucket:.80} is not shared over SMB")).next("run `stead smb list`")
         );
@@ -170,23 +140,15 @@ async fn remove_share(
 
 async fn list_sessions(Service(server): Service<Server>) -> Json<SessionList> {
     let responses = server.host.request_all(&SmbSessions, RPC_TIMEOUT).await;
-    let sessions = responses
-        .into_iter()
-        .flat_map(|(_, sessions)| sessions.unwrap_or_default());
-    Json(SessionList {
-        sessions: sessions.collect(),
-    })
+    let sessions = responses.into_iter().flat_map(|(_, sessions)| sessions.unwrap_or_default());
+    Json(SessionList { sessions: sessions.collect() })
 }
 
 async fn list_users(Service(server): Service<Server>) -> Result<Json<UserList>> {
     let mut users = Vec::new();
     for account in Directory::open(&server.host.context().views)?.accounts(&Tenant::main())? {
         if let Some(Password { expires, .. }) = Password::of(&server.host, &account)? {
-            users.push(User {
-                user: account.name,
-                expires,
-                password: None,
-            });
+            users.push(User { user: account.name, expires, password: None });
         }
     }
     Ok(Json(UserList { users }))
@@ -199,20 +161,10 @@ async fn set_password(
     JsonBody(NewPassword { password: chosen }): JsonBody<NewPassword>,
 ) -> Result<Json<User>> {
     let generated = passwords::generate(&server.host.context().rng);
-    let expires = passwords::set(
-        &server.host,
-        &caller,
-        &user,
-        chosen.as_ref().unwrap_or(&generated),
-    )
-    .await?;
+    let expires = passwords::set(&server.host, &caller, &user, chosen.as_ref().unwrap_or(&generated)).await?;
     server.refresh().await;
     let password = chosen.is_none().then_some(generated);
-    Ok(Json(User {
-        user,
-        expires,
-        password,
-    }))
+    Ok(Json(User { user, expires, password }))
 }
 
 async fn remove_password(

@@ -80,10 +80,7 @@ pub enum Action {
     #[command(after_help = "Example:\n  stead smb sessions")]
     Sessions,
     /// Ask the node to admit a client. Samba runs this command
-    #[command(
-        hide = true,
-        after_help = "Example:\n  stead smb connect 42 alice 192.168.1.10"
-    )]
+    #[command(hide = true, after_help = "Example:\n  stead smb connect 42 alice 192.168.1.10")]
     Connect(hook::Connection),
 }
 
@@ -95,24 +92,9 @@ pub async fn run(global: &Global, Command::Smb(action): Command) -> Result<u8, F
     let connect = || find(global, Needs::Node);
     match action {
         Action::Connect(connection) => hook::run(&connection).await?,
-        Action::Add {
-            bucket,
-            name,
-            read_only,
-            case_sensitive,
-            time_machine,
-            max_size,
-        } => {
-            let (client, options) = (
-                connect().await?,
-                Options {
-                    name,
-                    read_only,
-                    case_sensitive,
-                    time_machine,
-                    max_size,
-                },
-            );
+        Action::Add { bucket, name, read_only, case_sensitive, time_machine, max_size } => {
+            let (client, options) =
+                (connect().await?, Options { name, read_only, case_sensitive, time_machine, max_size });
             client.put(url("shares").segment(&bucket), &options).await?;
             output::report(global, client.get(url("shares")).await?, |list: ShareList| {
                 let name = options.name.as_ref().unwrap_or(&bucket);
@@ -126,59 +108,40 @@ pub async fn run(global: &Global, Command::Smb(action): Command) -> Result<u8, F
         Action::List => output::report(global, connect().await?.get(url("shares")).await?, print_shares),
         Action::Remove { bucket } => {
             let client = connect().await?;
-            client
-                .call(Method::DELETE, url("shares").segment(&bucket))
-                .await?;
+            client.call(Method::DELETE, url("shares").segment(&bucket)).await?;
             output::report(global, client.get(url("shares")).await?, |_: ShareList| {
                 output::line(format_args!("Removed the share of {bucket}"));
             });
         }
-        Action::Password {
-            user, remove: true, ..
-        } => {
-            connect()
-                .await?
-                .call(Method::DELETE, url("passwords").segment(&user))
-                .await?;
-            output::report(
-                global,
-                serde_json::json!({ "user": user, "removed": true }),
-                |_| {
-                    output::line(format_args!("Removed the SMB password of {user}"));
-                },
-            );
+        Action::Password { user, remove: true, .. } => {
+            connect().await?.call(Method::DELETE, url("passwords").segment(&user)).await?;
+            output::report(global, serde_json::json!({ "user": user, "removed": true }), |_| {
+                output::line(format_args!("Removed the SMB password of {user}"));
+            });
         }
         Action::Password { user, stdin, .. } => set_password(global, &connect().await?, &user, stdin).await?,
         Action::Users => output::report(global, connect().await?.get(url("passwords")).await?, print_users),
-        Action::Sessions => output::report(
-            global,
-            connect().await?.get(url("sessions")).await?,
-            print_sessions,
-        ),
+        Action::Sessions => {
+            output::report(global, connect().await?.get(url("sessions")).await?, print_sessions)
+        }
     }
     Ok(failure::OK)
 }
 
 async fn set_password(global: &Global, client: &Client, user: &str, stdin: bool) -> Result<(), Failure> {
     let chosen = stdin.then(|| Secret::from_stdin("SMB password")).transpose()?;
-    let new = NewPassword {
-        password: chosen.map(|secret| secret.0),
-    };
-    output::report(
-        global,
-        client.post(url("passwords").segment(user), &new).await?,
-        |set: User| {
-            match set.password {
-                Some(password) => output::line(format_args!(
-                    "The SMB password of {user} is shown only once:\n  {password}"
-                )),
-                None => output::line(format_args!("Set the SMB password of {user}")),
+    let new = NewPassword { password: chosen.map(|secret| secret.0) };
+    output::report(global, client.post(url("passwords").segment(user), &new).await?, |set: User| {
+        match set.password {
+            Some(password) => {
+                output::line(format_args!("The SMB password of {user} is shown only once:\n  {password}"))
             }
-            if let Some(expires) = set.expires {
-                output::line(format_args!("It expires on {:.10}.", expires.to_string()));
-            }
-        },
-    );
+            None => output::line(format_args!("Set the SMB password of {user}")),
+        }
+        if let Some(expires) = set.expires {
+            output::line(format_args!("It expires on {:.10}.", expires.to_string()));
+        }
+    });
     Ok(())
 }
 
@@ -200,11 +163,7 @@ fn print_shares(list: ShareList) {
             None if share.read_only => "read-only".into(),
             None => "read and write".into(),
         };
-        let case = if share.case_sensitive {
-            ", case-sensitive"
-        } else {
-            ""
-        };
+        let case = if share.case_sensitive { ", case-sensitive" } else { "" };
         vec![share.name.clone(), share.bucket.clone(), mode + case]
     };
     let none = "No shares. Add one with `stead smb add`.";
@@ -214,11 +173,7 @@ fn print_shares(list: ShareList) {
 
 fn print_users(list: UserList) {
     let row = |user: User| {
-        vec![
-            user.user,
-            user.expires
-                .map_or("never".into(), |at| format!("{:.10}", at.to_string())),
-        ]
+        vec![user.user, user.expires.map_or("never".into(), |at| format!("{:.10}", at.to_string()))]
     };
     let none = "No user has an SMB password. Set one with `stead smb password`.";
     output::table(&["User", "Expires"], none, list.users.into_iter().map(row));

@@ -77,11 +77,7 @@ impl Global {
 
     pub fn render(&self, shares: &[Share]) -> String {
         let (name, port, interfaces) = (&self.settings.name, self.listen.port(), self.interfaces());
-        let encryption = if self.settings.require_encryption {
-            "required"
-        } else {
-            "default"
-        };
+        let encryption = if self.settings.require_encryption { "required" } else { "default" };
         let hosts = self.hosts();
         let posix_locking = self.settings.posix_locking;
         let global = format!(
@@ -95,10 +91,7 @@ posix locking = {posix_locking}
 "
         );
         let sections = shares.iter().map(section);
-        [global, include_str!("smb.conf").to_owned()]
-            .into_iter()
-            .chain(sections)
-            .collect()
+        [global, include_str!("smb.conf").to_owned()].into_iter().chain(sections).collect()
     }
 }
 
@@ -114,14 +107,7 @@ fn with_netmask(network: &str) -> Option<String> {
 }
 
 fn section(share: &Share) -> String {
-    let Share {
-        name,
-        id,
-        read_only,
-        case_sensitive,
-        time_machine,
-        ..
-    } = share;
+    let Share { name, id, read_only, case_sensitive, time_machine, .. } = share;
     format!(
         "
 [{name}]

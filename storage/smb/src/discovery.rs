@@ -39,10 +39,8 @@ pub fn wsdd_command(host: &Host, global: &Global) -> Vec<String> {
     }
     let (name, address) = (&global.settings.name, global.public_address());
     let id = host.context().secrets.sign("smb discovery id", name.as_bytes());
-    let mut line = format!(
-        "wsdd --shortlog --user _guest:_guest --hostname {name} --uuid {}",
-        hex::encode(&id[..16])
-    );
+    let mut line =
+        format!("wsdd --shortlog --user _guest:_guest --hostname {name} --uuid {}", hex::encode(&id[..16]));
     match address.is_unspecified() {
         true => line += " --ipv4only",
         false => line += &format!(" --interface {address}"),
@@ -63,9 +61,7 @@ impl Drop for Announcement {
 /// Clients can connect without discovery, so a failure is only logged.
 pub fn announce(host: &Host, global: &Global, shares: &[Share]) -> Option<Announcement> {
     let result = is_wanted(host, global).then(|| register(host, global, shares))?;
-    result
-        .inspect_err(|error| tracing::warn!(%error, "cannot announce the SMB server"))
-        .ok()
+    result.inspect_err(|error| tracing::warn!(%error, "cannot announce the SMB server")).ok()
 }
 
 fn register(host: &Host, global: &Global, shares: &[Share]) -> mdns_sd::Result<Announcement> {
@@ -83,11 +79,7 @@ fn register(host: &Host, global: &Global, shares: &[Share]) -> mdns_sd::Result<A
     );
     let mut services = vec![
         ("_smb", global.listen.port(), Vec::new()),
-        (
-            "_device-info",
-            0,
-            vec![("model".to_owned(), "MacSamba".to_owned())],
-        ),
+        ("_device-info", 0, vec![("model".to_owned(), "MacSamba".to_owned())]),
     ];
     if !disks.is_empty() {
         disks.push(("sys".into(), "adVF=0x100".into()));
@@ -102,11 +94,7 @@ fn register(host: &Host, global: &Global, shares: &[Share]) -> mdns_sd::Result<A
         let (kind, host_name) = (format!("{service}._tcp.local."), format!("{name}.local."));
         let mut info = ServiceInfo::new(&kind, name, &host_name, &addresses[..], port, &text[..])?;
         info.set_requires_probe(!is_handed_over);
-        daemon.register(if addresses.is_empty() {
-            info.enable_addr_auto()
-        } else {
-            info
-        })?;
+        daemon.register(if addresses.is_empty() { info.enable_addr_auto() } else { info })?;
     }
     Ok(announcement)
 }

@@ -89,10 +89,7 @@ fn read_batch(
     let mut batch = Batch::default();
     for ((bucket, key), touched) in touched_keys(host, mount_points, after, last)? {
         let mount_point = &mount_points[&bucket];
-        if key
-            .split_terminator('/')
-            .any(|name| matches!(name, "" | "." | "..") || name.contains('\0'))
-        {
+        if key.split_terminator('/').any(|name| matches!(name, "" | "." | "..") || name.contains('\0')) {
             // Such a key is not a file.
             continue;
         }
@@ -104,11 +101,7 @@ fn read_batch(
             batch.stale.insert(path.clone());
         }
 
-        let name_filter = if is_directory {
-            FILTER_DIRECTORY_NAME
-        } else {
-            FILTER_FILE_NAME
-        };
+        let name_filter = if is_directory { FILTER_DIRECTORY_NAME } else { FILTER_FILE_NAME };
         let (action, filter) = match (existed, exists(&names, &bucket, &key, last)?) {
             (_, false) => (ACTION_REMOVED, name_filter),
             (false, true) => (ACTION_ADDED, name_filter),
@@ -136,32 +129,27 @@ fn touched_keys(
 ) -> io::Result<BTreeMap<(String, String), Touched>> {
     let context = host.context();
     let mut keys = BTreeMap::new();
-    let mut touch = |bucket: &str, key: &str, event: Position, is_rename: bool| {
-        if !mount_points.contains_key(bucket) {
-            return;
-        }
-        let mut prefix = String::new();
-        for name in key.split_inclusive('/') {
-            prefix.push_str(name);
-            let touched: &mut Touched = keys
-                .entry((bucket.to_owned(), prefix.clone()))
-                .or_insert(Touched {
-                    before: event - 1,
-                    events: 0,
-                    is_renamed_directory: false,
-                });
-            if prefix == key {
-                touched.events += 1;
-                touched.is_renamed_directory |= is_rename;
+    let mut touch =
+        |bucket: &str, key: &str, event: Position, is_rename: bool| {
+            if !mount_points.contains_key(bucket) {
+                return;
             }
-        }
-    };
+            let mut prefix = String::new();
+            for name in key.split_inclusive('/') {
+                prefix.push_str(name);
+                let touched: &mut Touched = keys
+                    .entry((bucket.to_owned(), prefix.clone()))
+                    .or_insert(Touched { before: event - 1, events: 0, is_renamed_directory: false });
+                if prefix == key {
+                    touched.events += 1;
+                    touched.is_renamed_directory |= is_rename;
+                }
+            }
+        };
     while position < last {
         let count = EVENTS_PER_READ.min(last - position) as usize;
-        let lines = context
-            .tail
-            .read_unparsed(&context.tenant, position + 1, count)
-            .map_err(io::Error::other)?;
+        let lines =
+            context.tail.read_unparsed(&context.tenant, position + 1, count).map_err(io::Error::other)?;
         position = lines.last().map_or(last, |line| line.seq);
         for line in &lines {
             let event = line.event().map_err(io::Error::other)?;
@@ -197,11 +185,7 @@ pub fn exists(names: &Names, bucket: &str, key: &str, at: Position) -> io::Resul
         let record = names.object_at(bucket, key, at).map_err(io::Error::other)?;
         return Ok(record.is_some_and(|record| !record.marker));
     }
-    let first_key = ListQuery {
-        prefix: key.to_owned(),
-        max: 1,
-        ..ListQuery::default()
-    };
+    let first_key = ListQuery { prefix: key.to_owned(), max: 1, ..ListQuery::default() };
     let page = names.list_at(bucket, &first_key, at).map_err(io::Error::other)?;
     Ok(!page.objects.is_empty())
 }

@@ -42,10 +42,7 @@ pub async fn run(connection: &Connection) -> Result<(), Failure> {
     match exchange.await {
         Ok(response) if response == ADMITTED => Ok(()),
         Ok(_) => Err(unavailable("the node refused the connection")),
-        Err(error) => Err(Failure::io(
-            "only the smb module's Samba can run this command",
-            &error,
-        )),
+        Err(error) => Err(Failure::io("only the smb module's Samba can run this command", &error)),
     }
 }
 

@@ -86,10 +86,7 @@ impl Leases {
         let mut smbstatus = samba.command("smbstatus");
         smbstatus.arg(format!("--configfile={ROOT}/smb.conf"));
         smbstatus.args(["--locks", "--json", "--numeric", "--fast"]);
-        Self {
-            smbstatus: Mutex::new(smbstatus),
-            processes: samba.path("/proc"),
-        }
+        Self { smbstatus: Mutex::new(smbstatus), processes: samba.path("/proc") }
     }
 
     /// The open files among these files and in these directories.
@@ -98,10 +95,7 @@ impl Leases {
         let output = tokio::time::timeout(STATUS_TIMEOUT, smbstatus.output()).await??;
         if !output.status.success() {
             let message = String::from_utf8_lossy(&output.stderr);
-            return Err(io::Error::other(format!(
-                "smbstatus failed: {:?}",
-                message.trim()
-            )));
+            return Err(io::Error::other(format!("smbstatus failed: {:?}", message.trim())));
         }
         let mut status: Status = serde_json::from_slice(&output.stdout)?;
         status.open_files.retain(|name, _| is_covered(name, paths));
@@ -149,9 +143,8 @@ fn break_requests(status: &Status, processes: &Path) -> io::Result<Vec<(u32, Vec
                 continue;
             };
             let id = handle.share_file_id.parse::<u64>().map_err(io::Error::other)?;
-            let open = descriptors
-                .entry(pid)
-                .or_insert_with(|| read_descriptors(&processes.join(pid.to_string())));
+            let open =
+                descriptors.entry(pid).or_insert_with(|| read_descriptors(&processes.join(pid.to_string())));
             for inode in possible_inodes(name, file.fileid.inode as u64, open) {
                 let fields = [file.fileid.devid as u64, inode, file.fileid.extid as u64, id];
                 let mut body = fields.map(u64::to_le_bytes).concat();
@@ -218,10 +211,7 @@ mod tests {
     #[test]
     fn a_truncated_inode_is_completed_from_the_descriptors() {
         let open = [("/moved", 0x1_ffff_ffff), ("/file", 5), ("/other", 6)];
-        let open = open.map(|(path, inode)| Descriptor {
-            path: path.to_owned(),
-            inode,
-        });
+        let open = open.map(|(path, inode)| Descriptor { path: path.to_owned(), inode });
         let expected = HashSet::from([u64::MAX, 0x1_ffff_ffff, 5]);
         assert_eq!(possible_inodes("/file", u64::MAX, &open), expected);
     }

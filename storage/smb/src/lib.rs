@@ -115,9 +115,7 @@ impl Module for SmbModule {
         });
         server.register_metrics();
         host.provide(server.clone());
-        host.handle(&server, |server, api::SmbSessions| async move {
-            Ok(server.sessions.lock().clone())
-        });
+        host.handle(&server, |server, api::SmbSessions| async move { Ok(server.sessions.lock().clone()) });
         share_modes::start(&server);
         discovery::share_host_name(&server);
         let checked = server.clone();
@@ -142,7 +140,6 @@ impl Server {
         }
     }
 
-    #[rustfmt::skip]
     fn register_metrics(&self) {
         let Metrics { serving, sessions, mounts, failures } = &self.metrics;
         self.host.context().metrics.register(NAME, |registry| {

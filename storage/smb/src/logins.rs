@@ -56,12 +56,10 @@ impl Principal {
             Some(account) if directory.is_active(&account)? => {
                 Ok(credentials.of_account(&directory, &account, None)?.into())
             }
-            _ => Err(ObjectError::Denied {
-                who: id.clone(),
-                what: "sign in to".into(),
-                on: "SMB".into(),
+            _ => {
+                Err(ObjectError::Denied { who: id.clone(), what: "sign in to".into(), on: "SMB".into() }
+                    .into())
             }
-            .into()),
         }
     }
 }
@@ -77,9 +75,7 @@ fn is_safe(name: &str) -> bool {
     name.len() <= 64
         && name != "root"
         && name.starts_with(|c: char| c.is_ascii_alphanumeric())
-        && name
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || "._-@".contains(c))
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-@".contains(c))
 }
 
 impl Logins {
@@ -99,9 +95,7 @@ impl Logins {
         }
         let logged = context.views.keys()?.keys()?.into_iter();
         let issued = directory.find_all::<Credential>(&format!("{main}/"))?.into_iter();
-        let issued = issued
-            .filter(|key| key.kind == CredentialKind::Key)
-            .map(|key| key.id);
+        let issued = issued.filter(|key| key.kind == CredentialKind::Key).map(|key| key.id);
         for id in logged.map(|key| key.access_key).chain(issued) {
             let key = match context.credentials().find(&id) {
                 Ok(key) => key,
@@ -132,11 +126,7 @@ impl Logins {
 
     /// The ids under which Samba acts for a login. Its own group has its uid.
     pub fn unix_user(&self, login: &Login) -> stead_files::SambaUser {
-        let gids = login
-            .groups
-            .iter()
-            .filter_map(|name| self.groups.get(name))
-            .chain([&login.uid]);
+        let gids = login.groups.iter().filter_map(|name| self.groups.get(name)).chain([&login.uid]);
         stead_files::SambaUser::new(login.uid as u32, gids.map(|gid| *gid as u32).collect())
     }
 
@@ -155,10 +145,7 @@ impl Logins {
 
     /// The content of `/etc/passwd`.
     pub fn passwd(&self) -> String {
-        let own = self
-            .ordered()
-            .into_iter()
-            .map(|login| (login.name.as_str(), login.uid));
+        let own = self.ordered().into_iter().map(|login| (login.name.as_str(), login.uid));
         let line = |(name, uid)| format!("{name}:x:{uid}:{uid}::/:/bin/false\n");
         SYSTEM_USERS.into_iter().chain(own).map(line).collect()
     }
@@ -179,14 +166,8 @@ impl Logins {
         let no_hash = "X".repeat(32);
         let line = |login: &Login| {
             // X: the password does not expire. D: the user is disabled.
-            let (hash, flags) = login
-                .nt_hash
-                .as_ref()
-                .map_or((&no_hash, "DU"), |hash| (hash, "UX"));
-            format!(
-                "{}:{}:{no_hash}:{hash}:[{flags:11}]:LCT-00000001:\n",
-                login.name, login.uid
-            )
+            let (hash, flags) = login.nt_hash.as_ref().map_or((&no_hash, "DU"), |hash| (hash, "UX"));
+            format!("{}:{}:{no_hash}:{hash}:[{flags:11}]:LCT-00000001:\n", login.name, login.uid)
         };
         self.ordered().into_iter().map(line).collect()
     }

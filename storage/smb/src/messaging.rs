@@ -64,11 +64,7 @@ impl Message {
     fn decode(bytes: &[u8]) -> Option<Self> {
         let mut fields = Fields(bytes.get(ADDRESS_BYTES..)?);
         let sender = fields.bytes::<ADDRESS_BYTES>()?;
-        Some(Self {
-            sender: Fields(&sender).u32()?,
-            kind: fields.u32()?,
-            body: fields.0.to_vec(),
-        })
+        Some(Self { sender: Fields(&sender).u32()?, kind: fields.u32()?, body: fields.0.to_vec() })
     }
 }
 

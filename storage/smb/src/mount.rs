@@ -57,9 +57,7 @@ impl Client {
             server: server.clone(),
             principal: principal.clone(),
             user: Arc::new(user),
-            peer: Peer {
-                remote: Some((address, 0).into()),
-            },
+            peer: Peer { remote: Some((address, 0).into()) },
             is_encrypted,
             cached: Arc::default(),
         }
@@ -70,37 +68,22 @@ impl Client {
         let position = host.context().views.position(&Tenant::system());
         match &*cached {
             Some((at, identity)) if *at == position && identity.expires().is_none() => Ok(identity.clone()),
-            _ => Ok(cached
-                .insert((position, self.principal.identity(host)?))
-                .1
-                .clone()),
+            _ => Ok(cached.insert((position, self.principal.identity(host)?)).1.clone()),
         }
     }
 
     /// A mount requires the right to list the bucket's root, or a folder in the bucket.
     pub fn authorize(&self, bucket: &str) -> Result {
-        let caller = Caller::new(self.identity()?, via(NAME, self.peer)).with_conditions(Conditions {
-            secure: self.is_encrypted,
-            keys: Vec::new(),
-        });
-        let root = ListQuery {
-            delimiter: Some("/".into()),
-            ..ListQuery::default()
-        };
-        Ok(self
-            .server
-            .files
-            .objects()
-            .browse(&caller.identity, bucket, &root)
-            .map(drop)?)
+        let caller = Caller::new(self.identity()?, via(NAME, self.peer))
+            .with_conditions(Conditions { secure: self.is_encrypted, keys: Vec::new() });
+        let root = ListQuery { delimiter: Some("/".into()), ..ListQuery::default() };
+        Ok(self.server.files.objects().browse(&caller.identity, bucket, &root).map(drop)?)
     }
 
     async fn forward(&self, mut request: Request<Body>) -> Result<Response> {
         let api = self.server.host.require::<Box<dyn InProcessApi>>()?;
         if self.is_encrypted {
-            request
-                .headers_mut()
-                .insert(SECURE_TRANSPORT, HeaderValue::from_static("true"));
+            request.headers_mut().insert(SECURE_TRANSPORT, HeaderValue::from_static("true"));
         }
         request.extensions_mut().insert(via(NAME, self.peer));
         request.extensions_mut().insert(self.user.clone());
@@ -120,10 +103,7 @@ impl Drop for Socket {
 impl Socket {
     fn serve(server: &Server, listener: Listener, gateway: Gateway) -> Self {
         let tasks = Tasks::new();
-        let runtime = Runtime {
-            tasks: tasks.clone(),
-            ..server.host.runtime()
-        };
+        let runtime = Runtime { tasks: tasks.clone(), ..server.host.runtime() };
         let server = net::serve(listener, gateway, ListenOptions::new(NAME), runtime);
         tasks.spawn(TaskKind::Listener, "smb-mount", server);
         Self(tasks)
@@ -149,18 +129,11 @@ impl Mount {
         let gateway = Gateway::new(server, &share.bucket);
         let served = Socket::serve(server, listener, gateway.clone());
         let mut command = samba.command("sh");
-        command.args([
-            "-c",
-            r#"echo $$; exec "$@" 2>&1"#,
-            "stead-mount",
-            &format!("{ROOT}/program"),
-        ]);
+        command.args(["-c", r#"echo $$; exec "$@" 2>&1"#, "stead-mount", &format!("{ROOT}/program")]);
         command.args(["--data", &socket, "mount"]);
         // The page cache would serve reads without authorization.
         command.args(["--allow-other", "--shared", "--direct-io", "--samba"]);
-        command
-            .args(share.read_only.then_some("--read-only"))
-            .args([&share.bucket, &path]);
+        command.args(share.read_only.then_some("--read-only")).args([&share.bucket, &path]);
         let mut child = command.stdout(Stdio::piped()).spawn()?;
         let mut output = BufReader::new(child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?);
         let mut line = String::new();
@@ -169,22 +142,12 @@ impl Mount {
         line.clear();
         let _ = timeout(START_TIMEOUT, output.read_line(&mut line)).await;
         log_output(&server.host, output);
-        let mount = Self {
-            gateway,
-            share: share.clone(),
-            child,
-            process,
-            _socket: served,
-        };
+        let mount = Self { gateway, share: share.clone(), child, process, _socket: served };
         if line.starts_with("Mounted ") {
             return Ok(mount);
         }
         mount.stop(samba).await;
-        Err(io::Error::other(format!(
-            "cannot mount bucket {}: {}",
-            share.bucket,
-            line.trim()
-        )))
+        Err(io::Error::other(format!("cannot mount bucket {}: {}", share.bucket, line.trim())))
     }
 
     pub async fn stop(mut self, samba: &Samba) {

@@ -54,11 +54,7 @@ impl Watch {
     /// The name to report, if the change concerns this watch.
     fn name_of<'a>(&self, change: &'a Change) -> Option<&'a str> {
         let name = below(&self.directory, &change.path)?;
-        let filter = if name.contains('/') {
-            self.subdirectory_filter
-        } else {
-            self.filter
-        };
+        let filter = if name.contains('/') { self.subdirectory_filter } else { self.filter };
         (filter & change.filter != 0).then_some(name)
     }
 }
@@ -125,11 +121,7 @@ impl Notifications {
                 error = receiving => tracing::warn!(%error, "cannot receive Samba's messages"),
             }
         });
-        Ok(Self {
-            router,
-            notifyd,
-            stop,
-        })
+        Ok(Self { router, notifyd, stop })
     }
 
     /// Fails if Samba must be restarted. A new `notifyd` would have its own socket, and would authorize nothing.
@@ -250,13 +242,9 @@ impl Router {
         let Ok(identity) = user.principal.identity(&self.host) else {
             return false;
         };
-        let peer = Peer {
-            remote: Some((user.address, 0).into()),
-        };
-        let caller = Caller::new(identity, via(NAME, peer)).with_conditions(Conditions {
-            secure: self.is_encrypted,
-            keys: Vec::new(),
-        });
+        let peer = Peer { remote: Some((user.address, 0).into()) };
+        let caller = Caller::new(identity, via(NAME, peer))
+            .with_conditions(Conditions { secure: self.is_encrypted, keys: Vec::new() });
         let entries_of = |directory: &str| ListQuery {
             prefix: directory.to_owned(),
             delimiter: Some("/".into()),
@@ -280,10 +268,7 @@ impl Router {
             if let Some(message) = fragments.add(&datagram[..length])
                 && self.handle(&message).is_none()
             {
-                tracing::warn!(
-                    kind = message.kind,
-                    "cannot decode a message from this version of Samba"
-                );
+                tracing::warn!(kind = message.kind, "cannot decode a message from this version of Samba");
             }
         }
     }
@@ -308,11 +293,7 @@ impl Router {
                     if filter == 0 && subdirectory_filter == 0 {
                         connection.watches.remove(&token);
                     } else {
-                        let watch = Watch {
-                            filter,
-                            subdirectory_filter,
-                            directory,
-                        };
+                        let watch = Watch { filter, subdirectory_filter, directory };
                         connection.watches.insert(token, watch);
                     }
                 }
@@ -330,11 +311,7 @@ mod tests {
 
     #[test]
     fn a_watch_matches_whole_names_and_the_filter_of_their_depth() {
-        let watch = Watch {
-            filter: 1,
-            subdirectory_filter: 2,
-            directory: "/1".into(),
-        };
+        let watch = Watch { filter: 1, subdirectory_filter: 2, directory: "/1".into() };
         for (path, filter, expected) in [
             ("/1/a", 1, Some("a")),
             ("/1/a", 2, None),
@@ -343,12 +320,7 @@ mod tests {
             ("/12/a", 3, None),
             ("/1", 3, None),
         ] {
-            let change = Change {
-                time: [0, 0],
-                action: 1,
-                filter,
-                path: path.into(),
-            };
+            let change = Change { time: [0, 0], action: 1, filter, path: path.into() };
             assert_eq!(watch.name_of(&change), expected, "{path}");
         }
     }

@@ -1,7 +1,6 @@
 //! The NT hash that NTLM authenticates with: MD4 (RFC 1320) of the password in UTF-16.
 
 /// Each round's constant, order of words and rotations.
-#[rustfmt::skip]
 const ROUNDS: [(u32, [usize; 16], [u32; 4]); 3] = [
     (0, [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15], [3, 7, 11, 19]),
     (0x5a82_7999, [0, 4, 8, 12, 1, 5, 9, 13, 2, 6, 10, 14, 3, 7, 11, 15], [3, 5, 9, 13]),

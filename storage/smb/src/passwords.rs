@@ -46,11 +46,7 @@ struct Audit {
 
 impl Audit {
     fn new(action: &str, account: &Account) -> Self {
-        Self {
-            action: action.into(),
-            tenant: account.tenant.clone(),
-            target: account.name.clone(),
-        }
+        Self { action: action.into(), tenant: account.tenant.clone(), target: account.name.clone() }
     }
 }
 
@@ -75,22 +71,14 @@ fn label(account: &Account) -> String {
 
 impl Password {
     pub fn of(host: &Host, account: &Account) -> Result<Option<Self>> {
-        Ok(host
-            .system_state()
-            .read_local(&crate::node())?
-            .get(&PASSWORDS, &account.id)?)
+        Ok(host.system_state().read_local(&crate::node())?.get(&PASSWORDS, &account.id)?)
     }
 
     /// `None` once the password has expired, and while this node lacks the account's key.
     pub fn nt_hash(&self, host: &Host, account: &Account) -> Option<String> {
         let context = host.context();
-        let hash = account.unseal(
-            (&context.secrets, context.keyring()),
-            &label(account),
-            &self.sealed_hash,
-        );
-        hash.ok()
-            .filter(|_| self.expires.is_none_or(|expires| context.now() < expires))
+        let hash = account.unseal((&context.secrets, context.keyring()), &label(account), &self.sealed_hash);
+        hash.ok().filter(|_| self.expires.is_none_or(|expires| context.now() < expires))
     }
 }
 
@@ -139,9 +127,7 @@ pub async fn set(host: &Host, caller: &Caller, user: &str, password: &str) -> Re
         audit: Audit::new("smb_password.set", &account),
         sealed_hash: sealed
             .map_err(|_| ObjectError::Behind(format!("this node lacks the key of user {user}")))?,
-        expires: account
-            .external
-            .map(|_| context.now().plus_secs(EXTERNAL_SECONDS)),
+        expires: account.external.map(|_| context.now().plus_secs(EXTERNAL_SECONDS)),
         id: account.id,
     };
     let mut transaction = host.system_state().transaction(caller);

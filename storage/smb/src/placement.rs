@@ -31,10 +31,10 @@ pub async fn standby_reason(host: &Host, global: &Global) -> Result<Option<Strin
             false if host.registry().is_running("floating-ip") => {
                 Ok(Some(format!("the holder of {address} serves SMB")))
             }
-            false => Err(unavailable(
-                "floating-ip.address is set, but that module is not running on this node",
-            )
-            .next("run `stead module enable floating-ip`, or unset the address")),
+            false => {
+                Err(unavailable("floating-ip.address is set, but that module is not running on this node")
+                    .next("run `stead module enable floating-ip`, or unset the address"))
+            }
         };
     }
     let (own, mut members) = (&host.context().node, host.cluster().nodes().await);
@@ -57,9 +57,7 @@ pub async fn standby_reason(host: &Host, global: &Global) -> Result<Option<Strin
                 let tables = host.state().read_local(&crate::node())?;
                 (tables.get(&ASSIGNED, NAME)?, tables.revision(SUBJECT)?)
             };
-            let server = members
-                .iter()
-                .find(|member| Some(&member.node.0) == assigned.as_ref());
+            let server = members.iter().find(|member| Some(&member.node.0) == assigned.as_ref());
             if server.is_none()
                 && members.iter().any(|member| member.node == *own)
                 && claim(host, revision).await?
@@ -71,11 +69,10 @@ pub async fn standby_reason(host: &Host, global: &Global) -> Result<Option<Strin
     };
     match server {
         Some(server) if server.node == *own => Ok(None),
-        Some(server) if server.up == Some(false) => Err(unavailable(format!(
-            "node {}, which serves SMB, is offline",
-            server.label
-        ))
-        .next("start it, or run `stead config set smb.node NAME`")),
+        Some(server) if server.up == Some(false) => {
+            Err(unavailable(format!("node {}, which serves SMB, is offline", server.label))
+                .next("start it, or run `stead config set smb.node NAME`"))
+        }
         Some(server) => Ok(Some(format!("node {} serves SMB", server.label))),
         None => Ok(Some("no node serves SMB yet".into())),
     }
@@ -85,12 +82,7 @@ pub async fn standby_reason(host: &Host, global: &Global) -> Result<Option<Strin
 async fn claim(host: &Host, revision: u64) -> Result<bool, Failure> {
     let mut transaction = host.state().transaction(&crate::node());
     transaction.expect(SUBJECT, revision);
-    transaction.append(
-        SUBJECT,
-        &Assigned {
-            node: host.context().node.0.clone(),
-        },
-    )?;
+    transaction.append(SUBJECT, &Assigned { node: host.context().node.0.clone() })?;
     match tokio::time::timeout(COMMIT_TIMEOUT, transaction.commit()).await {
         Ok(Ok(_)) => {
             tracing::info!("this node now serves SMB");

@@ -30,10 +30,7 @@ pub fn command(program: &str) -> Command {
 
 /// The time since boot, in the unit of [`Process::started`].
 pub fn now_ticks() -> u64 {
-    let (now, rate) = (
-        clock_gettime(ClockId::Boottime),
-        rustix::param::clock_ticks_per_second(),
-    );
+    let (now, rate) = (clock_gettime(ClockId::Boottime), rustix::param::clock_ticks_per_second());
     now.tv_sec as u64 * rate + now.tv_nsec as u64 * rate / 1_000_000_000
 }
 

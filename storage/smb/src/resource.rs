@@ -7,14 +7,14 @@ use stead_module::resources::{
     without_nulls,
 };
 
-#[rustfmt::skip]
 pub fn declare(manifest: Manifest) -> Manifest {
-    manifest
-        .resource(Kind::new("bucket.smb", Stage::Data, Shares))
-        .sentences("bucket/{subject}", &[
+    manifest.resource(Kind::new("bucket.smb", Stage::Data, Shares)).sentences(
+        "bucket/{subject}",
+        &[
             ("shared", "shared bucket {subject} over SMB as {name}"),
             ("unshared", "removed the SMB share of bucket {subject}"),
-        ])
+        ],
+    )
 }
 
 struct Shares;
@@ -24,10 +24,7 @@ impl Resource for Shares {
     fn list(&self, view: &View) -> Result<Vec<Item>> {
         let (names, mut items) = (view.context.views.names()?, Vec::new());
         for (_, share) in view.rows(&SHARES)? {
-            if names
-                .bucket(&share.bucket)?
-                .is_some_and(|bucket| bucket.id == share.id)
-            {
+            if names.bucket(&share.bucket)?.is_some_and(|bucket| bucket.id == share.id) {
                 items.push(Item::defined(share.bucket.clone(), Options::from(share)));
             }
         }
@@ -41,10 +38,7 @@ impl Resource for Shares {
     }
 
     async fn check(&self, scope: &Scope, change: &Change, _: &Plan) -> Result {
-        change
-            .wanted::<Options>()?
-            .free_name(&scope.host, &change.name)
-            .map(drop)
+        change.wanted::<Options>()?.free_name(&scope.host, &change.name).map(drop)
     }
 
     async fn apply(&self, scope: &Scope, change: &Change) -> Result {
@@ -59,17 +53,11 @@ impl Resource for Shares {
     async fn restore(&self, scope: &Scope, backup: &Restore, item: &Item, name: &str) -> Result {
         let options: Options = decode(item.definition.as_ref().unwrap_or(&Value::Null))?;
         let obstacle = match item.name == name {
-            true => options
-                .free_name(&scope.host, name)
-                .err()
-                .map(|error| error.to_string()),
+            true => options.free_name(&scope.host, name).err().map(|error| error.to_string()),
             false => Some("a copy is not shared until you run `stead smb add`".to_owned()),
         };
         if let Some(error) = obstacle {
-            backup.note(format!(
-                "the SMB share of bucket/{} was not restored: {error}",
-                item.name
-            ));
+            backup.note(format!("the SMB share of bucket/{} was not restored: {error}", item.name));
             return Ok(());
         }
         shares::add(&scope.host, &scope.caller, name, &options).await

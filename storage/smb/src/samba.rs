@@ -34,10 +34,7 @@ pub const START_TIMEOUT: Duration = Duration::from_secs(30);
 pub fn packages() -> Vec<(&'static str, &'static str)> {
     static MODULE: LazyLock<String> =
         LazyLock::new(|| format!("/usr/lib/{}-linux-gnu/samba/vfs/fruit.so", std::env::consts::ARCH));
-    PROGRAMS
-        .into_iter()
-        .chain([(MODULE.as_str(), MODULES_PACKAGE)])
-        .collect()
+    PROGRAMS.into_iter().chain([(MODULE.as_str(), MODULES_PACKAGE)]).collect()
 }
 
 fn not_installed(packages: &str) -> Failure {
@@ -47,16 +44,13 @@ fn not_installed(packages: &str) -> Failure {
 
 /// Fails unless this machine can run Samba.
 pub fn check_machine() -> Result<(), Failure> {
-    match PROGRAMS
-        .iter()
-        .find(|(program, _)| process::find(program).is_none())
-    {
+    match PROGRAMS.iter().find(|(program, _)| process::find(program).is_none()) {
         Some((_, "samba")) => Err(not_installed(&format!("samba {MODULES_PACKAGE}"))),
         Some((_, package)) => Err(not_installed(package)),
-        None if !rustix::process::geteuid().is_root() || !Path::new("/dev/fuse").exists() => Err(
-            unavailable("SMB needs a node that runs as root, without a sandbox and with /dev/fuse")
-                .next("run `sudo stead service install --enable smb`"),
-        ),
+        None if !rustix::process::geteuid().is_root() || !Path::new("/dev/fuse").exists() => {
+            Err(unavailable("SMB needs a node that runs as root, without a sandbox and with /dev/fuse")
+                .next("run `sudo stead service install --enable smb`"))
+        }
         None => Ok(()),
     }
 }
@@ -71,10 +65,7 @@ async fn query_smbd(option: &str) -> Result<String, Failure> {
 /// Without its modules Samba starts, but refuses every share.
 async fn check_modules() -> Result<(), Failure> {
     let text = query_smbd("-b").await?;
-    match text
-        .lines()
-        .find_map(|line| line.trim().strip_prefix("MODULESDIR: "))
-    {
+    match text.lines().find_map(|line| line.trim().strip_prefix("MODULESDIR: ")) {
         Some(modules) if !Path::new(modules).join("vfs/fruit.so").exists() => {
             Err(not_installed(MODULES_PACKAGE))
         }
@@ -85,9 +76,7 @@ async fn check_modules() -> Result<(), Failure> {
 /// The server's security identifier, which is equal on all nodes and after a restore.
 fn sid(host: &Host) -> String {
     let bytes = host.context().secrets.sign("smb server sid", b"");
-    let parts = bytes.as_chunks::<4>().0[..3]
-        .iter()
-        .map(|part| format!("-{}", u32::from_le_bytes(*part)));
+    let parts = bytes.as_chunks::<4>().0[..3].iter().map(|part| format!("-{}", u32::from_le_bytes(*part)));
     format!("S-1-5-21{}", String::from_iter(parts))
 }
 
@@ -95,13 +84,12 @@ fn sid(host: &Host) -> String {
 pub fn log_output(host: &Host, output: impl AsyncBufRead + Send + Unpin + 'static) {
     let mut lines = output.split(b'\n');
     // The pipe must be read until the program exits, also while the module stops.
-    host.tasks()
-        .spawn(stead_runtime::TaskKind::Background, "smb-log", async move {
-            while let Ok(Some(line)) = lines.next_segment().await {
-                let line = format!("{:.500}", String::from_utf8_lossy(&line).trim());
-                tracing::info!(output = line, "Samba");
-            }
-        });
+    host.tasks().spawn(stead_runtime::TaskKind::Background, "smb-log", async move {
+        while let Ok(Some(line)) = lines.next_segment().await {
+            let line = format!("{:.500}", String::from_utf8_lossy(&line).trim());
+            tracing::info!(output = line, "Samba");
+        }
+    });
 }
 
 /// Dropping it kills every process in the namespaces.
@@ -134,22 +122,11 @@ impl Samba {
         let program = std::env::current_exe()?.display().to_string();
         let (mut command, (reader, writer)) = (process::command("unshare"), io::pipe()?);
         command
-            .args([
-                "--mount",
-                "--propagation=slave",
-                "--pid",
-                "--fork",
-                "--kill-child",
-                "--mount-proc",
-            ])
+            .args(["--mount", "--propagation=slave", "--pid", "--fork", "--kill-child", "--mount-proc"])
             .args(["sh", "-c", include_str!("namespace.sh"), "stead-smb"])
             .args([program.trim_end_matches(" (deleted)"), &sid(host)])
             .args(discovery::wsdd_command(host, global));
-        let mut child = command
-            .stdin(Stdio::piped())
-            .stdout(writer.try_clone()?)
-            .stderr(writer)
-            .spawn()?;
+        let mut child = command.stdin(Stdio::piped()).stdout(writer.try_clone()?).stderr(writer).spawn()?;
         drop(command);
         let mut output = BufReader::new(tokio::net::unix::pipe::Receiver::from_owned_fd(reader.into())?);
         let mut line = String::new();
@@ -157,12 +134,7 @@ impl Samba {
         match (line.trim(), child.id(), child.stdin.take()) {
             ("ready", Some(pid), Some(input)) => {
                 log_output(host, output);
-                Ok(Self {
-                    child,
-                    directory: format!("/proc/{pid}"),
-                    input,
-                    version_options,
-                })
+                Ok(Self { child, directory: format!("/proc/{pid}"), input, version_options })
             }
             (message, ..) => Err(io::Error::other(message.to_owned())),
         }

@@ -80,8 +80,7 @@ impl Sessions {
     /// Call it after Samba has received the logins.
     pub fn set_logins(&mut self, logins: Logins) {
         let now = process::now_ticks();
-        self.login_ticks
-            .retain(|name, _| logins.by_name.get(name) == self.logins.by_name.get(name));
+        self.login_ticks.retain(|name, _| logins.by_name.get(name) == self.logins.by_name.get(name));
         for name in logins.by_name.keys() {
             self.login_ticks.entry(name.clone()).or_insert(now);
         }
@@ -97,20 +96,12 @@ impl Sessions {
     ) -> Result {
         let failed = |error: std::io::Error| ApiError::internal(error.to_string());
         let process = samba.process(connection.pid).map_err(failed)?;
-        let login = self
-            .logins
-            .by_name
-            .get(&connection.login)
-            .filter(|login| login.can_sign_in());
-        let login = login
-            .cloned()
-            .ok_or_else(|| ApiError::invalid("the user cannot sign in"))?;
+        let login = self.logins.by_name.get(&connection.login).filter(|login| login.can_sign_in());
+        let login = login.cloned().ok_or_else(|| ApiError::invalid("the user cannot sign in"))?;
         if process.started() < self.login_ticks.get(&login.name).copied() {
             // The client may have authenticated with an earlier password. It connects again by itself.
             process::terminate(&[&process]).await;
-            return Err(ApiError::invalid(
-                "the user has changed since the client connected",
-            ));
+            return Err(ApiError::invalid("the user has changed since the client connected"));
         }
         let mut opened = None;
         if let Some(id) = connection.bucket_id {
@@ -145,12 +136,7 @@ impl Sessions {
             };
             opened = Some((client_id, session));
         }
-        let new = Admitted {
-            process,
-            pid: connection.pid,
-            login,
-            share: opened,
-        };
+        let new = Admitted { process, pid: connection.pid, login, share: opened };
         if !self
             .admitted
             .iter()
@@ -180,9 +166,7 @@ impl Sessions {
             return Ok(());
         }
         if self.mounts.len() >= MAX_MOUNTS {
-            return Err(ApiError::invalid(format!(
-                "the limit of {MAX_MOUNTS} mounts is reached"
-            )));
+            return Err(ApiError::invalid(format!("the limit of {MAX_MOUNTS} mounts is reached")));
         }
         self.last_serial += 1;
         let started = Mount::start(server, samba, share, self.last_serial).await;
@@ -261,9 +245,7 @@ impl Sessions {
         });
         let revoked = Vec::from_iter(self.admitted.extract_if(.., |admitted| {
             !is_current(&admitted.login)
-                || admitted
-                    .client_id()
-                    .is_some_and(|id| !self.clients.contains_key(&id))
+                || admitted.client_id().is_some_and(|id| !self.clients.contains_key(&id))
         }));
         self.forget_idle_clients();
         self.end(samba, &revoked, &ended).await;
@@ -293,20 +275,14 @@ impl Sessions {
         process::terminate(&Vec::from_iter(admitted.iter().map(|admitted| &admitted.process))).await;
         let ended = Vec::from_iter(bucket_ids.iter().filter_map(|id| self.mounts.remove(id)));
         // All at once, because each may take the whole grace period while the cluster has no quorum.
-        process::terminate(&Vec::from_iter(
-            ended.iter().map(|mounted| &mounted.mount.process),
-        ))
-        .await;
+        process::terminate(&Vec::from_iter(ended.iter().map(|mounted| &mounted.mount.process))).await;
         for mounted in ended {
             mounted.mount.stop(samba).await;
         }
     }
 
     pub fn list(&self) -> Vec<Session> {
-        let opened = self
-            .admitted
-            .iter()
-            .filter_map(|admitted| admitted.share.as_ref());
+        let opened = self.admitted.iter().filter_map(|admitted| admitted.share.as_ref());
         opened.map(|(_, session)| session.clone()).collect()
     }
 

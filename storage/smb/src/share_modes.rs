@@ -21,11 +21,9 @@ stead_module::requests! {
 pub fn start(server: &Arc<Server>) {
     let service: Box<dyn ShareModes> = Box::new(Members(server.host.clone()));
     server.host.provide(Arc::new(service));
-    server
-        .host
-        .handle(server, |server, request: SmbFileInUse| async move {
-            Ok(is_in_use(&server, &request).await.map_err(unknown))
-        });
+    server.host.handle(server, |server, request: SmbFileInUse| async move {
+        Ok(is_in_use(&server, &request).await.map_err(unknown))
+    });
 }
 
 fn unknown(cause: impl std::fmt::Display) -> stead_files::Error {
@@ -40,11 +38,7 @@ impl ShareModes for Members {
         if !is_on_share(&self.0, bucket, key).map_err(unknown)? {
             return Ok(false);
         }
-        let request = SmbFileInUse {
-            bucket: bucket.to_owned(),
-            key: key.to_owned(),
-            deep,
-        };
+        let request = SmbFileInUse { bucket: bucket.to_owned(), key: key.to_owned(), deep };
         let mut is_in_use = false;
         for (node, response) in self.0.request_members(&request, RPC_TIMEOUT).await {
             match response {

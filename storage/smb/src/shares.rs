@@ -140,10 +140,7 @@ pub fn all(host: &Host) -> Result<Vec<Share>> {
     let (names, mut shares) = (host.context().views.names()?, Vec::new());
     let tables = host.state().read_local(&crate::node())?;
     for (_, share) in tables.scan(&SHARES, b"", None, usize::MAX)? {
-        if names
-            .bucket(&share.bucket)?
-            .is_some_and(|bucket| bucket.id == share.id)
-        {
+        if names.bucket(&share.bucket)?.is_some_and(|bucket| bucket.id == share.id) {
             shares.push(share);
         }
     }
@@ -160,9 +157,7 @@ pub fn remove_duplicates(shares: &mut Vec<Share>) -> Option<Share> {
 
 pub fn bucket_id(host: &Host, bucket: &str) -> Result<u64> {
     let found = host.context().views.names()?.bucket(bucket)?;
-    Ok(found
-        .ok_or_else(|| ObjectError::NoSuchBucket(bucket.to_owned()))?
-        .id)
+    Ok(found.ok_or_else(|| ObjectError::NoSuchBucket(bucket.to_owned()))?.id)
 }
 
 /// Shares a bucket, or replaces the options of its share.

@@ -51,12 +51,7 @@ struct Supervisor {
 pub async fn run(server: Arc<Server>, mut refreshes: mpsc::Receiver<oneshot::Sender<()>>) {
     let (host, system) = (server.host.clone(), Tenant::system());
     let mut shutdown = host.tasks().shutdown_signal();
-    let mut supervisor = Supervisor {
-        server,
-        running: None,
-        failures: 0,
-        retry: None,
-    };
+    let mut supervisor = Supervisor { server, running: None, failures: 0, retry: None };
     let mut waiting = None;
     loop {
         let position = host.context().tail.head(&system).seq;
@@ -104,10 +99,7 @@ impl Supervisor {
         let sessions = running.map(|running| running.sessions.list()).unwrap_or_default();
         server.metrics.serving.set(running.is_some().into());
         server.metrics.sessions.set(sessions.len() as i64);
-        server
-            .metrics
-            .mounts
-            .set(running.map_or(0, |running| running.sessions.mount_count()) as i64);
+        server.metrics.mounts.set(running.map_or(0, |running| running.sessions.mount_count()) as i64);
         *server.sessions.lock() = sessions;
         *server.status.lock() = status;
     }
@@ -127,11 +119,7 @@ impl Supervisor {
 
     async fn serve(&mut self, global: Global, mut shares: Vec<Share>) -> Result<String, Failure> {
         let (duplicate, count) = (shares::remove_duplicates(&mut shares), shares.len());
-        if self
-            .running
-            .as_ref()
-            .is_some_and(|running| running.global != global)
-        {
+        if self.running.as_ref().is_some_and(|running| running.global != global) {
             self.stop().await;
         }
         if let Some((failure, _)) = self.retry.as_ref().filter(|(_, at)| Instant::now() < *at) {
@@ -139,21 +127,12 @@ impl Supervisor {
         }
         let result = match &mut self.running {
             Some(running) => running.update(&self.server, shares).await,
-            None => Running::start(&self.server, global, shares)
-                .await
-                .map(|new| self.running = Some(new)),
+            None => Running::start(&self.server, global, shares).await.map(|new| self.running = Some(new)),
         };
         if let Err(failure) = result {
             tracing::warn!("{}", failure.message);
-            let was_stable = self
-                .running
-                .as_ref()
-                .is_some_and(|running| running.started.elapsed() > STABLE);
-            self.failures = if was_stable {
-                1
-            } else {
-                self.failures.saturating_add(1)
-            };
+            let was_stable = self.running.as_ref().is_some_and(|running| running.started.elapsed() > STABLE);
+            self.failures = if was_stable { 1 } else { self.failures.saturating_add(1) };
             let delay = RESTART.delay(self.failures, &self.server.host.context().rng);
             self.retry = Some((failure.clone(), Instant::now() + delay));
             self.server.metrics.failures.inc();
@@ -176,21 +155,13 @@ impl Supervisor {
         let caught_up = timeout(QUORUM_TIMEOUT, self.server.host.context().caught_up()).await;
         let run = self.running.as_ref().map(|running| running.started);
         self.reconcile().await;
-        let Some(running) = self
-            .running
-            .as_mut()
-            .filter(|running| Some(running.started) == run)
-        else {
+        let Some(running) = self.running.as_mut().filter(|running| Some(running.started) == run) else {
             return;
         };
         let result = match caught_up {
             Ok(Ok(_)) => {
                 let state = (&running.samba, &running.global, &running.shares[..]);
-                running
-                    .sessions
-                    .admit(&self.server, state, &connection)
-                    .await
-                    .map_err(Failure::from)
+                running.sessions.admit(&self.server, state, &connection).await.map_err(Failure::from)
             }
             _ => Err(unavailable("the cluster has no quorum")),
         };
@@ -229,9 +200,7 @@ enum Wanted {
 impl Running {
     async fn start(server: &Server, global: Global, shares: Vec<Share>) -> Result<Self, Failure> {
         let samba = Samba::prepare(&server.host, &global).await?;
-        samba
-            .write_config(&global.render(&shares))
-            .map_err(write_failed)?;
+        samba.write_config(&global.render(&shares)).map_err(write_failed)?;
         let mut running = Self {
             hook: UnixListener::bind(samba.path(&hook::socket())).map_err(write_failed)?,
             samba,
@@ -261,9 +230,7 @@ impl Running {
         }
         self.update_logins(server)?;
         if shares != self.shares {
-            self.samba
-                .write_config(&self.global.render(&shares))
-                .map_err(write_failed)?;
+            self.samba.write_config(&self.global.render(&shares)).map_err(write_failed)?;
             self.samba.reload().map_err(write_failed)?;
             self.shares = shares;
             // The old records must be withdrawn first.
@@ -278,10 +245,7 @@ impl Running {
     fn subscribe(&self, connection: &hook::Connection) -> Result<(), Failure> {
         if let Some(notifications) = &self.notifications
             && let Some(login) = self.sessions.logins.by_name.get(&connection.login)
-            && let Some(share) = self
-                .shares
-                .iter()
-                .find(|share| Some(share.id) == connection.bucket_id)
+            && let Some(share) = self.shares.iter().find(|share| Some(share.id) == connection.bucket_id)
         {
             notifications
                 .admit(&self.samba, connection, &login.principal, share)
@@ -292,10 +256,7 @@ impl Running {
 
     fn update_logins(&mut self, server: &Server) -> Result<(), Failure> {
         let position = server.host.context().views.position(&Tenant::system());
-        if self
-            .logins_read
-            .is_some_and(|(at, time)| at == position && time.elapsed() < LOGINS_INTERVAL)
-        {
+        if self.logins_read.is_some_and(|(at, time)| at == position && time.elapsed() < LOGINS_INTERVAL) {
             return Ok(());
         }
         let logins = Logins::read(&server.host)?;

@@ -70,56 +70,25 @@ pub struct SnapshotRestore {
 pub fn routes() -> [Endpoint; 7] {
     let tag = "snapshots";
     [
-        get(
-            "/api/v1/snapshots",
-            tag,
-            "Lists the snapshots of buckets and their schedules",
-            list,
-        )
-        .access(Access::Monitor)
-        .query::<Filter>()
-        .json::<BucketSnapshots>(),
+        get("/api/v1/snapshots", tag, "Lists the snapshots of buckets and their schedules", list)
+            .access(Access::Monitor)
+            .query::<Filter>()
+            .json::<BucketSnapshots>(),
         post("/api/v1/snapshots/{bucket}", tag, "Creates a snapshot", create)
             .takes::<NewBucketSnapshot>()
             .created::<BucketSnapshot>(),
-        delete(
-            "/api/v1/snapshots/{bucket}/{name}",
-            tag,
-            "Deletes a snapshot",
-            remove,
-        )
-        .status(204),
-        get(
-            "/api/v1/snapshots/{bucket}/{name}/diff",
-            tag,
-            "Lists the changes since a snapshot",
-            diff,
-        )
-        .query::<Comparison>()
-        .json::<SnapshotDiff>(),
-        post(
-            "/api/v1/snapshots/{bucket}/{name}/restore",
-            tag,
-            "Restores one page of a snapshot",
-            restore,
-        )
-        .takes::<SnapshotRestore>()
-        .json::<SnapshotDiff>(),
-        put(
-            "/api/v1/snapshot-schedules/{bucket}",
-            tag,
-            "Schedules snapshots",
-            schedule,
-        )
-        .takes::<SnapshotSchedule>()
-        .status(204),
-        delete(
-            "/api/v1/snapshot-schedules/{bucket}",
-            tag,
-            "Ends scheduled snapshots",
-            unschedule,
-        )
-        .status(204),
+        delete("/api/v1/snapshots/{bucket}/{name}", tag, "Deletes a snapshot", remove).status(204),
+        get("/api/v1/snapshots/{bucket}/{name}/diff", tag, "Lists the changes since a snapshot", diff)
+            .query::<Comparison>()
+            .json::<SnapshotDiff>(),
+        post("/api/v1/snapshots/{bucket}/{name}/restore", tag, "Restores one page of a snapshot", restore)
+            .takes::<SnapshotRestore>()
+            .json::<SnapshotDiff>(),
+        put("/api/v1/snapshot-schedules/{bucket}", tag, "Schedules snapshots", schedule)
+            .takes::<SnapshotSchedule>()
+            .status(204),
+        delete("/api/v1/snapshot-schedules/{bucket}", tag, "Ends scheduled snapshots", unschedule)
+            .status(204),
     ]
 }
 
@@ -138,31 +107,18 @@ async fn list(
 ) -> Result<Json<BucketSnapshots>> {
     let buckets = match filter.bucket {
         Some(bucket) => vec![bucket],
-        None => service
-            .host
-            .context()
-            .views
-            .names()?
-            .buckets()?
-            .into_iter()
-            .map(|(bucket, _)| bucket)
-            .collect(),
+        None => {
+            service.host.context().views.names()?.buckets()?.into_iter().map(|(bucket, _)| bucket).collect()
+        }
     };
     let mut snapshots = Vec::new();
     for bucket in &buckets {
-        snapshots.extend(
-            service
-                .list(bucket)?
-                .into_iter()
-                .map(|record| describe(bucket, record)),
-        );
+        snapshots.extend(service.list(bucket)?.into_iter().map(|record| describe(bucket, record)));
     }
     let listed = |table| {
-        service.schedules(table).map(|all| {
-            all.into_iter()
-                .filter(|(bucket, _)| buckets.contains(bucket))
-                .collect()
-        })
+        service
+            .schedules(table)
+            .map(|all| all.into_iter().filter(|(bucket, _)| buckets.contains(bucket)).collect())
     };
     Ok(Json(BucketSnapshots {
         snapshots,
@@ -179,15 +135,10 @@ async fn create(
 ) -> Result<(StatusCode, Json<BucketSnapshot>)> {
     let name = new.name.unwrap_or_else(|| service.timestamp());
     if name.starts_with(PREFIX) {
-        return Err(
-            ApiError::invalid(format!("the prefix {PREFIX} is reserved for scheduled snapshots"))
-                .next("choose another name"),
-        );
+        return Err(ApiError::invalid(format!("the prefix {PREFIX} is reserved for scheduled snapshots"))
+            .next("choose another name"));
     }
-    Ok((
-        StatusCode::CREATED,
-        Json(describe(&bucket, service.create(&caller, &bucket, &name).await?)),
-    ))
+    Ok((StatusCode::CREATED, Json(describe(&bucket, service.create(&caller, &bucket, &name).await?))))
 }
 
 async fn remove(
@@ -195,10 +146,7 @@ async fn remove(
     caller: Caller,
     Path((bucket, name)): Path<(String, String)>,
 ) -> Result<StatusCode> {
-    service
-        .delete(&caller, &bucket, &name)
-        .await
-        .map(|()| StatusCode::NO_CONTENT)
+    service.delete(&caller, &bucket, &name).await.map(|()| StatusCode::NO_CONTENT)
 }
 
 async fn diff(
@@ -207,9 +155,7 @@ async fn diff(
     Path((bucket, name)): Path<(String, String)>,
     Query(query): Query<Comparison>,
 ) -> Result<Json<SnapshotDiff>> {
-    service
-        .diff(&caller, &bucket, &name, query.to.as_deref(), query.after)
-        .map(Json)
+    service.diff(&caller, &bucket, &name, query.to.as_deref(), query.after).map(Json)
 }
 
 async fn restore(
@@ -226,19 +172,10 @@ async fn restore(
             let document = service.host.context().views.names()?.config(&bucket, name)?;
             documents.extend(document.map(|document| (name, document)));
         }
-        let options = BucketOptions {
-            documents,
-            ..BucketOptions::default()
-        };
-        service
-            .objects()
-            .create_bucket(target, options, caller.clone())
-            .await?;
+        let options = BucketOptions { documents, ..BucketOptions::default() };
+        service.objects().create_bucket(target, options, caller.clone()).await?;
     }
-    service
-        .restore(&caller, (&bucket, &name), target, request.after)
-        .await
-        .map(Json)
+    service.restore(&caller, (&bucket, &name), target, request.after).await.map(Json)
 }
 
 async fn schedule(
@@ -247,10 +184,7 @@ async fn schedule(
     Path(bucket): Path<String>,
     JsonBody(schedule): JsonBody<SnapshotSchedule>,
 ) -> Result<StatusCode> {
-    service
-        .set_schedule(&caller, &bucket, Some(schedule))
-        .await
-        .map(|()| StatusCode::NO_CONTENT)
+    service.set_schedule(&caller, &bucket, Some(schedule)).await.map(|()| StatusCode::NO_CONTENT)
 }
 
 async fn unschedule(
@@ -258,8 +192,5 @@ async fn unschedule(
     caller: Caller,
     Path(bucket): Path<String>,
 ) -> Result<StatusCode> {
-    service
-        .set_schedule(&caller, &bucket, None)
-        .await
-        .map(|()| StatusCode::NO_CONTENT)
+    service.set_schedule(&caller, &bucket, None).await.map(|()| StatusCode::NO_CONTENT)
 }

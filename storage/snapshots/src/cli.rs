@@ -44,10 +44,7 @@ pub enum Action {
         bucket: Option<String>,
     },
     /// Delete a snapshot; GC then frees the data that only it kept
-    #[command(
-        visible_alias = "rm",
-        after_help = "Example:\n  stead snapshot delete photos before-import"
-    )]
+    #[command(visible_alias = "rm", after_help = "Example:\n  stead snapshot delete photos before-import")]
     Delete {
         #[command(flatten)]
         snapshot: Name,
@@ -122,18 +119,10 @@ pub async fn run(global: &Global, Command::Snapshot(action): Command) -> Result<
     let (value, text) = match action {
         Action::Create { bucket, name } => {
             let snapshot = create(&client, &bucket, name).await?;
-            (
-                json!(snapshot),
-                format!("Created snapshot {} of {bucket}", snapshot.name),
-            )
+            (json!(snapshot), format!("Created snapshot {} of {bucket}", snapshot.name))
         }
         Action::List { bucket } => {
-            return list(
-                global,
-                client
-                    .get(Url::new(SNAPSHOTS).maybe("bucket", bucket.as_deref()))
-                    .await?,
-            );
+            return list(global, client.get(Url::new(SNAPSHOTS).maybe("bucket", bucket.as_deref())).await?);
         }
         Action::Delete { snapshot } => {
             client.call(Method::DELETE, snapshot.url()).await?;
@@ -143,12 +132,7 @@ pub async fn run(global: &Global, Command::Snapshot(action): Command) -> Result<
             )
         }
         Action::Diff { snapshot, to } => {
-            return diff(
-                global,
-                &client,
-                snapshot.url().segment("diff").maybe("to", to.as_deref()),
-            )
-            .await;
+            return diff(global, &client, snapshot.url().segment("diff").maybe("to", to.as_deref())).await;
         }
         Action::Restore { snapshot, into } => {
             client.call(Method::GET, snapshot.url().segment("diff")).await?;
@@ -159,29 +143,16 @@ pub async fn run(global: &Global, Command::Snapshot(action): Command) -> Result<
                 "Restored {} in {target}. Snapshot {previous} has the previous state.",
                 output::count(changed, "key")
             );
-            (
-                json!({"bucket": target, "changed": changed, "previous": previous}),
-                text,
-            )
+            (json!({"bucket": target, "changed": changed, "previous": previous}), text)
         }
         Action::Clone { snapshot, new_bucket } => {
             let changed = restore(global, &client, &snapshot, &new_bucket, true).await?;
             (
                 json!({"bucket": new_bucket, "changed": changed}),
-                format!(
-                    "Created bucket {new_bucket} with {}",
-                    output::count(changed, "object")
-                ),
+                format!("Created bucket {new_bucket} with {}", output::count(changed, "object")),
             )
         }
-        Action::Schedule {
-            bucket,
-            every,
-            keep,
-            cron,
-            retention,
-            off,
-        } => {
+        Action::Schedule { bucket, every, keep, cron, retention, off } => {
             let url = Url::new("/api/v1/snapshot-schedules").segment(&bucket);
             if off || every.as_deref() == Some("off") {
                 client.call(Method::DELETE, url).await?;
@@ -194,16 +165,11 @@ pub async fn run(global: &Global, Command::Snapshot(action): Command) -> Result<
                     let mut list: BucketSnapshots =
                         client.get(Url::new(SNAPSHOTS).with("bucket", &bucket)).await?;
                     Ok::<_, Failure>(
-                        list.schedules
-                            .remove(&bucket)
-                            .or(list.stopped_schedules.remove(&bucket)),
+                        list.schedules.remove(&bucket).or(list.stopped_schedules.remove(&bucket)),
                     )
                 };
-                let mut schedule = stored().await?.unwrap_or(SnapshotSchedule {
-                    every_secs: 0,
-                    keep: 30,
-                    calendar: None,
-                });
+                let mut schedule =
+                    stored().await?.unwrap_or(SnapshotSchedule { every_secs: 0, keep: 30, calendar: None });
                 schedule.keep = keep.unwrap_or(schedule.keep);
                 schedule.calendar = retention.over(cron.over(schedule.calendar, every.is_some()));
                 if let Some(every) = every {
@@ -213,10 +179,7 @@ pub async fn run(global: &Global, Command::Snapshot(action): Command) -> Result<
                 }
                 client.put(url, &schedule).await?;
                 let schedule = stored().await?.unwrap_or(schedule);
-                (
-                    json!({"bucket": bucket, "schedule": schedule}),
-                    describe(&bucket, schedule),
-                )
+                (json!({"bucket": bucket, "schedule": schedule}), describe(&bucket, schedule))
             }
         }
     };
@@ -237,9 +200,7 @@ fn describe(bucket: &str, schedule: SnapshotSchedule) -> String {
 }
 
 async fn create(client: &Client, bucket: &str, name: Option<String>) -> Result<BucketSnapshot, Failure> {
-    client
-        .post(Url::new(SNAPSHOTS).segment(bucket), &NewBucketSnapshot { name })
-        .await
+    client.post(Url::new(SNAPSHOTS).segment(bucket), &NewBucketSnapshot { name }).await
 }
 
 fn list(global: &Global, list: BucketSnapshots) -> Result<u8, Failure> {
@@ -263,18 +224,14 @@ fn list(global: &Global, list: BucketSnapshots) -> Result<u8, Failure> {
         ]);
     }
     table.print();
-    list.schedules
-        .into_iter()
-        .for_each(|(bucket, schedule)| output::line(describe(&bucket, schedule)));
+    list.schedules.into_iter().for_each(|(bucket, schedule)| output::line(describe(&bucket, schedule)));
     Ok(failure::OK)
 }
 
 async fn diff(global: &Global, client: &Client, url: Url) -> Result<u8, Failure> {
     let mut all = SnapshotDiff::default();
     loop {
-        let page: SnapshotDiff = client
-            .get(url.clone().maybe("after", all.next.as_deref()))
-            .await?;
+        let page: SnapshotDiff = client.get(url.clone().maybe("after", all.next.as_deref())).await?;
         for change in page.changes {
             let sign = match change.change {
                 Kind::Added => '+',
@@ -307,26 +264,19 @@ async fn restore(
     create: bool,
 ) -> Result<u64, Failure> {
     let (bar, mut changed) = (progress::spinner("Restoring", global.json), 0);
-    let mut request = SnapshotRestore {
-        into: Some(target.to_owned()),
-        create,
-        after: None,
-    };
+    let mut request = SnapshotRestore { into: Some(target.to_owned()), create, after: None };
     loop {
-        let page: SnapshotDiff = client
-            .post(snapshot.url().segment("restore"), &request)
-            .await
-            .map_err(|failure| match request.after {
+        let page: SnapshotDiff = client.post(snapshot.url().segment("restore"), &request).await.map_err(
+            |failure| match request.after {
                 Some(_) => failure.next(format!(
                     "{target} is partly restored; finish with `stead snapshot restore {} {} --into {target}`",
                     snapshot.bucket, snapshot.name
                 )),
                 None => failure,
-            })?;
+            },
+        )?;
         if let Some(key) = &page.unreadable {
-            output::notice(format_args!(
-                "warning: {key:?} is unreadable in the snapshot; run `stead scrub`"
-            ));
+            output::notice(format_args!("warning: {key:?} is unreadable in the snapshot; run `stead scrub`"));
         }
         changed += page.changes.len() as u64;
         progress::message(&bar, &output::count(changed, "key"));

@@ -67,14 +67,7 @@ impl Snapshots {
         is_same: IsSame<'_>,
         after: Option<String>,
     ) -> Result<(Differences, Option<String>)> {
-        let (objects, query) = (
-            self.objects(),
-            ListQuery {
-                after,
-                max: PAGE,
-                ..ListQuery::default()
-            },
-        );
+        let (objects, query) = (self.objects(), ListQuery { after, max: PAGE, ..ListQuery::default() });
         let (mut keys, mut ends) = (Differences::new(), Vec::new());
         for (side, (bucket, at)) in states.into_iter().enumerate() {
             let page = match at {
@@ -113,17 +106,11 @@ impl Snapshots {
         to: Option<&str>,
         after: Option<String>,
     ) -> Result<SnapshotDiff> {
-        let (from, to) = (
-            self.find(bucket, from)?,
-            to.map(|to| self.find(bucket, to)).transpose()?,
-        );
+        let (from, to) = (self.find(bucket, from)?, to.map(|to| self.find(bucket, to)).transpose()?);
         let states = [(bucket, Some(from.position)), (bucket, to.map(|to| to.position))];
         let share = self.share(caller, bucket)?;
-        let files = share
-            .compare(from.position, &share, states[1].1.unwrap_or(0))
-            .map_err(Failure::from)?;
-        self.differences(caller, states, &|key, a, b| files.is_same(key, a, b), after)
-            .map(report)
+        let files = share.compare(from.position, &share, states[1].1.unwrap_or(0)).map_err(Failure::from)?;
+        self.differences(caller, states, &|key, a, b| files.is_same(key, a, b), after).map(report)
     }
 
     /// Makes one page of `target` equal to a snapshot, and returns the changes that it undid.
@@ -136,9 +123,7 @@ impl Snapshots {
     ) -> Result<SnapshotDiff> {
         let position = self.find(bucket, name)?.position;
         let (source, destination) = (self.share(caller, bucket)?, self.share(caller, target)?);
-        let links_after = after
-            .as_ref()
-            .and_then(|cursor| cursor.strip_prefix(LINKS_CURSOR)?.parse().ok());
+        let links_after = after.as_ref().and_then(|cursor| cursor.strip_prefix(LINKS_CURSOR)?.parse().ok());
         let mut page = match links_after {
             Some(_) => SnapshotDiff::default(),
             None => self.restore_keys(caller, (bucket, name), target, after).await?,
@@ -148,14 +133,9 @@ impl Snapshots {
                 self.host.context().check_caller(&caller.identity)?;
                 Permission::ManageSnapshots.require(&caller.identity)?;
                 source.restore_root(position, &destination).await?;
-                source
-                    .restore_links(position, &destination, links_after.unwrap_or(0))
-                    .await
+                source.restore_links(position, &destination, links_after.unwrap_or(0)).await
             };
-            page.next = finish
-                .await
-                .map_err(Failure::from)?
-                .map(|inode| format!("{LINKS_CURSOR}{inode}"));
+            page.next = finish.await.map_err(Failure::from)?.map(|inode| format!("{LINKS_CURSOR}{inode}"));
         }
         Ok(page)
     }
@@ -167,16 +147,8 @@ impl Snapshots {
         target: &str,
         after: Option<String>,
     ) -> Result<SnapshotDiff> {
-        let mut batch = self
-            .guarded(
-                caller,
-                target,
-                (bucket, name),
-                &Restored {
-                    into: target.to_owned(),
-                },
-            )
-            .await?;
+        let mut batch =
+            self.guarded(caller, target, (bucket, name), &Restored { into: target.to_owned() }).await?;
         let position = self.find(bucket, name)?.position;
         let (source, destination) = (self.share(caller, bucket)?, self.share(caller, target)?);
         let files = source.compare(position, &destination, 0).map_err(Failure::from)?;
@@ -189,10 +161,7 @@ impl Snapshots {
                     // The batch drops an ACL that the target refuses, so rewriting the key would not restore it.
                     let wanted = AclSpec::Grants(old.acl.clone());
                     let accepted =
-                        self.host
-                            .context()
-                            .access()
-                            .new_object_acl(&caller.identity, target, &wanted);
+                        self.host.context().access().new_object_acl(&caller.identity, target, &wanted);
                     expected.acl = accepted.map(|belongs| belongs.acl).unwrap_or_default();
                 }
                 Ok(files.is_same(key, &expected, current)? && !files.is_relinked(key, old, current)?)
@@ -201,12 +170,8 @@ impl Snapshots {
         )?;
         let mut unreadable = None;
         for (key, [old, current]) in &differences {
-            batch.expect(
-                key,
-                current
-                    .as_ref()
-                    .map_or(Expect::Absent, |current| Expect::Event(current.event)),
-            );
+            batch
+                .expect(key, current.as_ref().map_or(Expect::Absent, |current| Expect::Event(current.event)));
             match old {
                 Some(old) => {
                     // Asking the peers for a lost block takes seconds, so one finding ends the search.
@@ -217,9 +182,8 @@ impl Snapshots {
                         unreadable = Some(key.clone());
                     }
                     let mut version = Version::of(old)?;
-                    version.metadata = files
-                        .metadata_for_target(key, &old.metadata)
-                        .map_err(Failure::from)?;
+                    version.metadata =
+                        files.metadata_for_target(key, &old.metadata).map_err(Failure::from)?;
                     version.source = Some(format!("{bucket}/{key}"));
                     batch.put(key, version)?;
                 }
@@ -234,10 +198,7 @@ impl Snapshots {
                 error => error,
             })?;
         }
-        Ok(SnapshotDiff {
-            unreadable,
-            ..report((differences, next))
-        })
+        Ok(SnapshotDiff { unreadable, ..report((differences, next)) })
     }
 }
 
@@ -250,9 +211,5 @@ fn report((differences, next): (Differences, Option<String>)) -> SnapshotDiff {
         };
         SnapshotChange { key, change }
     });
-    SnapshotDiff {
-        changes: changes.collect(),
-        unreadable: None,
-        next,
-    }
+    SnapshotDiff { changes: changes.collect(), unreadable: None, next }
 }

@@ -24,11 +24,7 @@ impl Module for SnapshotsModule {
             .state(service::schema())
             .routes(api::routes())
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))
-            .declare(ConsolePage {
-                title: "Snapshots",
-                icon: "clock",
-                script: include_str!("../console.js"),
-            })
+            .declare(ConsolePage { title: "Snapshots", icon: "clock", script: include_str!("../console.js") })
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {

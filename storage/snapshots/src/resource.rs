@@ -29,11 +29,7 @@ pub fn declare(manifest: Manifest) -> Manifest {
 
 fn wanted(change: &Change) -> Result<SnapshotSchedule> {
     let (every_secs, keep, calendar) = change.wanted::<ScheduleDefinition>()?.request();
-    Ok(SnapshotSchedule {
-        every_secs,
-        keep: keep as usize,
-        calendar,
-    })
+    Ok(SnapshotSchedule { every_secs, keep: keep as usize, calendar })
 }
 
 struct Schedules;
@@ -44,9 +40,7 @@ impl Resource for Schedules {
         let (names, mut items) = (view.context.views.names()?, Vec::new());
         for (bucket, row) in view.rows(&SCHEDULES)? {
             if let Some(own) = row.schedule
-                && names
-                    .bucket(&bucket)?
-                    .is_some_and(|record| record.id == row.bucket_id)
+                && names.bucket(&bucket)?.is_some_and(|record| record.id == row.bucket_id)
             {
                 items.push(Item::defined(
                     bucket,
@@ -66,18 +60,12 @@ impl Resource for Schedules {
     }
 
     async fn apply(&self, scope: &Scope, change: &Change) -> Result {
-        Snapshots {
-            host: scope.host.clone(),
-        }
-        .set_schedule(&scope.caller, &change.name, Some(wanted(change)?))
-        .await
+        Snapshots { host: scope.host.clone() }
+            .set_schedule(&scope.caller, &change.name, Some(wanted(change)?))
+            .await
     }
 
     async fn delete(&self, scope: &Scope, name: &str) -> Result {
-        Snapshots {
-            host: scope.host.clone(),
-        }
-        .set_schedule(&scope.caller, name, None)
-        .await
+        Snapshots { host: scope.host.clone() }.set_schedule(&scope.caller, name, None).await
     }
 }

@@ -69,13 +69,7 @@ impl EventKind for Scheduled {
 }
 
 fn scheduler() -> Caller {
-    Caller::new(
-        Identity::local("node"),
-        Via {
-            protocol: "schedule".into(),
-            ..Via::default()
-        },
-    )
+    Caller::new(Identity::local("node"), Via { protocol: "schedule".into(), ..Via::default() })
 }
 
 impl Snapshots {
@@ -89,20 +83,13 @@ impl Snapshots {
         Permission::ManageSnapshots.require(&caller.identity)?;
         if let Some(new) = &mut schedule {
             new.resolve(
-                self.schedule(&SCHEDULES, bucket)?
-                    .or(self.schedule(&STOPPED, bucket)?),
+                self.schedule(&SCHEDULES, bucket)?.or(self.schedule(&STOPPED, bucket)?),
                 self.host.context().now(),
             )?;
         }
         let mut transaction = self.host.state().transaction(caller);
         transaction
-            .append(
-                bucket,
-                &Scheduled {
-                    bucket_id: self.bucket_id(bucket)?,
-                    schedule,
-                },
-            )
+            .append(bucket, &Scheduled { bucket_id: self.bucket_id(bucket)?, schedule })
             .map_err(Failure::from)?;
         Ok(transaction.commit().await.map(drop).map_err(Failure::from)?)
     }
@@ -118,9 +105,7 @@ impl Snapshots {
         for (bucket, row) in rows.map_err(Failure::from)? {
             if let Ok(bucket) = String::from_utf8(bucket)
                 && let Some(schedule) = row.schedule
-                && names
-                    .bucket(&bucket)?
-                    .is_some_and(|record| record.id == row.bucket_id)
+                && names.bucket(&bucket)?.is_some_and(|record| record.id == row.bucket_id)
             {
                 schedules.push((bucket, schedule));
             }
@@ -140,10 +125,8 @@ impl Snapshots {
         let (mut snapshots, calendar) = (self.list(bucket)?, schedule.calendar());
         snapshots.retain(|snapshot| snapshot.name.starts_with(PREFIX));
         snapshots.reverse();
-        let (last, mut retention) = (
-            snapshots.first().map(|newest| newest.created),
-            calendar.retention(schedule.keep),
-        );
+        let (last, mut retention) =
+            (snapshots.first().map(|newest| newest.created), calendar.retention(schedule.keep));
         let mut job = Job::new(
             "bucket-snapshot",
             bucket,
@@ -215,10 +198,8 @@ impl Jobs for Snapshots {
         };
         let mut created = Ok(());
         if self.plan(bucket, &schedule)?.0.is_due(self.host.context().now()) {
-            created = self
-                .create(&scheduler(), bucket, &format!("{PREFIX}{}", self.timestamp()))
-                .await
-                .map(drop);
+            created =
+                self.create(&scheduler(), bucket, &format!("{PREFIX}{}", self.timestamp())).await.map(drop);
         }
         // Deleting may make the room that the new snapshot lacked.
         for expired in self.plan(bucket, &schedule)?.1 {

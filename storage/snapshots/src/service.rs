@@ -91,17 +91,14 @@ impl Snapshots {
     }
 
     pub fn find(&self, bucket: &str, name: &str) -> Result<SnapshotRecord> {
-        self.list(bucket)?
-            .into_iter()
-            .find(|snapshot| snapshot.name == name)
-            .ok_or_else(|| {
-                ApiError::new(
-                    StatusCode::NOT_FOUND,
-                    codes::INVALID,
-                    format!("bucket {bucket} has no snapshot {name:?}"),
-                )
-                .next(format!("run `stead snapshot list {bucket}`"))
-            })
+        self.list(bucket)?.into_iter().find(|snapshot| snapshot.name == name).ok_or_else(|| {
+            ApiError::new(
+                StatusCode::NOT_FOUND,
+                codes::INVALID,
+                format!("bucket {bucket} has no snapshot {name:?}"),
+            )
+            .next(format!("run `stead snapshot list {bucket}`"))
+        })
     }
 
     /// Starts a change to `target` that commits only if nobody creates, deletes or restores the snapshot first. Check the
@@ -119,10 +116,7 @@ impl Snapshots {
         let mut transaction = state.transaction(caller);
         transaction.expect(
             &subject,
-            state
-                .read_local(caller)
-                .and_then(|tables| tables.revision(&subject))
-                .map_err(Failure::from)?,
+            state.read_local(caller).and_then(|tables| tables.revision(&subject)).map_err(Failure::from)?,
         );
         transaction.append(&subject, event).map_err(Failure::from)?;
         let mut batch = self.objects().batch(target, caller);
@@ -132,9 +126,7 @@ impl Snapshots {
 
     pub async fn create(&self, caller: &Caller, bucket: &str, name: &str) -> Result<SnapshotRecord> {
         let is_valid = name.starts_with(|c: char| c.is_ascii_alphanumeric())
-            && name
-                .chars()
-                .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
         if !is_valid || name.len() > 64 {
             return Err(ApiError::invalid(format!("invalid snapshot name {name:?}")).next("use up to 64 letters, digits, dots, hyphens and underscores, starting with a letter or digit"));
         }
@@ -142,9 +134,8 @@ impl Snapshots {
             files.flush(Some(bucket)).await;
         }
         let batch = self.guarded(caller, bucket, (bucket, name), &Created {}).await?;
-        let (existing, refuse) = (self.list(bucket)?, |message| {
-            ApiError::new(StatusCode::CONFLICT, codes::CONFLICT, message)
-        });
+        let (existing, refuse) =
+            (self.list(bucket)?, |message| ApiError::new(StatusCode::CONFLICT, codes::CONFLICT, message));
         if existing.iter().any(|snapshot| snapshot.name == name) {
             return Err(
                 refuse(format!("bucket {bucket} already has a snapshot {name}")).next("choose another name")
@@ -156,8 +147,7 @@ impl Snapshots {
             ))
             .next("delete some with `stead snapshot delete`"));
         }
-        self.configure(batch, caller, bucket, name, Some(String::new()))
-            .await?;
+        self.configure(batch, caller, bucket, name, Some(String::new())).await?;
         self.find(bucket, name)
     }
 

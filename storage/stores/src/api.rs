@@ -97,28 +97,14 @@ pub fn routes() -> Vec<Endpoint> {
         .takes::<Location>(),
         put(drain, tag, "Moves all data out of a store", start_drain),
         delete(drain, tag, "Cancels a drain", cancel_drain),
-        post(
-            "/api/v1/stores/{name}/claim",
-            tag,
-            "Declares this cluster the store's only user",
-            claim,
-        ),
+        post("/api/v1/stores/{name}/claim", tag, "Declares this cluster the store's only user", claim),
         delete(store, tag, "Removes a store", remove).query::<Force>(),
-        put(
-            "/api/v1/buckets/{bucket}/store",
-            tag,
-            "Moves a bucket to a store",
-            assign,
-        )
-        .takes::<BucketStore>(),
+        put("/api/v1/buckets/{bucket}/store", tag, "Moves a bucket to a store", assign)
+            .takes::<BucketStore>(),
     ];
     let list = get("/api/v1/stores", tag, "Lists the external stores", list).query::<ListStores>();
     let list = list.access(Access::Monitor).allow_stale().json::<StoreList>();
-    changes
-        .into_iter()
-        .map(|route| route.status(204))
-        .chain([list])
-        .collect()
+    changes.into_iter().map(|route| route.status(204)).chain([list]).collect()
 }
 
 async fn list(
@@ -128,26 +114,14 @@ async fn list(
     let reports = worker.reports(query.flush).await;
     let (placement, context) = (worker.placement()?, worker.host.context());
     let stores = placement.stores.iter().map(|(id, store)| {
-        let (usage, access) = (
-            crate::monitor::usage(store, &placement.tables),
-            store.access.as_ref().ok(),
-        );
+        let (usage, access) = (crate::monitor::usage(store, &placement.tables), store.access.as_ref().ok());
         let problems = reports.iter().filter_map(|(node, report)| {
-            Some(format!(
-                "{}: {}",
-                worker.host.cluster().display_name(node),
-                report.problems.get(id)?
-            ))
+            Some(format!("{}: {}", worker.host.cluster().display_name(node), report.problems.get(id)?))
         });
-        let buckets = placement
-            .buckets()
-            .filter(|(_, store)| store == id)
-            .map(|(name, _)| name.clone());
+        let buckets = placement.buckets().filter(|(_, store)| store == id).map(|(name, _)| name.clone());
         StoreInfo {
             name: store.row.name.clone(),
-            location: access
-                .map(|access| access.location.to_string())
-                .unwrap_or_default(),
+            location: access.map(|access| access.location.to_string()).unwrap_or_default(),
             prefix: access.map(|access| access.prefix.clone()).unwrap_or_default(),
             class: store.row.class.clone(),
             encrypted: access.is_some_and(|access| access.key.is_some()),
@@ -156,12 +130,7 @@ async fn list(
             bytes: usage.bytes,
             blocks: usage.blocks,
             packs: usage.packs,
-            free_bytes: store
-                .condition
-                .lock()
-                .status
-                .as_ref()
-                .and_then(|status| status.free_bytes),
+            free_bytes: store.condition.lock().status.as_ref().and_then(|status| status.free_bytes),
             problems: problems.collect(),
         }
     });
@@ -172,16 +141,10 @@ async fn list(
         checked: placement.progress.checked,
         failed: placement.progress.failed,
         position: context.views.position(&context.tenant),
-        followed: mover
-            .as_ref()
-            .map_or(0, |mover| mover.followed)
-            .max(placement.progress.followed),
+        followed: mover.as_ref().map_or(0, |mover| mover.followed).max(placement.progress.followed),
         error: mover.map_or_else(|| Some("the cluster has no leader".into()), |mover| mover.error),
     };
-    Ok(Json(StoreList {
-        stores: stores.collect(),
-        migration,
-    }))
+    Ok(Json(StoreList { stores: stores.collect(), migration }))
 }
 
 async fn add(
@@ -191,10 +154,7 @@ async fn add(
     JsonBody(new): JsonBody<NewStore>,
 ) -> Done {
     require_local(&caller)?;
-    worker
-        .add(&caller, name, new)
-        .await
-        .and(Ok(StatusCode::NO_CONTENT))
+    worker.add(&caller, name, new).await.and(Ok(StatusCode::NO_CONTENT))
 }
 
 async fn relocate(
@@ -205,24 +165,15 @@ async fn relocate(
     JsonBody(location): JsonBody<Location>,
 ) -> Done {
     require_local(&caller)?;
-    worker
-        .relocate(&caller, &name, location, query.force)
-        .await
-        .and(Ok(StatusCode::NO_CONTENT))
+    worker.relocate(&caller, &name, location, query.force).await.and(Ok(StatusCode::NO_CONTENT))
 }
 
 async fn start_drain(Service(worker): Service<Worker>, caller: Caller, Path(name): Path<String>) -> Done {
-    worker
-        .drain(&caller, &name, true)
-        .await
-        .and(Ok(StatusCode::NO_CONTENT))
+    worker.drain(&caller, &name, true).await.and(Ok(StatusCode::NO_CONTENT))
 }
 
 async fn cancel_drain(Service(worker): Service<Worker>, caller: Caller, Path(name): Path<String>) -> Done {
-    worker
-        .drain(&caller, &name, false)
-        .await
-        .and(Ok(StatusCode::NO_CONTENT))
+    worker.drain(&caller, &name, false).await.and(Ok(StatusCode::NO_CONTENT))
 }
 
 async fn claim(Service(worker): Service<Worker>, Path(name): Path<String>) -> Done {
@@ -235,10 +186,7 @@ async fn remove(
     Path(name): Path<String>,
     Query(query): Query<Force>,
 ) -> Done {
-    worker
-        .remove(&caller, &name, query.force)
-        .await
-        .and(Ok(StatusCode::NO_CONTENT))
+    worker.remove(&caller, &name, query.force).await.and(Ok(StatusCode::NO_CONTENT))
 }
 
 async fn assign(
@@ -247,8 +195,5 @@ async fn assign(
     Path(bucket): Path<String>,
     JsonBody(body): JsonBody<BucketStore>,
 ) -> Done {
-    worker
-        .assign(&caller, bucket, &body.store)
-        .await
-        .and(Ok(StatusCode::NO_CONTENT))
+    worker.assign(&caller, bucket, &body.store).await.and(Ok(StatusCode::NO_CONTENT))
 }

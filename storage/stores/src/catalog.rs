@@ -87,26 +87,15 @@ impl Catalog {
         let (tables, mut stores) = (self.tables()?, BTreeMap::new());
         for (_, row) in tables.scan(&STORES, b"", None, MAX_STORES)? {
             let known = self.store(row.id).filter(|store| store.row == row);
-            let new = || {
-                Arc::new(Store::new(
-                    row.clone(),
-                    &self.secrets,
-                    self.tenant.clone(),
-                    self.tasks.clone(),
-                ))
-            };
+            let new =
+                || Arc::new(Store::new(row.clone(), &self.secrets, self.tenant.clone(), self.tasks.clone()));
             stores.extend((row.id > self.restored_at).then(|| (row.id, known.unwrap_or_else(new))));
         }
         let placement = Placement::new(tables, &self.views.names()?, stores)?;
         let (mut cached, epoch) = (self.cached.write(), placement.progress.epoch);
         cached.stores = placement.stores.clone();
-        cached.buckets = placement
-            .buckets()
-            .map(|(name, store)| (name.clone(), store))
-            .collect();
-        cached
-            .epochs
-            .retain(|old| **old == epoch || Arc::strong_count(old) > 1);
+        cached.buckets = placement.buckets().map(|(name, store)| (name.clone(), store)).collect();
+        cached.epochs.retain(|old| **old == epoch || Arc::strong_count(old) > 1);
         if cached.epochs.last().is_none_or(|last| **last != epoch) {
             cached.epochs.push(Arc::new(epoch));
         }
@@ -146,10 +135,7 @@ impl Catalog {
 
     fn copies(&self, digest: &Digest) -> Result<Vec<(u64, Place)>, BlockError> {
         match self.tables().and_then(|tables| locate(&tables, digest)) {
-            Ok(copies) => Ok(copies
-                .into_iter()
-                .filter(|(store, _)| *store > self.restored_at)
-                .collect()),
+            Ok(copies) => Ok(copies.into_iter().filter(|(store, _)| *store > self.restored_at).collect()),
             // A node without stores needs no index, as during a view rebuild. Only a loaded cache has an epoch.
             Err(_) if self.is_empty() && !self.cached.read().epochs.is_empty() => Ok(Vec::new()),
             Err(error) => Err(unreadable(error)),
@@ -229,9 +215,7 @@ impl Catalog {
 impl External for Catalog {
     fn size_of(&self, key: &Key) -> Result<Option<u64>, BlockError> {
         let mut copies = self.copies(&digest_of(key))?.into_iter();
-        Ok(copies
-            .find(|(_, place)| !place.damaged)
-            .map(|(_, place)| place.length.into()))
+        Ok(copies.find(|(_, place)| !place.damaged).map(|(_, place)| place.length.into()))
     }
 
     fn read(self: Arc<Self>, key: Key) -> Option<ExternalRead> {
@@ -267,12 +251,7 @@ impl Stores for Catalog {
     }
 
     fn is_external(&self, bucket: &str, object: Position) -> bool {
-        let assigned = self
-            .cached
-            .read()
-            .buckets
-            .get(bucket)
-            .is_some_and(|store| *store != LOCAL);
+        let assigned = self.cached.read().buckets.get(bucket).is_some_and(|store| *store != LOCAL);
         assigned || self.moved_to(object).is_some()
     }
 
@@ -287,10 +266,7 @@ impl Stores for Catalog {
     async fn transition(&self, class: &str, objects: Vec<(Position, Cid)>) -> Result<u64, ObjectError> {
         let unknown = || ObjectError::Invalid(format!("no store has the storage class {class:?}"));
         let store = self.with_class(class).ok_or_else(unknown)?;
-        self.worker()?
-            .transition(store.row.id, objects)
-            .await
-            .map_err(object_error)
+        self.worker()?.transition(store.row.id, objects).await.map_err(object_error)
     }
 
     fn placement(&self) -> Result<Option<Box<dyn DataPlacement>>, ObjectError> {
@@ -301,9 +277,7 @@ impl Stores for Catalog {
     fn move_generation(&self) -> u64 {
         let progress = self.tables().and_then(|tables| tables.get(&PROGRESS, b""));
         // GC is worth a run after each 4 GiB.
-        progress.ok().flatten().map_or(0, |progress| {
-            progress.scans_finished + (progress.moved_bytes >> 32)
-        })
+        progress.ok().flatten().map_or(0, |progress| progress.scans_finished + (progress.moved_bytes >> 32))
     }
 
     async fn collect(&self, options: StoreCollection) -> Result<CollectReport, ObjectError> {
@@ -314,8 +288,6 @@ impl Stores for Catalog {
     }
 
     async fn scrub(&self, options: ScrubOptions) -> Result<ScrubReport, ObjectError> {
-        crate::scrub::run(self, self.worker().ok().as_deref(), &options)
-            .await
-            .map_err(object_error)
+        crate::scrub::run(self, self.worker().ok().as_deref(), &options).await.map_err(object_error)
     }
 }

@@ -96,43 +96,19 @@ pub async fn run(global: &Global, Command::Store(action): Command) -> Result<u8,
     let (name, done) = match action {
         Action::List => return list(global, &client).await,
         Action::Wait => return wait(global, &client).await,
-        Action::Add {
-            name,
-            encrypt,
-            class,
-            location,
-        } => {
-            client
-                .put(
-                    url(&name),
-                    &NewStore {
-                        location: location.complete()?,
-                        encrypt,
-                        class,
-                    },
-                )
-                .await?;
+        Action::Add { name, encrypt, class, location } => {
+            client.put(url(&name), &NewStore { location: location.complete()?, encrypt, class }).await?;
             (name, "added")
         }
-        Action::Set {
-            name,
-            force,
-            location,
-        } => {
+        Action::Set { name, force, location } => {
             client
-                .put(
-                    url(&name).segment("location").with("force", &force.to_string()),
-                    &location.complete()?,
-                )
+                .put(url(&name).segment("location").with("force", &force.to_string()), &location.complete()?)
                 .await?;
             (name, "changed")
         }
         Action::Drain { name, cancel } => {
             client
-                .call(
-                    if cancel { Method::DELETE } else { Method::PUT },
-                    url(&name).segment("drain"),
-                )
+                .call(if cancel { Method::DELETE } else { Method::PUT }, url(&name).segment("drain"))
                 .await?;
             (name, if cancel { "active" } else { "draining" })
         }
@@ -141,9 +117,7 @@ pub async fn run(global: &Global, Command::Store(action): Command) -> Result<u8,
             (name, "claimed")
         }
         Action::Remove { name, force } => {
-            client
-                .call(Method::DELETE, url(&name).with("force", &force.to_string()))
-                .await?;
+            client.call(Method::DELETE, url(&name).with("force", &force.to_string())).await?;
             (name, "removed")
         }
     };
@@ -169,11 +143,7 @@ async fn list(global: &Global, client: &Client) -> Result<u8, Failure> {
             (_, true) => "draining",
             _ => "ok",
         };
-        let location = format!(
-            "{}{}",
-            store.location,
-            if store.encrypted { " (encrypted)" } else { "" }
-        );
+        let location = format!("{}{}", store.location, if store.encrypted { " (encrypted)" } else { "" });
         let free = store.free_bytes.map_or("-".into(), size);
         table.row([
             store.name.clone(),
@@ -186,15 +156,9 @@ async fn list(global: &Global, client: &Client) -> Result<u8, Failure> {
         ]);
     }
     table.print();
-    list.stores
-        .iter()
-        .flat_map(|store| &store.problems)
-        .for_each(output::line);
+    list.stores.iter().flat_map(|store| &store.problems).for_each(output::line);
     if list.migration.running {
-        output::line(format_args!(
-            "moving data: {} checked",
-            count(list.migration.checked, "object")
-        ));
+        output::line(format_args!("moving data: {} checked", count(list.migration.checked, "object")));
     }
     if let Some(error) = list.migration.error.filter(|_| !list.stores.is_empty()) {
         output::line(format_args!("some data is not being moved: {error}"));
@@ -208,18 +172,11 @@ async fn wait(global: &Global, client: &Client) -> Result<u8, Failure> {
     let (spinner, mut target, mut failing) = (progress::spinner("moving", global.json), None, None);
     let mut delay = Duration::from_millis(20);
     let result = loop {
-        let StoreList { stores, migration } = client
-            .get(Url::new("/api/v1/stores").with("flush", "true"))
-            .await?;
+        let StoreList { stores, migration } =
+            client.get(Url::new("/api/v1/stores").with("flush", "true")).await?;
         let target = *target.get_or_insert(migration.position);
-        progress::message(
-            &spinner,
-            &format!("{} checked", count(migration.checked, "object")),
-        );
-        failing = migration
-            .error
-            .as_ref()
-            .map(|_| failing.unwrap_or_else(tokio::time::Instant::now));
+        progress::message(&spinner, &format!("{} checked", count(migration.checked, "object")));
+        failing = migration.error.as_ref().map(|_| failing.unwrap_or_else(tokio::time::Instant::now));
         match &migration.error {
             _ if stores.is_empty() || !migration.running && migration.followed >= target => {
                 break Ok(migration);

@@ -45,14 +45,9 @@ impl Worker {
             .filter(|(_, response)| !response.as_ref().is_err_and(MemberError::is_absent))
             .filter_map(|(_, response)| response.map_err(|error| error.to_string()).transpose())
             .min_by_key(Result::is_err);
-        let failed = |why| {
-            ObjectError::Behind(format!(
-                "the disks were collected, but not an external store: {why}"
-            ))
-        };
-        let done = response
-            .unwrap_or_else(|| Err("the leader did not respond".into()))
-            .map_err(failed)?;
+        let failed =
+            |why| ObjectError::Behind(format!("the disks were collected, but not an external store: {why}"));
+        let done = response.unwrap_or_else(|| Err("the leader did not respond".into())).map_err(failed)?;
         Ok(CollectReport {
             deleted: done.blocks,
             deleted_bytes: done.bytes,
@@ -72,10 +67,7 @@ impl Worker {
             if !options.dry_run {
                 let _ = self.step(&mut cursor, true).await;
             }
-            result = self
-                .collect_store(&store, options, &mut collected)
-                .await
-                .and(result);
+            result = self.collect_store(&store, options, &mut collected).await.and(result);
         }
         result.map(|()| collected)
     }
@@ -87,14 +79,10 @@ impl Worker {
         collected: &mut Collected,
     ) -> Result<(), StateError> {
         store.check_present().await?;
-        let is_conclusive = self
-            .check_owner(store, &*store.storage().await?)
-            .await
-            .map_err(|error| store.error(error))?;
+        let is_conclusive =
+            self.check_owner(store, &*store.storage().await?).await.map_err(|error| store.error(error))?;
         if !is_conclusive {
-            return Err(store
-                .error("cannot verify its owner without a leader and a quorum")
-                .into());
+            return Err(store.error("cannot verify its owner without a leader and a quorum").into());
         }
         if store.condition.lock().conflict {
             return Err(store
@@ -107,20 +95,14 @@ impl Worker {
         loop {
             let packs = placement.packs(store.row.id, after.as_ref())?;
             for pack in &packs {
-                let sweep = Sweep {
-                    store,
-                    placement: &placement,
-                    marks: &mut marks,
-                    options,
-                };
+                let sweep = Sweep { store, placement: &placement, marks: &mut marks, options };
                 if sweep.pack(pack, &mut transfer, collected).await? {
                     dropped.push(pack.id());
                 }
             }
             after = packs.into_iter().next_back();
             if !dropped.is_empty() && (after.is_none() || dropped.len() >= DROP_BATCH) {
-                self.drop_packs(store, &mut transfer, std::mem::take(&mut dropped))
-                    .await?;
+                self.drop_packs(store, &mut transfer, std::mem::take(&mut dropped)).await?;
             }
             if after.is_none() {
                 break;
@@ -139,16 +121,9 @@ impl Worker {
         let context = self.host.context().clone();
         let names = context.views.names()?;
         let in_use = self.roots_in_use(names.position()?).await?;
-        let public = context
-            .published()
-            .map(|index| index.old_roots(context.clock.now_micros()));
+        let public = context.published().map(|index| index.old_roots(context.clock.now_micros()));
         let public = public.transpose()?.unwrap_or_default();
-        let partial = context
-            .views
-            .published()?
-            .pins()?
-            .into_iter()
-            .filter(|pin| pin.partial);
+        let partial = context.views.published()?.pins()?.into_iter().filter(|pin| pin.partial);
         let partial: Vec<Cid> = partial.map(|pin| pin.cid).collect();
         blocking(move || {
             let absent = stead_objects::partial::missing_blocks(&context.store, &partial);
@@ -157,31 +132,19 @@ impl Worker {
                 Ok((reference.root, placement.need_of(swept, &reference)?))
             });
             // A pinned node that this member lacks belongs to an upload, whose data blocks are in new packs.
-            let in_use = in_use
-                .into_iter()
-                .filter(|cid| cid.codec() == cids::RAW || context.store.contains(cid));
+            let in_use =
+                in_use.into_iter().filter(|cid| cid.codec() == cids::RAW || context.store.contains(cid));
             let others = in_use
                 .map(|cid| (cid, RequiredCopy::Local))
                 .chain(public.into_iter().map(|cid| (cid, RequiredCopy::AnyCopy)));
             let holds = |store, key: &Key| {
-                let is_swept = placement
-                    .place(swept, &digest_of(key))
-                    .map_err(unreadable)?
-                    .is_some();
+                let is_swept = placement.place(swept, &digest_of(key)).map_err(unreadable)?.is_some();
                 placement.holds(store, key, is_swept)
             };
-            let options = CollectOptions {
-                absent,
-                ..CollectOptions::default()
-            };
-            match context
-                .store
-                .mark(references.chain(others.map(Ok)), &holds, &options)?
-            {
+            let options = CollectOptions { absent, ..CollectOptions::default() };
+            match context.store.mark(references.chain(others.map(Ok)), &holds, &options)? {
                 (marks, 0) => Ok(marks),
-                _ => Err(StateError::invalid(
-                    "a tree node is unreadable; run `stead scrub`",
-                )),
+                _ => Err(StateError::invalid("a tree node is unreadable; run `stead scrub`")),
             }
         })
         .await
@@ -221,21 +184,10 @@ impl Worker {
         transfer.flush().await?;
         let mut transaction = self.fenced(transfer.revision);
         let ids = packs.iter().map(|id| id.0.into()).collect();
-        transaction.append(
-            PLACEMENT,
-            &PacksDropped {
-                store: store.row.id,
-                packs: ids,
-            },
-        )?;
+        transaction.append(PLACEMENT, &PacksDropped { store: store.row.id, packs: ids })?;
         transfer.revision = transaction.commit().await?;
         for id in packs {
-            store
-                .storage()
-                .await?
-                .delete(&id.name())
-                .await
-                .map_err(|error| store.error(error))?;
+            store.storage().await?.delete(&id.name()).await.map_err(|error| store.error(error))?;
         }
         Ok(())
     }
@@ -279,10 +231,7 @@ impl Worker {
         // An upload may have recorded its packs before its epoch was closed.
         for (name, epoch) in orphans(candidates.into_iter().map(|(name, _)| name).collect())? {
             if epoch < open_from {
-                storage
-                    .delete(&format!("packs/{name}"))
-                    .await
-                    .map_err(|error| store.error(error))?;
+                storage.delete(&format!("packs/{name}")).await.map_err(|error| store.error(error))?;
                 collected.packs += 1;
             }
         }
@@ -297,12 +246,7 @@ impl Worker {
             transaction.append("epochs", &EpochOpened {})?;
             transaction.commit().await?;
         }
-        let oldest = self
-            .reports(false)
-            .await
-            .iter()
-            .map(|(_, report)| report.oldest_epoch)
-            .min();
+        let oldest = self.reports(false).await.iter().map(|(_, report)| report.oldest_epoch).min();
         for epoch in progress.open_from..oldest.unwrap_or_default() {
             let mut transaction = self.transaction();
             transaction.append(&epoch_subject(epoch), &EpochClosed { epoch })?;
@@ -331,11 +275,7 @@ impl Sweep<'_> {
         let (mut live, mut dead): (Vec<(Cid, Place)>, Vec<u64>) = Default::default();
         for (digest, place) in &blocks {
             let cid = cids::from_digest(cids::RAW, *digest);
-            match self
-                .placement
-                .place(store, digest)?
-                .filter(|current| current.is_at(place))
-            {
+            match self.placement.place(store, digest)?.filter(|current| current.is_at(place)) {
                 Some(_) if self.marks.retains(&Key::of(&cid)?)? => live.push((cid, *place)),
                 Some(_) => dead.push(place.length.into()),
                 None => {}
@@ -353,10 +293,7 @@ impl Sweep<'_> {
             }
             let bytes = self.store.get(pack.id(), None).await?.unwrap_or_default();
             let extract = |(cid, place): &(Cid, Place)| {
-                Some(Block {
-                    cid: *cid,
-                    bytes: self.store.extract(&cids::digest(cid)?, place, &bytes)?,
-                })
+                Some(Block { cid: *cid, bytes: self.store.extract(&cids::digest(cid)?, place, &bytes)? })
             };
             let Some(blocks) = live.iter().map(extract).collect::<Option<Vec<_>>>() else {
                 return Ok(false);

@@ -63,35 +63,28 @@ pub struct StoresModule;
 #[async_trait]
 impl Module for StoresModule {
     fn manifest(&self) -> Manifest {
-        resource::declare(Manifest::new(
-            NAME,
-            "Bucket data in Ceph, a directory, S3 or WebDAV",
-        ))
-        .always_on()
-        .settings::<Settings>()
-        .state(state::schema())
-        .routes(api::routes())
-        .error_page(STORE_FAILED)
-        .error_page(NO_SUCH_STORE)
-        .error_page(STORE_IN_USE)
-        .declare(AttachStores(catalog::Catalog::attach))
-        .declare(StoreClass(|views, name| {
-            let stores =
-                views
-                    .module(NAME, &stead_view::DATA_TENANT)?
-                    .scan(&state::STORES, b"", None, usize::MAX)?;
-            let store = stores
-                .into_iter()
-                .find(|(_, store)| store.name == name && !store.draining);
-            Ok(store.map(|(_, store)| store.class))
-        }))
-        .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))
-        .declare(stead_module::ConsoleNeeds("may_monitor"))
-        .declare(ConsolePage {
-            title: "Stores",
-            icon: "folder",
-            script: include_str!("../console.js"),
-        })
+        resource::declare(Manifest::new(NAME, "Bucket data in Ceph, a directory, S3 or WebDAV"))
+            .always_on()
+            .settings::<Settings>()
+            .state(state::schema())
+            .routes(api::routes())
+            .error_page(STORE_FAILED)
+            .error_page(NO_SUCH_STORE)
+            .error_page(STORE_IN_USE)
+            .declare(AttachStores(catalog::Catalog::attach))
+            .declare(StoreClass(|views, name| {
+                let stores = views.module(NAME, &stead_view::DATA_TENANT)?.scan(
+                    &state::STORES,
+                    b"",
+                    None,
+                    usize::MAX,
+                )?;
+                let store = stores.into_iter().find(|(_, store)| store.name == name && !store.draining);
+                Ok(store.map(|(_, store)| store.class))
+            }))
+            .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))
+            .declare(stead_module::ConsoleNeeds("may_monitor"))
+            .declare(ConsolePage { title: "Stores", icon: "folder", script: include_str!("../console.js") })
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {

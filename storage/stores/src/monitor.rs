@@ -29,41 +29,21 @@ type Gauges = Family<[(&'static str, String); 1], Gauge>;
 type Measure = fn(&Store, Usage) -> u64;
 
 const METRICS: [(&str, &str, Measure); 4] = [
-    (
-        "online",
-        "Whether this node can read and write the store",
-        |store, _| store.check_writable().is_ok().into(),
-    ),
-    (
-        "size_bytes",
-        "Data in the store, including garbage",
-        |_, usage| usage.bytes,
-    ),
+    ("online", "Whether this node can read and write the store", |store, _| {
+        store.check_writable().is_ok().into()
+    }),
+    ("size_bytes", "Data in the store, including garbage", |_, usage| usage.bytes),
     ("blocks", "Blocks in the store", |_, usage| usage.blocks),
-    (
-        "damaged_blocks",
-        "Blocks that failed the last scrub",
-        |_, usage| usage.damaged,
-    ),
+    ("damaged_blocks", "Blocks that failed the last scrub", |_, usage| usage.damaged),
 ];
 
 pub fn usage(store: &Store, tables: &Reader) -> Usage {
-    tables
-        .get(&USAGE, store.row.id.to_be_bytes())
-        .ok()
-        .flatten()
-        .unwrap_or_default()
+    tables.get(&USAGE, store.row.id.to_be_bytes()).ok().flatten().unwrap_or_default()
 }
 
 pub fn start(worker: &Arc<Worker>) {
     let (host, checked, worker) = (&worker.host, worker.clone(), worker.clone());
-    host.health_check(move || {
-        checked
-            .checks()
-            .into_iter()
-            .map(|check| (STORE_FAILED.code, check))
-            .collect()
-    });
+    host.health_check(move || checked.checks().into_iter().map(|check| (STORE_FAILED.code, check)).collect());
     let gauges = METRICS.map(|_| Gauges::default());
     host.context().metrics.register(host.name(), |registry| {
         for ((name, help, _), gauge) in METRICS.iter().zip(&gauges) {
@@ -80,9 +60,7 @@ pub fn start(worker: &Arc<Worker>) {
                 for store in placement.stores.values() {
                     for ((.., measure), gauge) in METRICS.iter().zip(&gauges) {
                         let value = measure(store, usage(store, &placement.tables));
-                        gauge
-                            .get_or_create(&[("store", store.row.name.clone())])
-                            .set(value as i64);
+                        gauge.get_or_create(&[("store", store.row.name.clone())]).set(value as i64);
                     }
                     worker.probe_if_due(store, &mut probes);
                 }
@@ -118,11 +96,7 @@ pub fn problem(store: &Store, tables: &Reader) -> Option<Check> {
         ),
         _ if status.warnings.is_empty() => return None,
         _ => {
-            let verdict = if status.critical {
-                health::fail
-            } else {
-                health::warn
-            };
+            let verdict = if status.critical { health::fail } else { health::warn };
             verdict(
                 &check,
                 format!("store {name}: {}", status.warnings.join("; ")),
@@ -140,35 +114,20 @@ impl Worker {
         };
         let check = |store: &Arc<Store>| {
             let (name, probed) = (&store.row.name, store.condition.lock().status.is_some());
-            let held = format!(
-                "store {name} is online and holds {}",
-                size(usage(store, &tables).bytes)
-            );
+            let held = format!("store {name} is online and holds {}", size(usage(store, &tables).bytes));
             problem(store, &tables).or_else(|| probed.then(|| health::ok(&format!("store-{name}"), held)))
         };
         let mut checks: Vec<Check> = stores.iter().filter_map(check).collect();
-        let failed = tables
-            .get(&PROGRESS, b"")
-            .ok()
-            .flatten()
-            .map_or(0, |progress| progress.failed);
-        if let Some(error) = self
-            .mover
-            .lock()
-            .error
-            .as_ref()
-            .filter(|_| self.host.context().is_leader())
-        {
+        let failed = tables.get(&PROGRESS, b"").ok().flatten().map_or(0, |progress| progress.failed);
+        if let Some(error) = self.mover.lock().error.as_ref().filter(|_| self.host.context().is_leader()) {
             checks.push(health::warn(
                 "migration",
                 format!("some data is not being moved: {error}"),
                 "run `stead store list`; the move resumes by itself",
             ));
         } else if failed > 0 {
-            let message = format!(
-                "{} could not be moved, because blocks are lost or damaged",
-                count(failed, "object")
-            );
+            let message =
+                format!("{} could not be moved, because blocks are lost or damaged", count(failed, "object"));
             checks.push(health::warn(
                 "migration",
                 message,
@@ -179,10 +138,8 @@ impl Worker {
     }
 
     fn probe_if_due(self: &Arc<Self>, store: &Arc<Store>, probes: &mut HashMap<u64, (Instant, Arc<()>)>) {
-        let is_ceph = store
-            .access
-            .as_ref()
-            .is_ok_and(|access| matches!(access.location, Location::Ceph { .. }));
+        let is_ceph =
+            store.access.as_ref().is_ok_and(|access| matches!(access.location, Location::Ceph { .. }));
         let condition = store.condition.lock().clone();
         let is_head_stale =
             self.host.context().is_leader() && self.head().is_ok_and(|head| head != condition.head);
@@ -219,10 +176,7 @@ impl Worker {
             Err(_) if condition.responses != responses => None,
             Err(_) => Some(format!("it did not respond within {} s", PROBE_TIMEOUT.as_secs())),
         };
-        match (
-            std::mem::replace(&mut condition.offline, offline),
-            &condition.offline,
-        ) {
+        match (std::mem::replace(&mut condition.offline, offline), &condition.offline) {
             (None, Some(error)) => {
                 tracing::warn!(store = store.row.name, error, "an external store is offline")
             }
@@ -233,12 +187,7 @@ impl Worker {
 
     async fn inspect(&self, store: &Store) -> Result<Status, StorageError> {
         let storage = store.connect().await?;
-        store
-            .access
-            .as_ref()
-            .map_err(Clone::clone)?
-            .check_marker(&*storage)
-            .await?;
+        store.access.as_ref().map_err(Clone::clone)?.check_marker(&*storage).await?;
         if store.condition.lock().write_error.is_some() {
             let result = stead_remote::probe(&*storage, PROBE_BYTES, &self.host.context().rng).await;
             store.condition.lock().write_error = result.err().map(|error| error.to_string());
@@ -262,17 +211,12 @@ impl Worker {
             store.condition.lock().head.clone_from(&own);
             is_conclusive = stored == own || context.caught_up().await.is_ok();
             if stored != own && is_conclusive {
-                let position = stored
-                    .split_once(' ')
-                    .and_then(|(position, _)| position.parse().ok());
+                let position = stored.split_once(' ').and_then(|(position, _)| position.parse().ok());
                 conflict = position
                     .map(|position| self.line(position))
                     .transpose()?
                     .is_some_and(|line| line != stored);
-                if let Err(error) = storage
-                    .put(if conflict { CONFLICT } else { HEAD }, own.into())
-                    .await
-                {
+                if let Err(error) = storage.put(if conflict { CONFLICT } else { HEAD }, own.into()).await {
                     store.condition.lock().write_error = Some(error.to_string());
                 }
             }
@@ -289,12 +233,7 @@ impl Worker {
 
     fn head(&self) -> Result<String, StorageError> {
         let tables = self.catalog.tables().map_err(StorageError::failed)?;
-        let subjects = [
-            PLACEMENT,
-            PACKS_SUBJECT,
-            LEADER_SUBJECT,
-            crate::state::STORES_SUBJECT,
-        ];
+        let subjects = [PLACEMENT, PACKS_SUBJECT, LEADER_SUBJECT, crate::state::STORES_SUBJECT];
         let mut newest: u64 = 0;
         for subject in subjects {
             let revision = tables.revision(subject).map_err(StorageError::failed)?;
@@ -308,9 +247,6 @@ impl Worker {
         let context = self.host.context();
         let line = stead_module::log_archive::line(&context.tail, &context.tenant, position)
             .map_err(StorageError::failed)?;
-        Ok(format!(
-            "{position} {}",
-            line.map(|line| line.cid().to_string()).unwrap_or_default()
-        ))
+        Ok(format!("{position} {}", line.map(|line| line.cid().to_string()).unwrap_or_default()))
     }
 }

@@ -50,11 +50,7 @@ struct Outage {
 impl Outage {
     /// Whether another scan may move the skipped objects.
     fn is_over(&self, failing_stores: usize) -> bool {
-        let pause = if failing_stores == 0 {
-            2 * INTERVAL
-        } else {
-            RESCAN_INTERVAL
-        };
+        let pause = if failing_stores == 0 { 2 * INTERVAL } else { RESCAN_INTERVAL };
         failing_stores < self.failing_stores || self.at.elapsed() > pause
     }
 }
@@ -78,11 +74,7 @@ pub struct NewObject {
 }
 
 fn adapt(batch: &mut usize, started: Instant) {
-    let grown = if started.elapsed() < BATCH_TIME {
-        *batch * 4
-    } else {
-        *batch / 4
-    };
+    let grown = if started.elapsed() < BATCH_TIME { *batch * 4 } else { *batch / 4 };
     *batch = grown.clamp(1, MAX_BATCH);
 }
 
@@ -100,13 +92,7 @@ impl Worker {
                 .err()
                 .filter(|error| !matches!(error, StateError::Conflict))
                 .map(ToString::to_string);
-            let error = error.or(self
-                .cursor
-                .lock()
-                .await
-                .outage
-                .as_ref()
-                .map(|outage| outage.error.clone()));
+            let error = error.or(self.cursor.lock().await.outage.as_ref().map(|outage| outage.error.clone()));
             if std::mem::replace(&mut self.mover.lock().error, error.clone()) != error
                 && let Some(error) = &error
             {
@@ -132,10 +118,7 @@ impl Worker {
         for (_, row) in rows.iter().filter(|(_, row)| row.id <= self.catalog.restored_at) {
             transaction.append(
                 &store_subject(row.id),
-                &StoreRemoved {
-                    store: row.id,
-                    name: Some(row.name.clone()),
-                },
+                &StoreRemoved { store: row.id, name: Some(row.name.clone()) },
             )?;
         }
         if self.catalog.refresh()?.progress.failed > 0 {
@@ -157,20 +140,12 @@ impl Worker {
         if cursor.revision != placement.revision || cursor.followed < recorded.followed {
             (cursor.revision, cursor.followed) = (placement.revision, recorded.followed);
         }
-        let failing_stores = || {
-            placement
-                .stores
-                .values()
-                .filter(|store| store.check_writable().is_err())
-                .count()
-        };
+        let failing_stores =
+            || placement.stores.values().filter(|store| store.check_writable().is_err()).count();
         if !recorded.deferred {
             cursor.outage = None;
         } else if recorded.scan.is_none()
-            && cursor
-                .outage
-                .as_ref()
-                .is_none_or(|outage| outage.is_over(failing_stores()))
+            && cursor.outage.as_ref().is_none_or(|outage| outage.is_over(failing_stores()))
         {
             let mut transaction = self.fenced(placement.revision);
             transaction.append(PLACEMENT, &ScanRequested {})?;
@@ -178,16 +153,9 @@ impl Worker {
         }
         let (mut transfer, mut outage) = (Transfer::new(self, &placement), None);
         let started = Instant::now();
-        let (objects, followed) = self
-            .new_objects(cursor.followed, cursor.batches[0].max(16))
-            .await?;
+        let (objects, followed) = self.new_objects(cursor.followed, cursor.batches[0].max(16)).await?;
         let mut complete = true;
-        for NewObject {
-            position,
-            bucket,
-            root,
-        } in objects
-        {
+        for NewObject { position, bucket, root } in objects {
             // The objects of a deleted bucket stay in its store. A scan finds them if it was restored under another name.
             let Some(record) = self.host.context().views.names()?.bucket_at(&bucket, position)? else {
                 complete = false;
@@ -197,34 +165,18 @@ impl Worker {
             complete &= defer(transfer.copy_tree(root, target).await, true, &mut outage)?;
         }
         adapt(&mut cursor.batches[0], started);
-        let mut progress = Progressed {
-            scan: None,
-            followed,
-            checked: 0,
-            failed: 0,
-            bytes: 0,
-            deferred: false,
-        };
+        let mut progress =
+            Progressed { scan: None, followed, checked: 0, failed: 0, bytes: 0, deferred: false };
         if let Some(from) = &recorded.scan {
             let started = Instant::now();
-            self.scan(
-                &placement,
-                &mut transfer,
-                (from, cursor.batches[1]),
-                &mut progress,
-                &mut outage,
-            )
-            .await?;
+            self.scan(&placement, &mut transfer, (from, cursor.batches[1]), &mut progress, &mut outage)
+                .await?;
             adapt(&mut cursor.batches[1], started);
         }
         defer(transfer.flush().await, (), &mut outage)?;
         (progress.bytes, progress.deferred) = (transfer.bytes, outage.is_some());
         if let Some(error) = outage {
-            cursor.outage = Some(Outage {
-                error,
-                at: Instant::now(),
-                failing_stores: failing_stores(),
-            });
+            cursor.outage = Some(Outage { error, at: Instant::now(), failing_stores: failing_stores() });
         }
         let unrecorded = followed - recorded.followed;
         if transfer.bytes > 0
@@ -263,11 +215,7 @@ impl Worker {
                     Body::UploadPart(part) => (part.bucket, part.cid),
                     _ => continue,
                 };
-                objects.push(NewObject {
-                    position: line.seq,
-                    bucket,
-                    root,
-                });
+                objects.push(NewObject { position: line.seq, bucket, root });
             }
             Ok((objects, lines.last().map_or(after, |line| line.seq)))
         })
@@ -283,16 +231,12 @@ impl Worker {
         outage: &mut Option<String>,
     ) -> Result<(), StateError> {
         let views = &self.host.context().views;
-        let (references, next) = views
-            .names()?
-            .references(&ReferenceCursor::from_bytes(from), limit)?;
+        let (references, next) = views.names()?.references(&ReferenceCursor::from_bytes(from), limit)?;
         let is_draining = placement.stores.values().any(|store| store.row.draining);
         for reference in references {
             let target = match placement.store_of_reference(&reference)? {
                 Some(store) => Target::Store(store),
-                None if is_draining => Target::Anywhere {
-                    partial: reference.partial,
-                },
+                None if is_draining => Target::Anywhere { partial: reference.partial },
                 None => continue,
             };
             progress.checked += 1;
@@ -332,14 +276,7 @@ impl Worker {
                 let (scan, followed, bytes) = (progress.scan.clone(), progress.followed, transfer.bytes);
                 transaction.append(
                     PLACEMENT,
-                    &Progressed {
-                        scan,
-                        followed,
-                        checked: 0,
-                        failed: 0,
-                        bytes,
-                        deferred: false,
-                    },
+                    &Progressed { scan, followed, checked: 0, failed: 0, bytes, deferred: false },
                 )?;
                 transaction.append(PLACEMENT, &ObjectsMoved { store, objects })?;
                 transaction.commit().await?;

@@ -45,19 +45,13 @@ pub fn id_of(key: &[u8]) -> u64 {
 
 /// An error that stops GC.
 pub fn unreadable(error: impl ToString) -> BlockError {
-    BlockError::io(
-        "reading the index of external stores",
-        std::io::Error::other(error.to_string()),
-    )
+    BlockError::io("reading the index of external stores", std::io::Error::other(error.to_string()))
 }
 
 /// The copies of a block, each with its store's id.
 pub fn locate(tables: &Reader, digest: &Digest) -> Result<Vec<(u64, Place)>, StateError> {
     let rows = tables.scan(&BLOCKS, digest, None, MAX_STORES)?;
-    Ok(rows
-        .into_iter()
-        .map(|(key, place)| (id_of(&key), place))
-        .collect())
+    Ok(rows.into_iter().map(|(key, place)| (id_of(&key), place)).collect())
 }
 
 impl Placement {
@@ -67,11 +61,7 @@ impl Placement {
             revision: tables.revision(PLACEMENT)?,
             progress: tables.get(&PROGRESS, b"")?.unwrap_or_default(),
             stores,
-            bucket_ids: names
-                .buckets()?
-                .into_iter()
-                .map(|(name, bucket)| (name, bucket.id))
-                .collect(),
+            bucket_ids: names.buckets()?.into_iter().map(|(name, bucket)| (name, bucket.id)).collect(),
             bucket_stores: assigned.map(|(key, store)| (id_of(&key), store)).collect(),
             confirmed: Mutex::default(),
             tables,
@@ -84,18 +74,12 @@ impl Placement {
 
     fn store_by_id(&self, bucket: Option<&u64>) -> u64 {
         let store = bucket.and_then(|bucket| self.bucket_stores.get(bucket));
-        store
-            .copied()
-            .filter(|store| self.accepts(store))
-            .unwrap_or(LOCAL)
+        store.copied().filter(|store| self.accepts(store)).unwrap_or(LOCAL)
     }
 
     /// The buckets that are in external stores, each with its store's id.
     pub fn buckets(&self) -> impl Iterator<Item = (&String, u64)> {
-        let all = self
-            .bucket_ids
-            .iter()
-            .map(|(name, id)| (name, self.store_by_id(Some(id))));
+        let all = self.bucket_ids.iter().map(|(name, id)| (name, self.store_by_id(Some(id))));
         all.filter(|(_, store)| *store != LOCAL)
     }
 
@@ -106,10 +90,7 @@ impl Placement {
         bucket_id: Option<u64>,
         object: Position,
     ) -> Result<u64, StateError> {
-        let moved = self
-            .tables
-            .get(&OBJECTS, object.to_be_bytes())?
-            .filter(|store| self.accepts(store));
+        let moved = self.tables.get(&OBJECTS, object.to_be_bytes())?.filter(|store| self.accepts(store));
         Ok(moved.unwrap_or_else(|| self.store_by_id(bucket_id.as_ref().or(self.bucket_ids.get(bucket)))))
     }
 
@@ -130,33 +111,20 @@ impl Placement {
             confirmed.clear();
         }
         *confirmed.entry(*place.pack).or_insert_with(|| {
-            let pack = self
-                .tables
-                .get(&PACKS, crate::state::pack_key(store.row.id, &PackId(*place.pack)));
+            let pack = self.tables.get(&PACKS, crate::state::pack_key(store.row.id, &PackId(*place.pack)));
             let is_used = |(digest, place): &(Digest, Place)| {
-                self.place(store.row.id, digest)
-                    .is_ok_and(|current| current == Some(*place))
+                self.place(store.row.id, digest).is_ok_and(|current| current == Some(*place))
             };
-            let Some((_, last)) = pack
-                .ok()
-                .flatten()
-                .and_then(|pack| pack.blocks().ok()?.into_iter().rfind(is_used))
+            let Some((_, last)) =
+                pack.ok().flatten().and_then(|pack| pack.blocks().ok()?.into_iter().rfind(is_used))
             else {
                 return false;
             };
             // The checksum or tag at the end of the last record.
-            let end = Place {
-                after: (last.after.0, last.after.1 + last.length),
-                length: 0,
-                ..last
-            };
+            let end = Place { after: (last.after.0, last.after.1 + last.length), length: 0, ..last };
             let read = Handle::current().block_on(store.get(PackId(*place.pack), Some(&end)));
             if let Err(error) = &read {
-                store
-                    .condition
-                    .lock()
-                    .offline
-                    .get_or_insert_with(|| error.to_string());
+                store.condition.lock().offline.get_or_insert_with(|| error.to_string());
             }
             read.is_ok_and(|bytes| bytes.is_some_and(|bytes| bytes.len() == store.codec.overhead() as usize))
         })
@@ -165,9 +133,7 @@ impl Placement {
     /// A page of a store's packs.
     pub fn packs(&self, store: u64, after: Option<&Pack>) -> Result<Vec<Pack>, StateError> {
         let after = after.map(|pack| crate::state::pack_key(store, &pack.id()));
-        let rows = self
-            .tables
-            .scan(&PACKS, &store.to_be_bytes(), after.as_deref(), 64)?;
+        let rows = self.tables.scan(&PACKS, &store.to_be_bytes(), after.as_deref(), 64)?;
         Ok(rows.into_iter().map(|(_, pack)| pack).collect())
     }
 
@@ -218,11 +184,7 @@ impl DataPlacement for Placement {
     }
 
     fn holds(&self, id: u64, key: &Key, confirm: bool) -> Result<bool, BlockError> {
-        let Some(store) = self
-            .stores
-            .get(&id)
-            .filter(|store| store.condition.lock().is_trusted())
-        else {
+        let Some(store) = self.stores.get(&id).filter(|store| store.condition.lock().is_trusted()) else {
             return Ok(id == LOCAL);
         };
         let place = self.place(id, &digest_of(key)).map_err(unreadable)?;

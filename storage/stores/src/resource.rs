@@ -50,13 +50,8 @@ pub fn declare(manifest: Manifest) -> Manifest {
 }
 
 fn placement(view: &View) -> Result<Placement> {
-    let catalog = view
-        .stores
-        .as_deref()
-        .and_then(|stores| (stores as &dyn Any).downcast_ref::<Catalog>());
-    Ok(catalog
-        .ok_or_else(|| ApiError::internal("the stores are not attached"))?
-        .refresh()?)
+    let catalog = view.stores.as_deref().and_then(|stores| (stores as &dyn Any).downcast_ref::<Catalog>());
+    Ok(catalog.ok_or_else(|| ApiError::internal("the stores are not attached"))?.refresh()?)
 }
 
 fn service(scope: &Scope) -> Result<Arc<Worker>> {
@@ -69,21 +64,12 @@ struct StoreKind;
 impl Resource for StoreKind {
     fn list(&self, view: &View) -> Result<Vec<Item>> {
         let items = placement(view)?.stores.into_values().map(|store| {
-            let (row, access) = (
-                &store.row,
-                store
-                    .access
-                    .clone()
-                    .map_err(|error| ApiError::internal(error.to_string()))?,
-            );
+            let (row, access) =
+                (&store.row, store.access.clone().map_err(|error| ApiError::internal(error.to_string()))?);
             let class = Some(row.class.clone()).filter(|class| !class.eq_ignore_ascii_case(&row.name));
             Ok(Item::defined(
                 &row.name,
-                NewStore {
-                    location: access.location,
-                    encrypt: access.key.is_some(),
-                    class,
-                },
+                NewStore { location: access.location, encrypt: access.key.is_some(), class },
             ))
         });
         items.collect()
@@ -91,31 +77,18 @@ impl Resource for StoreKind {
 
     fn normalize(&self, definition: Value) -> Result<Value> {
         let mut store: NewStore = decode(&definition)?;
-        store
-            .class
-            .iter_mut()
-            .for_each(|class| class.make_ascii_uppercase());
+        store.class.iter_mut().for_each(|class| class.make_ascii_uppercase());
         Ok(json!(store))
     }
 
     async fn check(&self, scope: &Scope, change: &Change, _: &Plan) -> Result {
         stead_location::require_local(&scope.caller)?;
         let wanted: NewStore = change.wanted()?;
-        if wanted
-            .class
-            .as_ref()
-            .is_some_and(|class| class.eq_ignore_ascii_case(&change.name))
-        {
-            return Err(ApiError::invalid(
-                "omit `class`, which defaults to the store's name",
-            ));
+        if wanted.class.as_ref().is_some_and(|class| class.eq_ignore_ascii_case(&change.name)) {
+            return Err(ApiError::invalid("omit `class`, which defaults to the store's name"));
         }
         if change.is_new() {
-            check_new(
-                &service(scope)?.placement()?,
-                &change.name,
-                wanted.class.as_deref(),
-            )?;
+            check_new(&service(scope)?.placement()?, &change.name, wanted.class.as_deref())?;
         }
         wanted.location.check_directory()?;
         change.require_unchanged(&["class", "encrypt"])
@@ -125,11 +98,7 @@ impl Resource for StoreKind {
         let (worker, wanted) = (service(scope)?, change.wanted::<NewStore>()?);
         match change.is_new() {
             true => worker.add(&scope.caller, change.name.clone(), wanted).await,
-            false => {
-                worker
-                    .relocate(&scope.caller, &change.name, wanted.location, false)
-                    .await
-            }
+            false => worker.relocate(&scope.caller, &change.name, wanted.location, false).await,
         }
     }
 }
@@ -147,9 +116,7 @@ impl Resource for Assignments {
     }
 
     fn normalize(&self, definition: Value) -> Result<Value> {
-        Ok(json!(
-            Some(decode::<String>(&definition)?).filter(|name| name != LOCAL_NAME)
-        ))
+        Ok(json!(Some(decode::<String>(&definition)?).filter(|name| name != LOCAL_NAME)))
     }
 
     async fn check(&self, _: &Scope, change: &Change, plan: &Plan) -> Result {
@@ -157,14 +124,10 @@ impl Resource for Assignments {
     }
 
     async fn apply(&self, scope: &Scope, change: &Change) -> Result {
-        service(scope)?
-            .assign(&scope.caller, change.name.clone(), &change.wanted::<String>()?)
-            .await
+        service(scope)?.assign(&scope.caller, change.name.clone(), &change.wanted::<String>()?).await
     }
 
     async fn delete(&self, scope: &Scope, name: &str) -> Result {
-        service(scope)?
-            .assign(&scope.caller, name.to_owned(), LOCAL_NAME)
-            .await
+        service(scope)?.assign(&scope.caller, name.to_owned(), LOCAL_NAME).await
     }
 }

@@ -49,10 +49,7 @@ pub async fn run(
         }
         worker.probe_everywhere(true).await;
     }
-    Ok(ScrubReport {
-        complete: true,
-        ..report
-    })
+    Ok(ScrubReport { complete: true, ..report })
 }
 
 async fn check(
@@ -62,17 +59,12 @@ async fn check(
     pack: &Pack,
     report: &mut ScrubReport,
 ) -> Result<(), StateError> {
-    let (bytes, blocks, decoder) = (
-        store.get(pack.id(), None).await?.unwrap_or_default(),
-        pack.blocks()?,
-        store.clone(),
-    );
+    let (bytes, blocks, decoder) =
+        (store.get(pack.id(), None).await?.unwrap_or_default(), pack.blocks()?, store.clone());
     let verify = move || {
         let results = blocks.into_iter().map(|(digest, place)| {
-            let (cid, data) = (
-                cids::from_digest(cids::RAW, digest),
-                decoder.extract(&digest, &place, &bytes),
-            );
+            let (cid, data) =
+                (cids::from_digest(cids::RAW, digest), decoder.extract(&digest, &place, &bytes));
             (digest, place, data.is_some_and(|data| cids::verify(&cid, &data)))
         });
         Vec::from_iter(results)
@@ -108,14 +100,7 @@ async fn check(
     }
     if let Some(worker) = worker.filter(|_| changed) {
         let mut transaction = worker.transaction();
-        transaction.append(
-            PLACEMENT,
-            &PackChecked {
-                store: id,
-                pack: pack.id().0.into(),
-                damaged,
-            },
-        )?;
+        transaction.append(PLACEMENT, &PackChecked { store: id, pack: pack.id().0.into(), damaged })?;
         transaction.commit().await?;
     }
     Ok(())

@@ -97,13 +97,9 @@ pub struct Pack {
 
 impl Pack {
     pub fn new(id: PackId, blocks: &[(Digest, u32)]) -> Self {
-        let bytes = blocks
-            .iter()
-            .flat_map(|(digest, length)| digest.iter().copied().chain(length.to_be_bytes()));
-        Self {
-            id: id.0.into(),
-            blocks: BASE64.encode(Vec::from_iter(bytes)),
-        }
+        let bytes =
+            blocks.iter().flat_map(|(digest, length)| digest.iter().copied().chain(length.to_be_bytes()));
+        Self { id: id.0.into(), blocks: BASE64.encode(Vec::from_iter(bytes)) }
     }
 
     pub fn id(&self) -> PackId {
@@ -114,12 +110,7 @@ impl Pack {
         let (bytes, mut after) = (BASE64.decode(&self.blocks).map_err(StateError::invalid)?, (0, 0));
         let blocks = bytes.as_chunks::<36>().0.iter().filter_map(|entry| {
             let length = u32::from_be_bytes(*entry.last_chunk()?);
-            let place = Place {
-                pack: self.id,
-                after,
-                length,
-                damaged: false,
-            };
+            let place = Place { pack: self.id, after, length, damaged: false };
             after = (after.0 + 1, after.1.saturating_add(length));
             Some((*entry.first_chunk()?, place))
         });
@@ -196,37 +187,14 @@ pub fn schema() -> Schema {
                 progress(tables, |progress| progress.followed = event.position)?;
             }
             let (id, StoreAdded { name, class, sealed }) = (event.position, event.data);
-            tables.put(
-                &STORES,
-                id.to_be_bytes(),
-                &StoreRow {
-                    id,
-                    name,
-                    class,
-                    sealed,
-                    draining: false,
-                },
-            )
+            tables.put(&STORES, id.to_be_bytes(), &StoreRow { id, name, class, sealed, draining: false })
         })
         .on::<StoreChanged>(|tables, event| {
-            let StoreChanged {
-                store,
-                sealed,
-                draining,
-                ..
-            } = event.data;
+            let StoreChanged { store, sealed, draining, .. } = event.data;
             let Some(row) = tables.get(&STORES, store.to_be_bytes())? else {
                 return Ok(());
             };
-            tables.put(
-                &STORES,
-                store.to_be_bytes(),
-                &StoreRow {
-                    sealed,
-                    draining,
-                    ..row
-                },
-            )
+            tables.put(&STORES, store.to_be_bytes(), &StoreRow { sealed, draining, ..row })
         })
         .on::<StoreRemoved>(|tables, event| remove_store(tables, event.data.store))
         .on::<BucketAssigned>(|tables, event| {
@@ -234,30 +202,22 @@ pub fn schema() -> Schema {
         })
         .on::<ObjectsMoved>(|tables, event| {
             let ObjectsMoved { store, objects } = event.data;
-            objects
-                .iter()
-                .try_for_each(|object| tables.put(&OBJECTS, object.to_be_bytes(), &store))
+            objects.iter().try_for_each(|object| tables.put(&OBJECTS, object.to_be_bytes(), &store))
         })
         .on::<PacksAdded>(|tables, event| {
             let PacksAdded { store, packs } = event.data;
             with_usage(tables, store, |tables, usage| {
-                packs
-                    .iter()
-                    .try_for_each(|pack| add_pack(tables, usage, store, pack))
+                packs.iter().try_for_each(|pack| add_pack(tables, usage, store, pack))
             })
         })
         .on::<PacksDropped>(|tables, event| {
             let PacksDropped { store, packs } = event.data;
             with_usage(tables, store, |tables, usage| {
-                packs
-                    .iter()
-                    .try_for_each(|id| drop_pack(tables, usage, store, PackId(**id)))
+                packs.iter().try_for_each(|id| drop_pack(tables, usage, store, PackId(**id)))
             })
         })
         .on::<PackChecked>(|tables, event| {
-            with_usage(tables, event.data.store, |tables, usage| {
-                check_pack(tables, usage, &event.data)
-            })
+            with_usage(tables, event.data.store, |tables, usage| check_pack(tables, usage, &event.data))
         })
         .on::<ScanRequested>(|tables, event| {
             progress(tables, |progress| {
@@ -277,9 +237,7 @@ pub fn schema() -> Schema {
         })
         .on::<EpochOpened>(|tables, _| progress(tables, |progress| progress.epoch += 1))
         .on::<EpochClosed>(|tables, event| {
-            progress(tables, |progress| {
-                progress.open_from = progress.open_from.max(event.data.epoch + 1)
-            })
+            progress(tables, |progress| progress.open_from = progress.open_from.max(event.data.epoch + 1))
         })
         .on::<LeaderStarted>(|_, _| Ok(()))
 }
@@ -337,10 +295,7 @@ fn check_pack(tables: &mut Tables<'_, '_>, usage: &mut Usage, checked: &PackChec
         return Ok(());
     };
     for (digest, place) in pack.blocks()? {
-        let (key, damaged) = (
-            block_key(&digest, checked.store),
-            checked.damaged.contains(&place.after.0),
-        );
+        let (key, damaged) = (block_key(&digest, checked.store), checked.damaged.contains(&place.after.0));
         if let Some(current) = tables.get(&BLOCKS, &key)?.filter(|current| current.is_at(&place)) {
             usage.damaged = usage.damaged + u64::from(damaged) - u64::from(current.damaged);
             tables.put(&BLOCKS, key, &Place { damaged, ..place })?;

@@ -50,10 +50,7 @@ impl Access {
         create: bool,
         tasks: &Tasks,
     ) -> Result<Arc<dyn Storage>, StorageError> {
-        let storage = self
-            .location
-            .open(tenant.as_str(), &self.prefix, create, tasks)
-            .await?;
+        let storage = self.location.open(tenant.as_str(), &self.prefix, create, tasks).await?;
         if create {
             stead_remote::probe(&*storage, PROBE_BYTES, &Rng::system()).await?;
             storage.put(MARKER, self.prefix.clone().into()).await?;
@@ -68,10 +65,7 @@ impl Access {
             Err(StorageError::NotFound) => "was deleted or emptied, or is not the same storage: it lacks",
             Err(error) => return Err(error),
         };
-        Err(StorageError::Failed(format!(
-            "{} {problem} {}/{MARKER}",
-            self.location, self.prefix
-        )))
+        Err(StorageError::Failed(format!("{} {problem} {}/{MARKER}", self.location, self.prefix)))
     }
 }
 
@@ -155,9 +149,7 @@ impl Store {
             return Ok(storage.clone());
         }
         let access = self.access.as_ref().map_err(Clone::clone)?;
-        Ok(connection
-            .insert(access.open(&self.tenant, false, &self.tasks).await?)
-            .clone())
+        Ok(connection.insert(access.open(&self.tenant, false, &self.tasks).await?).clone())
     }
 
     pub async fn disconnect(&self) {
@@ -202,9 +194,7 @@ impl Store {
     pub async fn get(&self, id: PackId, record: Option<&Place>) -> Result<Option<Bytes>, BlockError> {
         let _permit = self.reads.acquire().await;
         let (storage, name) = (self.storage().await?, id.name());
-        let range = record
-            .map(|place| self.range(place))
-            .map(|range| range.start as u64..range.end as u64);
+        let range = record.map(|place| self.range(place)).map(|range| range.start as u64..range.end as u64);
         let result = match (storage.get(&name, range).await, &self.access) {
             (Err(StorageError::NotFound), Ok(access)) => access.check_marker(&*storage).await.map(|()| None),
             (result, _) => result.map(Some),
@@ -222,12 +212,7 @@ impl Store {
 
     /// Verifies and decodes a record.
     pub fn decode(&self, digest: &Digest, place: &Place, record: Bytes) -> Option<Bytes> {
-        self.codec.decode(
-            &PackId(*place.pack),
-            self.range(place).start as u32,
-            digest,
-            record,
-        )
+        self.codec.decode(&PackId(*place.pack), self.range(place).start as u32, digest, record)
     }
 
     /// Like [`Self::decode`], from a whole pack.

@@ -120,26 +120,16 @@ impl<'a> Transfer<'a> {
             }
             _ => store.read_local(&cid),
         };
-        Ok(Block {
-            cid,
-            bytes: store.or_fetch(&cid, local).await?,
-        })
+        Ok(Block { cid, bytes: store.or_fetch(&cid, local).await? })
     }
 
     async fn copy_block(&mut self, cid: Cid, digest: Digest, target: Target) -> Result<(), StateError> {
         // The object may be newer than the placement, whose index would then lack its only copy.
         let copies = locate(&self.worker.catalog.tables()?, &digest)?;
         let is_in = |wanted: &dyn Fn(u64) -> bool| {
-            copies
-                .iter()
-                .any(|(store, place)| wanted(*store) && !place.damaged)
+            copies.iter().any(|(store, place)| wanted(*store) && !place.damaged)
         };
-        let is_staying = |store| {
-            self.placement
-                .stores
-                .get(&store)
-                .is_some_and(|store| !store.row.draining)
-        };
+        let is_staying = |store| self.placement.stores.get(&store).is_some_and(|store| !store.row.draining);
         let store = match target {
             // A block that no store has is on the members. Any other is written again, even if this node has it: that
             // restores its replicas, and protects it from GC runs that still regard it as moved.
@@ -171,9 +161,7 @@ impl<'a> Transfer<'a> {
             tokio::time::sleep_until(self.due).await;
         }
         let Some(target) = self.placement.stores.get(&store) else {
-            let writer = self
-                .local
-                .get_or_insert_with(|| self.worker.host.context().store.writer());
+            let writer = self.local.get_or_insert_with(|| self.worker.host.context().store.writer());
             return Ok(writer.write(block).await?);
         };
         let new = || self.worker.catalog.start_upload(target.clone(), true);
@@ -212,10 +200,7 @@ impl<'a> Transfer<'a> {
             return Ok(());
         }
         let mut transaction = self.worker.fenced(self.revision);
-        upload
-            .expected()
-            .iter()
-            .for_each(|(subject, revision)| transaction.expect(subject, *revision));
+        upload.expected().iter().for_each(|(subject, revision)| transaction.expect(subject, *revision));
         transaction.append(PACKS_SUBJECT, &added)?;
         transaction.commit().await.map(drop)
     }

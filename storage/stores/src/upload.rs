@@ -68,10 +68,7 @@ impl Upload {
 
     /// The revisions that the event of these packs must expect.
     pub fn expected(&self) -> Vec<(String, Position)> {
-        vec![
-            (epoch_subject(*self.epoch), 0),
-            (store_subject(self.store.row.id), 0),
-        ]
+        vec![(epoch_subject(*self.epoch), 0), (store_subject(self.store.row.id), 0)]
     }
 
     /// Makes all blocks durable, and returns the packs that were stored since the last call.
@@ -79,30 +76,20 @@ impl Upload {
         self.send();
         self.wait(0).await?;
         self.blocks = 0;
-        Ok(PacksAdded {
-            store: self.store.row.id,
-            packs: std::mem::take(&mut self.stored),
-        })
+        Ok(PacksAdded { store: self.store.row.id, packs: std::mem::take(&mut self.stored) })
     }
 
     fn send(&mut self) {
-        let Some(OpenPack {
-            builder,
-            blocks,
-            _permit,
-            ..
-        }) = self.open.take().filter(|pack| !pack.blocks.is_empty())
+        let Some(OpenPack { builder, blocks, _permit, .. }) =
+            self.open.take().filter(|pack| !pack.blocks.is_empty())
         else {
             return;
         };
         let (id, store, verify) = (builder.id, self.store.clone(), self.is_move);
-        let task = self
-            .store
-            .tasks
-            .spawn(TaskKind::Background, "store-upload", async move {
-                let _permit = _permit;
-                store.put(id, builder.finish(), verify).await
-            });
+        let task = self.store.tasks.spawn(TaskKind::Background, "store-upload", async move {
+            let _permit = _permit;
+            store.put(id, builder.finish(), verify).await
+        });
         self.sending.push_back((Pack::new(id, &blocks), task));
     }
 
@@ -134,21 +121,13 @@ impl DataUpload for Upload {
         id.0[..4].copy_from_slice(&self.epoch.to_be_bytes());
         id.0[4..8].copy_from_slice(&((self.clock.now_micros() / 1_000_000) as u32).to_be_bytes());
         let builder = PackBuilder::new(&self.store.codec, id, self.store.buffers.take());
-        self.open = Some(OpenPack {
-            builder,
-            blocks: Vec::new(),
-            limit,
-            _permit,
-        });
+        self.open = Some(OpenPack { builder, blocks: Vec::new(), limit, _permit });
         Ok(())
     }
 
     fn write(&mut self, block: &Block) -> Result<(), BlockError> {
         let digest = cids::digest(&block.cid).ok_or(BlockError::Unsupported(block.cid))?;
-        let pack = self
-            .open
-            .as_mut()
-            .ok_or_else(|| self.store.error("no buffer was reserved"))?;
+        let pack = self.open.as_mut().ok_or_else(|| self.store.error("no buffer was reserved"))?;
         pack.builder.push(&digest, &block.bytes);
         pack.blocks.push((digest, block.bytes.len() as u32));
         self.blocks += 1;
@@ -166,10 +145,7 @@ impl DataUpload for Upload {
             expect: self.expected(),
             kind: PacksAdded::KIND.into(),
             subject: PACKS_SUBJECT.into(),
-            via: Via {
-                protocol: crate::NAME.into(),
-                ..Via::default()
-            },
+            via: Via { protocol: crate::NAME.into(), ..Via::default() },
         };
         let event = envelope.into_ext(crate::NAME);
         Ok(event.map_err(|error| self.store.error(error))?.into())

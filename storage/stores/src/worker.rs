@@ -62,11 +62,7 @@ pub struct Report {
 
 impl Worker {
     pub fn start(host: &Host) -> Result<(), Failure> {
-        let stores = host
-            .context()
-            .stores()
-            .cloned()
-            .map(|stores| stores as Arc<dyn Any + Send + Sync>);
+        let stores = host.context().stores().cloned().map(|stores| stores as Arc<dyn Any + Send + Sync>);
         let catalog = stores.and_then(|stores| stores.downcast::<Catalog>().ok());
         let worker = Arc::new(Self {
             host: host.clone(),
@@ -149,49 +145,31 @@ impl Worker {
         if !self.host.context().is_leader() {
             return Ok(None);
         }
-        self.collect(options)
-            .await
-            .map(Some)
-            .map_err(|error| error.to_string())
+        self.collect(options).await.map(Some).map_err(|error| error.to_string())
     }
 
     async fn handle_probe(self: Arc<Self>, StoreProbe(forget): StoreProbe) -> Result<(), String> {
         let stores = self.catalog.stores();
-        stores
-            .iter()
-            .for_each(|store| store.condition.lock().wrong_bytes &= !forget);
+        stores.iter().for_each(|store| store.condition.lock().wrong_bytes &= !forget);
         futures::future::join_all(stores.iter().map(|store| self.probe(store))).await;
         Ok(())
     }
 
     /// Makes every reachable member reload the stores, and returns their reports.
     pub async fn reports(&self, wake_mover: bool) -> Vec<(NodeId, Report)> {
-        let responses = self
-            .host
-            .request_all(&StoreReport(wake_mover), PEER_TIMEOUT)
-            .await;
-        responses
-            .into_iter()
-            .filter_map(|(node, report)| Some((node, report.ok()?)))
-            .collect()
+        let responses = self.host.request_all(&StoreReport(wake_mover), PEER_TIMEOUT).await;
+        responses.into_iter().filter_map(|(node, report)| Some((node, report.ok()?))).collect()
     }
 
     /// Updates the condition of the stores on every reachable member.
     pub async fn probe_everywhere(&self, forget_wrong_bytes: bool) {
-        self.host
-            .request_all(&StoreProbe(forget_wrong_bytes), PEER_TIMEOUT)
-            .await;
+        self.host.request_all(&StoreProbe(forget_wrong_bytes), PEER_TIMEOUT).await;
     }
 
     /// A transaction of the module itself.
     pub fn transaction(&self) -> Transaction {
-        let via = Via {
-            protocol: crate::NAME.into(),
-            ..Via::default()
-        };
-        self.host
-            .state()
-            .transaction(&Caller::new(Identity::local(crate::NAME), via))
+        let via = Via { protocol: crate::NAME.into(), ..Via::default() };
+        self.host.state().transaction(&Caller::new(Identity::local(crate::NAME), via))
     }
 
     /// A transaction that fails if the placement has changed since `revision`.

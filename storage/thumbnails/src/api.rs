@@ -62,10 +62,7 @@ async fn serve(
         (_, true) => (Size::Quick, "quick"),
         _ => (Size::Thumbnail, "full"),
     };
-    let cache_key = Key {
-        size,
-        ..Key::of(&api, &record)
-    };
+    let cache_key = Key { size, ..Key::of(&api, &record) };
     let etag = format!("\"{}-{variant}\"", cache_key.content);
     if headers.get("if-none-match").is_some_and(|known| *known == etag) {
         return Ok((StatusCode::NOT_MODIFIED, [CACHING, ("etag", &etag)]).into_response());
@@ -83,11 +80,6 @@ async fn serve(
             return Ok((headers, [(MISSING_PACKAGE, package)], render::placeholder()).into_response());
         }
     };
-    let headers = [
-        CACHING,
-        ("content-type", "image/jpeg"),
-        (SOURCE, source),
-        ("etag", &etag),
-    ];
+    let headers = [CACHING, ("content-type", "image/jpeg"), (SOURCE, source), ("etag", &etag)];
     Ok((headers, jpeg).into_response())
 }

@@ -88,12 +88,7 @@ mod tests {
     use super::*;
 
     fn key(number: usize) -> Key {
-        Key {
-            tenant: "main".into(),
-            content: number.to_string(),
-            encrypted: false,
-            size: Size::Thumbnail,
-        }
+        Key { tenant: "main".into(), content: number.to_string(), encrypted: false, size: Size::Thumbnail }
     }
 
     #[test]

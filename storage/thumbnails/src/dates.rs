@@ -26,9 +26,8 @@ const MAX_CACHED: usize = 200_000;
 const CHUNK_BYTES: u64 = 128 << 10;
 /// The search in one file ends after so many chunks.
 const MAX_CHUNKS: u32 = 6;
-const EXTENSIONS: [&str; 12] = [
-    "jpg", "jpeg", "heic", "heif", "hif", "avif", "png", "webp", "mp4", "m4v", "mov", "3gp",
-];
+const EXTENSIONS: [&str; 12] =
+    ["jpg", "jpeg", "heic", "heif", "hif", "avif", "png", "webp", "mp4", "m4v", "mov", "3gp"];
 
 #[derive(Deserialize, JsonSchema)]
 struct DatesQuery {
@@ -88,11 +87,7 @@ async fn list(
             date.inspect_err(|error| tracing::warn!(bucket, key, %error, "cannot read the date of a photo"));
         Some((name(&key), date.ok()??))
     };
-    let found: Vec<_> = stream::iter(page.objects)
-        .map(find)
-        .buffered(CONCURRENT_FILES)
-        .collect()
-        .await;
+    let found: Vec<_> = stream::iter(page.objects).map(find).buffered(CONCURRENT_FILES).collect().await;
     Ok(Json(DatesTaken {
         dates: found.into_iter().flatten().collect(),
         next: page.next.as_deref().map(name),
@@ -107,10 +102,7 @@ pub struct Dates {
 
 impl Dates {
     pub fn new() -> Self {
-        Self {
-            known: Mutex::default(),
-            readers: Semaphore::new(2 * CONCURRENT_FILES),
-        }
+        Self { known: Mutex::default(), readers: Semaphore::new(2 * CONCURRENT_FILES) }
     }
 
     async fn get(&self, api: &ApiContext, record: ObjectRecord) -> Result<Option<String>, ObjectError> {
@@ -161,14 +153,8 @@ impl Read for ObjectFile {
             }
             self.chunks_read += 1;
             let range = ByteRange::From(self.position, Some(self.position + CHUNK_BYTES - 1));
-            let read = async {
-                self.reader
-                    .body(&self.record, Some(range), None)
-                    .await?
-                    .body
-                    .into_bytes()
-                    .await
-            };
+            let read =
+                async { self.reader.body(&self.record, Some(range), None).await?.body.into_bytes().await };
             match tokio::runtime::Handle::current().block_on(read) {
                 Ok(bytes) => self.chunk = (self.position, bytes),
                 Err(error) => return Err(io::Error::other(self.failure.insert(error).to_string())),

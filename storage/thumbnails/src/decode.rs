@@ -121,9 +121,7 @@ impl<'a> Jpeg<'a> {
 fn cmyk_to_rgb(samples: &[u8]) -> Vec<u8> {
     let light = |ink: u8, black: u8| (u16::from(!ink) * u16::from(!black) / 255) as u8;
     let pixels = samples.as_chunks().0.iter();
-    pixels
-        .flat_map(|&[c, m, y, k]| [c, m, y].map(|ink| light(ink, k)))
-        .collect()
+    pixels.flat_map(|&[c, m, y, k]| [c, m, y].map(|ink| light(ink, k))).collect()
 }
 
 /// Whether the start of a file is that of a format with a decoder.
@@ -139,10 +137,7 @@ pub fn whole(file: &[u8], side: u16, is_late: &dyn Fn() -> bool) -> Result<Pictu
         let orientation = jpeg.orientation();
         return Ok((jpeg.decode(side)?, orientation));
     }
-    let (mut reader, mut limits) = (
-        ImageReader::with_format(Cursor::new(file), format),
-        Limits::default(),
-    );
+    let (mut reader, mut limits) = (ImageReader::with_format(Cursor::new(file), format), Limits::default());
     limits.max_alloc = Some(MAX_DECODED_BYTES);
     reader.limits(limits);
     let mut decoder = reader.into_decoder()?;
@@ -153,31 +148,21 @@ pub fn whole(file: &[u8], side: u16, is_late: &dyn Fn() -> bool) -> Result<Pictu
     // Many programs write JPEG's marker before the EXIF data of a WebP file.
     let exif = decoder.exif_metadata().ok().flatten().unwrap_or_default();
     let stored = Orientation::from_exif_chunk(exif.strip_prefix(b"Exif\0\0").unwrap_or(&exif));
-    Ok((
-        DynamicImage::from_decoder(decoder)?,
-        stored.unwrap_or(Orientation::NoTransforms),
-    ))
+    Ok((DynamicImage::from_decoder(decoder)?, stored.unwrap_or(Orientation::NoTransforms)))
 }
 
 /// Decodes the EXIF preview at the start of a JPEG, if it has one that matches the photo.
 pub fn embedded(head: &[u8], side: u16) -> Option<Picture> {
     let photo = Jpeg::open(head, &|| false).ok()?;
-    let exif = exif::Reader::new()
-        .read_raw(photo.decoder.exif_data()?.to_vec())
-        .ok()?;
+    let exif = exif::Reader::new().read_raw(photo.decoder.exif_data()?.to_vec()).ok()?;
     let number = |tag| Some(exif.get_field(tag, exif::In::THUMBNAIL)?.value.get_uint(0)? as usize);
-    let (start, len) = (
-        number(exif::Tag::JPEGInterchangeFormat)?,
-        number(exif::Tag::JPEGInterchangeFormatLength)?,
-    );
+    let (start, len) =
+        (number(exif::Tag::JPEGInterchangeFormat)?, number(exif::Tag::JPEGInterchangeFormatLength)?);
     let preview = Jpeg::open(exif.buf().get(start..)?.get(..len)?, &|| false).ok()?;
     let is_usable = preview.info.coding_process == CodingProcess::DctSequential
         && preview.pixels() <= MAX_EMBEDDED_PIXELS
         && (preview.aspect() / photo.aspect() - 1.0).abs() <= MAX_ASPECT_DIFFERENCE;
-    Some((
-        is_usable.then(|| preview.decode(side).ok())??,
-        photo.orientation(),
-    ))
+    Some((is_usable.then(|| preview.decode(side).ok())??, photo.orientation()))
 }
 
 #[cfg(test)]
@@ -199,9 +184,7 @@ mod tests {
             let mut file = Vec::new();
             let mut encoder = image::codecs::webp::WebPEncoder::new_lossless(&mut file);
             encoder.set_exif_metadata([marker, exif].concat()).unwrap();
-            encoder
-                .write_image(&[0; 6], 2, 1, image::ExtendedColorType::Rgb8)
-                .unwrap();
+            encoder.write_image(&[0; 6], 2, 1, image::ExtendedColorType::Rgb8).unwrap();
             assert_eq!(whole(&file, 100, &|| false).unwrap().1, Orientation::Rotate90);
         }
     }

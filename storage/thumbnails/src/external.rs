@@ -8,17 +8,11 @@ use std::ops::Range;
 use std::path::Path;
 use stead_sandbox::{Limits, Program};
 
-const LIMITS: Limits = Limits {
-    cpu_seconds: 20,
-    memory_bytes: 512 << 20,
-    file_bytes: 32 << 20,
-};
+const LIMITS: Limits = Limits { cpu_seconds: 20, memory_bytes: 512 << 20, file_bytes: 32 << 20 };
 /// A video's first frame is near its start, and its index is there or at the end.
 const VIDEO_HEAD_BYTES: u64 = 12 << 20;
 const VIDEO_TAIL_BYTES: u64 = 8 << 20;
-const HEIF_BRANDS: [&[u8; 4]; 8] = [
-    b"heic", b"heix", b"heim", b"heis", b"mif1", b"msf1", b"avif", b"avis",
-];
+const HEIF_BRANDS: [&[u8; 4]; 8] = [b"heic", b"heix", b"heim", b"heis", b"mif1", b"msf1", b"avif", b"avis"];
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Decoder {
@@ -35,12 +29,7 @@ impl Decoder {
             |start: usize, step: usize| (0..3).all(|packet| has(start + packet * step, b"G"));
         Some(match () {
             () if has(4, b"ftyp") && HEIF_BRANDS.iter().any(|brand| has(8, *brand)) => Self::Heif,
-            () if [b"ftyp", b"moov", b"mdat", b"wide"]
-                .iter()
-                .any(|kind| has(4, *kind)) =>
-            {
-                Self::Video("mov")
-            }
+            () if [b"ftyp", b"moov", b"mdat", b"wide"].iter().any(|kind| has(4, *kind)) => Self::Video("mov"),
             () if has(0, b"\x1a\x45\xdf\xa3") => Self::Video("matroska"),
             () if has(0, b"RIFF") && has(8, b"AVI ") => Self::Video("avi"),
             () if is_transport_stream(0, 188) || is_transport_stream(4, 192) => Self::Video("mpegts"),

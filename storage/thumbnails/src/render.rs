@@ -70,11 +70,7 @@ pub fn placeholder() -> Bytes {
         let pixel = |x: u32, y: u32| {
             let is_hill = |peak: u32, top: u32| y < 250 && y > top + x.abs_diff(peak);
             let is_sun = x.abs_diff(245).pow(2) + y.abs_diff(150).pow(2) < 18 * 18;
-            Rgb([if is_hill(170, 170) || is_hill(240, 200) || is_sun {
-                160
-            } else {
-                224
-            }; 3])
+            Rgb([if is_hill(170, 170) || is_hill(240, 200) || is_sun { 160 } else { 224 }; 3])
         };
         encode(&RgbImage::from_fn(SIDE.into(), SIDE.into(), pixel)).unwrap_or_default()
     });

@@ -70,21 +70,9 @@ impl Thumbnails {
             cache_bytes: Gauge::default(),
         };
         host.context().metrics.register(host.name(), |registry| {
-            registry.register(
-                "created",
-                "Thumbnails and placeholders created",
-                this.created.clone(),
-            );
-            registry.register(
-                "cache_hits",
-                "Thumbnails served from memory",
-                this.cache_hits.clone(),
-            );
-            registry.register(
-                "cache_bytes",
-                "Size of the thumbnail cache",
-                this.cache_bytes.clone(),
-            );
+            registry.register("created", "Thumbnails and placeholders created", this.created.clone());
+            registry.register("cache_hits", "Thumbnails served from memory", this.cache_hits.clone());
+            registry.register("cache_bytes", "Size of the thumbnail cache", this.cache_bytes.clone());
         });
         this
     }
@@ -96,14 +84,8 @@ impl Thumbnails {
         record: &ObjectRecord,
         key: Key,
     ) -> Result<Thumbnail, ObjectError> {
-        let full = Key {
-            size: if key.size == Size::Quick {
-                Size::Thumbnail
-            } else {
-                key.size
-            },
-            ..key.clone()
-        };
+        let full =
+            Key { size: if key.size == Size::Quick { Size::Thumbnail } else { key.size }, ..key.clone() };
         if let Some(thumbnail) = self.cached(&full).or_else(|| self.cached(&key)) {
             return Ok(thumbnail);
         }
@@ -112,12 +94,7 @@ impl Thumbnails {
         }
         let permit = self.heads.clone().acquire_owned().await;
         let range = ByteRange::From(0, Some(HEAD_BYTES - 1));
-        let head = reader
-            .body(record, Some(range), None)
-            .await?
-            .body
-            .into_bytes()
-            .await?;
+        let head = reader.body(record, Some(range), None).await?.body.into_bytes().await?;
         if !decode::is_supported(&head) {
             drop(permit);
             return match Decoder::of(&head) {
@@ -180,16 +157,8 @@ impl Thumbnails {
             return Ok(thumbnail);
         }
         let mut parts = Vec::new();
-        for range in decoder
-            .ranges(record.size)
-            .into_iter()
-            .filter(|range| !range.is_empty())
-        {
-            let opened = reader.body(
-                record,
-                Some(ByteRange::From(range.start, Some(range.end - 1))),
-                None,
-            );
+        for range in decoder.ranges(record.size).into_iter().filter(|range| !range.is_empty()) {
+            let opened = reader.body(record, Some(ByteRange::From(range.start, Some(range.end - 1))), None);
             parts.push((range.start, opened.await?.body.into_bytes().await?));
         }
         let work = move || {

@@ -39,9 +39,7 @@ fn of_photo(file: &mut (impl BufRead + Seek)) -> Option<String> {
 /// which Xiaomi's phones write.
 fn preceding_exif(file: &mut (impl Read + Seek)) -> Option<Vec<u8>> {
     let end = file.stream_position().ok()?;
-    let start = file
-        .seek(SeekFrom::Start(end.saturating_sub(MAX_EXIF_BYTES)))
-        .ok()?;
+    let start = file.seek(SeekFrom::Start(end.saturating_sub(MAX_EXIF_BYTES))).ok()?;
     let mut bytes = Vec::new();
     file.take(end - start).read_to_end(&mut bytes).ok()?;
     let is_header = |window: &[u8]| window == b"Exif\0\0II" || window == b"Exif\0\0MM";

@@ -40,18 +40,9 @@ impl Volumes {
     /// Fails if no volume can be created under this name.
     pub(crate) async fn check_new(&self, name: &str) -> Result<(), Failure> {
         check_name(name)?;
-        if self
-            .host
-            .state()
-            .read(&self.system)
-            .await?
-            .get(&VOLUMES, name)?
-            .is_some()
-        {
-            return Err(
-                Failure::new(codes::CONFLICT, format!("volume {name} already exists"))
-                    .next("choose another name"),
-            );
+        if self.host.state().read(&self.system).await?.get(&VOLUMES, name)?.is_some() {
+            return Err(Failure::new(codes::CONFLICT, format!("volume {name} already exists"))
+                .next("choose another name"));
         }
         match self.list()?.len() < MAX_VOLUMES {
             true => Ok(()),
@@ -77,16 +68,7 @@ impl Volumes {
             Some(store) => Some(self.create_rbd(name, store, size).await?),
             None => None,
         };
-        self.commit_new(
-            caller,
-            name,
-            Created {
-                image: Image { size, root: None },
-                write_back,
-                rbd,
-            },
-        )
-        .await
+        self.commit_new(caller, name, Created { image: Image { size, root: None }, write_back, rbd }).await
     }
 
     /// The caller must keep the image's blocks pinned.
@@ -126,10 +108,7 @@ impl Volumes {
                 }
                 (new, old) => new.unwrap_or(old),
             };
-            let event = Configured {
-                write_back: write_back.unwrap_or(current.volume.write_back),
-                schedule,
-            };
+            let event = Configured { write_back: write_back.unwrap_or(current.volume.write_back), schedule };
             Ok(transaction.append(name, &event)?)
         });
         change.await
@@ -144,11 +123,8 @@ impl Volumes {
     ) -> Result<(), Failure> {
         check_size(size)?;
         let changed = || {
-            Failure::new(
-                codes::PRECONDITION,
-                format!("volume {name} was changed concurrently"),
-            )
-            .next("try again")
+            Failure::new(codes::PRECONDITION, format!("volume {name} was changed concurrently"))
+                .next("try again")
         };
         let old_size = self.current(name).await?.volume.image.size;
         if size >= old_size {
@@ -192,10 +168,8 @@ impl Volumes {
             || current.snapshots()?.iter().all(|(name, _)| is_automatic(name))
         {
             true => Ok(()),
-            false => Err(
-                Failure::new(codes::CONFLICT, format!("volume {name} has snapshots"))
-                    .next("add --snapshots to delete them too"),
-            ),
+            false => Err(Failure::new(codes::CONFLICT, format!("volume {name} has snapshots"))
+                .next("add --snapshots to delete them too")),
         };
         check(&self.current(name).await?)?;
         self.require_unreserved(name)?;

@@ -222,11 +222,7 @@ fn info(volumes: &Volumes, name: String, volume: Volume) -> VolumeInfo {
         store: volume.rbd.as_ref().map(|rbd| rbd.store.clone()),
         rbd_image: volume.rbd.map(|rbd| rbd.image),
         node: journal.map(|journal| label(&journal.writer)),
-        journal_replicas: journal
-            .iter()
-            .flat_map(|journal| &journal.replicas)
-            .map(label)
-            .collect(),
+        journal_replicas: journal.iter().flat_map(|journal| &journal.replicas).map(label).collect(),
         snapshots: volume.snapshots,
         schedule: volume.schedule,
         stopped_schedule: volume.stopped_schedule,
@@ -239,13 +235,7 @@ async fn describe(volumes: &Volumes, name: String) -> Reply<VolumeInfo> {
 }
 
 async fn list(Service(volumes): Service<Volumes>) -> Reply<Vec<VolumeInfo>> {
-    Ok(Json(
-        volumes
-            .list()?
-            .into_iter()
-            .map(|(name, volume)| info(&volumes, name, volume))
-            .collect(),
-    ))
+    Ok(Json(volumes.list()?.into_iter().map(|(name, volume)| info(&volumes, name, volume)).collect()))
 }
 
 async fn show(Service(volumes): Service<Volumes>, Path(name): Name) -> Reply<VolumeInfo> {
@@ -258,15 +248,7 @@ async fn create(
     Path(name): Name,
     JsonBody(request): JsonBody<CreateVolume>,
 ) -> Reply<VolumeInfo> {
-    volumes
-        .create(
-            &caller,
-            &name,
-            request.size_bytes,
-            request.write_back,
-            request.store,
-        )
-        .await?;
+    volumes.create(&caller, &name, request.size_bytes, request.write_back, request.store).await?;
     describe(&volumes, name).await
 }
 
@@ -277,9 +259,7 @@ async fn configure(
     JsonBody(request): JsonBody<ConfigureVolume>,
 ) -> Reply<VolumeInfo> {
     volumes.authorize_reserved(&caller, &name).await?;
-    volumes
-        .configure(&caller, &name, Some(request.write_back), None)
-        .await?;
+    volumes.configure(&caller, &name, Some(request.write_back), None).await?;
     describe(&volumes, name).await
 }
 
@@ -290,9 +270,7 @@ async fn resize(
     JsonBody(request): JsonBody<ResizeVolume>,
 ) -> Reply<VolumeInfo> {
     volumes.authorize_reserved(&caller, &name).await?;
-    volumes
-        .resize(&caller, &name, request.size_bytes, request.shrink)
-        .await?;
+    volumes.resize(&caller, &name, request.size_bytes, request.shrink).await?;
     describe(&volumes, name).await
 }
 
@@ -329,9 +307,7 @@ async fn token(
     let who = &caller.identity;
     let identity = credentials.find(&key).ok();
     if !Permission::ManageUsers.allows(who)
-        && identity
-            .as_ref()
-            .is_none_or(|other| other.canonical_id != who.canonical_id)
+        && identity.as_ref().is_none_or(|other| other.canonical_id != who.canonical_id)
     {
         let who = who.principal.0.clone();
         let what = "get a token for another user's key to volume".into();
@@ -342,9 +318,7 @@ async fn token(
             .next("give --key an id from `stead key list`, not a name")
             .into());
     };
-    Ok(Json(VolumeToken {
-        export: format!("{name}:{key}:{}", volumes.token(id, &identity)),
-    }))
+    Ok(Json(VolumeToken { export: format!("{name}:{key}:{}", volumes.token(id, &identity)) }))
 }
 
 async fn import(
@@ -357,10 +331,7 @@ async fn import(
 ) -> Reply<VolumeInfo> {
     let signed = body::signed_hash(&headers).map_err(Failure::from)?;
     let mut content = Box::pin(body::stream(content).fuse());
-    if let Err(failure) = volumes
-        .import(&caller, &name, (query.length, signed), &mut content)
-        .await
-    {
+    if let Err(failure) = volumes.import(&caller, &name, (query.length, signed), &mut content).await {
         body::drain(content).await;
         return Err(failure.into());
     }
@@ -373,10 +344,8 @@ async fn export(
     Query(query): Query<ExportQuery>,
 ) -> Result<Response, Refusal> {
     let (size, content) = volumes.export(&name, query.snapshot.as_deref()).await?;
-    let headers = [
-        ("content-type", "application/octet-stream".to_owned()),
-        ("content-length", size.to_string()),
-    ];
+    let headers =
+        [("content-type", "application/octet-stream".to_owned()), ("content-length", size.to_string())];
     Ok((headers, Body::from_stream(content)).into_response())
 }
 
@@ -399,9 +368,7 @@ async fn set_schedule(
     JsonBody(schedule): JsonBody<Schedule>,
 ) -> Reply<VolumeInfo> {
     volumes.authorize_reserved(&caller, &name).await?;
-    volumes
-        .configure(&caller, &name, None, Some(Some(schedule)))
-        .await?;
+    volumes.configure(&caller, &name, None, Some(Some(schedule))).await?;
     describe(&volumes, name).await
 }
 
@@ -449,9 +416,7 @@ async fn clone(
     Path((name, snapshot)): Names,
     JsonBody(request): JsonBody<CloneVolume>,
 ) -> Reply<VolumeInfo> {
-    volumes
-        .clone_snapshot(&caller, &name, &snapshot, &request.name)
-        .await?;
+    volumes.clone_snapshot(&caller, &name, &snapshot, &request.name).await?;
     describe(&volumes, request.name).await
 }
 
@@ -460,18 +425,10 @@ async fn diff(
     Path((name, snapshot)): Names,
     Query(query): Query<DiffQuery>,
 ) -> Reply<VolumeDiff> {
-    let ranges = volumes
-        .diff(&name, &snapshot, query.to.as_deref(), query.offset)
-        .await?;
-    let next = ranges
-        .get(DIFF_PAGE - 1)
-        .map(|last| last.end.next_multiple_of(crate::tree::PAGE_BYTES as u64));
-    let ranges = ranges.into_iter().map(|range| VolumeRange {
-        offset: range.start,
-        length: range.end - range.start,
-    });
-    Ok(Json(VolumeDiff {
-        ranges: ranges.collect(),
-        next,
-    }))
+    let ranges = volumes.diff(&name, &snapshot, query.to.as_deref(), query.offset).await?;
+    let next =
+        ranges.get(DIFF_PAGE - 1).map(|last| last.end.next_multiple_of(crate::tree::PAGE_BYTES as u64));
+    let ranges =
+        ranges.into_iter().map(|range| VolumeRange { offset: range.start, length: range.end - range.start });
+    Ok(Json(VolumeDiff { ranges: ranges.collect(), next }))
 }

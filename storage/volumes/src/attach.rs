@@ -90,9 +90,7 @@ fn unavailable(error: MemberError) -> Failure {
 
 impl Volumes {
     pub(crate) fn serve_peers(self: &Arc<Self>) {
-        self.host.handle(self, |this, VolumeStatus(name)| async move {
-            Ok(this.claims.status(&name))
-        });
+        self.host.handle(self, |this, VolumeStatus(name)| async move { Ok(this.claims.status(&name)) });
         self.host.handle(self, |this, VolumeSync(name)| async move {
             this.sync_locally(&name).await.map_err(|failure| failure.message)
         });
@@ -120,10 +118,7 @@ impl Volumes {
         if *node == self.host.context().node {
             return self.sync_locally(name).await;
         }
-        self.host
-            .request(node, &VolumeSync(name.to_owned()), TRANSITION_TIMEOUT)
-            .await
-            .map_err(unavailable)
+        self.host.request(node, &VolumeSync(name.to_owned()), TRANSITION_TIMEOUT).await.map_err(unavailable)
     }
 
     pub(crate) async fn request(
@@ -131,10 +126,7 @@ impl Volumes {
         node: &NodeId,
         request: impl Rpc<Response = Status>,
     ) -> Result<Status, Failure> {
-        self.host
-            .request(node, &request, STATUS_TIMEOUT)
-            .await
-            .map_err(unavailable)
+        self.host.request(node, &request, STATUS_TIMEOUT).await.map_err(unavailable)
     }
 
     /// Sleeps briefly, or fails if a volume has had `status` for too long.
@@ -176,13 +168,7 @@ impl Volumes {
             let journal = self.journals.create(&self.host, name, None).await?;
             let commit = self.change(caller, name, |current, transaction| {
                 require_detached(current)?;
-                transaction.append(
-                    name,
-                    &Attached {
-                        journal: journal.clone(),
-                        sequence: 0,
-                    },
-                )?;
+                transaction.append(name, &Attached { journal: journal.clone(), sequence: 0 })?;
                 Ok(current.volume.clone())
             });
             let volume = commit.await?;
@@ -211,9 +197,7 @@ impl Volumes {
         let attachment = self.current(name).await?.volume.attachment;
         if let Some(attachment) = attachment {
             // An unreachable node is fenced below.
-            let _ = self
-                .request(&attachment.journal.writer, VolumeDisconnect(name.to_owned()))
-                .await;
+            let _ = self.request(&attachment.journal.writer, VolumeDisconnect(name.to_owned())).await;
         }
         self.recover(&self.claim(name).await?, force).await
     }
@@ -226,21 +210,14 @@ impl Volumes {
             let Some(Attachment { journal, .. }) = attachment else {
                 return Ok(());
             };
-            let reachable = self
-                .request(&journal.writer, VolumeStatus(name.to_owned()))
-                .await
-                .is_ok();
+            let reachable = self.request(&journal.writer, VolumeStatus(name.to_owned())).await.is_ok();
             let status = match reachable {
                 true => self.sync_on(&journal.writer, name).await?,
                 false => Status::Idle,
             };
             // Only the node that is still the writer can vouch for the image.
-            let writer = self
-                .current(name)
-                .await?
-                .volume
-                .attachment
-                .map(|attachment| attachment.journal.writer);
+            let writer =
+                self.current(name).await?.volume.attachment.map(|attachment| attachment.journal.writer);
             if status == Status::Attached && writer.is_none_or(|writer| writer == journal.writer) {
                 return Ok(());
             }
@@ -261,9 +238,7 @@ impl Volumes {
         let (Ok(volumes), this) = (self.list(), &self) else {
             return vec!["recent writes of volumes".to_owned()];
         };
-        let attached = volumes
-            .into_iter()
-            .filter(|(_, volume)| volume.attachment.is_some());
+        let attached = volumes.into_iter().filter(|(_, volume)| volume.attachment.is_some());
         let syncs = attached.map(|(name, _)| async move {
             let failure = this.sync(&name).await.err()?;
             tracing::warn!(

@@ -27,10 +27,7 @@ enum Then<'a> {
 }
 
 fn uses(volume: &Volume, journal: &Descriptor) -> bool {
-    volume
-        .attachment
-        .as_ref()
-        .is_some_and(|attachment| attachment.journal == *journal)
+    volume.attachment.as_ref().is_some_and(|attachment| attachment.journal == *journal)
 }
 
 /// Runs until the attachment has ended, and then releases the claim.
@@ -54,11 +51,8 @@ pub async fn run(volumes: Arc<Volumes>, disk: Arc<Disk>, claim: Claim) {
                 error = failure.message,
                 "the final checkpoint failed; the journal will be replayed"
             );
-            let _ = tokio::time::timeout(
-                FINAL_FLUSH_TIMEOUT,
-                disk.journal.flush(disk.journal.pending().end),
-            )
-            .await;
+            let _ = tokio::time::timeout(FINAL_FLUSH_TIMEOUT, disk.journal.flush(disk.journal.pending().end))
+                .await;
         }
     }
     drop(claim);
@@ -94,11 +88,7 @@ async fn maintain(volumes: &Volumes, disk: &Disk) {
             match checkpoint(volumes, disk, Then::Continue).await {
                 Ok(()) => clean_at = now,
                 Err(failure) => {
-                    tracing::warn!(
-                        volume = disk.name,
-                        error = failure.message,
-                        "cannot checkpoint a volume"
-                    );
+                    tracing::warn!(volume = disk.name, error = failure.message, "cannot checkpoint a volume");
                     tokio::time::sleep(TICK).await;
                 }
             }
@@ -121,10 +111,7 @@ async fn maintain(volumes: &Volumes, disk: &Disk) {
 
 /// Moves to a new journal if that has better replicas.
 async fn review(volumes: &Volumes, disk: &Disk) -> Result<(), Failure> {
-    let Some(new) = volumes
-        .journals
-        .create_replacement(&volumes.host, &disk.name, &disk.journal)
-        .await?
+    let Some(new) = volumes.journals.create_replacement(&volumes.host, &disk.name, &disk.journal).await?
     else {
         return Ok(());
     };
@@ -142,11 +129,7 @@ async fn review(volumes: &Volumes, disk: &Disk) -> Result<(), Failure> {
         }
         tokio::time::sleep(TICK).await;
     }
-    tracing::info!(
-        volume = disk.name,
-        replicas = new.replicas.len(),
-        "replaced a volume's journal"
-    );
+    tracing::info!(volume = disk.name, replicas = new.replicas.len(), "replaced a volume's journal");
     disk.journal.switch(new);
     volumes.journals.remove(old);
     resume(disk);
@@ -161,19 +144,10 @@ fn resume(disk: &Disk) {
 /// Advances the volume's revision, so that no earlier attempt to switch can commit.
 async fn keep_journal(volumes: &Volumes, disk: &Disk, journal: &Descriptor) -> Result<(), Failure> {
     let keep = |current: &Current, transaction: &mut Transaction| {
-        let attachment = current
-            .volume
-            .attachment
-            .clone()
-            .filter(|attachment| attachment.journal == *journal);
+        let attachment =
+            current.volume.attachment.clone().filter(|attachment| attachment.journal == *journal);
         let sequence = attachment.ok_or_else(retry)?.sequence;
-        Ok(transaction.append(
-            &disk.name,
-            &Attached {
-                journal: journal.clone(),
-                sequence,
-            },
-        )?)
+        Ok(transaction.append(&disk.name, &Attached { journal: journal.clone(), sequence })?)
     };
     volumes.change(&volumes.system, &disk.name, keep).await
 }
@@ -207,9 +181,7 @@ async fn try_checkpoint(volumes: &Volumes, disk: &Disk, then: Then<'_>) -> Resul
         Then::Switch(new) if uses(&volume, new) => volume.image.root,
         _ if !uses(&volume, &journal) => return Err(disk.stop("another node has taken over")),
         _ => {
-            let (root, pins) = volumes
-                .store(disk.tree.clone(), volume.image.root, overlay)
-                .await?;
+            let (root, pins) = volumes.store(disk.tree.clone(), volume.image.root, overlay).await?;
             let commit = volumes.change(&volumes.system, &disk.name, |current, transaction| {
                 if current.volume.attachment != volume.attachment
                     || current.volume.image.root != volume.image.root
@@ -223,13 +195,9 @@ async fn try_checkpoint(volumes: &Volumes, disk: &Disk, then: Then<'_>) -> Resul
                 }
                 match then {
                     Then::Continue => {}
-                    Then::Switch(new) => transaction.append(
-                        &disk.name,
-                        &Attached {
-                            journal: new.clone(),
-                            sequence,
-                        },
-                    )?,
+                    Then::Switch(new) => {
+                        transaction.append(&disk.name, &Attached { journal: new.clone(), sequence })?
+                    }
                     Then::Detach => transaction.append(&disk.name, &Detached {})?,
                 }
                 Ok(())

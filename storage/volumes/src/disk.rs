@@ -84,8 +84,7 @@ pub async fn read(
         return Ok(buffer.into());
     }
     let fill = move || {
-        gaps.iter()
-            .try_for_each(|gap| tree.read(root, gap.start, &mut buffer[relative(gap, base)]))?;
+        gaps.iter().try_for_each(|gap| tree.read(root, gap.start, &mut buffer[relative(gap, base)]))?;
         Ok(buffer.into())
     };
     READERS.run(fill).await.map_err(block_failure)
@@ -105,10 +104,7 @@ impl Disk {
             tree: Arc::new(Tree::new(host.context().store.clone())),
             journal,
             rbd: OnceLock::new(),
-            state: Mutex::new(State {
-                root: volume.image.root,
-                ..State::default()
-            }),
+            state: Mutex::new(State { root: volume.image.root, ..State::default() }),
             wake: Notify::new(),
             changed: watch::Sender::new(()),
             stopped: watch::Sender::new(None),
@@ -121,8 +117,7 @@ impl Disk {
         let failure = Failure::new(DETACHED, format!("volume {} was detached: {reason}", self.name));
         // With the state locked, so that no write is queued after the final checkpoint has started.
         let _state = self.state.lock();
-        self.stopped
-            .send_modify(|stopped| _ = stopped.get_or_insert_with(|| failure.clone()));
+        self.stopped.send_modify(|stopped| _ = stopped.get_or_insert_with(|| failure.clone()));
         self.wake.notify_one();
         failure
     }
@@ -133,11 +128,7 @@ impl Disk {
 
     pub async fn stopped(&self) -> Failure {
         let mut stopped = self.stopped.subscribe();
-        let failure = stopped
-            .wait_for(Option::is_some)
-            .await
-            .ok()
-            .and_then(|failure| failure.clone());
+        let failure = stopped.wait_for(Option::is_some).await.ok().and_then(|failure| failure.clone());
         failure.expect("the sender outlives this borrow")
     }
 
@@ -161,13 +152,7 @@ impl Disk {
 
     /// Waits until no other node can be attached.
     pub async fn lease(&self) -> Result<(), Failure> {
-        self.bounded(async {
-            self.journal
-                .lease()
-                .await
-                .map_err(|error| self.journal_failure(error))
-        })
-        .await
+        self.bounded(async { self.journal.lease().await.map_err(|error| self.journal_failure(error)) }).await
     }
 
     pub async fn read(&self, range: Range<u64>) -> Result<Bytes, Failure> {
@@ -192,11 +177,7 @@ impl Disk {
     /// Queues data, or zeros. Later reads see the change; [`Self::flush`] makes it durable.
     pub async fn write(&self, change: Extent) -> Result<(), Failure> {
         let Range { mut start, end } = change.range;
-        let step = if change.data.is_some() {
-            RECORD_BYTES as u64
-        } else {
-            end - start
-        };
+        let step = if change.data.is_some() { RECORD_BYTES as u64 } else { end - start };
         while start < end {
             let mut part = change.clip(&(start..start + step));
             if let Some(data) = &part.data {
@@ -256,9 +237,7 @@ impl Disk {
                 .map_or(Ok(false), Err);
         }
         let (sequence, record) = self.journal.append(&[&change.header(), data]);
-        state
-            .overlay
-            .insert(Extent::decode(sequence, &record).expect("the record was just encoded"));
+        state.overlay.insert(Extent::decode(sequence, &record).expect("the record was just encoded"));
         if backlog >= CHECKPOINT_BYTES {
             self.wake.notify_one();
         }
@@ -279,11 +258,7 @@ impl Disk {
 
     /// Whether the node's disk lacks the space for the backlog.
     pub fn is_full(&self) -> bool {
-        !self
-            .host
-            .context()
-            .store
-            .has_space_for(self.journal.backlog() as u64)
+        !self.host.context().store.has_space_for(self.journal.backlog() as u64)
     }
 
     /// Waits for a checkpoint of all writes so far.

@@ -33,17 +33,11 @@ pub struct ExportName<'a> {
 impl<'a> ExportName<'a> {
     /// Splits a name. The parts are validated when they are used.
     pub fn parse(text: &'a str) -> Self {
-        let split = |text: &'a str, separator| {
-            text.split_once(separator)
-                .map_or((text, None), |(a, b)| (a, Some(b)))
-        };
+        let split =
+            |text: &'a str, separator| text.split_once(separator).map_or((text, None), |(a, b)| (a, Some(b)));
         let (name, credentials) = split(text, ':');
         let (volume, snapshot) = split(name, '@');
-        Self {
-            volume,
-            snapshot,
-            credentials,
-        }
+        Self { volume, snapshot, credentials }
     }
 }
 
@@ -83,25 +77,21 @@ pub struct Export {
 impl Volumes {
     /// A token is valid for one access key and one volume with its snapshots. Revoking the key revokes it.
     pub(crate) fn token(&self, id: Position, key: &Identity) -> String {
-        let mac = self.host.context().secrets.sign(
-            "volume token",
-            format!("{id}:{}:{}", key.access_key, key.secret()).as_bytes(),
-        );
+        let mac = self
+            .host
+            .context()
+            .secrets
+            .sign("volume token", format!("{id}:{}:{}", key.access_key, key.secret()).as_bytes());
         hex::encode(&mac[..16])
     }
 
     /// Verifies the credentials in an export name. A missing volume gives the same error as a wrong token.
     pub async fn authenticate(&self, name: ExportName<'_>, via: Via) -> Result<Caller, Failure> {
         let denied = || {
-            Failure::new(
-                codes::ACCESS_DENIED,
-                "access denied; use the export name from `stead volume token`",
-            )
+            Failure::new(codes::ACCESS_DENIED, "access denied; use the export name from `stead volume token`")
         };
-        let (access_key, token) = name
-            .credentials
-            .and_then(|text| text.split_once(':'))
-            .ok_or_else(denied)?;
+        let (access_key, token) =
+            name.credentials.and_then(|text| text.split_once(':')).ok_or_else(denied)?;
         let context = self.host.context();
         let id = match self.current(name.volume).await {
             Err(failure) if failure.is(crate::NOT_FOUND) => None,
@@ -127,9 +117,7 @@ impl Volumes {
     /// The names of all volumes. Only the administrator may list them.
     pub async fn names(&self, caller: &Caller) -> Result<Vec<String>, Failure> {
         self.host.context().caught_up().await?;
-        self.host
-            .context()
-            .authorize(caller, Operation::administer("list", "volumes"))?;
+        self.host.context().authorize(caller, Operation::administer("list", "volumes"))?;
         Ok(self.list()?.into_iter().map(|(name, _)| name).collect())
     }
 
@@ -140,10 +128,7 @@ impl Volumes {
 
     /// Describes an export without attaching it.
     pub async fn info(&self, caller: &Caller, name: ExportName<'_>) -> Result<ExportInfo, Failure> {
-        Ok(ExportInfo {
-            size: self.image(caller, name).await?.size,
-            read_only: name.snapshot.is_some(),
-        })
+        Ok(ExportInfo { size: self.image(caller, name).await?.size, read_only: name.snapshot.is_some() })
     }
 
     /// Attaches a volume, or opens a snapshot. After a node failure, this waits for its lease and replays the journal.
@@ -156,13 +141,7 @@ impl Volumes {
                 Source::Volume(self.attach(&caller, name.volume).await?)
             }
         };
-        Ok(Export {
-            volumes: self.clone(),
-            caller,
-            name: name.volume.to_owned(),
-            source,
-            durable: false,
-        })
+        Ok(Export { volumes: self.clone(), caller, name: name.volume.to_owned(), source, durable: false })
     }
 
     /// Attaches a volume for the workload that has [reserved](crate::Reservations) it. Every write is durable.
@@ -181,12 +160,7 @@ impl Volumes {
 impl Export {
     /// Returns once the caller's key is no longer valid.
     pub async fn revoked(&self) -> Failure {
-        self.volumes
-            .host
-            .context()
-            .revoked(&self.caller.identity)
-            .await
-            .into()
+        self.volumes.host.context().revoked(&self.caller.identity).await.into()
     }
 
     /// The size, which is fixed while the export is open.
@@ -212,8 +186,7 @@ impl Export {
             "volume-io",
             request,
         ));
-        task.map(|result| result.map_err(|error| Failure::new(codes::INTERNAL, error.to_string()))?)
-            .boxed()
+        task.map(|result| result.map_err(|error| Failure::new(codes::INTERNAL, error.to_string()))?).boxed()
     }
 
     /// Starts reading bytes into memory. The gateway limits the length.
@@ -234,17 +207,14 @@ impl Export {
     /// Starts a write, after waiting for backpressure. Unless the volume is write-back, every write is `durable`.
     pub async fn write(&self, offset: u64, data: Bytes, durable: bool) -> Result<Completion, Failure> {
         let length = data.len() as u64;
-        let completion = self
-            .change(Extent::new(self.range(offset, length)?, Some(data)), durable)
-            .await?;
+        let completion = self.change(Extent::new(self.range(offset, length)?, Some(data)), durable).await?;
         self.volumes.monitor.written_bytes.inc_by(length);
         Ok(completion)
     }
 
     /// Like [`Self::write`] with zeros, which use no space.
     pub async fn zero(&self, offset: u64, length: u64, durable: bool) -> Result<Completion, Failure> {
-        self.change(Extent::new(self.range(offset, length)?, None), durable)
-            .await
+        self.change(Extent::new(self.range(offset, length)?, None), durable).await
     }
 
     async fn change(&self, change: Extent, durable: bool) -> Result<Completion, Failure> {
@@ -258,17 +228,11 @@ impl Export {
                 None => image.zero(start, (end - start) as usize),
             };
             return Ok(self.spawn(async move {
-                crate::rbd::request(&disk, image, write)
-                    .await
-                    .map(|()| Bytes::new())
+                crate::rbd::request(&disk, image, write).await.map(|()| Bytes::new())
             }));
         }
         disk.write(change).await?;
-        Ok(if durable || self.durable || !disk.write_back {
-            self.flush()
-        } else {
-            done()
-        })
+        Ok(if durable || self.durable || !disk.write_back { self.flush() } else { done() })
     }
 
     /// Completes once the writes that completed before this call are durable.

@@ -27,10 +27,7 @@ pub fn volumes_in(view: &View, prefix: &str) -> Result<Vec<VolumeSummary>> {
         let mut rows = tables.scan(&SNAPSHOTS, start.as_bytes(), None, usize::MAX)?;
         rows.sort_by_key(|(_, snapshot)| snapshot.position);
         let snapshots = rows.iter().map(|(key, snapshot)| {
-            (
-                String::from_utf8_lossy(&key[start.len()..]).into_owned(),
-                snapshot.created,
-            )
+            (String::from_utf8_lossy(&key[start.len()..]).into_owned(), snapshot.created)
         });
         all.push(VolumeSummary {
             name,

@@ -25,26 +25,10 @@ impl Monitor {
     pub fn new(host: &Host) -> Self {
         let monitor = Self::default();
         host.context().metrics.register(host.name(), |registry| {
-            registry.register(
-                "read_bytes",
-                "Bytes that clients read",
-                monitor.read_bytes.clone(),
-            );
-            registry.register(
-                "written_bytes",
-                "Bytes that clients wrote",
-                monitor.written_bytes.clone(),
-            );
-            registry.register(
-                "checkpoints",
-                "Checkpoints of attached volumes",
-                monitor.checkpoints.clone(),
-            );
-            registry.register(
-                "attached",
-                "Volumes attached to this node",
-                monitor.attached.clone(),
-            );
+            registry.register("read_bytes", "Bytes that clients read", monitor.read_bytes.clone());
+            registry.register("written_bytes", "Bytes that clients wrote", monitor.written_bytes.clone());
+            registry.register("checkpoints", "Checkpoints of attached volumes", monitor.checkpoints.clone());
+            registry.register("attached", "Volumes attached to this node", monitor.attached.clone());
             registry.register(
                 "backlog_bytes",
                 "Writes that await a checkpoint",
@@ -70,15 +54,12 @@ impl Volumes {
         let disks = self.claims.disks();
         let mut problems = self.monitor.problems.lock().clone();
         self.monitor.attached.set(disks.len() as i64);
-        self.monitor
-            .backlog_bytes
-            .set(disks.iter().map(|disk| disk.journal.backlog() as i64).sum());
+        self.monitor.backlog_bytes.set(disks.iter().map(|disk| disk.journal.backlog() as i64).sum());
         for disk in &disks {
             let state = disk.state.lock();
-            for (failure, action) in [
-                (&state.failure, "checkpoint"),
-                (&state.degraded, "add journal replicas to"),
-            ] {
+            for (failure, action) in
+                [(&state.failure, "checkpoint"), (&state.degraded, "add journal replicas to")]
+            {
                 problems.extend(
                     failure
                         .iter()
@@ -90,10 +71,7 @@ impl Volumes {
         let warn = |problem| health::warn("volumes", problem, next);
         let mut checks: Vec<_> = problems.into_iter().map(warn).collect();
         if checks.is_empty() && !disks.is_empty() {
-            checks.push(health::ok(
-                "volumes",
-                format!("{} attached", count(disks.len() as u64, "volume")),
-            ));
+            checks.push(health::ok("volumes", format!("{} attached", count(disks.len() as u64, "volume"))));
         }
         checks.into_iter().map(|check| (DEGRADED, check)).collect()
     }

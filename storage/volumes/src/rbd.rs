@@ -25,18 +25,11 @@ async fn run<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, Failure> {
     let result = tokio::time::timeout(TIMEOUT, THREADS.run(work)).await;
-    result
-        .unwrap_or_else(|_| Err(ErrorKind::TimedOut.into()))
-        .map_err(|error| {
-            let full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
-            let code = if full {
-                codes::DISK_FULL
-            } else {
-                codes::UNAVAILABLE
-            };
-            Failure::new(code, format!("cannot {action}: {error}"))
-                .next("check `ceph status` and `rbd status`")
-        })
+    result.unwrap_or_else(|_| Err(ErrorKind::TimedOut.into())).map_err(|error| {
+        let full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
+        let code = if full { codes::DISK_FULL } else { codes::UNAVAILABLE };
+        Failure::new(code, format!("cannot {action}: {error}")).next("check `ceph status` and `rbd status`")
+    })
 }
 
 impl Volume {
@@ -59,10 +52,7 @@ impl Volumes {
 
     /// `None` if the store was removed, or was detached by a restore.
     fn pool_of(&self, rbd: &Rbd) -> Result<Option<Options>, Failure> {
-        Ok(self
-            .find_store(&rbd.store)?
-            .filter(|(id, _)| *id == rbd.store_id)
-            .and_then(|(_, pool)| pool))
+        Ok(self.find_store(&rbd.store)?.filter(|(id, _)| *id == rbd.store_id).and_then(|(_, pool)| pool))
     }
 
     pub(crate) async fn create_rbd(&self, name: &str, store: String, size: u64) -> Result<Rbd, Failure> {
@@ -71,19 +61,9 @@ impl Volumes {
                 .next("run `stead store list`; other types of store cannot hold volumes"));
         };
         // Clusters may share a pool.
-        let image = format!(
-            "stead-{name}-{}",
-            hex::encode(self.host.context().rng.bytes::<4>())
-        );
-        let rbd = Rbd {
-            store,
-            store_id,
-            image: image.clone(),
-        };
-        run(format!("create RBD image {image}"), move || {
-            RbdImage::create(&pool, &image, size)
-        })
-        .await?;
+        let image = format!("stead-{name}-{}", hex::encode(self.host.context().rng.bytes::<4>()));
+        let rbd = Rbd { store, store_id, image: image.clone() };
+        run(format!("create RBD image {image}"), move || RbdImage::create(&pool, &image, size)).await?;
         Ok(rbd)
     }
 
@@ -92,19 +72,15 @@ impl Volumes {
         let Some(pool) = self.pool_of(&rbd)? else {
             return Ok(());
         };
-        run(format!("delete RBD image {}", rbd.image), move || {
-            RbdImage::remove(&pool, &rbd.image)
-        })
-        .await
+        run(format!("delete RBD image {}", rbd.image), move || RbdImage::remove(&pool, &rbd.image)).await
     }
 
     pub(crate) async fn open_rbd(&self, disk: &Disk, rbd: Rbd) -> Result<(), Failure> {
         let missing = || invalid(format!("store {} of volume {} was removed", rbd.store, disk.name));
         let pool = self.pool_of(&rbd)?.ok_or_else(missing)?;
         let size = disk.size;
-        let image = run(format!("open RBD image {}", rbd.image), move || {
-            RbdImage::attach(&pool, &rbd.image, size)
-        });
+        let image =
+            run(format!("open RBD image {}", rbd.image), move || RbdImage::attach(&pool, &rbd.image, size));
         let _ = disk.rbd.set(Arc::new(image.await?));
         // A node that was delayed may have taken the lock from its successor. It must not use it.
         disk.lease().await

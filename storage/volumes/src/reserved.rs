@@ -83,15 +83,7 @@ impl Volumes {
         parts: impl Iterator<Item = Result<(u64, Bytes), Failure>>,
     ) -> Result<(), Failure> {
         let staged = self.stage_sparse(size, parts).await?;
-        self.commit_new(
-            &self.system,
-            name,
-            Created {
-                image: staged.image,
-                write_back: false,
-                rbd: None,
-            },
-        )
-        .await
+        self.commit_new(&self.system, name, Created { image: staged.image, write_back: false, rbd: None })
+            .await
     }
 }

@@ -56,11 +56,7 @@ struct Definition {
 
 fn schedule(definition: ScheduleDefinition) -> Schedule {
     let (every_secs, keep, calendar) = definition.request();
-    Schedule {
-        every_secs,
-        keep,
-        calendar,
-    }
+    Schedule { every_secs, keep, calendar }
 }
 
 fn service(scope: &Scope) -> Result<Arc<Volumes>> {
@@ -131,11 +127,7 @@ impl Resource for VolumeKind {
         let name = &change.name;
 
         match change.current::<Definition>()? {
-            None => {
-                volumes
-                    .create(caller, name, wanted.size.0, wanted.write_back, wanted.store)
-                    .await?
-            }
+            None => volumes.create(caller, name, wanted.size.0, wanted.write_back, wanted.store).await?,
             Some(current) if current.size != wanted.size => {
                 volumes.resize(caller, name, wanted.size.0, false).await?
             }
@@ -145,12 +137,7 @@ impl Resource for VolumeKind {
         // A new volume already has every setting but its schedule.
         if !change.is_new() || wanted.snapshots.is_some() {
             volumes
-                .configure(
-                    caller,
-                    name,
-                    Some(wanted.write_back),
-                    Some(wanted.snapshots.map(schedule)),
-                )
+                .configure(caller, name, Some(wanted.write_back), Some(wanted.snapshots.map(schedule)))
                 .await?;
         }
         Ok(())
@@ -158,10 +145,7 @@ impl Resource for VolumeKind {
 
     async fn check_delete(&self, scope: &Scope, name: &str, plan: &Plan) -> Result {
         let reservations = scope.host.registry().service::<crate::Reservations>();
-        let user = reservations
-            .map(|reservations| reservations.0(name))
-            .transpose()?
-            .flatten();
+        let user = reservations.map(|reservations| reservations.0(name)).transpose()?.flatten();
 
         // The user has the form `KIND NAME`. A workload that the same plan deletes does not count.
         let is_used = match user.as_deref().and_then(|user| user.split_once(' ')) {
@@ -213,14 +197,7 @@ impl Resource for VolumeKind {
         let mut transaction = scope.transaction();
         backup.copy(scope, Vec::from_iter(root)).await?;
         transaction.reuse(name, 0, root);
-        transaction.append(
-            name,
-            &Created {
-                image: old.image,
-                write_back: old.write_back,
-                rbd: None,
-            },
-        )?;
+        transaction.append(name, &Created { image: old.image, write_back: old.write_back, rbd: None })?;
 
         if old.snapshots > 0 {
             backup.note(format!("the snapshots of volume/{} were not restored", item.name));
@@ -229,9 +206,7 @@ impl Resource for VolumeKind {
             let caller = scope.caller.clone();
             let name = name.to_owned();
             backup.after_commit(Box::pin(async move {
-                Ok(volumes
-                    .configure(&caller, &name, None, Some(old.schedule))
-                    .await?)
+                Ok(volumes.configure(&caller, &name, None, Some(old.schedule)).await?)
             }));
         }
         backup.stage(transaction).await

@@ -30,13 +30,8 @@ impl Schedule {
 fn job_of(name: &str, volume: &Volume, now: Timestamp) -> Option<Job> {
     let schedule = volume.schedule.as_ref()?;
     let calendar = schedule.calendar();
-    let mut job = Job::new(
-        "volume-snapshot",
-        name,
-        (schedule.every_secs, &calendar),
-        volume.last_scheduled,
-        now,
-    );
+    let mut job =
+        Job::new("volume-snapshot", name, (schedule.every_secs, &calendar), volume.last_scheduled, now);
     job.keeps = Some(calendar.describe_retention(schedule.keep as usize));
     Some(job)
 }
@@ -45,11 +40,7 @@ fn job_of(name: &str, volume: &Volume, now: Timestamp) -> Option<Job> {
 impl Jobs for Volumes {
     fn jobs(&self) -> Result<Vec<Job>, Failure> {
         let now = self.host.context().now();
-        Ok(self
-            .list()?
-            .iter()
-            .filter_map(|(name, volume)| job_of(name, volume, now))
-            .collect())
+        Ok(self.list()?.iter().filter_map(|(name, volume)| job_of(name, volume, now)).collect())
     }
 
     /// Takes a snapshot and deletes the expired ones, atomically.
@@ -66,9 +57,7 @@ impl Jobs for Volumes {
             retention.keep(now);
             expired.reverse();
             expired.retain(|(_, snapshot)| snapshot.scheduled && !retention.keep(snapshot.created));
-            let time = format!("{:.19}", now.to_string())
-                .replace(['-', ':'], "")
-                .replace('T', "-");
+            let time = format!("{:.19}", now.to_string()).replace(['-', ':'], "").replace('T', "-");
             current.add_snapshot(transaction, &format!("auto-{time}"), true, expired.len())?;
             for (snapshot, _) in expired {
                 transaction.append(name, &SnapshotDeleted { name: snapshot })?;

@@ -72,9 +72,7 @@ impl Volumes {
         let this = volumes.clone();
         host.health_check(move || this.checks());
         let this = volumes.clone();
-        host.provide(Arc::new(BeforeBackup(Box::new(move || {
-            this.clone().sync_all().boxed()
-        }))));
+        host.provide(Arc::new(BeforeBackup(Box::new(move || this.clone().sync_all().boxed()))));
         host.spawn("volumes", worker::run(volumes.clone()));
         host.provide(volumes);
     }
@@ -100,11 +98,7 @@ impl Volumes {
 
     /// All volumes as this node knows them. After a read barrier, the list is current.
     pub(crate) fn list(&self) -> Result<Vec<(String, Volume)>, Failure> {
-        let rows = self
-            .host
-            .state()
-            .read_local(&self.system)?
-            .scan(&VOLUMES, &[], None, usize::MAX)?;
+        let rows = self.host.state().read_local(&self.system)?.scan(&VOLUMES, &[], None, usize::MAX)?;
         Ok(rows
             .into_iter()
             .map(|(name, volume)| (String::from_utf8_lossy(&name).into_owned(), volume))
@@ -144,8 +138,6 @@ impl Volumes {
             self.host.context().make_space(CHECKPOINT_BYTES as u64).await;
             result = tree.checkpoint(root, overlay).await;
         }
-        result
-            .map(|(root, pins)| (root, Arc::new(pins)))
-            .map_err(block_failure)
+        result.map(|(root, pins)| (root, Arc::new(pins))).map_err(block_failure)
     }
 }

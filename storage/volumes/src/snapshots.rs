@@ -20,10 +20,7 @@ impl Current {
     /// Oldest first.
     pub fn snapshots(&self) -> Result<Vec<(String, Snapshot)>, Failure> {
         let prefix = snapshot_key(&self.name, "");
-        let rows = self
-            .tables
-            .scan(&SNAPSHOTS, prefix.as_bytes(), None, usize::MAX)?
-            .into_iter();
+        let rows = self.tables.scan(&SNAPSHOTS, prefix.as_bytes(), None, usize::MAX)?.into_iter();
         let name = |key: Vec<u8>| String::from_utf8_lossy(&key[prefix.len()..]).into_owned();
         let mut snapshots: Vec<_> = rows.map(|(key, snapshot)| (name(key), snapshot)).collect();
         snapshots.sort_by_key(|(_, snapshot)| snapshot.position);
@@ -44,18 +41,10 @@ impl Current {
             return Err(Failure::new(codes::CONFLICT, message).next("choose another name"));
         }
         if self.volume.snapshots - deleted as u32 >= MAX_SNAPSHOTS {
-            return Err(
-                invalid(format!("the limit of {MAX_SNAPSHOTS} snapshots is reached"))
-                    .next("delete a snapshot"),
-            );
+            return Err(invalid(format!("the limit of {MAX_SNAPSHOTS} snapshots is reached"))
+                .next("delete a snapshot"));
         }
-        Ok(transaction.append(
-            &self.name,
-            &SnapshotCreated {
-                name: name.to_owned(),
-                scheduled,
-            },
-        )?)
+        Ok(transaction.append(&self.name, &SnapshotCreated { name: name.to_owned(), scheduled })?)
     }
 }
 
@@ -79,12 +68,7 @@ impl Volumes {
     pub async fn delete_snapshot(&self, caller: &Caller, name: &str, snapshot: &str) -> Result<(), Failure> {
         let change = self.change(caller, name, |current, transaction| {
             current.image(Some(snapshot))?;
-            Ok(transaction.append(
-                name,
-                &SnapshotDeleted {
-                    name: snapshot.to_owned(),
-                },
-            )?)
+            Ok(transaction.append(name, &SnapshotDeleted { name: snapshot.to_owned() })?)
         });
         change.await
     }
@@ -136,14 +120,7 @@ impl Volumes {
         let image = source.image(snapshot)?;
         source.reuse(&mut transaction, image.root);
         transaction.expect(target, 0);
-        transaction.append(
-            target,
-            &Created {
-                image,
-                write_back: source.volume.write_back,
-                rbd: None,
-            },
-        )?;
+        transaction.append(target, &Created { image, write_back: source.volume.write_back, rbd: None })?;
         Ok(transaction)
     }
 

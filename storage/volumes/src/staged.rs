@@ -58,17 +58,10 @@ impl Volumes {
         for part in parts {
             let ((offset, data), mut overlay) = (part?, Overlay::default());
             overlay.insert(Extent::new(offset..offset + data.len() as u64, Some(data)));
-            (root, writer) = tree
-                .clone()
-                .merge(root, overlay, writer)
-                .await
-                .map_err(block_failure)?;
+            (root, writer) = tree.clone().merge(root, overlay, writer).await.map_err(block_failure)?;
         }
         let _pins = writer.finish().await.map_err(block_failure)?;
-        Ok(StagedVolume {
-            image: Image { size, root },
-            _pins,
-        })
+        Ok(StagedVolume { image: Image { size, root }, _pins })
     }
 
     /// The events that create a staged volume.
@@ -82,14 +75,7 @@ impl Volumes {
         let image = staged.image;
         let mut transaction = self.host.state().transaction(caller);
         transaction.reuse(name, 0, image.root.map(|root| root.cid));
-        transaction.append(
-            name,
-            &Created {
-                image,
-                write_back: false,
-                rbd: None,
-            },
-        )?;
+        transaction.append(name, &Created { image, write_back: false, rbd: None })?;
         Ok(transaction.into_events().await?)
     }
 
@@ -120,9 +106,7 @@ impl Volumes {
     ) -> Result<Vec<Draft>, Failure> {
         let current = self.current(name).await?;
         let mut transaction = self.host.state().transaction(&self.system);
-        let restored = restore
-            .map(|snapshot| current.image(Some(snapshot)))
-            .transpose()?;
+        let restored = restore.map(|snapshot| current.image(Some(snapshot))).transpose()?;
         current.rotate_snapshots(&mut transaction, new, kept)?;
         if let Some(image) = restored {
             require_detached(&current)?;

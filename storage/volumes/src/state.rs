@@ -139,9 +139,7 @@ pub struct Trashed {
 impl trash::Contents for Trashed {
     fn capture(tables: &Writer<'_, '_>, entry: &trash::Entry) -> Result<Self, StateError> {
         let prefix = snapshot_key(&entry.name, "");
-        let snapshots = tables
-            .scan(&SNAPSHOTS, prefix.as_bytes(), None, usize::MAX)?
-            .into_iter();
+        let snapshots = tables.scan(&SNAPSHOTS, prefix.as_bytes(), None, usize::MAX)?.into_iter();
         Ok(Self {
             volume: tables
                 .get(&VOLUMES, &entry.name)?
@@ -156,15 +154,7 @@ impl trash::Contents for Trashed {
         for (snapshot, row) in &self.snapshots {
             tables.put(&SNAPSHOTS, snapshot_key(name, snapshot), row)?;
         }
-        tables.put(
-            &VOLUMES,
-            name,
-            &Volume {
-                id,
-                attachment: None,
-                ..self.volume
-            },
-        )
+        tables.put(&VOLUMES, name, &Volume { id, attachment: None, ..self.volume })
     }
 }
 
@@ -173,13 +163,7 @@ pub fn journal_owner() -> Owner {
         let rows = tables.scan(&VOLUMES, &[], None, usize::MAX)?.into_iter();
         let attached = rows.filter_map(|(name, volume)| Some((name, volume.attachment?)));
         Ok(attached
-            .map(|(name, at)| {
-                (
-                    String::from_utf8_lossy(&name).into_owned(),
-                    at.journal,
-                    at.sequence,
-                )
-            })
+            .map(|(name, at)| (String::from_utf8_lossy(&name).into_owned(), at.journal, at.sequence))
             .collect())
     })
 }
@@ -233,17 +217,9 @@ pub fn schema() -> Schema {
                 volume.snapshots += 1;
                 volume.last_scheduled = scheduled.then_some(event.at).or(volume.last_scheduled);
             })?;
-            let snapshot = Snapshot {
-                position: event.position,
-                created: event.at,
-                image: volume.image,
-                scheduled,
-            };
-            tables.put(
-                &SNAPSHOTS,
-                snapshot_key(&event.subject, &event.data.name),
-                &snapshot,
-            )
+            let snapshot =
+                Snapshot { position: event.position, created: event.at, image: volume.image, scheduled };
+            tables.put(&SNAPSHOTS, snapshot_key(&event.subject, &event.data.name), &snapshot)
         })
         .on::<SnapshotDeleted>(|tables, event| {
             change(tables, &event, |volume| volume.snapshots -= 1)?;

@@ -28,26 +28,15 @@ impl Volumes {
 
     /// Makes sure that no node can write the volume. Returns the attachment whose journal was sealed, if there is one.
     pub(crate) async fn fence(self: &Arc<Self>, claim: &Claim) -> Result<Option<Attachment>, Failure> {
-        let mut recovery = Recovery {
-            fence_only: true,
-            ..Recovery::new(self, claim)
-        };
+        let mut recovery = Recovery { fence_only: true, ..Recovery::new(self, claim) };
         let result = recovery.run(true).await;
-        recovery
-            .fenced
-            .map_or(result.map(|()| None), |fenced| Ok(Some(fenced)))
+        recovery.fenced.map_or(result.map(|()| None), |fenced| Ok(Some(fenced)))
     }
 }
 
 impl<'a> Recovery<'a> {
     fn new(volumes: &'a Arc<Volumes>, claim: &'a Claim) -> Self {
-        Self {
-            volumes,
-            name: &claim.1,
-            root: None,
-            fenced: None,
-            fence_only: false,
-        }
+        Self { volumes, name: &claim.1, root: None, fenced: None, fence_only: false }
     }
 
     async fn run(&mut self, force: bool) -> Result<(), Failure> {
@@ -99,17 +88,12 @@ impl Resource for Recovery<'_> {
     async fn attachment(&mut self) -> Result<Option<Attachment>, Failure> {
         let volume = self.volumes.current(self.name).await?.volume;
         self.root = volume.image.root;
-        self.fenced
-            .take_if(|fenced| Some(&*fenced) != volume.attachment.as_ref());
+        self.fenced.take_if(|fenced| Some(&*fenced) != volume.attachment.as_ref());
         Ok(volume.attachment)
     }
 
     async fn probe(&mut self, writer: &NodeId) -> WriterStatus {
-        match self
-            .volumes
-            .request(writer, VolumeStatus(self.name.to_owned()))
-            .await
-        {
+        match self.volumes.request(writer, VolumeStatus(self.name.to_owned())).await {
             Ok(Status::Attached) => WriterStatus::Active,
             Ok(Status::Busy) => WriterStatus::Busy,
             Ok(Status::Idle) => WriterStatus::Stopped,
@@ -128,14 +112,8 @@ impl Resource for Recovery<'_> {
             // The error keeps the journal, in case the deletion fails.
             return Err(in_use(self.name));
         }
-        self.commit(attachment, &records)
-            .await
-            .map_err(|failure| self.explain(failure))?;
-        tracing::info!(
-            volume = self.name,
-            records = records.len(),
-            "replayed a volume's journal"
-        );
+        self.commit(attachment, &records).await.map_err(|failure| self.explain(failure))?;
+        tracing::info!(volume = self.name, records = records.len(), "replayed a volume's journal");
         Ok(())
     }
 

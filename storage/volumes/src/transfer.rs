@@ -41,9 +41,7 @@ impl Volumes {
             }
             let end = offset + buffer.len() as u64;
             if end > length || (ended && end < length) {
-                return Err(invalid(format!(
-                    "the image does not have the announced {length} bytes"
-                )));
+                return Err(invalid(format!("the image does not have the announced {length} bytes")));
             }
             if buffer.len() >= IMPORT_BATCH_BYTES || (ended && !buffer.is_empty()) {
                 let data = buffer.split_to(buffer.len().min(IMPORT_BATCH_BYTES)).freeze();
@@ -54,31 +52,16 @@ impl Volumes {
                 let range = offset..offset + data.len() as u64;
                 offset = range.end;
                 overlay.insert(Extent::new(range, Some(data)));
-                (root, writer) = tree
-                    .clone()
-                    .merge(root, overlay, writer)
-                    .await
-                    .map_err(block_failure)?;
+                (root, writer) = tree.clone().merge(root, overlay, writer).await.map_err(block_failure)?;
                 ended &= buffer.is_empty();
             }
         }
         if signed.is_some_and(|signed| hash.finalize()[..] != signed) {
-            return Err(Failure::new(
-                codes::INVALID,
-                "the request body does not match its signature",
-            ));
+            return Err(Failure::new(codes::INVALID, "the request body does not match its signature"));
         }
         let _pins = writer.finish().await.map_err(block_failure)?;
-        self.commit_new(
-            caller,
-            name,
-            Created {
-                image: Image { size, root },
-                write_back: false,
-                rbd: None,
-            },
-        )
-        .await
+        self.commit_new(caller, name, Created { image: Image { size, root }, write_back: false, rbd: None })
+            .await
     }
 
     /// The size and content of a snapshot, or of the volume as of this call.
@@ -95,16 +78,8 @@ impl Volumes {
         let guard = tree.guard(root);
         let read = move |start: u64| {
             let _guard = &guard;
-            disk::read(
-                tree.clone(),
-                root,
-                start..size.min(start + EXPORT_CHUNK_BYTES),
-                Vec::new(),
-            )
+            disk::read(tree.clone(), root, start..size.min(start + EXPORT_CHUNK_BYTES), Vec::new())
         };
-        Ok((
-            size,
-            stream::iter((0..size).step_by(EXPORT_CHUNK_BYTES as usize)).then(read),
-        ))
+        Ok((size, stream::iter((0..size).step_by(EXPORT_CHUNK_BYTES as usize)).then(read)))
     }
 }

@@ -41,10 +41,7 @@ pub async fn run(volumes: Arc<Volumes>) {
                 let status = VolumeStatus(name.clone());
                 if !responsible
                     && context.is_leader()
-                    && matches!(
-                        volumes.request(&journal.writer, status).await,
-                        Err(_) | Ok(Status::Idle)
-                    )
+                    && matches!(volumes.request(&journal.writer, status).await, Err(_) | Ok(Status::Idle))
                 {
                     let since = *previous.get(&journal.id).unwrap_or(&context.clock.instant());
                     offline_since.insert(journal.id.clone(), since);
@@ -68,18 +65,12 @@ pub async fn run(volumes: Arc<Volumes>) {
         volumes.monitor.report(problems);
         let current = async {
             context.caught_up().await?;
-            let attachments = volumes
-                .list()?
-                .into_iter()
-                .filter_map(|(_, volume)| volume.attachment);
+            let attachments = volumes.list()?.into_iter().filter_map(|(_, volume)| volume.attachment);
             Ok::<_, Failure>(attachments.map(|attachment| attachment.journal.id).collect())
         };
         let replicas = volumes.journals.sweep(current).await;
         if let Err(failure) = &replicas {
-            tracing::warn!(
-                error = failure.message,
-                "cannot remove obsolete volume journals; will retry"
-            );
+            tracing::warn!(error = failure.message, "cannot remove obsolete volume journals; will retry");
         }
         if active.is_empty() && matches!(replicas, Ok(0)) {
             context.views.at(&context.tenant, position + 1).await;

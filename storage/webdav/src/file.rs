@@ -21,11 +21,7 @@ pub struct Metadata {
 
 impl Metadata {
     pub fn directory(modified: Timestamp) -> Self {
-        Self {
-            size: 0,
-            modified: modified.as_micros().saturating_mul(1000),
-            etag: None,
-        }
+        Self { size: 0, modified: modified.as_micros().saturating_mul(1000), etag: None }
     }
 }
 
@@ -114,10 +110,7 @@ impl File {
 
     /// The library flushes before it checks the length, so that is checked here.
     pub async fn finish(&mut self) -> Result<()> {
-        let upload = self
-            .upload
-            .take()
-            .filter(|_| self.missing.is_none_or(|missing| missing == 0));
+        let upload = self.upload.take().filter(|_| self.missing.is_none_or(|missing| missing == 0));
         self.stat = Some(
             upload
                 .ok_or_else(|| ErrorKind::Invalid.with("the body does not have the announced length"))?
@@ -131,10 +124,7 @@ impl File {
 impl DavFile for File {
     fn metadata(&mut self) -> FsFuture<'_, Box<dyn DavMetaData>> {
         ready(
-            self.stat
-                .clone()
-                .map(|stat| Box::new(Metadata::from(stat)) as _)
-                .ok_or(FsError::GeneralFailure),
+            self.stat.clone().map(|stat| Box::new(Metadata::from(stat)) as _).ok_or(FsError::GeneralFailure),
         )
         .boxed()
     }
@@ -149,24 +139,14 @@ impl DavFile for File {
         self.offset = offset.saturating_add(len);
         self.missing = self.missing.map(|missing| missing - i128::from(len));
         self.session.0.server.host.context().metrics.received(NAME, len);
-        self.session
-            .run(async move { upload.ok_or(ErrorKind::Invalid)?.write(offset, &bytes).await })
+        self.session.run(async move { upload.ok_or(ErrorKind::Invalid)?.write(offset, &bytes).await })
     }
 
     fn read_bytes(&mut self, count: usize) -> FsFuture<'_, Bytes> {
-        let Self {
-            session,
-            offset,
-            download,
-            ..
-        } = self;
+        let Self { session, offset, download, .. } = self;
         let metrics = session.0.server.host.context().metrics.clone();
         session.run(async move {
-            let bytes = download
-                .as_ref()
-                .ok_or(ErrorKind::Invalid)?
-                .read(*offset, count)
-                .await?;
+            let bytes = download.as_ref().ok_or(ErrorKind::Invalid)?.read(*offset, count).await?;
             *offset += bytes.len() as u64;
             metrics.sent(NAME, bytes.len() as u64);
             Ok(bytes)

@@ -35,10 +35,7 @@ impl Module for WebDavModule {
     async fn start(&self, host: &Host) -> Result<(), Failure> {
         let locks: Box<dyn WebDavLocks> = Box::new(locks::smb::LockTable(host.clone()));
         host.provide(Arc::new(locks));
-        let server = server::Server {
-            host: host.clone(),
-            files: host.require()?,
-        };
+        let server = server::Server { host: host.clone(), files: host.require()? };
         host.serve(
             NAME,
             stead_module::net::serve(host.listener()?, server, host.listen_options(), host.runtime()),

@@ -64,11 +64,7 @@ pub fn schema() -> Schema {
             locks.retain(|lock| lock.token != new.token);
             locks.push(new);
         }
-        if locks.is_empty() {
-            tables.remove(&LOCKS, bucket)
-        } else {
-            tables.put(&LOCKS, bucket, &locks)
-        }
+        if locks.is_empty() { tables.remove(&LOCKS, bucket) } else { tables.put(&LOCKS, bucket, &locks) }
     }
     Schema::new(1)
         .on::<Lock>(|tables, event| replace(tables, &event.subject, event.at, &[], Some(event.data)))
@@ -97,10 +93,7 @@ impl Session {
     /// The unexpired locks of a path's bucket, and their revision.
     fn locks(&self, path: &DavPath) -> Result<(Vec<Lock>, u64)> {
         let (host, names) = (&self.0.server.host, segments(path)?);
-        let Some(bucket) = names
-            .first()
-            .filter(|bucket| self.0.caller.identity.may_read(bucket))
-        else {
+        let Some(bucket) = names.first().filter(|bucket| self.0.caller.identity.may_read(bucket)) else {
             return Ok(Default::default());
         };
         let (tables, now) = (host.state().read_local(&self.0.caller)?, host.context().now());
@@ -125,15 +118,11 @@ impl Session {
             match &decision {
                 Decision::Keep => return Ok(decision),
                 Decision::Put(lock) => transaction.append(bucket, lock)?,
-                Decision::Remove(tokens) => transaction.append(
-                    bucket,
-                    &Unlocked {
-                        tokens: tokens.clone(),
-                    },
-                )?,
+                Decision::Remove(tokens) => {
+                    transaction.append(bucket, &Unlocked { tokens: tokens.clone() })?
+                }
             }
-            host.context()
-                .authorize_object(&caller.identity, Action::PutObject, bucket, &key, None)?;
+            host.context().authorize_object(&caller.identity, Action::PutObject, bucket, &key, None)?;
             match transaction.commit().await {
                 Err(StateError::Conflict) => {}
                 committed => return Ok(committed.map(|_| decision)?),
@@ -143,12 +132,7 @@ impl Session {
     }
 
     fn expiry(&self, timeout: Option<Duration>) -> Timestamp {
-        self.0
-            .server
-            .host
-            .context()
-            .now()
-            .plus_secs(timeout.unwrap_or(DEFAULT_TIMEOUT).as_secs() as i64)
+        self.0.server.host.context().now().plus_secs(timeout.unwrap_or(DEFAULT_TIMEOUT).as_secs() as i64)
     }
 
     fn describe(&self, lock: &Lock, requested: &DavPath) -> DavLock {
@@ -161,7 +145,7 @@ impl Session {
             token: lock.token.clone(),
             owner: owner.map(Box::new),
             timeout: Some(Duration::from_secs(
-                (lock.expires.as_secs() - context.now().as_secs()).max(0) as u64,
+                (lock.expires.as_secs() - context.now().as_secs()).max(0) as u64
             )),
             shared: lock.shared,
             deep: lock.deep,
@@ -204,24 +188,14 @@ impl DavLockSystem for Session {
         let owner = owner.and_then(|owner| {
             let mut owner = owner.clone();
             // The library renames the prefix without declaring it.
-            owner
-                .namespaces
-                .get_or_insert_with(xmltree::Namespace::empty)
-                .force_put("D", "DAV:");
-            owner
-                .write(&mut xml)
-                .ok()
-                .filter(|()| xml.len() <= MAX_OWNER_BYTES)
+            owner.namespaces.get_or_insert_with(xmltree::Namespace::empty).force_put("D", "DAV:");
+            owner.write(&mut xml).ok().filter(|()| xml.len() <= MAX_OWNER_BYTES)
         });
         let lock = Lock {
             token: format!("urn:stead:lock:{}", hex::encode(context.rng.bytes::<16>())),
             path: path.as_url_string(),
             access_key: self.0.caller.identity.access_key.clone(),
-            owner: owner.map(|()| {
-                context
-                    .secrets
-                    .seal(NAME, &String::from_utf8_lossy(&xml), &context.rng)
-            }),
+            owner: owner.map(|()| context.secrets.seal(NAME, &String::from_utf8_lossy(&xml), &context.rng)),
             expires: self.expiry(timeout),
             shared,
             deep,
@@ -231,10 +205,7 @@ impl DavLockSystem for Session {
                 return Err(refusal(&path));
             }
             let decision = self.decide(&path, |locks| match locks.len() {
-                _ if locks
-                    .iter()
-                    .any(|held| held.covers(&lock.path, deep) && !(held.shared && shared)) =>
-                {
+                _ if locks.iter().any(|held| held.covers(&lock.path, deep) && !(held.shared && shared)) => {
                     Ok(Decision::Keep)
                 }
                 MAX_LOCKS_PER_BUCKET.. => Err(ErrorKind::NoSpace.with("the bucket has too many locks")),
@@ -251,12 +222,11 @@ impl DavLockSystem for Session {
     fn unlock(&self, path: &DavPath, token: &str) -> LsFuture<'_, std::result::Result<(), ()>> {
         let (path, token) = (path.clone(), token.to_owned());
         async move {
-            let decision = self.decide(&path, |locks| {
-                match locks.iter().any(|lock| self.is_own(lock, &token, &path)) {
+            let decision =
+                self.decide(&path, |locks| match locks.iter().any(|lock| self.is_own(lock, &token, &path)) {
                     true => Ok(Decision::Remove(vec![token.clone()])),
                     false => Err(ErrorKind::NotFound.into()),
-                }
-            });
+                });
             decision.await.map(drop).map_err(|error| _ = self.report(error))
         }
         .boxed()
@@ -273,10 +243,7 @@ impl DavLockSystem for Session {
             let decision = self.decide(&path, |locks| {
                 let lock = locks.into_iter().find(|lock| self.is_own(lock, &token, &path));
                 Ok(lock.map_or(Decision::Keep, |lock| {
-                    Decision::Put(Lock {
-                        expires: self.expiry(timeout),
-                        ..lock
-                    })
+                    Decision::Put(Lock { expires: self.expiry(timeout), ..lock })
                 }))
             });
             match decision.await.map_err(|error| _ = self.report(error))? {
@@ -296,25 +263,20 @@ impl DavLockSystem for Session {
         tokens: &[String],
     ) -> LsFuture<'_, std::result::Result<(), DavLock>> {
         let mut is_locked = false;
-        let allowed = self
-            .locks(path)
-            .map_err(|error| self.report(error))
-            .is_ok_and(|(mut locks, _)| {
-                locks.retain(|lock| lock.covers(&path.as_url_string(), deep));
-                is_locked = locks.iter().any(|lock| lock.covers(&path.as_url_string(), false));
-                let is_held = |lock: &Lock| {
-                    tokens.contains(&lock.token)
-                        && (is_condition || lock.access_key == self.0.caller.identity.access_key)
-                };
-                let holds_shared = locks.iter().any(|lock| lock.shared && is_held(lock));
-                match is_condition {
-                    // A condition on a token fails once its lock has expired.
-                    true => locks.iter().any(is_held),
-                    false => locks
-                        .iter()
-                        .all(|lock| is_held(lock) || lock.shared && holds_shared),
-                }
-            });
+        let allowed = self.locks(path).map_err(|error| self.report(error)).is_ok_and(|(mut locks, _)| {
+            locks.retain(|lock| lock.covers(&path.as_url_string(), deep));
+            is_locked = locks.iter().any(|lock| lock.covers(&path.as_url_string(), false));
+            let is_held = |lock: &Lock| {
+                tokens.contains(&lock.token)
+                    && (is_condition || lock.access_key == self.0.caller.identity.access_key)
+            };
+            let holds_shared = locks.iter().any(|lock| lock.shared && is_held(lock));
+            match is_condition {
+                // A condition on a token fails once its lock has expired.
+                true => locks.iter().any(is_held),
+                false => locks.iter().all(|lock| is_held(lock) || lock.shared && holds_shared),
+            }
+        });
         let path = path.clone();
         async move {
             // The holder of a lock came first, so an SMB client that has opened the file since cannot block it.
@@ -347,11 +309,7 @@ impl DavLockSystem for Session {
                     .filter(|lock| is_within(&lock.path, &url))
                     .map(|lock| lock.token)
                     .collect();
-                Ok(if tokens.is_empty() {
-                    Decision::Keep
-                } else {
-                    Decision::Remove(tokens)
-                })
+                Ok(if tokens.is_empty() { Decision::Keep } else { Decision::Remove(tokens) })
             });
             decision.await.map(drop).map_err(|error| _ = self.report(error))
         }

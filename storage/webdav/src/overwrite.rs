@@ -22,12 +22,8 @@ impl Overwrite {
     /// Returns false for a path outside the destination.
     pub fn postpone(&self, path: &[String], is_directory: bool) -> bool {
         let path = path.to_vec();
-        let is_protected = self
-            .destination
-            .get()
-            .is_some_and(|destination| path.starts_with(destination));
-        self.postponed()
-            .extend(is_protected.then_some((path, is_directory)));
+        let is_protected = self.destination.get().is_some_and(|destination| path.starts_with(destination));
+        self.postponed().extend(is_protected.then_some((path, is_directory)));
         is_protected
     }
 

@@ -57,22 +57,16 @@ impl Service for Server {
 
     async fn call(&self, peer: Peer, request: Request<listen::Body>) -> Response<Self::Body> {
         let context = self.host.context();
-        let (started, operation) = (
-            context.clock.instant(),
-            METHODS.into_iter().find(|method| request.method() == *method),
-        );
-        let mut response = self
-            .respond(peer, request)
-            .await
-            .unwrap_or_else(|(status, message)| {
-                let mut response = Response::new(Body::from(message + "\n").boxed_unsync());
-                *response.status_mut() = status;
-                response.headers_mut().insert(
-                    header::CONTENT_TYPE,
-                    HeaderValue::from_static("text/plain; charset=utf-8"),
-                );
-                response
-            });
+        let (started, operation) =
+            (context.clock.instant(), METHODS.into_iter().find(|method| request.method() == *method));
+        let mut response = self.respond(peer, request).await.unwrap_or_else(|(status, message)| {
+            let mut response = Response::new(Body::from(message + "\n").boxed_unsync());
+            *response.status_mut() = status;
+            response
+                .headers_mut()
+                .insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+            response
+        });
         let (status, headers) = (response.status(), response.headers_mut());
         if status == StatusCode::UNAUTHORIZED {
             headers.insert(
@@ -81,14 +75,8 @@ impl Service for Server {
             );
         }
         // A stored page must not run with the credentials of the browser that opens it.
-        headers.insert(
-            header::CONTENT_SECURITY_POLICY,
-            HeaderValue::from_static("sandbox"),
-        );
-        headers.insert(
-            header::X_CONTENT_TYPE_OPTIONS,
-            HeaderValue::from_static("nosniff"),
-        );
+        headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
+        headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         let took = context.clock.instant() - started;
         context.metrics.record_request(CompletedRequest {
             gateway: NAME,
@@ -115,17 +103,11 @@ impl Server {
             .map_err(|error| unavailable(error.to_string()))?;
         let hint = "Sign in with an access key as the user name and its secret as the password";
         let caller = caller.ok_or_else(|| (StatusCode::UNAUTHORIZED, hint.into()))?;
-        let host = self
-            .host
-            .of(&caller)
-            .await
-            .map_err(|failure| unavailable(failure.message))?;
+        let host = self.host.of(&caller).await.map_err(|failure| unavailable(failure.message))?;
         let files = host.require().map_err(|failure| unavailable(failure.message))?;
         let (context, who) = (host.context().read_only().clone(), caller.identity.clone());
         let server = Self { host, files };
-        let response = context
-            .until_revoked(&who, server.serve(caller, parts, body))
-            .await;
+        let response = context.until_revoked(&who, server.serve(caller, parts, body)).await;
         let response = response.map_err(|error| (StatusCode::FORBIDDEN, error.to_string()))??;
         let checked = context.clone();
         Ok(response.map(|body| {
@@ -144,10 +126,7 @@ impl Server {
         let principal = caller.identity.access_key.clone();
         let session = Session(Arc::new(Context::new(self.clone(), caller, &parts)));
         check_paths(&session, &parts).await?;
-        let config = DavHandler::builder()
-            .principal(principal)
-            .autoindex(true)
-            .read_buf_size(READ_BYTES);
+        let config = DavHandler::builder().principal(principal).autoindex(true).read_buf_size(READ_BYTES);
         let handler = config
             .filesystem(Box::new(session.clone()))
             .locksystem(Box::new(session.clone()))
@@ -159,26 +138,19 @@ impl Server {
                 let mtime = times::of_upload(&parts.headers)?.map(|mtime| session.0.mtime.set(mtime));
                 let mut response = handler.handle(Request::from_parts(parts, &mut body)).await;
                 if mtime.is_some() && response.status().is_success() {
-                    response
-                        .headers_mut()
-                        .insert(times::HEADER, HeaderValue::from_static("accepted"));
+                    response.headers_mut().insert(times::HEADER, HeaderValue::from_static("accepted"));
                 }
                 // A client that is still sending does not read the error.
                 if !response.status().is_success() && !is_waiting {
                     stead_module::api::body::drain(
-                        body.into_data_stream()
-                            .map_err(|error| BodyError::Interrupted(error.to_string())),
+                        body.into_data_stream().map_err(|error| BodyError::Interrupted(error.to_string())),
                     )
                     .await;
                 }
                 response
             }
             "PROPPATCH" => patch_properties(&session, &handler, parts, read_xml(body).await?).await?,
-            _ => {
-                handler
-                    .handle(Request::from_parts(parts, Full::new(read_xml(body).await?)))
-                    .await
-            }
+            _ => handler.handle(Request::from_parts(parts, Full::new(read_xml(body).await?))).await,
         };
         if response.status() == StatusCode::NO_CONTENT
             && let Err(error) = session.remove_postponed().await
@@ -186,28 +158,21 @@ impl Server {
             let message = format!("The copy is complete, but old files remain in the destination: {error}");
             session.report(error);
             return Err((
-                session
-                    .0
-                    .failure
-                    .get()
-                    .map_or(StatusCode::CONFLICT, |(status, _)| *status),
+                session.0.failure.get().map_or(StatusCode::CONFLICT, |(status, _)| *status),
                 message,
             ));
         }
         // The library has no status for some errors, and no place for their cause.
-        match session
-            .0
-            .failure
-            .get()
-            .filter(|_| response.status().as_u16() >= 400)
-        {
+        match session.0.failure.get().filter(|_| response.status().as_u16() >= 400) {
             Some(failure) => Err(failure.clone()),
             None if method == "PROPFIND" => Ok(response.map(|body| {
                 // The library skips what it cannot list, and a sync client would take that for a deletion.
                 let end = stream::once(async move {
-                    session.0.failure.get().map_or(Ok(Bytes::new()), |(_, cause)| {
-                        Err(io::Error::other(cause.clone()))
-                    })
+                    session
+                        .0
+                        .failure
+                        .get()
+                        .map_or(Ok(Bytes::new()), |(_, cause)| Err(io::Error::other(cause.clone())))
                 });
                 StreamBody::new(body.chain(end).map_ok(Frame::data)).boxed_unsync()
             })),
@@ -242,27 +207,16 @@ async fn patch_properties(
 async fn set_mtime(session: &Session, uri: &Uri, nanos: i64) -> Result<(), Refusal> {
     let path = DavPath::new(uri.path()).map_err(|_| (StatusCode::BAD_REQUEST, "Invalid path".to_owned()))?;
     session.set_mtime(&path, nanos).await.map_err(|error| {
-        let refusal = (
-            StatusCode::FORBIDDEN,
-            format!("Cannot set the modification time: {error}"),
-        );
+        let refusal = (StatusCode::FORBIDDEN, format!("Cannot set the modification time: {error}"));
         session.report(error);
         session.0.failure.get().cloned().unwrap_or(refusal)
     })
 }
 
 async fn read_xml(body: listen::Body) -> Result<Bytes, Refusal> {
-    let too_large = |_| {
-        (
-            StatusCode::PAYLOAD_TOO_LARGE,
-            "The body is incomplete or exceeds 64 KiB".to_owned(),
-        )
-    };
-    let xml = Limited::new(body, MAX_XML_BYTES)
-        .collect()
-        .await
-        .map_err(too_large)?
-        .to_bytes();
+    let too_large =
+        |_| (StatusCode::PAYLOAD_TOO_LARGE, "The body is incomplete or exceeds 64 KiB".to_owned());
+    let xml = Limited::new(body, MAX_XML_BYTES).collect().await.map_err(too_large)?.to_bytes();
     check_xml(&xml).map(|()| xml)
 }
 
@@ -270,10 +224,7 @@ pub fn check_xml(xml: &[u8]) -> Result<(), Refusal> {
     // Without its zero bytes, UTF-16 can be searched like UTF-8.
     let text: Vec<u8> = xml.iter().copied().filter(|byte| *byte != 0).collect();
     if text.iter().filter(|byte| **byte == b'<').count() > MAX_XML_TAGS {
-        return Err((
-            StatusCode::PAYLOAD_TOO_LARGE,
-            format!("The body exceeds {MAX_XML_TAGS} tags"),
-        ));
+        return Err((StatusCode::PAYLOAD_TOO_LARGE, format!("The body exceeds {MAX_XML_TAGS} tags")));
     }
     match text.windows(8).any(|window| window == b"<!ENTITY") {
         true => Err((StatusCode::BAD_REQUEST, "XML entities are not supported".into())),
@@ -312,12 +263,7 @@ async fn check_paths(session: &Session, parts: &Parts) -> Result<(), Refusal> {
         );
     }
     let changes_bucket = method == "MOVE" && source.first() != destination.first();
-    if changes_bucket
-        && session
-            .stat(&source_path)
-            .await
-            .is_ok_and(|stat| stat.kind == Kind::Directory)
-    {
+    if changes_bucket && session.stat(&source_path).await.is_ok_and(|stat| stat.kind == Kind::Directory) {
         return Err((
             StatusCode::BAD_GATEWAY,
             "A directory cannot move to another bucket; copy it instead".into(),

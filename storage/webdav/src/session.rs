@@ -100,33 +100,23 @@ impl Session {
 
     /// Like [`Self::error`], where the library would ignore the error.
     pub fn report(&self, error: Error) -> FsError {
-        if matches!(
-            error.kind,
-            ErrorKind::Denied | ErrorKind::NotPermitted | ErrorKind::Stale
-        ) {
-            let status = if error.kind == ErrorKind::Stale {
-                StatusCode::CONFLICT
-            } else {
-                StatusCode::FORBIDDEN
-            };
+        if matches!(error.kind, ErrorKind::Denied | ErrorKind::NotPermitted | ErrorKind::Stale) {
+            let status =
+                if error.kind == ErrorKind::Stale { StatusCode::CONFLICT } else { StatusCode::FORBIDDEN };
             let _ = self.0.failure.set((status, error.message.clone()));
         }
         self.error(error)
     }
 
     pub fn run<'a, T: 'a>(&'a self, work: impl Future<Output = Result<T>> + Send + 'a) -> FsFuture<'a, T> {
-        work.map(|result| result.map_err(|error| self.error(error)))
-            .boxed()
+        work.map(|result| result.map_err(|error| self.error(error))).boxed()
     }
 
     /// The bucket of a path, and the path within it.
     fn split(&self, path: &DavPath) -> Result<(Share, Vec<String>)> {
         let names = segments(path)?;
         let (bucket, names) = names.split_first().ok_or(ErrorKind::NotPermitted)?;
-        Ok((
-            self.0.server.files.share(bucket, self.0.caller.clone()),
-            names.to_vec(),
-        ))
+        Ok((self.0.server.files.share(bucket, self.0.caller.clone()), names.to_vec()))
     }
 
     async fn resolve(&self, path: &DavPath) -> Result<(Share, Stat)> {
@@ -150,10 +140,7 @@ impl Session {
 
     pub async fn set_mtime(&self, path: &DavPath, nanos: i64) -> Result<()> {
         let (share, stat) = self.resolve(path).await?;
-        let change = Change {
-            mtime: Some(Time::At(nanos)),
-            ..Change::default()
-        };
+        let change = Change { mtime: Some(Time::At(nanos)), ..Change::default() };
         if stat.mtime != nanos {
             share.set(stat.node, &change, false).await?;
         }
@@ -171,9 +158,7 @@ impl Session {
     async fn open_for_writing(&self, path: &DavPath, options: OpenOptions) -> Result<File> {
         let (share, names) = self.split(path)?;
         let names = borrowed(&names);
-        let mut upload = share
-            .upload(&names, !options.truncate, self.0.is_conditional)
-            .await?;
+        let mut upload = share.upload(&names, !options.truncate, self.0.is_conditional).await?;
         if self.0.is_conditional && self.0.seen.get() != Some(&self.current_etag(path).await?) {
             return Err(ErrorKind::Conflict.with("the file changed during the request"));
         }
@@ -206,9 +191,7 @@ impl Session {
         let (share, directory, name) = self.parent(path).await?;
         let id = u32::from_le_bytes(self.0.server.host.context().rng.bytes());
         let aside = format!("{}.replaced-{id:08x}", &name[..name.floor_char_boundary(200)]);
-        share
-            .rename((directory, &name), (directory, &aside), false)
-            .await?;
+        share.rename((directory, &name), (directory, &aside), false).await?;
         let mut path = segments(path)?;
         path.pop();
         path.push(aside);
@@ -229,9 +212,7 @@ impl Session {
             return Err(ErrorKind::NotPermitted.into());
         };
         let share = self.0.server.files.share(bucket, self.0.caller.clone());
-        share
-            .remove(share.resolve(&borrowed(parents)).await?.node, name, is_directory)
-            .await
+        share.remove(share.resolve(&borrowed(parents)).await?.node, name, is_directory).await
     }
 
     /// Deletes the entries of the old destination that were not replaced.
@@ -248,23 +229,14 @@ impl Session {
 
     async fn properties(&self, path: &DavPath) -> Result<Vec<DavProp>> {
         let (share, stat) = self.resolve(path).await?;
-        let properties = share
-            .xattrs(stat.node)
-            .await?
-            .into_iter()
-            .filter_map(|(name, xml)| {
-                let (namespace, name) = name.strip_prefix(PROPERTY)?.rsplit_once('}')?;
-                let namespace = Some(namespace.to_owned()).filter(|namespace| !namespace.is_empty());
-                // Other protocols can store any bytes here.
-                crate::server::check_xml(&xml).ok()?;
-                xmltree::Element::parse(&xml[..]).ok()?;
-                Some(DavProp {
-                    name: name.to_owned(),
-                    prefix: None,
-                    namespace,
-                    xml: Some(xml.into()),
-                })
-            });
+        let properties = share.xattrs(stat.node).await?.into_iter().filter_map(|(name, xml)| {
+            let (namespace, name) = name.strip_prefix(PROPERTY)?.rsplit_once('}')?;
+            let namespace = Some(namespace.to_owned()).filter(|namespace| !namespace.is_empty());
+            // Other protocols can store any bytes here.
+            crate::server::check_xml(&xml).ok()?;
+            xmltree::Element::parse(&xml[..]).ok()?;
+            Some(DavProp { name: name.to_owned(), prefix: None, namespace, xml: Some(xml.into()) })
+        });
         Ok(properties.collect())
     }
 }
@@ -287,13 +259,8 @@ impl DavFileSystem for Session {
     ) -> FsFuture<'a, FsStream<Box<dyn DavDirEntry>>> {
         self.run(async move {
             if segments(path)?.is_empty() {
-                let buckets = self
-                    .0
-                    .server
-                    .files
-                    .objects()
-                    .list_buckets(&self.0.caller.identity)?
-                    .into_iter();
+                let buckets =
+                    self.0.server.files.objects().list_buckets(&self.0.caller.identity)?.into_iter();
                 let entries = buckets.map(|(name, bucket)| {
                     Ok(Box::new(Entry(name, Metadata::directory(bucket.created))) as _)
                 });
@@ -312,10 +279,7 @@ impl DavFileSystem for Session {
                     Result::Ok(Some((stream::iter(entries), next)))
                 }
             });
-            Ok(pages
-                .try_flatten()
-                .map_err(move |error| session.report(error))
-                .boxed())
+            Ok(pages.try_flatten().map_err(move |error| session.report(error)).boxed())
         })
     }
 
@@ -362,14 +326,7 @@ impl DavFileSystem for Session {
             }
             let (share, directory, name) = self.parent(path).await?;
             share
-                .create(
-                    directory,
-                    &name,
-                    &NewFile {
-                        kind: Kind::Directory,
-                        ..NewFile::default()
-                    },
-                )
+                .create(directory, &name, &NewFile { kind: Kind::Directory, ..NewFile::default() })
                 .await
                 .map(drop)
         })
@@ -394,11 +351,7 @@ impl DavFileSystem for Session {
             let ((share, from, from_name), (_, to, to_name)) =
                 (self.parent(from).await?, self.parent(to).await?);
             match self.0.destination.take().is_empty() {
-                true => {
-                    share
-                        .rename((from, &from_name), (to, &to_name), self.0.overwrite)
-                        .await
-                }
+                true => share.rename((from, &from_name), (to, &to_name), self.0.overwrite).await,
                 false => share.rename_over((from, &from_name), (to, &to_name)).await,
             }
         })
@@ -426,25 +379,12 @@ impl DavFileSystem for Session {
                 );
                 (name, set.then(|| property.xml.clone().unwrap_or_default().into()))
             });
-            let (change, (share, stat)) = (
-                Change {
-                    xattrs: xattrs.collect(),
-                    ..Change::default()
-                },
-                self.resolve(path).await?,
-            );
+            let (change, (share, stat)) =
+                (Change { xattrs: xattrs.collect(), ..Change::default() }, self.resolve(path).await?);
             share.set(stat.node, &change, false).await?;
             Ok(patch
                 .into_iter()
-                .map(|(_, property)| {
-                    (
-                        StatusCode::OK,
-                        DavProp {
-                            xml: None,
-                            ..property
-                        },
-                    )
-                })
+                .map(|(_, property)| (StatusCode::OK, DavProp { xml: None, ..property }))
                 .collect())
         })
     }
@@ -453,42 +393,25 @@ impl DavFileSystem for Session {
         self.run(async move {
             let properties = self.properties(path).await?.into_iter();
             Ok(properties
-                .map(|property| DavProp {
-                    xml: property.xml.filter(|_| with_values),
-                    ..property
-                })
+                .map(|property| DavProp { xml: property.xml.filter(|_| with_values), ..property })
                 .collect())
         })
     }
 
     fn get_prop<'a>(&'a self, path: &'a DavPath, wanted: DavProp) -> FsFuture<'a, Vec<u8>> {
         self.run(async move {
-            let name = |property: &DavProp| {
-                (
-                    property.namespace.clone().unwrap_or_default(),
-                    property.name.clone(),
-                )
-            };
-            let found = self
-                .properties(path)
-                .await?
-                .into_iter()
-                .find(|property| name(property) == name(&wanted));
-            Ok(found
-                .and_then(|property| property.xml)
-                .ok_or(ErrorKind::NotFound)?)
+            let name =
+                |property: &DavProp| (property.namespace.clone().unwrap_or_default(), property.name.clone());
+            let found =
+                self.properties(path).await?.into_iter().find(|property| name(property) == name(&wanted));
+            Ok(found.and_then(|property| property.xml).ok_or(ErrorKind::NotFound)?)
         })
     }
 
     fn get_quota(&self) -> FsFuture<'_, (u64, Option<u64>)> {
         self.run(async move {
-            let usage = self
-                .0
-                .server
-                .files
-                .share(&self.0.bucket, self.0.caller.clone())
-                .usage_at(Node::ROOT)
-                .await?;
+            let usage =
+                self.0.server.files.share(&self.0.bucket, self.0.caller.clone()).usage_at(Node::ROOT).await?;
             Ok((usage.bytes, Some(usage.bytes + usage.free_bytes)))
         })
     }

@@ -16,15 +16,11 @@ pub fn of_upload(headers: &HeaderMap) -> Result<Option<i64>, Refusal> {
     };
     let text = format!("PT{}S", String::from_utf8_lossy(value.as_bytes()));
     let is_number = value.as_bytes().iter().all(|byte| b"-.0123456789".contains(byte));
-    let text = text
-        .strip_prefix("PT-")
-        .map_or(text.clone(), |rest| format!("-PT{rest}"));
+    let text = text.strip_prefix("PT-").map_or(text.clone(), |rest| format!("-PT{rest}"));
     let since_epoch = text.parse::<jiff::SignedDuration>().ok().filter(|_| is_number);
     let nanos = since_epoch.and_then(|duration| i64::try_from(duration.as_nanos()).ok());
     let message = "X-OC-Mtime must be a number of seconds since 1970, for a time before the year 2262";
-    nanos
-        .map(Some)
-        .ok_or_else(|| (StatusCode::BAD_REQUEST, message.into()))
+    nanos.map(Some).ok_or_else(|| (StatusCode::BAD_REQUEST, message.into()))
 }
 
 /// The time that a `PROPPATCH` sets. `dav-server` accepts the property, but does not pass it on.
@@ -43,16 +39,9 @@ pub fn of_patch(xml: &[u8]) -> Result<Option<i64>, Refusal> {
     let time = DateTimeParser::new()
         .relaxed_weekday(true)
         .parse_timestamp(text.trim())
-        .map_err(|_| {
-            (
-                StatusCode::BAD_REQUEST,
-                format!("{PROPERTY} must be an HTTP date"),
-            )
-        })?;
+        .map_err(|_| (StatusCode::BAD_REQUEST, format!("{PROPERTY} must be an HTTP date")))?;
     // Windows sends the year 1601 for a file without a time, and would fail the copy on an error.
-    Ok(Some(
-        time.as_nanosecond().clamp(i64::MIN.into(), i64::MAX.into()) as i64
-    ))
+    Ok(Some(time.as_nanosecond().clamp(i64::MIN.into(), i64::MAX.into()) as i64))
 }
 
 /// Whether a `PROPPATCH` response reports success for every property.

@@ -33,12 +33,7 @@ pub fn draw(ratios: &[Ratio<'_>]) -> String {
         lines.push(format!(r#"<path d="M{x} {TOP}V{bottom}" stroke="{colour}"/><text x="{x}" y="20" text-anchor="middle" fill="dimgray">{tick}×</text>"#));
     }
     for (index, row) in ratios.iter().enumerate() {
-        let Ratio {
-            what,
-            peer,
-            ratio,
-            target,
-        } = row;
+        let Ratio { what, peer, ratio, target } = row;
         let (middle, end) = (TOP + ROW_HEIGHT * (index as f64 + 0.5), position(*ratio));
         let colour = if *ratio >= 1.0 { "steelblue" } else { "darkorange" };
         let (baseline, mark) = (middle + 4.0, position(*target));

@@ -36,11 +36,7 @@ impl Cluster {
         for one in &settings[1..] {
             servers.push(Some(Server::join(one, &settings[0])?));
         }
-        let mut cluster = Self {
-            settings,
-            servers,
-            formed: Duration::ZERO,
-        };
+        let mut cluster = Self { settings, servers, formed: Duration::ZERO };
         cluster.settle()?;
         cluster.formed = begin.elapsed();
         Ok(cluster)
@@ -64,9 +60,7 @@ impl Cluster {
     }
 
     pub(super) fn server(&self, at: usize) -> Outcome<&Server> {
-        self.servers[at]
-            .as_ref()
-            .ok_or_else(|| "that node does not run".into())
+        self.servers[at].as_ref().ok_or_else(|| "that node does not run".into())
     }
 
     /// Which of them leads.
@@ -160,35 +154,16 @@ pub fn run(mut args: Args) -> Outcome {
     ));
     let [mine, plain, synced] = &small;
     let ratio = over(&mine.rate, &synced.rate);
-    section.row(&bar(
-        "4 KiB PUT × 32 against Garage with fsync",
-        "≥ 20 ×",
-        times(ratio),
-        ratio >= 20.0,
-    ));
+    section.row(&bar("4 KiB PUT × 32 against Garage with fsync", "≥ 20 ×", times(ratio), ratio >= 20.0));
     let ratio = over(&mine.rate, &plain.rate);
-    section.row(&bar(
-        "4 KiB PUT × 32 against Garage without fsync",
-        "≥ 2 ×",
-        times(ratio),
-        ratio >= 2.0,
-    ));
+    section.row(&bar("4 KiB PUT × 32 against Garage without fsync", "≥ 2 ×", times(ratio), ratio >= 2.0));
     for (what, [mine, theirs]) in [("64 MiB PUT", &puts), ("64 MiB GET", &gets)] {
         let ratio = over(&mine.mib_s, &theirs.mib_s);
-        section.row(&bar(
-            &format!("{what} against Garage"),
-            "≥ 2 ×",
-            times(ratio),
-            ratio >= 2.0,
-        ));
+        section.row(&bar(&format!("{what} against Garage"), "≥ 2 ×", times(ratio), ratio >= 2.0));
         section.row(&said(&format!("{what}, MiB/s"), &mine.mib_s, &theirs.mib_s));
     }
     section.row(&said("4 KiB PUT × 32, per second", &mine.rate, &plain.rate));
-    section.row(&said(
-        "4 KiB PUT × 32, per second, Garage with fsync",
-        &mine.rate,
-        &synced.rate,
-    ));
+    section.row(&said("4 KiB PUT × 32, per second, Garage with fsync", &mine.rate, &synced.rate));
     section.row(&bar(
         "leader killed: seconds until writes resume, median (min–max)",
         "≤ 3 s p99",
@@ -223,12 +198,7 @@ fn without_peers(rounds: u64) -> Outcome {
 }
 
 fn bar(what: &str, bar: &str, figure: String, met: bool) -> Row {
-    Row {
-        what: what.into(),
-        bar: bar.into(),
-        figure,
-        met: Some(met),
-    }
+    Row { what: what.into(), bar: bar.into(), figure, met: Some(met) }
 }
 
 fn said(what: &str, mine: &Figure, theirs: &Figure) -> Row {
@@ -244,10 +214,7 @@ fn said(what: &str, mine: &Figure, theirs: &Figure) -> Row {
 fn idle(cluster: &Cluster) -> Outcome<(f64, f64)> {
     let pids: Vec<u32> = cluster.servers.iter().flatten().map(Server::pid).collect();
     std::thread::sleep(Duration::from_secs(5));
-    let before: Vec<u64> = pids
-        .iter()
-        .map(|pid| process::cpu_us(*pid))
-        .collect::<Outcome<_>>()?;
+    let before: Vec<u64> = pids.iter().map(|pid| process::cpu_us(*pid)).collect::<Outcome<_>>()?;
     std::thread::sleep(IDLE);
     let (mut cpu, mut memory) = (0.0_f64, 0.0_f64);
     for (pid, before) in pids.iter().zip(before) {
@@ -275,9 +242,8 @@ fn measure_small<const N: usize>(peers: [&Peer; N], rounds: u64) -> Outcome<[Cel
     for _ in 0..rounds {
         for (peer, cell) in peers.iter().zip(&mut cells) {
             let signer = work::signer(peer);
-            let requests: Vec<_> = (next..next + 60_000)
-                .map(|id| Object::new(id, 4_096).put(&signer, true))
-                .collect();
+            let requests: Vec<_> =
+                (next..next + 60_000).map(|id| Object::new(id, 4_096).put(&signer, true)).collect();
             next += 60_000;
             let mut requests = requests.into_iter();
             let sample = work::measure(peer, CLIENTS, Duration::from_secs(5), &mut || requests.next())?;

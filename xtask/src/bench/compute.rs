@@ -34,15 +34,9 @@ fn measure(script: &str, part: &str, smoke: bool) -> Outcome<Figures> {
         .arg(paths::root().join("xtask/src/bench").join(script))
         .args([if smoke { "1" } else { "5" }, part]);
     command
-        .env(
-            "STEAD_BIN",
-            binary(if smoke { Build::Test } else { Build::Release })?,
-        )
+        .env("STEAD_BIN", binary(if smoke { Build::Test } else { Build::Release })?)
         .env("PATH", tools::search_path())
-        .env(
-            "STEAD_LANGUAGE_MODELS",
-            paths::target().join(tools::LANGUAGE_MODELS),
-        )
+        .env("STEAD_LANGUAGE_MODELS", paths::target().join(tools::LANGUAGE_MODELS))
         .env("STEAD_GUEST_KERNELS", paths::target().join(tools::GUEST_KERNELS))
         .env("STEAD_COMPUTE_JS", tools::wasm_tools()?);
     Ok(serde_json::from_str(&process::output(&mut command)?)?)
@@ -64,17 +58,11 @@ fn add_limits(section: &mut Section, figures: &Figures, rows: &[(&str, &str, f64
 pub fn run_apps(mut args: Args) -> Outcome {
     let smoke = args.flag("--smoke");
     args.done()?;
-    let (figures, mut section) = (
-        measure("compute_peers.py", "apps", smoke)?,
-        Section::new("Apps", ABOUT_APPS),
-    );
+    let (figures, mut section) =
+        (measure("compute_peers.py", "apps", smoke)?, Section::new("Apps", ABOUT_APPS));
     let limits = [
         ("install", "`app install` until the app serves, s", 15.0),
-        (
-            "failover",
-            "Node killed until its stateful app answers elsewhere, s",
-            15.0,
-        ),
+        ("failover", "Node killed until its stateful app answers elsewhere, s", 15.0),
     ];
     add_limits(&mut section, &figures, &limits);
     compare(
@@ -104,11 +92,7 @@ pub fn run_postgres(mut args: Args) -> Outcome {
     let figures = measure("postgres_peers.py", if smoke { "64" } else { "5120" }, smoke)?;
     let mut section = Section::new("Managed PostgreSQL", ABOUT_POSTGRES);
     for (name, what, target) in [
-        (
-            "pgbench",
-            "pgbench through the server's node, transactions/s",
-            Some(0.7),
-        ),
+        ("pgbench", "pgbench through the server's node, transactions/s", Some(0.7)),
         ("forwarded", "pgbench through another node, transactions/s", None),
     ] {
         let peer = ("PostgreSQL with a synchronous standby", target);
@@ -129,13 +113,7 @@ pub fn run_models(mut args: Args) -> Outcome {
         ("local", "Generation through the server's node, tokens/s"),
         ("relayed", "Generation through another node, tokens/s"),
     ] {
-        compare(
-            &mut section,
-            what,
-            ("llama.cpp", Some(0.95)),
-            &figures[name],
-            &figures["peer"],
-        );
+        compare(&mut section, what, ("llama.cpp", Some(0.95)), &figures[name], &figures["peer"]);
     }
     let limits = [
         ("start", "First token of a stopped model, s", 10.0),
@@ -152,32 +130,17 @@ pub fn run(mut args: Args) -> Outcome {
     let figures = measure("compute_peers.py", "compute", smoke)?;
     let mut section = Section::new("Compute", ABOUT);
     for (name, what, peer, target) in [
-        (
-            "start",
-            "Container starts from a cached image, per minute",
-            "podman",
-            1.0,
-        ),
+        ("start", "Container starts from a cached image, per minute", "podman", 1.0),
         ("push", "Registry push, MiB/s", "docker-registry", 1.5),
         ("pull", "Registry pull, MiB/s", "docker-registry", 1.5),
         ("ingress", "Ingress, requests/s", "Caddy", 1.5),
     ] {
-        compare(
-            &mut section,
-            what,
-            (peer, Some(target)),
-            &figures[name],
-            &figures[&format!("peer {name}")],
-        );
+        compare(&mut section, what, (peer, Some(target)), &figures[name], &figures[&format!("peer {name}")]);
     }
     let limits = [
         ("function", "First call of an idle, compiled function, ms", 10.0),
         ("failed", "Failed requests during a stateless rolling update", 0.0),
-        (
-            "memory",
-            "Idle resident memory with every service enabled, MiB",
-            120.0,
-        ),
+        ("memory", "Idle resident memory with every service enabled, MiB", 120.0),
     ];
     add_limits(&mut section, &figures, &limits);
     if smoke { Ok(()) } else { section.write() }

@@ -23,11 +23,7 @@ pub fn run(mut args: Args) -> Outcome {
     let folder = || {
         let section = photo_section(&measure("photos.mjs", ("PHOTOS", photos), |_| Ok(()))?, photos);
         // A smaller folder is only a trial.
-        if photos < PHOTOS {
-            section.verdict()
-        } else {
-            section.write()
-        }
+        if photos < PHOTOS { section.verdict() } else { section.write() }
     };
     match part.as_deref() {
         Some("overview") => overview(),
@@ -71,10 +67,9 @@ fn photo_section(result: &Value, photos: u64) -> Section {
     let mut section = Section::new("Photo folders", &about);
     for case in result["cases"].as_array().into_iter().flatten() {
         let all = format!("all {} visible thumbnails", case["visible"]);
-        for (field, title, target) in [
-            ("first_ms", "first thumbnail", Some(THUMBNAIL_MS)),
-            ("all_ms", &all, None),
-        ] {
+        for (field, title, target) in
+            [("first_ms", "first thumbnail", Some(THUMBNAIL_MS)), ("all_ms", &all, None)]
+        {
             let [median, worst] =
                 ["median", "worst"].map(|which| case[field][which].as_f64().unwrap_or(f64::NAN));
             section.row(&Row {
@@ -125,11 +120,7 @@ fn section(answer: &Value, rounds: u64) -> Section {
     section.row(&Row {
         what: "time until data is shown, median (worst)".to_owned(),
         bar: String::new(),
-        figure: format!(
-            "{:.0} ms ({:.0})",
-            of("filled_ms", "median"),
-            of("filled_ms", "worst")
-        ),
+        figure: format!("{:.0} ms ({:.0})", of("filled_ms", "median"), of("filled_ms", "worst")),
         met: None,
     });
     section

@@ -14,9 +14,7 @@ const STAMP: usize = 16;
 
 static BASE: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let mut random = Random::new(0x57EAD);
-    (0..STRIDE / 8)
-        .flat_map(|_| random.next().to_le_bytes())
-        .collect()
+    (0..STRIDE / 8).flat_map(|_| random.next().to_le_bytes()).collect()
 });
 
 /// The bytes of object `id`.
@@ -96,10 +94,7 @@ mod tests {
 
     #[test]
     fn pieces_compare_at_every_offset_and_objects_differ() {
-        let content = Content {
-            id: 7,
-            size: 2 * STRIDE + 100,
-        };
+        let content = Content { id: 7, size: 2 * STRIDE + 100 };
         let mut whole = Vec::new();
         content.append_to(&mut whole);
         assert_eq!(whole.len() as u64, content.size);

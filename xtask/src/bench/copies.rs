@@ -105,12 +105,7 @@ fn measure(
 }
 
 fn bar(section: &mut Section, what: &str, bar: &str, figure: &str, met: bool) {
-    section.row(&Row {
-        what: what.into(),
-        bar: bar.into(),
-        figure: format!("**{figure}**"),
-        met: Some(met),
-    });
+    section.row(&Row { what: what.into(), bar: bar.into(), figure: format!("**{figure}**"), met: Some(met) });
 }
 
 /// Tries until it works: on a busy machine nobody may lead for a moment.

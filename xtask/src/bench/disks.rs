@@ -25,20 +25,13 @@ impl Disk {
         let path = std::path::absolute(parent.join(name))?;
         // An existing directory is an error, so that the cleanup deletes only the benchmark's files.
         std::fs::create_dir(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-        Ok(Self {
-            path,
-            is_mounted: false,
-        })
+        Ok(Self { path, is_mounted: false })
     }
 
     fn tmpfs(parent: &Path, name: &str, mib: u64) -> Outcome<Self> {
         let mut disk = Self::create(parent, name)?;
         let size = format!("size={mib}m");
-        process::output(
-            Command::new("mount")
-                .args(["-t", "tmpfs", "-o", &size, "tmpfs"])
-                .arg(&disk.path),
-        )?;
+        process::output(Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(&disk.path))?;
         disk.is_mounted = true;
         Ok(disk)
     }
@@ -156,10 +149,9 @@ fn small_writes(section: &mut Section, nodes: [&Node; 2], rounds: u64) -> Outcom
             inserts[index].push(database.pgbench("--client=8 --time=2", 100_000, INSERT)?);
         }
     }
-    for (what, [ours, theirs]) in [
-        ("PUT of 4 KiB, 32 clients, per second", puts),
-        ("SQL inserts, 8 clients, per second", inserts),
-    ] {
+    for (what, [ours, theirs]) in
+        [("PUT of 4 KiB, 32 clients, per second", puts), ("SQL inserts, 8 clients, per second", inserts)]
+    {
         compare(section, what, ("one disk", Some(0.6)), &ours, &theirs);
     }
     Ok(())
@@ -173,9 +165,7 @@ fn rebuild_memory(section: &mut Section, node: Node, lost: &Path) -> Outcome {
     let server = Server::start(&node.settings, Some(&key))?;
     let before = process::resident(server.pid())?;
     process::output(node.settings.stead(&["disk", "replace"]).args([lost, lost]))?;
-    let extra_mib = process::peak_resident(server.pid())?
-        .saturating_sub(before)
-        .div_ceil(MIB);
+    let extra_mib = process::peak_resident(server.pid())?.saturating_sub(before).div_ceil(MIB);
     section.row(&Row {
         what: "Extra memory during a rebuild, MiB".into(),
         bar: "≤ 128".into(),

@@ -64,24 +64,13 @@ fn add_comparisons(section: &mut Section, figures: &Figures, tree_files: u64) {
         ("write", "NFS write of 1 GiB, MiB/s", "nfs-ganesha", 0.8),
         ("smb read", "SMB read of 1 GiB, MiB/s", "Samba", 0.7),
         ("smb write", "SMB write of 1 GiB, MiB/s", "Samba", 0.7),
-        (
-            "smb copy",
-            "SMB copy of 5,000 files in 50 folders, files/s",
-            "Samba",
-            0.5,
-        ),
+        ("smb copy", "SMB copy of 5,000 files in 50 folders, files/s", "Samba", 0.5),
         ("untar", untar.as_str(), "rclone mount", 5.0),
         ("batched untar", batched.as_str(), "weed mount", 3.0),
         ("rsync", rsync.as_str(), "weed mount", 3.0),
         ("read back", read_back.as_str(), "weed mount", 1.0),
     ] {
-        compare(
-            section,
-            what,
-            (peer, Some(target)),
-            &figures[name],
-            &figures[&format!("peer {name}")],
-        );
+        compare(section, what, (peer, Some(target)), &figures[name], &figures[&format!("peer {name}")]);
     }
 }
 
@@ -91,32 +80,12 @@ fn add_limits(section: &mut Section, figures: &Figures, gib: u64, files: u64) {
     let rename = format!("Rename of a directory with {files} files, ms");
     let folder_memory = format!("Memory of the node with {files} files, MiB");
     for (name, what, limit) in [
-        (
-            "small write",
-            "Disk space for a random 4 KiB write and fsync, KiB",
-            Some(16.0),
-        ),
+        ("small write", "Disk space for a random 4 KiB write and fsync, KiB", Some(16.0)),
         ("overwrite", overwrite.as_str(), Some(2.0)),
-        (
-            "rsync sealed log",
-            "Permanent log per rsynced file, bytes",
-            Some(300.0),
-        ),
-        (
-            "rsync log",
-            "The same before its segment is compressed, bytes",
-            None,
-        ),
-        (
-            "smb log",
-            "Unsealed log per file copied over SMB, bytes",
-            Some(2000.0),
-        ),
-        (
-            "smb memory",
-            "Memory of Stead's processes with 20 SMB users, MiB",
-            Some(300.0),
-        ),
+        ("rsync sealed log", "Permanent log per rsynced file, bytes", Some(300.0)),
+        ("rsync log", "The same before its segment is compressed, bytes", None),
+        ("smb log", "Unsealed log per file copied over SMB, bytes", Some(2000.0)),
+        ("smb memory", "Memory of Stead's processes with 20 SMB users, MiB", Some(300.0)),
         ("rename", rename.as_str(), Some(100.0)),
         ("memory", memory.as_str(), Some(256.0)),
         ("folder memory", folder_memory.as_str(), Some(256.0)),

@@ -65,18 +65,9 @@ pub fn run(mut args: Args) -> Outcome {
         ),
         ("Idle CPU, % of a core", cpu_percent),
     ] {
-        section.row(&Row {
-            what: what.into(),
-            bar: String::new(),
-            figure: number(value),
-            met: None,
-        });
+        section.row(&Row { what: what.into(), bar: String::new(), figure: number(value), met: None });
     }
     drop((idle, quiet));
     std::fs::remove_dir_all(&dir)?;
-    if minutes < FULL_MINUTES {
-        section.verdict()
-    } else {
-        section.write()
-    }
+    if minutes < FULL_MINUTES { section.verdict() } else { section.write() }
 }

@@ -29,10 +29,7 @@ pub fn run(mut args: Args) -> Outcome {
     let settings = format!("[tls]\ncert_file = {certificate:?}\nkey_file = {key:?}\n");
     std::fs::write(super::made(&dir, "stead")?.join("stead.toml"), settings)?;
     let comparison = Comparison {
-        servers: [
-            peers::stead(&binary(Build::Release)?, &dir, None)?.0,
-            peers::minio(&dir)?,
-        ],
+        servers: [peers::stead(&binary(Build::Release)?, &dir, None)?.0, peers::minio(&dir)?],
         peer: "MinIO",
         targets: [Some(2.5), Some(2.5), None, Some(1.0)],
         tls,
@@ -49,11 +46,7 @@ pub fn run(mut args: Args) -> Outcome {
 fn trust_new_certificate(dir: &Path) -> Outcome<Arc<ClientConfig>> {
     let arguments = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout private.key \
         -out public.crt -subj /CN=bench -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE";
-    process::output(
-        Command::new("openssl")
-            .args(arguments.split(' '))
-            .current_dir(dir),
-    )?;
+    process::output(Command::new("openssl").args(arguments.split(' ')).current_dir(dir))?;
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(dir.join("public.crt"))?)?;
     let config = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())

@@ -30,10 +30,8 @@ pub fn run(mut args: Args) -> Outcome {
     }
     let rounds = args.number("--rounds", if smoke { 1 } else { 15 })?;
     args.done()?;
-    let (program, dir) = (
-        binary(if smoke { Build::Test } else { Build::Release })?,
-        paths::scratch("bench-identity")?,
-    );
+    let (program, dir) =
+        (binary(if smoke { Build::Test } else { Build::Release })?, paths::scratch("bench-identity")?);
     let dirs = [made(&dir, "full")?, made(&dir, "empty")?];
     let start =
         |index: usize, key: Option<&Key>| peers::stead(&program, &dirs[index], key).map(|(peer, _)| peer);
@@ -49,10 +47,7 @@ pub fn run(mut args: Args) -> Outcome {
     let writer = populate(&full, api)?;
 
     let mut section = Section::new("Users and tenants", ABOUT);
-    let (seconds, peak) = (
-        sign_in_together(api)?.as_secs_f64(),
-        process::peak_resident(full.pid())? >> 20,
-    );
+    let (seconds, peak) = (sign_in_together(api)?.as_secs_f64(), process::peak_resident(full.pid())? >> 20);
     section.row(&Row {
         what: format!("Peak memory during {SIGN_INS} simultaneous sign-ins, MiB"),
         bar: "< 256".into(),
@@ -60,15 +55,11 @@ pub fn run(mut args: Args) -> Outcome {
         met: Some(peak < 256),
     });
     let keys = [full.key.clone(), empty.key.clone()];
-    [full, empty]
-        .into_iter()
-        .try_for_each(|server| server.stop().map(drop))?;
+    [full, empty].into_iter().try_for_each(|server| server.stop().map(drop))?;
     let mut servers = [start(0, Some(&keys[0]))?, start(1, Some(&keys[1]))?];
     std::thread::sleep(Duration::from_secs(20));
-    let [ours, theirs] = [
-        process::resident(servers[0].pid())? >> 20,
-        process::resident(servers[1].pid())? >> 20,
-    ];
+    let [ours, theirs] =
+        [process::resident(servers[0].pid())? >> 20, process::resident(servers[1].pid())? >> 20];
     section.row(&Row {
         what: "Idle memory above that of the empty node, MiB".into(),
         bar: "≤ 20".into(),
@@ -76,27 +67,15 @@ pub fn run(mut args: Args) -> Outcome {
         met: Some(ours <= theirs + 20),
     });
     servers[0].key = writer;
-    Comparison {
-        servers,
-        peer: "empty",
-        targets: [Some(0.95); 4],
-        tls: None,
-        rounds,
-        smoke,
-    }
-    .run(&mut section)?;
+    Comparison { servers, peer: "empty", targets: [Some(0.95); 4], tls: None, rounds, smoke }
+        .run(&mut section)?;
     std::fs::remove_dir_all(&dir)?;
     if smoke { Ok(()) } else { section.write() }
 }
 
 fn post(client: &mut Client, path: &str, query: &str, body: Value) -> Outcome<Value> {
-    let response = client.send(
-        "POST",
-        &format!("/api/v1/{path}"),
-        query,
-        &[],
-        body.to_string().as_bytes(),
-    )?;
+    let response =
+        client.send("POST", &format!("/api/v1/{path}"), query, &[], body.to_string().as_bytes())?;
     match response.head.status {
         200..300 => Ok(serde_json::from_slice(&response.body).unwrap_or_default()),
         _ => Err(format!("{path}: {}", String::from_utf8_lossy(&response.body)).into()),
@@ -109,20 +88,11 @@ fn populate(node: &Peer, api: SocketAddr) -> Outcome<Key> {
     let key = |issued: Value| {
         let [access, secret] =
             ["access_key", "secret_key"].map(|name| issued[name].as_str().unwrap_or_default().to_owned());
-        Key {
-            access,
-            secret,
-            ..node.key.clone()
-        }
+        Key { access, secret, ..node.key.clone() }
     };
     for number in 0..TENANTS {
         post(&mut root, &format!("tenants/t{number}"), "", json!({}))?;
-        let issued = post(
-            &mut root,
-            "keys",
-            &format!("tenant=t{number}"),
-            json!({ "name": "app" }),
-        )?;
+        let issued = post(&mut root, "keys", &format!("tenant=t{number}"), json!({ "name": "app" }))?;
         let mut s3 = Client::new(node.address, &key(issued));
         s3.create_bucket("box")?;
         s3.put("box", "object", b"content")?;
@@ -145,11 +115,7 @@ fn populate(node: &Peer, api: SocketAddr) -> Outcome<Key> {
 
 fn sign_in_together(api: SocketAddr) -> Outcome<Duration> {
     let (barrier, started) = (&Barrier::new(SIGN_INS), Instant::now());
-    let nobody = &Key {
-        access: "none".into(),
-        secret: "none".into(),
-        region: "stead".into(),
-    };
+    let nobody = &Key { access: "none".into(), secret: "none".into(), region: "stead".into() };
     std::thread::scope(|scope| {
         let sign_in = |number| {
             scope.spawn(move || {

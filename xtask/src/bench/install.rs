@@ -16,13 +16,8 @@ pub fn run(mut args: Args) -> Outcome {
     args.done()?;
     tools::programs(&["curl", "ip", "runc", "systemd-analyze"])?;
     let mut command = Command::new(clients::python()?);
-    command
-        .arg("-B")
-        .arg(paths::root().join("xtask/src/bench/install.py"))
-        .arg(&site);
-    let seconds: f64 = process::output(command.stderr(Stdio::inherit()))?
-        .trim()
-        .parse()?;
+    command.arg("-B").arg(paths::root().join("xtask/src/bench/install.py")).arg(&site);
+    let seconds: f64 = process::output(command.stderr(Stdio::inherit()))?.trim().parse()?;
     let about = "`cargo xtask bench install SITE`: a container with systemd downloads `install.sh` from a server on the same \
         machine, runs it, creates a bucket and stores a file. The time is the longest of three rounds, and excludes a real download.";
     let mut section = Section::new("Installation", about);
@@ -33,10 +28,7 @@ pub fn run(mut args: Args) -> Outcome {
         met: Some(seconds <= MAX_SECONDS),
     });
     let channel: Value = serde_json::from_slice(&std::fs::read(site.join("stable.json"))?)?;
-    for package in channel["packages"]
-        .as_array()
-        .ok_or("the channel file lists no packages")?
-    {
+    for package in channel["packages"].as_array().ok_or("the channel file lists no packages")? {
         let text = |name: &str| package[name].as_str().unwrap_or_default();
         let megabytes = package["bytes"].as_f64().ok_or("a package has no size")? / 1e6;
         section.row(&Row {

@@ -27,10 +27,7 @@ pub fn run(mut args: Args) -> Outcome {
         .arg("-B")
         .arg(paths::root().join("xtask/src/bench/links.py"))
         .args([mbit.to_string(), seconds.to_string()])
-        .env(
-            "STEAD_BIN",
-            binary(if smoke { Build::Test } else { Build::Release })?,
-        )
+        .env("STEAD_BIN", binary(if smoke { Build::Test } else { Build::Release })?)
         .env("PATH", tools::search_path())
         .env_remove("STEAD_TEST_TIMER_DIVISOR")
         .stderr(Stdio::inherit());

@@ -75,10 +75,7 @@ impl Measured {
     /// The latency below which `share` of the requests are, in microseconds.
     pub fn latency_us(&self, share: f64) -> u32 {
         let last = self.latencies_us.len().saturating_sub(1);
-        self.latencies_us
-            .get((last as f64 * share) as usize)
-            .copied()
-            .unwrap_or(0)
+        self.latencies_us.get((last as f64 * share) as usize).copied().unwrap_or(0)
     }
 }
 
@@ -134,16 +131,9 @@ pub fn run_with_tls(
     let mut events = Vec::with_capacity(target.clients);
     let mut last_progress = Instant::now();
     while busy > 0 {
-        let timeout = rustix::event::Timespec {
-            tv_sec: 1,
-            tv_nsec: 0,
-        };
+        let timeout = rustix::event::Timespec { tv_sec: 1, tv_nsec: 0 };
         events.clear();
-        match epoll::wait(
-            &queue,
-            rustix::buffer::spare_capacity(&mut events),
-            Some(&timeout),
-        ) {
+        match epoll::wait(&queue, rustix::buffer::spare_capacity(&mut events), Some(&timeout)) {
             Err(rustix::io::Errno::INTR) => continue,
             result => result?,
         };
@@ -215,11 +205,7 @@ impl Slot {
         };
         if waits != self.waits_for_room {
             self.waits_for_room = waits;
-            let flags = if waits {
-                EventFlags::IN | EventFlags::OUT
-            } else {
-                EventFlags::IN
-            };
+            let flags = if waits { EventFlags::IN | EventFlags::OUT } else { EventFlags::IN };
             epoll::modify(queue, self.stream.socket(), EventData::new_u64(at as u64), flags)?;
         }
         Ok(())
@@ -308,15 +294,9 @@ impl Slot {
     }
 
     fn finish(&mut self, measured: &mut Measured) {
-        measured
-            .latencies_us
-            .push(self.begun.elapsed().as_micros().min(u128::from(u32::MAX)) as u32);
+        measured.latencies_us.push(self.begun.elapsed().as_micros().min(u128::from(u32::MAX)) as u32);
         measured.operations += 1;
-        let sent = self
-            .request
-            .take()
-            .and_then(|request| request.body)
-            .map_or(0, |body| body.size);
+        let sent = self.request.take().and_then(|request| request.body).map_or(0, |body| body.size);
         measured.bytes += sent + self.answer.take().map_or(0, |(length, _)| length);
     }
 }

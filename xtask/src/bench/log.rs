@@ -37,10 +37,7 @@ pub fn run(mut args: Args) -> Outcome {
     let live = events / 200;
     let node = |name: &str, more: &str| -> Outcome<Settings> {
         let data = super::made(&dir, name)?;
-        std::fs::write(
-            data.join("stead.toml"),
-            format!("[storage]\nsegment_mib = {segment_mib}\n{more}"),
-        )?;
+        std::fs::write(data.join("stead.toml"), format!("[storage]\nsegment_mib = {segment_mib}\n{more}"))?;
         Ok(Settings::new(&program, &data, &data.with_extension("log")))
     };
     let about = format!(
@@ -51,37 +48,19 @@ pub fn run(mut args: Args) -> Outcome {
     );
     let mut section = Section::new("Long logs", &about);
     let mut row = |what: String, bar: String, figure: String, met: bool| {
-        section.row(&Row {
-            what,
-            bar,
-            figure,
-            met: Some(met),
-        });
+        section.row(&Row { what, bar, figure, met: Some(met) });
     };
 
     let (young, _) = costs(&|name| node(&format!("young-{name}"), ""), live, events / 10)?;
     let (old, scratch) = costs(&|name| node(&format!("old-{name}"), ""), live, events)?;
     for ((what, young), old) in TIMED.into_iter().zip(young).zip(old) {
         let figure = format!("**{:.2}×**: {young:.2} s, then {old:.2} s", old / young);
-        row(
-            what.into(),
-            format!("≤ {MAX_RATIO}×"),
-            figure,
-            old <= MAX_RATIO * young,
-        );
+        row(what.into(), format!("≤ {MAX_RATIO}×"), figure, old <= MAX_RATIO * young);
     }
     let what = "Temporary space of that restore, MiB".into();
-    row(
-        what,
-        format!("≤ {MAX_SCRATCH_MIB}"),
-        format!("**{scratch:.0}**"),
-        scratch <= MAX_SCRATCH_MIB,
-    );
+    row(what, format!("≤ {MAX_SCRATCH_MIB}"), format!("**{scratch:.0}**"), scratch <= MAX_SCRATCH_MIB);
 
-    let bounded = node(
-        "budget",
-        &format!("[log]\narchive = \"drop\"\nkeep_mib = {budget_mib}\n"),
-    )?;
+    let bounded = node("budget", &format!("[log]\narchive = \"drop\"\nkeep_mib = {budget_mib}\n"))?;
     let rewrites = events * 5 / 2;
     let [first, second] = peaks(&bounded, live, rewrites)?;
     let what = format!("Peak disk use during {rewrites} rewrites, with a budget of {budget_mib} MiB");
@@ -94,12 +73,7 @@ pub fn run(mut args: Args) -> Outcome {
 
     let bytes = object_bytes(&node("objects", "")?, events / 2)?;
     let what = format!("Disk for each of {} objects, bytes", events / 2);
-    row(
-        what,
-        format!("≤ {MAX_OBJECT_BYTES}"),
-        format!("**{bytes:.0}**"),
-        bytes <= MAX_OBJECT_BYTES,
-    );
+    row(what, format!("≤ {MAX_OBJECT_BYTES}"), format!("**{bytes:.0}**"), bytes <= MAX_OBJECT_BYTES);
     std::fs::remove_dir_all(&dir)?;
     section.write()
 }
@@ -116,9 +90,7 @@ fn rewrite(peer: &Peer, live: u64, events: Range<u64>) -> Outcome {
         work::all(
             peer,
             64,
-            numbers
-                .map(|number| Object::new(number % live, 100).put(&signer, true))
-                .collect(),
+            numbers.map(|number| Object::new(number % live, 100).put(&signer, true)).collect(),
         )?;
     }
     Ok(())
@@ -127,10 +99,7 @@ fn rewrite(peer: &Peer, live: u64, events: Range<u64>) -> Outcome {
 /// Runs a command, and returns its seconds.
 fn timed(node: &Settings, command: &str) -> Outcome<f64> {
     let started = Instant::now();
-    process::output(
-        node.stead(&Vec::from_iter(command.split(' ')))
-            .current_dir(&node.data),
-    )?;
+    process::output(node.stead(&Vec::from_iter(command.split(' '))).current_dir(&node.data))?;
     Ok(started.elapsed().as_secs_f64())
 }
 
@@ -138,13 +107,7 @@ fn disk_mib(path: &Path) -> Outcome<f64> {
     // Files may vanish meanwhile, which only changes the exit code.
     let output = Command::new("du").arg("-sk").arg(path).output()?;
     let text = String::from_utf8(output.stdout)?;
-    Ok(text
-        .split('\t')
-        .next()
-        .unwrap_or_default()
-        .parse::<f64>()
-        .unwrap_or(0.0)
-        / 1024.0)
+    Ok(text.split('\t').next().unwrap_or_default().parse::<f64>().unwrap_or(0.0) / 1024.0)
 }
 
 /// Returns the seconds of [`TIMED`], and the MiB of temporary space that the restore takes.
@@ -156,19 +119,11 @@ fn costs(node: &dyn Fn(&str) -> Outcome<Settings>, live: u64, events: u64) -> Ou
     // Sealing must not compete with the measurements.
     std::thread::sleep(Duration::from_secs(25));
     let backup = format!("../backup-{events}");
-    for command in [
-        "gc --free-now",
-        "log checkpoint --state",
-        &format!("backup create {backup}"),
-    ] {
+    for command in ["gc --free-now", "log checkpoint --state", &format!("backup create {backup}")] {
         timed(&first, command)?;
     }
-    let restore = |number: usize| {
-        timed(
-            &first,
-            &format!("backup restore {backup} --only db/shop --as copy{number}"),
-        )
-    };
+    let restore =
+        |number: usize| timed(&first, &format!("backup restore {backup} --only db/shop --as copy{number}"));
     let median = |run: &dyn Fn(usize) -> Outcome<f64>| -> Outcome<f64> {
         let mut seconds = (0..5).map(run).collect::<Outcome<Vec<_>>>()?;
         seconds.sort_by(f64::total_cmp);
@@ -204,10 +159,7 @@ fn peaks(node: &Settings, live: u64, rewrites: u64) -> Outcome<[f64; 2]> {
     for round in 0..GC_ROUNDS {
         rewrite(&peer, live, round * step..(round + 1) * step)?;
         timed(node, "gc --free-now")?;
-        let (peak, mib) = (
-            &mut peaks[usize::from(round >= GC_ROUNDS / 2)],
-            disk_mib(&node.data)?,
-        );
+        let (peak, mib) = (&mut peaks[usize::from(round >= GC_ROUNDS / 2)], disk_mib(&node.data)?);
         println!("  after {} rewrites: {mib:.0} MiB", (round + 1) * step);
         *peak = mib.max(*peak);
     }

@@ -90,9 +90,7 @@ pub fn run(mut args: Args) -> Outcome {
 /// The load tool has to be fast: the same command again, compiled with optimisation.
 fn in_release() -> Outcome {
     let mut command = process::cargo();
-    command
-        .args(["run", "--quiet", "--release", "--package", "xtask", "--"])
-        .args(std::env::args().skip(1));
+    command.args(["run", "--quiet", "--release", "--package", "xtask", "--"]).args(std::env::args().skip(1));
     match command.current_dir(paths::root()).status()?.success() {
         true => Ok(()),
         false => Err("the benchmark failed".into()),

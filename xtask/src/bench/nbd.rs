@@ -52,26 +52,14 @@ pub fn run(mut args: Args) -> Outcome {
     let rounds = args.number("--rounds", if smoke { 1 } else { 3 })?;
     args.done()?;
     tools::programs(&["fio", "nbdkit", "ceph", "ceph-mon", "ceph-mgr", "ceph-osd"])?;
-    let (build, seconds, mib) = if smoke {
-        (Build::Test, 1, 32)
-    } else {
-        (Build::Release, 10, 1024)
-    };
+    let (build, seconds, mib) = if smoke { (Build::Test, 1, 32) } else { (Build::Release, 10, 1024) };
     let (binary, dir) = (binary(build)?, paths::scratch("bench-nbd")?);
-    let bench = Bench {
-        binary: &binary,
-        dir: &dir,
-        rounds,
-        seconds,
-        mib,
-    };
+    let bench = Bench { binary: &binary, dir: &dir, rounds, seconds, mib };
     let about = "`cargo xtask bench nbd`: fio over loopback TCP on 1 GiB volumes, in turns. On one node, the volume is \
                  write-back, like nbdkit's file. On three nodes, which share this machine and disk, it is write-through, and \
                  RBD runs without its cache.";
     let mut section = Section::new("Volumes", about);
-    let result = bench
-        .single_node(&mut section)
-        .and_then(|()| bench.three_nodes(&mut section));
+    let result = bench.single_node(&mut section).and_then(|()| bench.three_nodes(&mut section));
     std::fs::remove_dir_all(&dir)?;
     result?;
     if smoke { Ok(()) } else { section.write() }
@@ -108,10 +96,7 @@ impl Bench<'_> {
         std::fs::create_dir(&data)?;
         let settings = format!("[modules]\nenable = [\"nbd\"]\n[nbd]\nlisten = \"127.0.0.1:{port}\"\n");
         std::fs::write(data.join("stead.toml"), settings)?;
-        Ok((
-            Settings::new(self.binary, &data, &data.with_extension("log")),
-            port,
-        ))
+        Ok((Settings::new(self.binary, &data, &data.with_extension("log")), port))
     }
 
     /// Every block has new random content, so that deduplication does not help.
@@ -122,10 +107,8 @@ impl Bench<'_> {
             format!("--name=bench --output-format=json --size={mib}m --time_based --runtime={seconds}");
         let words = format!("{common} --refill_buffers --randrepeat=0 {engine} {options}");
         let mut fio = Command::new("fio");
-        let report = process::output(
-            fio.args(words.split(' '))
-                .env("CEPH_CONF", self.dir.join("ceph/ceph.conf")),
-        )?;
+        let report =
+            process::output(fio.args(words.split(' ')).env("CEPH_CONF", self.dir.join("ceph/ceph.conf")))?;
         let report: Value =
             serde_json::from_str(&report[report.find('{').ok_or("fio printed no report")?..])?;
         Ok(report["jobs"][0]
@@ -158,32 +141,20 @@ impl Bench<'_> {
         let ((node, port), peer_port, file) =
             (self.node("single")?, free_port()?, self.dir.join("nbdkit.raw"));
         let _server = Server::start(&node, None)?;
-        stead(
-            &node,
-            &format!("volume create disk --size {}M --write-back", self.mib),
-        )?;
+        stead(&node, &format!("volume create disk --size {}M --write-back", self.mib))?;
         std::fs::File::create(&file)?.set_len(self.mib << 20)?;
         let mut nbdkit = Command::new("nbdkit");
         let _nbdkit = Daemon(
-            nbdkit
-                .args(["-f", "-i", "127.0.0.1", "-p", &peer_port.to_string(), "file"])
-                .arg(file)
-                .spawn()?,
+            nbdkit.args(["-f", "-i", "127.0.0.1", "-p", &peer_port.to_string(), "file"]).arg(file).spawn()?,
         );
-        wait_for("nbdkit", || {
-            Ok(std::net::TcpStream::connect(("127.0.0.1", peer_port)).is_ok())
-        })?;
+        wait_for("nbdkit", || Ok(std::net::TcpStream::connect(("127.0.0.1", peer_port)).is_ok()))?;
         let engines = [&engine(port, "disk")[..], &engine(peer_port, "")];
         for workload in SINGLE_NODE {
             self.measure(section, &node, engines, "nbdkit", workload)?;
         }
 
         stead(&node, "volume create large --size 100G")?;
-        self.fio(
-            &engine(port, "large"),
-            &format!("{RANDOM} --size=100g"),
-            "/write/iops",
-        )?;
+        self.fio(&engine(port, "large"), &format!("{RANDOM} --size=100g"), "/write/iops")?;
         stead(&node, "volume detach large")?;
         let mut times = Figure::default();
         for round in 0..5 {
@@ -210,10 +181,7 @@ impl Bench<'_> {
         stead(&node, &format!("volume create disk --size {}M", self.mib))?;
 
         let mut command = Command::new("python3");
-        command
-            .arg(paths::root().join("tests/cluster/ceph.py"))
-            .arg(self.dir.join("ceph"))
-            .arg("--no-rgw");
+        command.arg(paths::root().join("tests/cluster/ceph.py")).arg(self.dir.join("ceph")).arg("--no-rgw");
         let mut ceph = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         BufReader::new(ceph.stdout.take().ok_or("no output")?).read_line(&mut String::new())?;
         let mut measure = || {
@@ -222,22 +190,12 @@ impl Bench<'_> {
                 "config image set stead/disk rbd_cache false",
             ] {
                 process::output(
-                    Command::new("rbd")
-                        .arg("-c")
-                        .arg(self.dir.join("ceph/ceph.conf"))
-                        .args(words.split(' ')),
+                    Command::new("rbd").arg("-c").arg(self.dir.join("ceph/ceph.conf")).args(words.split(' ')),
                 )?;
             }
-            let engines = [
-                &engine(port, "disk")[..],
-                "--ioengine=rbd --clientname=admin --pool=stead --rbdname=disk",
-            ];
-            let workload = (
-                "4 KiB random writes on three nodes, depth 32, IOPS",
-                RANDOM,
-                "/write/iops",
-                2.0,
-            );
+            let engines =
+                [&engine(port, "disk")[..], "--ioengine=rbd --clientname=admin --pool=stead --rbdname=disk"];
+            let workload = ("4 KiB random writes on three nodes, depth 32, IOPS", RANDOM, "/write/iops", 2.0);
             self.measure(section, &node, engines, "RBD", workload)
         };
         let result = measure();

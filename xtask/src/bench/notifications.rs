@@ -42,13 +42,7 @@ pub fn run(mut args: Args) -> Outcome {
     let server = Server::start(&settings, None)?;
     let mut client = server.client();
     client.create_bucket(BUCKET).map_err(|e| e.to_string())?;
-    let set = client.send(
-        "PUT",
-        &format!("/{BUCKET}"),
-        "notification=",
-        &[],
-        CONFIGURATION.as_bytes(),
-    );
+    let set = client.send("PUT", &format!("/{BUCKET}"), "notification=", &[], CONFIGURATION.as_bytes());
     let set = set.map_err(|e| e.to_string())?;
     if set.head.status != 200 {
         return Err(String::from_utf8_lossy(&set.body).into_owned().into());
@@ -78,14 +72,8 @@ pub fn run(mut args: Args) -> Outcome {
 
 fn put(server: &Server, first: u64, count: u64) -> Outcome {
     let signer = Signer::new(&server.key, &server.address.to_string());
-    let target = Target {
-        address: server.address,
-        clients: CLIENTS,
-        quick_ack: false,
-    };
-    let requests: Vec<_> = (first..first + count)
-        .map(|id| Object::new(id, 100).put(&signer, true))
-        .collect();
+    let target = Target { address: server.address, clients: CLIENTS, quick_ack: false };
+    let requests: Vec<_> = (first..first + count).map(|id| Object::new(id, 100).put(&signer, true)).collect();
     let mut requests = requests.into_iter();
     load::run(target, PATIENCE, &mut || requests.next()).map(drop)
 }

@@ -31,10 +31,7 @@ pub fn run(mut args: Args) -> Outcome {
         .arg("-B")
         .arg(paths::root().join("xtask/src/bench/overwrites.py"))
         .args([seconds.to_string(), size_divisor.to_string()])
-        .env(
-            "STEAD_BIN",
-            binary(if smoke { Build::Test } else { Build::Release })?,
-        )
+        .env("STEAD_BIN", binary(if smoke { Build::Test } else { Build::Release })?)
         .env("PATH", tools::search_path())
         // The default temporary directory may be in memory.
         .env("TMPDIR", "/var/tmp")
@@ -60,17 +57,10 @@ pub fn run(mut args: Args) -> Outcome {
 }
 
 fn row(workload: &Value, seconds: u64) -> Outcome<Row> {
-    let get = |name: &str| {
-        workload[name]
-            .as_f64()
-            .ok_or_else(|| format!("missing figure {name}"))
-    };
+    let get = |name: &str| workload[name].as_f64().ok_or_else(|| format!("missing figure {name}"));
     let (live, rate, written) = (get("live_mib")?, get("mib_per_second")?, get("written_mib")?);
     let (first, second) = (get("first_peak_mib")?, get("second_peak_mib")?);
-    let (name, is_peer) = (
-        workload["name"].as_str().unwrap_or_default(),
-        workload["peer"] == true,
-    );
+    let (name, is_peer) = (workload["name"].as_str().unwrap_or_default(), workload["peer"] == true);
     let limit = 3.0 * live + 256.0;
     let problem = if written < rate * seconds as f64 * RATE_PERCENT / 100.0 {
         "; write rate not reached"
@@ -80,15 +70,8 @@ fn row(workload: &Value, seconds: u64) -> Outcome<Row> {
         ""
     };
     Ok(Row {
-        what: format!(
-            "{name}: {live} MiB live, {} MiB written at {rate} MiB/s",
-            number(written)
-        ),
-        bar: if is_peer {
-            String::new()
-        } else {
-            format!("≤ {limit} MiB")
-        },
+        what: format!("{name}: {live} MiB live, {} MiB written at {rate} MiB/s", number(written)),
+        bar: if is_peer { String::new() } else { format!("≤ {limit} MiB") },
         figure: format!("{} MiB, then {} MiB{problem}", number(first), number(second)),
         met: (!is_peer).then_some(first.max(second) <= limit && problem.is_empty()),
     })

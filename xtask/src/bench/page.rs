@@ -58,21 +58,14 @@ impl Section {
             build(),
             load_average()
         );
-        Self {
-            heading,
-            text,
-            missed: 0,
-            headlines: Vec::new(),
-        }
+        Self { heading, text, missed: 0, headlines: Vec::new() }
     }
 
     /// Adds a line, and prints it.
     pub fn row(&mut self, row: &Row) {
         let verdict = row.met.map_or("", |met| if met { "met" } else { "**missed**" });
         self.missed += usize::from(row.met == Some(false));
-        let Row {
-            what, bar, figure, ..
-        } = row;
+        let Row { what, bar, figure, .. } = row;
         println!("  {what:<64} {bar:<16} {figure} {verdict}");
         // A string takes whatever is written.
         let _ = writeln!(self.text, "| {what} | {bar} | {figure} | {verdict} |");
@@ -91,10 +84,7 @@ impl Section {
         let mut page = std::fs::read_to_string(&path)?;
         if !self.headlines.is_empty() {
             let section = summary::updated(&page, &self.headlines);
-            std::fs::write(
-                path.with_extension("svg"),
-                chart::draw(&summary::ratios(&section)),
-            )?;
+            std::fs::write(path.with_extension("svg"), chart::draw(&summary::ratios(&section)))?;
             page = placed(&page, "Summary", &section);
         }
         std::fs::write(&path, placed(&page, self.heading, &self.text))?;
@@ -155,10 +145,7 @@ mod tests {
     fn a_section_is_replaced_and_nothing_else() {
         let page = "# Page\n\n## One\n\n| a |\n| 1 |\n\nBecause of x.\n\n## Two\n\n| b |\n";
         let one = placed(page, "One", "## One\n\n| a |\n| 2 |\n");
-        assert_eq!(
-            one,
-            "# Page\n\n## One\n\n| a |\n| 2 |\n\nBecause of x.\n\n## Two\n\n| b |\n"
-        );
+        assert_eq!(one, "# Page\n\n## One\n\n| a |\n| 2 |\n\nBecause of x.\n\n## Two\n\n| b |\n");
         let two = placed(&one, "Two", "## Two\n\n| c |\n");
         assert_eq!(two, one.replace("| b |", "| c |"));
         assert_eq!(placed("# Page\n", "New", "## New\n"), "# Page\n\n## New\n");

@@ -49,13 +49,7 @@ impl Peer {
 impl Peer {
     /// A server that another program runs. Its CPU time is not measured.
     pub fn external(name: &'static str, address: SocketAddr, key: Key) -> Self {
-        Self {
-            name,
-            address,
-            key,
-            quick_ack: true,
-            process: Process::External,
-        }
+        Self { name, address, key, quick_ack: true, process: Process::External }
     }
 
     /// The process.
@@ -131,16 +125,7 @@ pub fn stead(binary: &Path, dir: &Path, known: Option<&Key>) -> Outcome<(Peer, D
     let server = Server::start(&settings, known)?;
     let (address, key, ready) = (server.address, server.key.clone(), server.ready_after);
     let process = Process::Stead(Box::new(server));
-    Ok((
-        Peer {
-            name: "Stead",
-            address,
-            key,
-            quick_ack: false,
-            process,
-        },
-        ready,
-    ))
+    Ok((Peer { name: "Stead", address, key, quick_ack: false, process }, ready))
 }
 
 /// Garage as one node on a fresh directory.
@@ -173,20 +158,14 @@ pub fn garages(dir: &Path, fsync: bool, nodes: usize) -> Outcome<Vec<Peer>> {
     let made = ask(&last, &["key", "create", "bench"])?;
     let field = |name: &str| {
         let line = made.lines().find(|line| line.starts_with(name));
-        line.and_then(|line| line.split_whitespace().last())
-            .map(str::to_owned)
+        line.and_then(|line| line.split_whitespace().last()).map(str::to_owned)
     };
     for peer in &mut peers {
         peer.key.access = field("Key ID").ok_or_else(|| format!("no key id in: {made}"))?;
         peer.key.secret = field("Secret key").ok_or_else(|| format!("no secret key in: {made}"))?;
     }
     ask(&last, &["bucket", "create", "bench"])?;
-    ask(
-        &last,
-        &[
-            "bucket", "allow", "--read", "--write", "--owner", "bench", "--key", "bench",
-        ],
-    )?;
+    ask(&last, &["bucket", "allow", "--read", "--write", "--owner", "bench", "--key", "bench"])?;
     Ok(peers)
 }
 
@@ -213,27 +192,10 @@ fn garage_node(dir: &Path, fsync: bool, (number, nodes): (usize, usize)) -> Outc
     )?;
     let log = dir.join("garage.log");
     let mut server = Command::new(&binary);
-    let child = spawn(
-        server
-            .arg("-c")
-            .arg(&config)
-            .arg("server")
-            .env("RUST_LOG", "garage=warn"),
-        &log,
-    )?;
+    let child = spawn(server.arg("-c").arg(&config).arg("server").env("RUST_LOG", "garage=warn"), &log)?;
     let address = SocketAddr::from(([127, 0, 0, 1], s3));
-    let key = Key {
-        access: String::new(),
-        secret: String::new(),
-        region: "garage".to_owned(),
-    };
-    let peer = Peer {
-        name,
-        address,
-        key,
-        quick_ack: true,
-        process: Process::Other(child),
-    };
+    let key = Key { access: String::new(), secret: String::new(), region: "garage".to_owned() };
+    let peer = Peer { name, address, key, quick_ack: true, process: Process::Other(child) };
     listening(address, &log)?;
     Ok((config, peer))
 }
@@ -258,25 +220,11 @@ pub fn nginx(dir: &Path) -> Outcome<Peer> {
         ),
     )?;
     let log = dir.join("nginx.log");
-    let program = if process::installed("nginx") {
-        "nginx"
-    } else {
-        "/usr/sbin/nginx"
-    };
+    let program = if process::installed("nginx") { "nginx" } else { "/usr/sbin/nginx" };
     let child = spawn(Command::new(program).arg("-c").arg(&config), &log)?;
     let address = SocketAddr::from(([127, 0, 0, 1], port));
-    let key = Key {
-        access: "none".to_owned(),
-        secret: "none".to_owned(),
-        region: "us-east-1".to_owned(),
-    };
-    let peer = Peer {
-        name: "nginx",
-        address,
-        key,
-        quick_ack: false,
-        process: Process::Other(child),
-    };
+    let key = Key { access: "none".to_owned(), secret: "none".to_owned(), region: "us-east-1".to_owned() };
+    let peer = Peer { name: "nginx", address, key, quick_ack: false, process: Process::Other(child) };
     listening(address, &log)?;
     Ok(peer)
 }
@@ -290,21 +238,14 @@ pub fn minio(dir: &Path) -> Outcome<Peer> {
 pub fn minio_on(dir: &Path, drives: &[PathBuf]) -> Outcome<Peer> {
     tools::programs(&["minio"])?;
     let address = SocketAddr::from(([127, 0, 0, 1], free_port()?));
-    let key = Key {
-        access: "minio".into(),
-        secret: "minio-secret".into(),
-        region: "us-east-1".into(),
-    };
+    let key = Key { access: "minio".into(), secret: "minio-secret".into(), region: "us-east-1".into() };
     let mut command = Command::new("minio");
     command
         .args(["server", "--address", &address.to_string(), "--certs-dir"])
         .arg(dir)
         .args(drives)
         .env("PATH", tools::search_path())
-        .envs([
-            ("MINIO_ROOT_USER", &key.access),
-            ("MINIO_ROOT_PASSWORD", &key.secret),
-        ])
+        .envs([("MINIO_ROOT_USER", &key.access), ("MINIO_ROOT_PASSWORD", &key.secret)])
         .envs([("MINIO_BROWSER", "off"), ("MINIO_UPDATE", "off")]);
     if drives.len() > 1 {
         command.env("MINIO_STORAGE_CLASS_STANDARD", "EC:1");
@@ -313,13 +254,7 @@ pub fn minio_on(dir: &Path, drives: &[PathBuf]) -> Outcome<Peer> {
     }
     let log = dir.join("minio.log");
     let process = Process::Other(spawn(&mut command, &log)?);
-    let peer = Peer {
-        name: "MinIO",
-        address,
-        key,
-        quick_ack: false,
-        process,
-    };
+    let peer = Peer { name: "MinIO", address, key, quick_ack: false, process };
     listening(address, &log)?;
     Ok(peer)
 }
@@ -327,50 +262,19 @@ pub fn minio_on(dir: &Path, drives: &[PathBuf]) -> Outcome<Peer> {
 /// SeaweedFS in `dir/seaweedfs`: master, volume server, filer and S3 gateway in one process.
 pub fn seaweedfs(dir: &Path) -> Outcome<Peer> {
     let data = super::made(dir, "seaweedfs")?;
-    let key = Key {
-        access: "bench".into(),
-        secret: "bench-secret".into(),
-        region: "us-east-1".into(),
-    };
+    let key = Key { access: "bench".into(), secret: "bench-secret".into(), region: "us-east-1".into() };
     let mut command = Command::new(tools::conda("weed", "seaweedfs=4.18")?);
-    command.args([
-        "server",
-        "-ip=127.0.0.1",
-        "-ip.bind=127.0.0.1",
-        "-dir=.",
-        "-s3",
-        "-s3.port.iceberg=0",
-    ]);
-    command.args([
-        "-master.telemetry=false",
-        "-master.volumeSizeLimitMB=2048",
-        "-volume.max=64",
-    ]);
+    command.args(["server", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-dir=.", "-s3", "-s3.port.iceberg=0"]);
+    command.args(["-master.telemetry=false", "-master.volumeSizeLimitMB=2048", "-volume.max=64"]);
     let address = SocketAddr::from(([127, 0, 0, 1], free_port()?));
     for service in ["master", "volume", "filer", "s3"] {
-        let port = if service == "s3" {
-            address.port()
-        } else {
-            free_port()?
-        };
-        command.args([
-            format!("-{service}.port={port}"),
-            format!("-{service}.port.grpc={}", free_port()?),
-        ]);
+        let port = if service == "s3" { address.port() } else { free_port()? };
+        command.args([format!("-{service}.port={port}"), format!("-{service}.port.grpc={}", free_port()?)]);
     }
-    command.envs([
-        ("AWS_ACCESS_KEY_ID", &key.access),
-        ("AWS_SECRET_ACCESS_KEY", &key.secret),
-    ]);
+    command.envs([("AWS_ACCESS_KEY_ID", &key.access), ("AWS_SECRET_ACCESS_KEY", &key.secret)]);
     let log = dir.join("seaweedfs.log");
     let process = Process::Other(spawn(command.current_dir(data), &log)?);
-    let peer = Peer {
-        name: "SeaweedFS",
-        address,
-        key,
-        quick_ack: false,
-        process,
-    };
+    let peer = Peer { name: "SeaweedFS", address, key, quick_ack: false, process };
     listening(address, &log)?;
     Ok(peer)
 }

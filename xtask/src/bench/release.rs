@@ -19,18 +19,10 @@ pub fn run(mut args: Args) -> Outcome {
     args.done()?;
     let (new, old) = (binary(Build::Release)?, revision::binary(from, Build::Release)?);
     let dir = paths::scratch("bench-release")?;
-    let servers = [
-        peers::stead(&new, &made(&dir, "new")?, None)?.0,
-        peers::stead(&old, &made(&dir, "old")?, None)?.0,
-    ];
-    let comparison = Comparison {
-        servers,
-        peer: from,
-        targets: [Some(0.95); 4],
-        tls: None,
-        rounds,
-        smoke: false,
-    };
+    let servers =
+        [peers::stead(&new, &made(&dir, "new")?, None)?.0, peers::stead(&old, &made(&dir, "old")?, None)?.0];
+    let comparison =
+        Comparison { servers, peer: from, targets: [Some(0.95); 4], tls: None, rounds, smoke: false };
     let mut section = Section::new("Against the last release", "");
     comparison.run(&mut section)?;
     std::fs::remove_dir_all(&dir)?;

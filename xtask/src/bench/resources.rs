@@ -23,11 +23,7 @@ pub fn run(mut args: Args) -> Outcome {
     if cfg!(debug_assertions) && !smoke {
         return super::in_release();
     }
-    let (build, divisor) = if smoke {
-        (Build::Test, 100)
-    } else {
-        (Build::Release, 1)
-    };
+    let (build, divisor) = if smoke { (Build::Test, 100) } else { (Build::Release, 1) };
     let (binary, dir) = (binary(build)?, paths::scratch("bench-resources")?);
     let node = |name: &str| Settings::new(&binary, &dir.join(name), &dir.join(name).with_extension("log"));
     let mut section = Section::new(
@@ -36,12 +32,7 @@ pub fn run(mut args: Args) -> Outcome {
          reads from any file or socket during the restore, from the page cache or not.",
     );
     usage(&mut section, &node("usage"), OBJECTS / divisor)?;
-    restore(
-        &mut section,
-        &node("restore"),
-        &dir.join("backup"),
-        BACKUP_MIB / divisor,
-    )?;
+    restore(&mut section, &node("restore"), &dir.join("backup"), BACKUP_MIB / divisor)?;
     std::fs::remove_dir_all(&dir)?;
     if smoke { Ok(()) } else { section.write() }
 }
@@ -51,11 +42,7 @@ fn filled(node: &Settings, objects: u64, size: u64, clients: usize) -> Outcome<P
     work::make_bucket(&peer)?;
     for start in (0..objects).step_by(batch) {
         let (signer, ids) = (work::signer(&peer), start..objects.min(start + batch as u64));
-        work::all(
-            &peer,
-            clients,
-            ids.map(|id| Object::new(id, size).put(&signer, true)).collect(),
-        )?;
+        work::all(&peer, clients, ids.map(|id| Object::new(id, size).put(&signer, true)).collect())?;
     }
     Ok(peer)
 }

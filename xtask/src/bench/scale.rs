@@ -66,10 +66,7 @@ fn joining(dir: &Path, objects: u64) -> Outcome<Section> {
 fn two_nodes(binary: &Path, dir: &Path, objects: u64) -> Outcome<([f64; 2], f64)> {
     let node = |name: &str| -> Outcome<Settings> {
         let data = super::made(dir, name)?;
-        std::fs::write(
-            data.join("stead.toml"),
-            format!("[copies]\nevery_seconds = {REPAIR_SECONDS}\n"),
-        )?;
+        std::fs::write(data.join("stead.toml"), format!("[copies]\nevery_seconds = {REPAIR_SECONDS}\n"))?;
         Ok(Settings::new(binary, &data, &data.with_extension("log")))
     };
     let (first, second) = (node("first")?, node("second")?);
@@ -79,11 +76,7 @@ fn two_nodes(binary: &Path, dir: &Path, objects: u64) -> Outcome<([f64; 2], f64)
     work::make_bucket(&peer)?;
     for start in (0..objects).step_by(20_000) {
         let (signer, ids) = (work::signer(&peer), start..objects.min(start + 20_000));
-        work::all(
-            &peer,
-            64,
-            ids.map(|id| Object::new(id, 100).put(&signer, true)).collect(),
-        )?;
+        work::all(&peer, 64, ids.map(|id| Object::new(id, 100).put(&signer, true)).collect())?;
     }
     // The checkpoint and the sealing of log segments must not compete with the join.
     std::thread::sleep(Duration::from_secs(35));
@@ -93,9 +86,7 @@ fn two_nodes(binary: &Path, dir: &Path, objects: u64) -> Outcome<([f64; 2], f64)
     let blocks = || -> Outcome<u64> {
         let status: serde_json::Value =
             serde_json::from_str(&process::output(&mut second.stead(&["status", "--json"]))?)?;
-        Ok(status["blocks"]["blocks"]
-            .as_u64()
-            .ok_or("the status has no block count")?)
+        Ok(status["blocks"]["blocks"].as_u64().ok_or("the status has no block count")?)
     };
     while blocks()? < objects {
         if started.elapsed() > Duration::from_secs(1800) {
@@ -117,12 +108,8 @@ fn two_nodes(binary: &Path, dir: &Path, objects: u64) -> Outcome<([f64; 2], f64)
 fn mesh_bytes(url: &str) -> Outcome<f64> {
     let text = process::output(Command::new("curl").args(["--silent", "--fail", "--noproxy", "*", url]))?;
     let counters = ["stead_mesh_sent_bytes", "stead_mesh_received_bytes"];
-    let lines = text
-        .lines()
-        .filter(|line| counters.iter().any(|name| line.starts_with(name)));
-    let total: f64 = lines
-        .filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok())
-        .sum();
+    let lines = text.lines().filter(|line| counters.iter().any(|name| line.starts_with(name)));
+    let total: f64 = lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum();
     match total > 0.0 {
         true => Ok(total),
         false => Err("the node reports no mesh traffic".into()),
@@ -137,10 +124,7 @@ fn collection(dir: &Path, blocks: u64) -> Outcome<Section> {
         let example = |action: &str| {
             let mut command = process::cargo();
             command.args("run --quiet --release --package stead-block --example gc --".split(' '));
-            command
-                .arg(action)
-                .arg(blocks.to_string())
-                .arg(dir.join(format!("gc-{blocks}")));
+            command.arg(action).arg(blocks.to_string()).arg(dir.join(format!("gc-{blocks}")));
             process::output(command.current_dir(paths::root()))
         };
         example("fill")?;

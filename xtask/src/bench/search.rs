@@ -41,7 +41,6 @@ enum Target {
 }
 
 /// The figure's name, its label, its unit, its decimal places and its target.
-#[rustfmt::skip]
 const ROWS: [(&str, &str, &str, usize, Target); 17] = [
     ("MiniLM nDCG", "nDCG@10 in English with MiniLM", "", 3, Target::AtLeast(0.965)),
     ("MiniLM median", "query with MiniLM over XQuAD, median", " ms", 0, Target::None),
@@ -65,10 +64,8 @@ const ROWS: [(&str, &str, &str, usize, Target); 17] = [
 /// `cargo xtask bench search --xquad DIR [--smoke]`
 pub fn run(mut args: Args) -> Outcome {
     let smoke = args.flag("--smoke");
-    let xquad = args
-        .values("--xquad")?
-        .pop()
-        .ok_or("--xquad must name the directory that has xquad.en.json")?;
+    let xquad =
+        args.values("--xquad")?.pop().ok_or("--xquad must name the directory that has xquad.en.json")?;
     args.done()?;
     tools::language_models()?;
     tools::programs(&tools::DOCUMENTS.map(|(program, _)| program))?;
@@ -78,14 +75,8 @@ pub fn run(mut args: Args) -> Outcome {
         .arg("-B")
         .arg(paths::root().join("xtask/src/bench/search.py"))
         .args([xquad, if smoke { PASSAGES / 100 } else { PASSAGES }.to_string()])
-        .env(
-            "STEAD_BIN",
-            binary(if smoke { Build::Test } else { Build::Release })?,
-        )
-        .env(
-            "STEAD_LANGUAGE_MODELS",
-            paths::target().join(tools::LANGUAGE_MODELS),
-        )
+        .env("STEAD_BIN", binary(if smoke { Build::Test } else { Build::Release })?)
+        .env("STEAD_LANGUAGE_MODELS", paths::target().join(tools::LANGUAGE_MODELS))
         .env("PATH", tools::search_path())
         .env_remove("STEAD_TEST_TIMER_DIVISOR")
         .stderr(Stdio::inherit());
@@ -109,12 +100,7 @@ pub fn run(mut args: Args) -> Outcome {
             Target::AtLeast(least) => (format!("≥ {least}{unit}"), Some(value >= least)),
             Target::AtMost(most) => (format!("≤ {most}{unit}"), Some(value <= most)),
         };
-        section.row(&Row {
-            what: what.to_owned(),
-            bar,
-            figure: format!("{value:.places$}{unit}"),
-            met,
-        });
+        section.row(&Row { what: what.to_owned(), bar, figure: format!("{value:.places$}{unit}"), met });
     }
     if smoke { Ok(()) } else { section.write() }
 }

@@ -23,11 +23,7 @@ pub fn call(data: &Path, method: &str, path: &str, body: &str) -> Outcome<Value>
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
     let (head, body) = answer.split_once("\r\n\r\n").ok_or("an answer without a body")?;
-    if !head
-        .split(' ')
-        .nth(1)
-        .is_some_and(|status| status.starts_with('2'))
-    {
+    if !head.split(' ').nth(1).is_some_and(|status| status.starts_with('2')) {
         return Err(format!("{method} {path}: {head}\n{body}").into());
     }
     Ok(serde_json::from_str(body)?)

@@ -78,17 +78,13 @@ fn measure(plan: &Plan, server: &Server, settings: &Settings) -> Outcome {
     let mut writers = Vec::new();
     for writer in 0..WRITERS {
         let (mut client, written) = (server.client(), written.clone());
-        let (count, pause) = (
-            plan.rate * plan.seconds / WRITERS,
-            Duration::from_secs_f64(WRITERS as f64 / plan.rate as f64),
-        );
+        let (count, pause) =
+            (plan.rate * plan.seconds / WRITERS, Duration::from_secs_f64(WRITERS as f64 / plan.rate as f64));
         writers.push(thread::spawn(move || {
             for n in 0..count {
                 let due = began + pause * n as u32;
                 thread::sleep(due.saturating_duration_since(Instant::now()));
-                client
-                    .put(BUCKET, &format!("{writer}/{n}"), b"an event")
-                    .map_err(|e| e.to_string())?;
+                client.put(BUCKET, &format!("{writer}/{n}"), b"an event").map_err(|e| e.to_string())?;
                 written.fetch_add(1, Relaxed);
             }
             Ok::<_, String>(())
@@ -116,9 +112,7 @@ fn report(plan: &Plan, rate: f64, mut latencies: Vec<u64>, more: u64) -> Outcome
     latencies.sort_unstable();
     let at = |share: f64| {
         let index = (latencies.len() as f64 * share) as usize;
-        latencies
-            .get(index)
-            .map_or(f64::NAN, |micros| *micros as f64 / 1_000.0)
+        latencies.get(index).map_or(f64::NAN, |micros| *micros as f64 / 1_000.0)
     };
     let (p50, p99, mib) = (at(0.5), at(0.99), more as f64 / f64::from(1 << 20));
     let about = format!(
@@ -131,12 +125,7 @@ fn report(plan: &Plan, rate: f64, mut latencies: Vec<u64>, more: u64) -> Outcome
     let full = plan.subscribers >= 1_000 && plan.rate >= 1_000;
     let mut row = |what: &str, bar: String, figure: String, met: Option<bool>| {
         let (what, met) = (what.to_owned(), met.filter(|_| full));
-        section.row(&Row {
-            what,
-            bar,
-            figure,
-            met,
-        });
+        section.row(&Row { what, bar, figure, met });
     };
     row(
         &format!("events per second of {} offered, with none lost", plan.rate),
@@ -195,12 +184,7 @@ fn subscribe(
         match stream.read(&mut buffer[filled..]) {
             Ok(0) => return Err(format!("subscriber {number}: the stream ended")),
             Ok(count) => filled += count,
-            Err(e)
-                if matches!(
-                    e.kind(),
-                    std::io::ErrorKind::WouldBlock | std::io::ErrorKind::TimedOut
-                ) =>
-            {
+            Err(e) if matches!(e.kind(), std::io::ErrorKind::WouldBlock | std::io::ErrorKind::TimedOut) => {
                 continue;
             }
             Err(e) => return Err(format!("subscriber {number}: {e}")),
@@ -226,10 +210,7 @@ fn subscribe(
 fn open(api: SocketAddr, token: &str) -> std::io::Result<TcpStream> {
     let mut stream = TcpStream::connect(api)?;
     // In HTTP/1.0 the stream comes without chunks around it.
-    write!(
-        stream,
-        "GET /api/v1/events?token={token} HTTP/1.0\r\nhost: stead\r\n\r\n"
-    )?;
+    write!(stream, "GET /api/v1/events?token={token} HTTP/1.0\r\nhost: stead\r\n\r\n")?;
     stream.set_read_timeout(Some(Duration::from_secs(30)))?;
     let (mut head, mut byte) = (Vec::new(), [0]);
     // The greeting says that the subscription stands.

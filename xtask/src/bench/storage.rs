@@ -53,17 +53,11 @@ pub fn ceph(mut args: Args) -> Outcome {
     tools::programs(&["ceph", "ceph-mon", "ceph-mgr", "ceph-osd", "radosgw"])?;
     let (binary, dir) = (binary(Build::Release)?, paths::scratch("bench-ceph")?);
     let mut command = Command::new("python3");
-    command
-        .arg(paths::root().join("tests/cluster/ceph.py"))
-        .arg(dir.join("ceph"));
+    command.arg(paths::root().join("tests/cluster/ceph.py")).arg(dir.join("ceph"));
     let mut ceph = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     let mut port = String::new();
     BufReader::new(ceph.stdout.take().ok_or("no output")?).read_line(&mut port)?;
-    let key = Key {
-        access: "bench".into(),
-        secret: "bench-secret".into(),
-        region: "us-east-1".into(),
-    };
+    let key = Key { access: "bench".into(), secret: "bench-secret".into(), region: "us-east-1".into() };
     let address = ([127, 0, 0, 1], port.trim().parse()?).into();
     let section = against_rgw(&binary, &dir, Peer::external("RGW", address, key), rounds);
     // Closing its input stops the cluster.
@@ -154,14 +148,10 @@ pub fn backup(mut args: Args) -> Outcome {
     restic("init")?;
     rustix::fs::sync();
     std::thread::sleep(Duration::from_secs(2));
-    let create = [
-        timed(|| stead("--data stead backup create --target disk"))?,
-        timed(|| restic("backup files"))?,
-    ];
+    let create =
+        [timed(|| stead("--data stead backup create --target disk"))?, timed(|| restic("backup files"))?];
     drop(node);
-    ["stead", "files"]
-        .iter()
-        .try_for_each(|name| std::fs::remove_dir_all(dir.join(name)))?;
+    ["stead", "files"].iter().try_for_each(|name| std::fs::remove_dir_all(dir.join(name)))?;
     let restore = [
         timed(|| stead("--data restored backup restore --kit kit"))?,
         timed(|| restic("restore latest --target out"))?,

@@ -23,14 +23,12 @@ pub fn run(mut args: Args) -> Outcome {
     args.done()?;
     tools::programs(&["h2load"])?;
     let mut command = Command::new(clients::python()?);
-    command
-        .arg("-B")
-        .arg(paths::root().join("xtask/src/bench/streams_peers.py"))
-        .arg(if smoke { "1" } else { "5" });
-    command.env(
-        "STEAD_BIN",
-        binary(if smoke { Build::Test } else { Build::Release })?,
-    );
+    command.arg("-B").arg(paths::root().join("xtask/src/bench/streams_peers.py")).arg(if smoke {
+        "1"
+    } else {
+        "5"
+    });
+    command.env("STEAD_BIN", binary(if smoke { Build::Test } else { Build::Release })?);
     let figures: BTreeMap<String, Vec<f64>> = serde_json::from_str(&process::output(&mut command)?)?;
     let mut section = Section::new("Streams and types", ABOUT);
     section.headline(summary::APPENDS.against(

@@ -58,20 +58,12 @@ impl Headline {
     /// A value without a peer. Lower is better.
     pub fn value(self, value: f64) -> Entry {
         let (figure, target) = (format!("**{}**", number(value)), format!("≤ {}", self.target));
-        self.entry(
-            [figure, String::new(), String::new(), target],
-            value <= self.target,
-            f64::NAN,
-        )
+        self.entry([figure, String::new(), String::new(), target], value <= self.target, f64::NAN)
     }
 
     fn entry(self, cells: [String; 4], met: bool, cpu_us: f64) -> Entry {
         let verdict = if met { "met" } else { "**missed**" };
-        let cpu_us = if cpu_us.is_finite() {
-            number(cpu_us)
-        } else {
-            String::new()
-        };
+        let cpu_us = if cpu_us.is_finite() { number(cpu_us) } else { String::new() };
         let line = format!("| {} | {} | {verdict} | {cpu_us} |", self.what, cells.join(" | "));
         Entry { line, met }
     }
@@ -81,13 +73,8 @@ impl Headline {
 pub fn updated(page: &str, entries: &[Entry]) -> String {
     let rows = ALL.iter().filter_map(|headline| {
         let start = format!("| {} |", headline.what);
-        let mut lines = entries
-            .iter()
-            .map(|entry| entry.line.as_str())
-            .chain(page.lines());
-        lines
-            .find(|line| line.starts_with(&start))
-            .map(|line| format!("{line}\n"))
+        let mut lines = entries.iter().map(|entry| entry.line.as_str()).chain(page.lines());
+        lines.find(|line| line.starts_with(&start)).map(|line| format!("{line}\n"))
     });
     format!(
         "## Summary\n\n![The ratios of the table below](benchmarks.svg)\n\n{HEADER}{}",
@@ -127,10 +114,7 @@ mod tests {
 
     #[test]
     fn a_run_replaces_only_its_rows() {
-        let first = [
-            IDLE_MEMORY.value(50.0),
-            GET.against("Valkey", &[1.0], &[2.0], &[]),
-        ];
+        let first = [IDLE_MEMORY.value(50.0), GET.against("Valkey", &[1.0], &[2.0], &[])];
         assert!(first.iter().all(|entry| !entry.met));
         let page = updated("", &first);
         let again = GET.against("Valkey", &[9.0, 30.0, 8.0], &[10.0, 10.0, 10.0], &[12.0]);
@@ -140,14 +124,6 @@ mod tests {
             | Idle memory, MiB | **50.0** |  |  | ≤ 48 | **missed** |  |\n";
         assert!(page.ends_with(&format!("{HEADER}{expected}")), "{page}");
         let (what, peer, ratio, target) = ("Redis GET", "Valkey", 0.9, 0.9);
-        assert_eq!(
-            ratios(&page),
-            [Ratio {
-                what,
-                peer,
-                ratio,
-                target
-            }]
-        );
+        assert_eq!(ratios(&page), [Ratio { what, peer, ratio, target }]);
     }
 }

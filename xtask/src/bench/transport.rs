@@ -15,19 +15,14 @@ impl Transport {
     /// Completes the handshake, if any, and makes the socket non-blocking.
     pub fn new(mut socket: TcpStream, config: Option<&Arc<ClientConfig>>) -> Outcome<Self> {
         let name = socket.peer_addr()?.ip().into();
-        let mut tls = config
-            .map(|config| ClientConnection::new(config.clone(), name))
-            .transpose()?;
+        let mut tls = config.map(|config| ClientConnection::new(config.clone(), name)).transpose()?;
         if let Some(tls) = &mut tls {
             tls.complete_io(&mut socket)?;
         }
         socket.set_nonblocking(true)?;
         // Unbuffered, rustls reads 4 KiB at a time and the client becomes the bottleneck.
         let capacity = if tls.is_some() { 256 << 10 } else { 0 };
-        Ok(Self {
-            socket: BufReader::with_capacity(capacity, socket),
-            tls,
-        })
+        Ok(Self { socket: BufReader::with_capacity(capacity, socket), tls })
     }
 
     pub fn socket(&self) -> &TcpStream {

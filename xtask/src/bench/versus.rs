@@ -81,10 +81,7 @@ impl Comparison<'_> {
                 // Neither server pays for the other's unwritten data.
                 rustix::fs::sync();
                 put.push(self.send(server, CLIENTS, window, puts)?.rate());
-                get.push(
-                    self.send(server, CLIENTS, window, gets.into_iter().cycle())?
-                        .rate(),
-                );
+                get.push(self.send(server, CLIENTS, window, gets.into_iter().cycle())?.rate());
                 large_put.push(self.send(server, 1, Duration::MAX, upload)?.mib_s());
                 let downloads = std::iter::repeat(large.get(&signer));
                 large_get.push(self.send(server, 1, window, downloads)?.mib_s());
@@ -100,11 +97,7 @@ impl Comparison<'_> {
         window: Duration,
         requests: impl IntoIterator<Item = Request>,
     ) -> Outcome<Measured> {
-        let target = Target {
-            address: server.address,
-            clients,
-            quick_ack: false,
-        };
+        let target = Target { address: server.address, clients, quick_ack: false };
         let mut requests = requests.into_iter();
         load::run_with_tls(target, self.tls.as_ref(), window, &mut || requests.next())
             .map_err(|error| format!("{}: {error}", server.name).into())
@@ -120,11 +113,7 @@ impl Comparison<'_> {
             headers: &[],
             length: 0,
         });
-        let request = Request {
-            head,
-            body: None,
-            expect: Expect::Keys(0),
-        };
+        let request = Request { head, body: None, expect: Expect::Keys(0) };
         let attempt = || self.send(server, 1, Duration::MAX, [request.clone()]).map(drop);
         for _ in 0..60 {
             if attempt().is_ok() {

@@ -38,11 +38,7 @@ impl Object {
     pub fn new(id: u64, size: u64) -> Self {
         let content = Content { id, size };
         let (etag, sha256) = content.digests();
-        Self {
-            content,
-            etag,
-            sha256,
-        }
+        Self { content, etag, sha256 }
     }
 
     /// Its SHA-256 in hexadecimal.
@@ -59,20 +55,9 @@ impl Object {
     pub fn put_at(&self, signer: &Signer, path: &str, hashed: bool) -> Request {
         let payload = if hashed { &self.sha256 } else { UNSIGNED };
         let length = self.content.size;
-        let request = sign::Request {
-            method: "PUT",
-            path,
-            query: "",
-            payload,
-            headers: &[],
-            length,
-        };
+        let request = sign::Request { method: "PUT", path, query: "", payload, headers: &[], length };
         let head = signer.head(request);
-        Request {
-            head,
-            body: Some(self.content),
-            expect: Expect::Stored(self.etag.clone()),
-        }
+        Request { head, body: Some(self.content), expect: Expect::Stored(self.etag.clone()) }
     }
 
     /// A signed GET.
@@ -86,20 +71,13 @@ impl Object {
             headers: &[],
             length: 0,
         };
-        Request {
-            head: signer.head(request),
-            body: None,
-            expect: Expect::Content(self.content),
-        }
+        Request { head: signer.head(request), body: None, expect: Expect::Content(self.content) }
     }
 }
 
 /// A signed listing of 1,000 keys after `after`.
 pub fn list(signer: &Signer, after: &str) -> Request {
-    let query = format!(
-        "list-type=2&max-keys=1000&start-after={}",
-        sign::encode(after, false)
-    );
+    let query = format!("list-type=2&max-keys=1000&start-after={}", sign::encode(after, false));
     let path = format!("/{BUCKET}");
     let request = sign::Request {
         method: "GET",
@@ -109,11 +87,7 @@ pub fn list(signer: &Signer, after: &str) -> Request {
         headers: &[],
         length: 0,
     };
-    Request {
-        head: signer.head(request),
-        body: None,
-        expect: Expect::Keys(1_000),
-    }
+    Request { head: signer.head(request), body: None, expect: Expect::Keys(1_000) }
 }
 
 /// The signer for a peer's requests from now on.
@@ -145,11 +119,7 @@ pub fn measure(
     window: Duration,
     requests: &mut dyn FnMut() -> Option<Request>,
 ) -> Outcome<Sample> {
-    let target = Target {
-        address: peer.address,
-        clients,
-        quick_ack: peer.quick_ack,
-    };
+    let target = Target { address: peer.address, clients, quick_ack: peer.quick_ack };
     let before = process::cpu_us(peer.pid())?;
     let measured = load::run(target, window, requests).map_err(|why| format!("{}: {why}", peer.name))?;
     let spent = process::cpu_us(peer.pid())?.saturating_sub(before);

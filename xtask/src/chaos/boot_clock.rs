@@ -35,9 +35,7 @@ pub fn inject(hand: &mut Hand<'_>, at: usize, offset_s: i64, outage: bool, durat
     let mut canaries = Canaries::create(&mut hand.nodes.client(node), hand.recoveries.len())?;
     canaries.write(node, "before")?;
 
-    let peers: Vec<_> = (0..hand.nodes.all.len())
-        .filter(|peer| outage && *peer != at)
-        .collect();
+    let peers: Vec<_> = (0..hand.nodes.all.len()).filter(|peer| outage && *peer != at).collect();
     peers.iter().chain([&at]).try_for_each(|node| hand.kill(*node))?;
     hand.nodes.all[at].set_clock(offset_s)?;
     hand.nodes.all[at].start(&[])?;
@@ -81,16 +79,10 @@ impl Canaries {
         ] {
             let reply = client.send("PUT", &format!("/{bucket}"), query, headers, body.as_bytes())?;
             if reply.head.status != 200 {
-                return Err(
-                    format!("PUT /{bucket}?{query}: {}", String::from_utf8_lossy(&reply.body)).into(),
-                );
+                return Err(format!("PUT /{bucket}?{query}: {}", String::from_utf8_lossy(&reply.body)).into());
             }
         }
-        Ok(Self {
-            expiring_bucket,
-            locked_bucket,
-            written: Vec::new(),
-        })
+        Ok(Self { expiring_bucket, locked_bucket, written: Vec::new() })
     }
 
     fn write(&mut self, node: &Node, key: &'static str) -> Outcome {
@@ -102,9 +94,7 @@ impl Canaries {
         put(&self.expiring_bucket, key)?;
         let status: Value = serde_json::from_str(&node.ask_until_ok(&["status", "--json"])?)?;
         let mut logs = status["logs"].as_array().into_iter().flatten();
-        let main = logs
-            .find(|log| log["tenant"] == "main")
-            .ok_or("the status has no main log")?;
+        let main = logs.find(|log| log["tenant"] == "main").ok_or("the status has no main log")?;
         put(&self.expiring_bucket, CONTENT)?;
         put(&self.locked_bucket, CONTENT)?;
         self.written.push((key, main["position"].to_string()));
@@ -114,10 +104,7 @@ impl Canaries {
     /// Runs GC and tries to delete the locked versions, then reads every canary.
     fn verify(&self, node: &Node) -> Outcome {
         node.ask_until_ok(&["gc"])?;
-        if node
-            .ask_patiently(&["rm", "-r", "--versions", &format!("{}/", self.locked_bucket)])
-            .is_ok()
-        {
+        if node.ask_patiently(&["rm", "-r", "--versions", &format!("{}/", self.locked_bucket)]).is_ok() {
             return Err(format!("node {} deleted COMPLIANCE-locked versions", node.number).into());
         }
         for (key, position) in &self.written {

@@ -81,12 +81,7 @@ impl Events {
         // The last position is the end, so that links need no special case.
         let next = (1..=end).chain([end]).collect();
         let before = [0].into_iter().chain(0..end).collect();
-        Self {
-            what,
-            next,
-            before,
-            places,
-        }
+        Self { what, next, before, places }
     }
 
     fn end(&self) -> usize {
@@ -141,9 +136,7 @@ impl Done {
 /// explains, an earlier one does too, so they are used in this order and no other: what would be all subsets of
 /// them are only as many as there are.
 fn twins<C: PartialEq>(history: &[Entry<C>]) -> Vec<Option<usize>> {
-    let mut lost: Vec<usize> = (0..history.len())
-        .filter(|at| history[*at].returned.is_none())
-        .collect();
+    let mut lost: Vec<usize> = (0..history.len()).filter(|at| history[*at].returned.is_none()).collect();
     lost.sort_by_key(|at| (history[*at].invoked, *at));
     let mut twins = vec![None; history.len()];
     for (rank, at) in lost.iter().enumerate() {

@@ -128,10 +128,7 @@ impl Fault {
     /// Whether it is one of the network between hosts.
     pub fn of_the_network(self) -> bool {
         use Fault::{Amnesia, BadCable, Bridge, BrokenLink, Cable, Deaf, Isolate, Mute, Stutter};
-        matches!(
-            self,
-            Isolate | Mute | Deaf | Bridge | Amnesia | Cable | BadCable | Stutter | BrokenLink
-        )
+        matches!(self, Isolate | Mute | Deaf | Bridge | Amnesia | Cable | BadCable | Stutter | BrokenLink)
     }
 
     /// Whether it needs `faketime`.
@@ -197,12 +194,7 @@ pub struct Faults {
 impl Faults {
     /// Of these kinds, to so many nodes.
     pub fn new(seed: u64, possible: Vec<Fault>, nodes: usize) -> Self {
-        Self {
-            random: Random::new(seed ^ 0xFA17),
-            possible,
-            bag: Vec::new(),
-            nodes,
-        }
+        Self { random: Random::new(seed ^ 0xFA17), possible, bag: Vec::new(), nodes }
     }
 
     fn deed(&mut self) -> Deed {
@@ -217,11 +209,7 @@ impl Faults {
         };
         let jumps = [-7_200, -240, -15, -2, 3, 20, 300, 7_200, 86_400];
         let jump_s = jumps[self.random.below(jumps.len() as u64) as usize];
-        Deed {
-            fault,
-            target,
-            jump_s,
-        }
+        Deed { fault, target, jump_s }
     }
 }
 

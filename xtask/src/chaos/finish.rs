@@ -31,9 +31,8 @@ pub fn apis(nodes: &Nodes) -> Outcome<Vec<SocketAddr>> {
 pub fn locks_afresh(field: &Field) -> (Vec<Call>, Option<Duration>) {
     let (mut calls, mut most) = (Vec::new(), None);
     std::thread::scope(|scope| {
-        let all: Vec<_> = (0..locks::LOCKS)
-            .map(|lock| scope.spawn(move || locks::acquire_afresh(field, lock)))
-            .collect();
+        let all: Vec<_> =
+            (0..locks::LOCKS).map(|lock| scope.spawn(move || locks::acquire_afresh(field, lock))).collect();
         for one in all {
             match one.join() {
                 Ok(Ok((own, took))) => {
@@ -88,9 +87,7 @@ pub fn read_all(field: &Field, operations: &[Operation]) -> Vec<Operation> {
     };
     std::thread::scope(|scope| {
         let at_one = &at_one;
-        let running: Vec<_> = (0..field.doors.len())
-            .map(|door| scope.spawn(move || at_one(door)))
-            .collect();
+        let running: Vec<_> = (0..field.doors.len()).map(|door| scope.spawn(move || at_one(door))).collect();
         let finish = |thread: std::thread::ScopedJoinHandle<'_, Vec<Operation>>| {
             thread.join().unwrap_or_else(|_| {
                 field.finding("a reader panicked".to_owned());
@@ -115,9 +112,7 @@ pub fn examine(nodes: &mut Nodes) -> Vec<String> {
             };
         must(&["log", "verify", "--json"], &mut |said| said["ok"] == true);
         must(&["view", "rebuild", "--json"], &mut |said| said["equal"] == true);
-        must(&["scrub", "--json"], &mut |said| {
-            said["damaged"].as_array().is_some_and(Vec::is_empty)
-        });
+        must(&["scrub", "--json"], &mut |said| said["damaged"].as_array().is_some_and(Vec::is_empty));
     }
     for node in &mut nodes.all {
         wrong.extend(node.stop().err().map(|why| why.to_string()));

@@ -41,12 +41,7 @@ pub struct Guest {
 impl Guest {
     /// On a host behind those of the members.
     pub fn new(plan: &Plan<'_>, nodes: &Nodes, network: &mut Network, seed: u64) -> Outcome<Self> {
-        let own = Plan {
-            power_cut: false,
-            redis: false,
-            can_lose: false,
-            ..*plan
-        };
+        let own = Plan { power_cut: false, redis: false, can_lose: false, ..*plan };
         Ok(Self {
             node: Node::new(&own, plan.count + 1, network)?,
             members: nodes.all.iter().map(|node| node.settings().clone()).collect(),

@@ -71,11 +71,7 @@ impl<'a> Hand<'a> {
         }
         let round = &Round { deeds, ..*round };
         if round.hold >= LOST && round.deeds.iter().all(|deed| deed.fault == Fault::Kill) {
-            let victims = round
-                .deeds
-                .iter()
-                .map(|deed| self.target(deed.target).0)
-                .collect();
+            let victims = round.deeds.iter().map(|deed| self.target(deed.target).0).collect();
             match self.promise(&victims, Duration::ZERO) {
                 Ok(promise) => {
                     *self.counts.entry(Fault::Kill.name()).or_default() += victims.len() as u64;
@@ -99,11 +95,8 @@ impl<'a> Hand<'a> {
                 _ if leads => format!(" node {number} (leads)"),
                 _ => format!(" node {number}"),
             };
-            let how = if deed.fault == Fault::Clock {
-                format!(" {:+} s", deed.jump_s)
-            } else {
-                String::new()
-            };
+            let how =
+                if deed.fault == Fault::Clock { format!(" {:+} s", deed.jump_s) } else { String::new() };
             words.push(format!("{}{whom}{how}", deed.fault.name()));
             *self.counts.entry(deed.fault.name()).or_default() += 1;
             self.begin(deed, at)?;
@@ -126,11 +119,7 @@ impl<'a> Hand<'a> {
 
     fn record_recovery(&mut self) -> Outcome {
         let took = self.recovered()?;
-        println!(
-            "{:>9}  every node stores again after {:.1} s",
-            "",
-            took.as_secs_f64()
-        );
+        println!("{:>9}  every node stores again after {:.1} s", "", took.as_secs_f64());
         self.recoveries.push(took);
         self.nodes.all.iter_mut().try_for_each(Node::restore_pool)
     }
@@ -143,10 +132,7 @@ impl<'a> Hand<'a> {
             at = 0;
         }
         let (name, number) = (deed.fault.name(), self.nodes.all[at].number);
-        println!(
-            "{:>7.1} s  {name} node {number}",
-            self.began.elapsed().as_secs_f64()
-        );
+        println!("{:>7.1} s  {name} node {number}", self.began.elapsed().as_secs_f64());
         *self.counts.entry(name).or_default() += 1;
         match deed.fault {
             Fault::Boot1970 => boot_clock::inject(self, at, boot_clock::offset_to_1970_s()?, leader, hold)?,
@@ -168,10 +154,7 @@ impl<'a> Hand<'a> {
             0 => self.target(Target::Leader).0,
             _ => self.random.below(storage_nodes as u64) as usize,
         };
-        let victims = (first..)
-            .take(self.nodes.all.len() / 2)
-            .map(|at| at % storage_nodes)
-            .collect();
+        let victims = (first..).take(self.nodes.all.len() / 2).map(|at| at % storage_nodes).collect();
         let promise = self
             .promise(&victims, RECOVERY)
             .map_err(|error| format!("cannot start the can-lose check: {error}"))?;
@@ -182,13 +165,7 @@ impl<'a> Hand<'a> {
         if promise::has_guest(self.nodes, victims) {
             return Err("a guest is a member".into());
         }
-        Promise::obtain(
-            self.field,
-            self.nodes,
-            victims,
-            self.recoveries.len() as u64,
-            timeout,
-        )
+        Promise::obtain(self.field, self.nodes, victims, self.recoveries.len() as u64, timeout)
     }
 
     /// Keeps the victims offline until the promise is verified, and at least for `hold`.
@@ -196,16 +173,9 @@ impl<'a> Hand<'a> {
         // Pausing all victims first keeps one from replicating while another's disk is being cut.
         victims.iter().for_each(|at| self.nodes.all[*at].pause(true));
         victims.iter().try_for_each(|at| self.kill(*at))?;
-        let names = Vec::from_iter(
-            victims
-                .iter()
-                .map(|at| format!("node {}", self.nodes.all[*at].number)),
-        )
-        .join(" and ");
-        println!(
-            "{:>7.1} s  kill {names}, as can_lose allows",
-            self.began.elapsed().as_secs_f64()
-        );
+        let names = Vec::from_iter(victims.iter().map(|at| format!("node {}", self.nodes.all[*at].number)))
+            .join(" and ");
+        println!("{:>7.1} s  kill {names}, as can_lose allows", self.began.elapsed().as_secs_f64());
         let killed = Instant::now();
         let violations = promise.verify(RECOVERY);
         if violations.is_empty() {
@@ -217,8 +187,7 @@ impl<'a> Hand<'a> {
                     println!("{:>9}  inconclusive, because a guest has joined: {error}", "");
                 }
                 Violation::Lost(error) | Violation::Unavailable(error) => {
-                    self.field
-                        .finding(format!("can_lose allowed killing {names}, but {error}"));
+                    self.field.finding(format!("can_lose allowed killing {names}, but {error}"));
                 }
             }
         }
@@ -339,13 +308,8 @@ impl<'a> Hand<'a> {
 
     /// Cuts all pairs that `number` is not of.
     fn bridge(&self, number: usize, reached: bool) -> Outcome {
-        let sides: Vec<usize> = self
-            .nodes
-            .all
-            .iter()
-            .map(|node| node.number)
-            .filter(|side| *side != number)
-            .collect();
+        let sides: Vec<usize> =
+            self.nodes.all.iter().map(|node| node.number).filter(|side| *side != number).collect();
         for from in &sides {
             for to in sides.iter().filter(|to| *to != from) {
                 self.network.reach(*from, *to, reached)?;

@@ -124,10 +124,7 @@ impl Operation {
         let value = number("value")?;
         let kind = match json["kind"].as_str()? {
             "put" => Kind::Put(value),
-            "swap" => Kind::Swap {
-                expected: number("expected")?,
-                new: value,
-            },
+            "swap" => Kind::Swap { expected: number("expected")?, new: value },
             "create" => Kind::Create(value),
             "delete" => Kind::Delete,
             "get" => Kind::Get,

@@ -92,20 +92,14 @@ fn of_another_lock(calls: &[Call]) -> Vec<Violation> {
         |call: &&Call| matches!(call.kind, Kind::Renew | Kind::Release | Kind::Write(_)) && call.done();
     let wrong = |call: &Call| {
         let grant = granted.get(&call.token).filter(|grant| grant.lock != call.lock)?;
-        let why = format!(
-            "token {} of lock {} counted for lock {}",
-            call.token, grant.lock, call.lock
-        );
+        let why = format!("token {} of lock {} counted for lock {}", call.token, grant.lock, call.lock);
         Some(Violation::new("fence", why, &[**grant, *call]))
     };
     calls.iter().filter(uses).filter_map(wrong).collect()
 }
 
 fn overlaps(held: &[Possession]) -> Vec<Violation> {
-    let mut sure: Vec<&Possession> = held
-        .iter()
-        .filter(|one| one.sure_from_ns < one.sure_until_ns)
-        .collect();
+    let mut sure: Vec<&Possession> = held.iter().filter(|one| one.sure_from_ns < one.sure_until_ns).collect();
     sure.sort_by_key(|one| one.sure_from_ns);
     let mut found = Vec::new();
     for two in sure.windows(2) {
@@ -113,11 +107,7 @@ fn overlaps(held: &[Possession]) -> Vec<Violation> {
             let ms = (two[0].sure_until_ns.min(two[1].sure_until_ns) - two[1].sure_from_ns) as f64 / 1e6;
             let (one, other) = (two[0].token, two[1].token);
             let why = format!("tokens {one} and {other} were both surely held for {ms:.3} ms");
-            found.push(Violation::new(
-                "overlap",
-                why,
-                &[two[0].calls(), two[1].calls()].concat(),
-            ));
+            found.push(Violation::new("overlap", why, &[two[0].calls(), two[1].calls()].concat()));
         }
     }
     found
@@ -132,13 +122,10 @@ fn disorder(calls: &[Call]) -> Vec<Violation> {
     let (mut next, mut highest): (usize, Option<&Call>) = (0, None);
     let mut found = Vec::new();
     for (_, later) in by_invocation {
-        while let Some((_, earlier)) = by_return
-            .get(next)
-            .filter(|(_, one)| one.returned_ns < later.invoked_ns)
+        while let Some((_, earlier)) =
+            by_return.get(next).filter(|(_, one)| one.returned_ns < later.invoked_ns)
         {
-            highest = highest
-                .filter(|call| call.token >= earlier.token)
-                .or(Some(earlier));
+            highest = highest.filter(|call| call.token >= earlier.token).or(Some(earlier));
             next += 1;
         }
         if let Some(earlier) = highest.filter(|earlier| earlier.token > later.token) {
@@ -170,13 +157,8 @@ fn ends(calls: &[Call]) -> HashMap<u64, Call> {
     // Whoever had been granted the lock before it was asked to be broken has it no more.
     let mut granted: Vec<&Call> = grants(calls).map(|(_, call)| call).collect();
     granted.sort_by_key(|call| call.token);
-    for broken in calls
-        .iter()
-        .filter(|call| call.kind == Kind::Break && call.done())
-    {
-        let before = granted
-            .iter()
-            .filter(|grant| grant.returned_ns < broken.invoked_ns);
+    for broken in calls.iter().filter(|call| call.kind == Kind::Break && call.done()) {
+        let before = granted.iter().filter(|grant| grant.returned_ns < broken.invoked_ns);
         before.for_each(|grant| known(grant.token, broken));
     }
     // And so has whoever had it before another: of all higher tokens the one that was known of first says so.
@@ -195,13 +177,8 @@ fn used_after_the_end(calls: &[Call]) -> Vec<Violation> {
     let ends = ends(calls);
     let mut found = Vec::new();
     for call in calls.iter().filter(|call| call.token != 0 && call.done()) {
-        let counts = matches!(
-            call.kind,
-            Kind::Acquire(_) | Kind::Renew | Kind::Release | Kind::Write(_)
-        );
-        let end = ends
-            .get(&call.token)
-            .filter(|end| end.returned_ns < call.invoked_ns);
+        let counts = matches!(call.kind, Kind::Acquire(_) | Kind::Renew | Kind::Release | Kind::Write(_));
+        let end = ends.get(&call.token).filter(|end| end.returned_ns < call.invoked_ns);
         if let Some(end) = end.filter(|_| counts) {
             let why = format!("token {} still counted after its possession was over", call.token);
             found.push(Violation::new("fence", why, &[*end, *call]));
@@ -218,17 +195,11 @@ fn lost_early(calls: &[Call], held: &[Possession]) -> Vec<Violation> {
         let Some(possession) = by_token.get(&call.token) else {
             continue;
         };
-        let given_up = possession
-            .given_up_ns
-            .is_some_and(|at_ns| at_ns < call.invoked_ns);
+        let given_up = possession.given_up_ns.is_some_and(|at_ns| at_ns < call.invoked_ns);
         let sure = possession.granted.invoked_ns..possession.undisturbed_until_ns;
         if !given_up && call.invoked_ns >= possession.sure_from_ns && sure.contains(&call.returned_ns) {
             let why = format!("token {} was lost before its lease was over", call.token);
-            found.push(Violation::new(
-                "early",
-                why,
-                &[possession.granted, possession.last, *call],
-            ));
+            found.push(Violation::new("early", why, &[possession.granted, possession.last, *call]));
         }
     }
     found

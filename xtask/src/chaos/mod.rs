@@ -77,11 +77,7 @@ impl Wanted {
             no_redis: args.flag("--no-redis"),
             json: args.flag("--json"),
             keep: args.flag("--keep"),
-            only: args
-                .values("--fault")?
-                .into_iter()
-                .map(named)
-                .collect::<Outcome<_>>()?,
+            only: args.values("--fault")?.into_iter().map(named).collect::<Outcome<_>>()?,
         };
         if !matches!(wanted.nodes, 3 | 5) {
             return Err("--nodes is 3 or 5: so many vote that each of them counts".into());
@@ -92,11 +88,7 @@ impl Wanted {
     /// The same again, on the command line of the process inside.
     fn arguments(&self) -> Vec<String> {
         let mut words = vec!["chaos".to_owned()];
-        let numbers = [
-            ("minutes", self.minutes),
-            ("seed", self.seed),
-            ("nodes", self.nodes as u64),
-        ];
+        let numbers = [("minutes", self.minutes), ("seed", self.seed), ("nodes", self.nodes as u64)];
         words.extend(numbers.map(|(name, value)| format!("--{name}={value}")));
         let flags = [
             ("witness", self.witness),
@@ -107,12 +99,7 @@ impl Wanted {
             ("json", self.json),
             ("keep", self.keep),
         ];
-        words.extend(
-            flags
-                .iter()
-                .filter(|(_, on)| *on)
-                .map(|(name, _)| format!("--{name}")),
-        );
+        words.extend(flags.iter().filter(|(_, on)| *on).map(|(name, _)| format!("--{name}")));
         words.extend(self.only.iter().map(|fault| format!("--fault={}", fault.name())));
         words
     }
@@ -124,11 +111,7 @@ impl Wanted {
     }
 
     fn about(&self) -> String {
-        let disks = if self.power_cut {
-            ", disks that forget what was not synced"
-        } else {
-            ""
-        };
+        let disks = if self.power_cut { ", disks that forget what was not synced" } else { "" };
         match self.witness {
             true => format!("{} nodes and a witness{disks}", self.nodes - 1),
             false => format!("{} nodes{disks}", self.nodes),
@@ -139,9 +122,7 @@ impl Wanted {
     fn possible(&self, network: &Network) -> (Vec<Fault>, Vec<String>) {
         let mut left_out = Vec::new();
         if let Some(why) = network.shortcoming() {
-            left_out.push(format!(
-                "faults of the network, on loopback: no namespaces here ({why})"
-            ));
+            left_out.push(format!("faults of the network, on loopback: no namespaces here ({why})"));
         }
         if !node::clocks_can_be_set() {
             left_out.push("wrong clocks: they need Debian's package faketime".to_owned());
@@ -179,21 +160,11 @@ pub fn run(mut args: Args) -> Outcome<ExitCode> {
     if let Some(code) = network::enter(&wanted.arguments(), &binary)? {
         return Ok(code);
     }
-    println!(
-        "chaos: {}, {} minutes, --seed {}",
-        wanted.about(),
-        wanted.minutes,
-        wanted.seed
-    );
+    println!("chaos: {}, {} minutes, --seed {}", wanted.about(), wanted.minutes, wanted.seed);
     let work = paths::scratch(&wanted.directory())?;
     let network = Network::new()?;
     let (possible, left_out) = wanted.possible(&network);
-    let mut report = Report {
-        seed: wanted.seed,
-        about: wanted.about(),
-        left_out,
-        ..Report::default()
-    };
+    let mut report = Report { seed: wanted.seed, about: wanted.about(), left_out, ..Report::default() };
     let plan = Plan {
         binary: &binary,
         work: &work,
@@ -205,17 +176,10 @@ pub fn run(mut args: Args) -> Outcome<ExitCode> {
         redis: !wanted.no_redis,
         can_lose: possible.contains(&Fault::Kill),
     };
-    let required: Vec<Fault> = wanted
-        .only
-        .iter()
-        .copied()
-        .filter(|fault| possible.contains(fault))
-        .collect();
+    let required: Vec<Fault> = wanted.only.iter().copied().filter(|fault| possible.contains(fault)).collect();
     let all = Faults::new(wanted.seed, possible, wanted.nodes);
     let time = Duration::from_secs(60 * wanted.minutes);
-    trial::trial(&plan, network, wanted.seed, &mut report, |hand| {
-        faults(hand, all, &required, time)
-    })?;
+    trial::trial(&plan, network, wanted.seed, &mut report, |hand| faults(hand, all, &required, time))?;
     ended(&report, wanted.json, wanted.keep, &work)
 }
 
@@ -231,11 +195,7 @@ fn ended(report: &Report, json: bool, keep: bool, work: &Path) -> Outcome<ExitCo
     } else {
         println!("left as it is: {}", work.display());
     }
-    Ok(if well {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    })
+    Ok(if well { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Faults until the time is over.
@@ -243,10 +203,7 @@ fn faults(hand: &mut Hand<'_>, faults: Faults, required: &[Fault], time: Duratio
     let begin = Instant::now();
     for round in faults {
         // A kind that was requested by name runs at least once, however slow the machine is.
-        if required
-            .iter()
-            .any(|fault| !hand.counts.contains_key(fault.name()))
-        {
+        if required.iter().any(|fault| !hand.counts.contains_key(fault.name())) {
             hand.round(&round)?;
             continue;
         }

@@ -23,24 +23,13 @@ pub fn enter(arguments: &[String], binary: &Path) -> Outcome<Option<ExitCode>> {
     }
     // Processes end with the first of their namespace, mounts and networks with the last of theirs; and all of it
     // with this process, which is the one that a person interrupts.
-    let mut flags = vec![
-        "--pdeathsig",
-        "KILL",
-        "unshare",
-        "--net",
-        "--mount",
-        "--pid",
-        "--fork",
-    ];
+    let mut flags = vec!["--pdeathsig", "KILL", "unshare", "--net", "--mount", "--pid", "--fork"];
     flags.extend(["--kill-child", "--mount-proc"]);
     if !rustix::process::geteuid().is_root() {
         flags.extend(["--user", "--map-root-user"]);
     }
-    let possible = process::output(
-        Command::new("setpriv")
-            .args(&flags)
-            .args(["ip", "link", "set", "lo", "up"]),
-    );
+    let possible =
+        process::output(Command::new("setpriv").args(&flags).args(["ip", "link", "set", "lo", "up"]));
     let own = process::own_binary()?;
     let mut command = match &possible {
         Ok(_) => {
@@ -105,10 +94,8 @@ impl Network {
             let own = std::process::id() % 250 + 1;
             return Ok((format!("127.77.{own}.{number}:{PORT}").parse()?, Vec::new()));
         };
-        let holder = Command::new("unshare")
-            .args(["--net", "sleep", "infinity"])
-            .stdin(Stdio::null())
-            .spawn()?;
+        let holder =
+            Command::new("unshare").args(["--net", "sleep", "infinity"]).stdin(Stdio::null()).spawn()?;
         let namespace = |pid: &str| std::fs::read_link(format!("/proc/{pid}/ns/net"));
         let pid = holder.id().to_string();
         holders.push(holder);
@@ -121,19 +108,14 @@ impl Network {
             std::thread::sleep(Duration::from_millis(2));
         }
         let port = format!("port{number}");
-        ip(&[
-            "link", "add", &port, "type", "veth", "peer", "name", "eth0", "netns", &pid,
-        ])?;
+        ip(&["link", "add", &port, "type", "veth", "peer", "name", "eth0", "netns", &pid])?;
         ip(&["link", "set", &port, "master", "br0", "up"])?;
         self.inside(number, &["ip", "link", "set", "lo", "up"])?;
         // One family of addresses, or what is cut on one would go through the other.
         let quiet = "echo 1 > /proc/sys/net/ipv6/conf/all/disable_ipv6 || true";
         self.inside(number, &["sh", "-c", quiet])?;
         let address = format!("10.77.0.{number}");
-        self.inside(
-            number,
-            &["ip", "addr", "add", &format!("{address}/24"), "dev", "eth0"],
-        )?;
+        self.inside(number, &["ip", "addr", "add", &format!("{address}/24"), "dev", "eth0"])?;
         self.inside(number, &["ip", "link", "set", "eth0", "up"])?;
         let prefix = ["nsenter", "--target", &pid, "--net"].map(str::to_owned).to_vec();
         Ok((format!("{address}:{PORT}").parse()?, prefix))
@@ -158,18 +140,7 @@ impl Network {
             let _ = self.inside(from, &["ip", "neigh", "del", &to, "dev", "eth0"]);
             return Ok(());
         }
-        let words = [
-            "ip",
-            "neigh",
-            "replace",
-            &to,
-            "lladdr",
-            NOBODY,
-            "dev",
-            "eth0",
-            "nud",
-            "permanent",
-        ];
+        let words = ["ip", "neigh", "replace", &to, "lladdr", NOBODY, "dev", "eth0", "nud", "permanent"];
         self.inside(from, &words)
     }
 

@@ -68,11 +68,7 @@ impl Node {
         let (address, before) = network.host(number)?;
         let data = plan.work.join(format!("node-{number}"));
         std::fs::create_dir(&data)?;
-        let disk = if plan.power_cut {
-            Some(PowerCut::mount(&data)?)
-        } else {
-            None
-        };
+        let disk = if plan.power_cut { Some(PowerCut::mount(&data)?) } else { None };
         let toml = data.join("stead.toml");
         std::fs::write(&toml, SETTINGS)?;
         File::open(&toml)?.sync_all()?;
@@ -86,9 +82,7 @@ impl Node {
         if clocks_can_be_set() {
             // Named on the command line and not for `nsenter` itself, which needs no clock.
             let set = |name: &str, value: &str| format!("{name}={value}");
-            settings
-                .before
-                .extend(["env".to_owned(), set("LD_PRELOAD", FAKE_CLOCK)]);
+            settings.before.extend(["env".to_owned(), set("LD_PRELOAD", FAKE_CLOCK)]);
             settings.before.extend([
                 set("FAKETIME_TIMESTAMP_FILE", &clock.to_string_lossy()),
                 set("FAKETIME_CACHE_DURATION", "1"),
@@ -121,10 +115,7 @@ impl Node {
         if self.runs() {
             return Ok(());
         }
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(&self.settings.log)?;
+        let log = File::options().create(true).append(true).open(&self.settings.log)?;
         let mut command = self.settings.up();
         command
             .args(more)
@@ -193,9 +184,7 @@ impl Node {
     /// The lines of its output so far.
     pub fn said(&self) -> Vec<Value> {
         let text = std::fs::read_to_string(&self.said).unwrap_or_default();
-        text.lines()
-            .filter_map(|line| serde_json::from_str(line).ok())
-            .collect()
+        text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
     }
 
     /// What its next start runs.
@@ -205,9 +194,7 @@ impl Node {
 
     /// Whether the process is there.
     pub fn runs(&mut self) -> bool {
-        self.child
-            .as_mut()
-            .is_some_and(|child| matches!(child.try_wait(), Ok(None)))
+        self.child.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None)))
     }
 
     /// A line of its output, as soon as it is there.
@@ -266,11 +253,7 @@ impl Node {
                 child.kill()?;
                 child.wait()?;
                 let log = self.log();
-                Err(format!(
-                    "node {} has not ended {PATIENCE:?} after SIGTERM:\n{log}",
-                    self.number
-                )
-                .into())
+                Err(format!("node {} has not ended {PATIENCE:?} after SIGTERM:\n{log}", self.number).into())
             }
         }
     }

@@ -35,10 +35,7 @@ pub struct Plan<'a> {
 /// Where a node that says that it is ready answers the API.
 fn api(ready: &Value) -> Option<SocketAddr> {
     let url = ready["endpoints"]["api"].as_str()?;
-    url.trim_start_matches("http://")
-        .trim_end_matches('/')
-        .parse()
-        .ok()
+    url.trim_start_matches("http://").trim_end_matches('/').parse().ok()
 }
 
 /// All of them.
@@ -119,7 +116,7 @@ impl Nodes {
                         .map(|node| format!("-- node {}:\n{}", node.number, node.log()))
                         .collect();
                     return Err(
-                        format!("not whole {bound:?} after all healed: {why}\n{}", logs.join("\n")).into(),
+                        format!("not whole {bound:?} after all healed: {why}\n{}", logs.join("\n")).into()
                     );
                 }
                 Some(_) => std::thread::sleep(Duration::from_millis(100)),
@@ -139,9 +136,7 @@ impl Nodes {
                 Err(why) => return Some(format!("node {number}: {why}")),
             };
             let up = |one: &&Value| one["state"] == "up";
-            let there = status["nodes"]
-                .as_array()
-                .map_or(0, |all| all.iter().filter(up).count());
+            let there = status["nodes"].as_array().map_or(0, |all| all.iter().filter(up).count());
             let voters = status["voters"].as_array().map_or(0, Vec::len);
             if there < count || voters != count || status["leader"].is_null() {
                 return Some(format!(

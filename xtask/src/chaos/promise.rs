@@ -31,9 +31,7 @@ fn in_parallel<I: Send, T: Send>(items: impl IntoIterator<Item = I>, work: impl 
     std::thread::scope(|scope| {
         let threads = Vec::from_iter(items.into_iter().map(|item| scope.spawn(|| work(item))));
         let results = threads.into_iter().map(|thread| thread.join());
-        results
-            .map(|result| result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-            .collect()
+        results.map(|result| result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
     })
 }
 
@@ -48,12 +46,7 @@ fn require_promise(nodes: &Nodes, victims: &BTreeSet<usize>) -> Outcome {
         return Ok(());
     }
     let describe = |status: &Value| {
-        format!(
-            "{} of {} members ({})",
-            status["can_lose"],
-            members(status).len(),
-            status["because"]
-        )
+        format!("{} of {} members ({})", status["can_lose"], members(status).len(), status["because"])
     };
     let reports = Vec::from_iter(BTreeSet::from_iter(statuses.iter().map(describe)));
     Err(format!("can_lose is {}", reports.join("; ")).into())
@@ -61,9 +54,7 @@ fn require_promise(nodes: &Nodes, victims: &BTreeSet<usize>) -> Outcome {
 
 /// Whether a guest is a member. It may fail in addition to the victims.
 pub fn has_guest(nodes: &Nodes, victims: &BTreeSet<usize>) -> bool {
-    statuses(nodes, victims)
-        .iter()
-        .any(|status| members(status).len() > nodes.all.len())
+    statuses(nodes, victims).iter().any(|status| members(status).len() > nodes.all.len())
 }
 
 /// Makes at least one attempt.
@@ -103,12 +94,7 @@ struct Probe<'a> {
 
 impl<'a> Probe<'a> {
     fn new(kind: Kind, writer: usize, store: Box<dyn Store + 'a>) -> Self {
-        Self {
-            kind,
-            writer,
-            store,
-            records: 0,
-        }
+        Self { kind, writer, store, records: 0 }
     }
 
     fn append(&mut self, node: usize, deadline: Instant) -> Outcome {
@@ -133,8 +119,7 @@ impl<'a> Probe<'a> {
                     node + 1
                 )));
             }
-            self.append(node, deadline)
-                .map_err(|error| unavailable("write", error))?;
+            self.append(node, deadline).map_err(|error| unavailable("write", error))?;
         }
         Ok(())
     }
@@ -163,11 +148,7 @@ impl<'a> Promise<'a> {
             (0..nodes.with_data().count()).partition(|at| victims.contains(at));
         writers.push(*survivors.first().ok_or("no storage node would survive")?);
         let mut wanted = vec![(Kind::Object, writers[0])];
-        wanted.extend(
-            writers
-                .iter()
-                .flat_map(|&at| [(Kind::Volume, at), (Kind::Database, at)]),
-        );
+        wanted.extend(writers.iter().flat_map(|&at| [(Kind::Volume, at), (Kind::Database, at)]));
         let create = |(kind, writer)| {
             let mut attempt = 0;
             let store = retry(deadline, || -> Outcome<Box<dyn Store>> {
@@ -183,9 +164,7 @@ impl<'a> Promise<'a> {
             let mut probe = Probe::new(kind, writer, store);
             probe.append(writer, deadline).map(|()| probe)
         };
-        let mut probes = in_parallel(wanted, create)
-            .into_iter()
-            .collect::<Outcome<Vec<_>>>()?;
+        let mut probes = in_parallel(wanted, create).into_iter().collect::<Outcome<Vec<_>>>()?;
         retry(deadline, || require_promise(nodes, victims))?;
         // `can_lose` covers later writes to the journals that are now open, but not the blocks of later objects.
         let journaled = probes.iter_mut().filter(|probe| probe.kind != Kind::Object);
@@ -220,11 +199,7 @@ mod tests {
         assert!(!is_promised(&[healthy(0), healthy(0)], 3));
         assert!(!is_promised(&[healthy(1)], 3), "two victims");
         assert!(!is_promised(&[], 3), "no survivor");
-        for other in [
-            status(1, &["up", "up", "away"]),
-            status(1, &["up"; 4]),
-            Value::Null,
-        ] {
+        for other in [status(1, &["up", "up", "away"]), status(1, &["up"; 4]), Value::Null] {
             assert!(!is_promised(&[healthy(1), other], 3));
         }
     }
@@ -238,11 +213,7 @@ mod tests {
         }
 
         fn contains(&mut self, node: usize, _: usize) -> Outcome<bool> {
-            if node < 3 {
-                Ok(node != 1)
-            } else {
-                Err("offline".into())
-            }
+            if node < 3 { Ok(node != 1) } else { Err("offline".into()) }
         }
     }
 

@@ -60,10 +60,7 @@ fn call(operation: &Operation) -> Option<Call> {
         (Kind::Put(value), _) => Call::Set(value),
         (Kind::Delete, _) => Call::Set(0),
         (Kind::Swap { expected, new }, _) => Call::SetIf { expected, new },
-        (Kind::Create(value), _) => Call::SetIf {
-            expected: 0,
-            new: value,
-        },
+        (Kind::Create(value), _) => Call::SetIf { expected: 0, new: value },
     })
 }
 
@@ -113,11 +110,7 @@ fn entries(operations: &[Operation], unseen: bool) -> Vec<Entry<Call>> {
             }
         }
         let invoked = operation.invoked_ns;
-        entries.push(Entry {
-            call,
-            invoked,
-            returned,
-        });
+        entries.push(Entry { call, invoked, returned });
     }
     entries
 }
@@ -149,9 +142,7 @@ fn judge_from(starts: Option<Value>, operations: &[Operation]) -> Verdict {
 
 /// What was known at an instant: whatever had not returned by then is without an outcome.
 fn until(operations: &[Operation], at_ns: u64) -> Vec<Operation> {
-    let known = operations
-        .iter()
-        .filter(|operation| operation.invoked_ns <= at_ns);
+    let known = operations.iter().filter(|operation| operation.invoked_ns <= at_ns);
     let cut = |operation: &Operation| {
         let mut operation = *operation;
         if operation.returned_ns > at_ns {

@@ -76,24 +76,10 @@ impl Report {
 
     /// For a person.
     pub fn text(&self) -> String {
-        let faults: Vec<String> = self
-            .faults
-            .iter()
-            .map(|(name, count)| format!("{name} {count}"))
-            .collect();
-        let Tally {
-            done,
-            unknown,
-            refused,
-            ..
-        } = &self.registers;
+        let faults: Vec<String> = self.faults.iter().map(|(name, count)| format!("{name} {count}")).collect();
+        let Tally { done, unknown, refused, .. } = &self.registers;
         let mut lines = vec![
-            format!(
-                "chaos: {}, --seed {}, {:.0} s of load",
-                self.about,
-                self.seed,
-                self.took.as_secs_f64()
-            ),
+            format!("chaos: {}, --seed {}, {:.0} s of load", self.about, self.seed, self.took.as_secs_f64()),
             format!("faults          {}", faults.join(", ")),
             format!(
                 "registers       {done} done, {unknown} unknown, {refused} refused or not asked; {} recorded",
@@ -123,11 +109,7 @@ impl Report {
                 self.recoveries.len()
             ),
         ];
-        lines.extend(
-            self.databases
-                .iter()
-                .map(|(name, counts)| format!("{name:<16}{}", describe(counts))),
-        );
+        lines.extend(self.databases.iter().map(|(name, counts)| format!("{name:<16}{}", describe(counts))));
         if let Some(most) = self.borne.iter().max() {
             lines.push(format!(
                 "can lose        kills checked: {}; every survivor read and wrote objects, volumes and databases within {:.1} s",
@@ -142,10 +124,7 @@ impl Report {
             ));
         }
         if self.dropped > 0 {
-            lines.push(format!(
-                "disks           {} MiB of unsynced pages were dropped",
-                self.dropped >> 20
-            ));
+            lines.push(format!("disks           {} MiB of unsynced pages were dropped", self.dropped >> 20));
         }
         lines.extend(self.left_out.iter().map(|what| format!("left out        {what}")));
         lines.extend(self.wrong.iter().map(|what| format!("WRONG           {what}")));

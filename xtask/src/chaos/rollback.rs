@@ -21,12 +21,7 @@ pub fn inject(hand: &mut Hand<'_>, at: usize, live: bool, restart_peers: bool) -
     } else {
         node.stop()?;
     }
-    process::output(
-        Command::new("cp")
-            .arg("-a")
-            .arg(&node.settings().data)
-            .arg(&copy.data),
-    )?;
+    process::output(Command::new("cp").arg("-a").arg(&node.settings().data).arg(&copy.data))?;
     node.pause(false);
     node.start(&[])?;
     hand.recovered()?;

@@ -40,10 +40,7 @@ pub fn trial(
         founder.create_bucket(bucket)?;
     }
     let field = Field {
-        doors: nodes
-            .with_data()
-            .map(|node| (node.number as u8, node.address))
-            .collect(),
+        doors: nodes.with_data().map(|node| (node.number as u8, node.address)).collect(),
         apis: finish::apis(&nodes)?,
         key: nodes.key.clone(),
         seed,
@@ -59,9 +56,7 @@ pub fn trial(
     let mut hand = Hand::new(&mut nodes, &network, &field);
     if plan.can_lose {
         // The guest exempts most later kills from the check, and the load would slow this one down.
-        report
-            .wrong
-            .extend(hand.kill_minority().err().map(|error| error.to_string()));
+        report.wrong.extend(hand.kill_minority().err().map(|error| error.to_string()));
     }
     let seen = load(&field, &mut hand, guest.as_mut(), databases, report, meanwhile);
     drop(guest);
@@ -85,9 +80,8 @@ fn load<'a>(
     report: &mut Report,
     meanwhile: impl FnOnce(&mut Hand<'_>) -> Outcome,
 ) -> Seen<'a> {
-    let mut clients: Vec<Registers<'_>> = (1..=CLIENTS * field.doors.len() as u16)
-        .map(|number| Registers::new(field, number))
-        .collect();
+    let mut clients: Vec<Registers<'_>> =
+        (1..=CLIENTS * field.doors.len() as u16).map(|number| Registers::new(field, number)).collect();
     let mut listings: Vec<Listing<'_>> = (1..=LISTERS).map(|number| Listing::new(field, number)).collect();
     let lockers = locks::CLIENTS * field.apis.len() as u16;
     let mut locking: Vec<Locks<'_>> = (1..=lockers).map(|number| Locks::new(field, number)).collect();
@@ -111,19 +105,12 @@ fn load<'a>(
         let went = meanwhile(hand);
         // However it went, the rest is looked at with all healed.
         let healed = hand.heal();
-        report.wrong.extend(
-            [went, healed]
-                .into_iter()
-                .filter_map(Outcome::err)
-                .map(|why| why.to_string()),
-        );
+        report.wrong.extend([went, healed].into_iter().filter_map(Outcome::err).map(|why| why.to_string()));
         field.over.store(true, Ordering::SeqCst);
     });
     report.took = begin.elapsed();
     report.faults.clone_from(&hand.counts);
-    report
-        .faults
-        .extend(guest.into_iter().flat_map(|guest| guest.went.clone()));
+    report.faults.extend(guest.into_iter().flat_map(|guest| guest.went.clone()));
     report.recoveries.clone_from(&hand.recoveries);
     report.borne.clone_from(&hand.borne);
     report.dropped = hand.dropped;
@@ -137,22 +124,12 @@ fn load<'a>(
         calls.extend(own);
         report.locking.add(tally);
     }
-    Seen {
-        operations,
-        listings,
-        calls,
-        databases,
-    }
+    Seen { operations, listings, calls, databases }
 }
 
 /// After the load: the nodes become whole, everything is read everywhere and judged.
 fn judge(field: &Field, nodes: &mut Nodes, seen: Seen<'_>, plan: &Plan<'_>, report: &mut Report) -> Outcome {
-    let Seen {
-        mut operations,
-        listings,
-        mut calls,
-        databases,
-    } = seen;
+    let Seen { mut operations, listings, mut calls, databases } = seen;
     if !field.apis.is_empty() {
         let (afresh, took) = finish::locks_afresh(field);
         calls.extend(afresh);
@@ -175,9 +152,7 @@ fn judge(field: &Field, nodes: &mut Nodes, seen: Seen<'_>, plan: &Plan<'_>, repo
     report.judged = verdict::judge(&operations, plan.work, registers::name)?;
     report.wrong.extend(report.judged.violations.iter().cloned());
     let undecided = report.judged.undecided.iter();
-    report
-        .wrong
-        .extend(undecided.map(|key| format!("the search on the history of {key} was given up")));
+    report.wrong.extend(undecided.map(|key| format!("the search on the history of {key} was given up")));
     if !field.apis.is_empty() {
         calls.extend(locks::read_back(field));
         let judged = lock::verdict::verdict(&calls, plan.work)?;
@@ -186,9 +161,7 @@ fn judge(field: &Field, nodes: &mut Nodes, seen: Seen<'_>, plan: &Plan<'_>, repo
     }
     match databases {
         Some(databases) => databases.check(plan.work, report),
-        None => report
-            .left_out
-            .push("the database workloads: the first binary has no databases".to_owned()),
+        None => report.left_out.push("the database workloads: the first binary has no databases".to_owned()),
     }
     if !plan.can_lose {
         report.left_out.push("the can-lose check".to_owned());

@@ -42,11 +42,7 @@ pub fn run(mut args: Args) -> Outcome<ExitCode> {
     let about = format!("{NODES} nodes from {from} to this tree, and half way back");
     println!("upgrade: {about}, --seed {seed}");
     let work = paths::scratch("upgrade")?;
-    let mut report = Report {
-        seed,
-        about,
-        ..Report::default()
-    };
+    let mut report = Report { seed, about, ..Report::default() };
     let plan = Plan {
         binary: &old,
         work: &work,
@@ -59,9 +55,7 @@ pub fn run(mut args: Args) -> Outcome<ExitCode> {
         can_lose: false,
     };
     let stay = Duration::from_secs(seconds);
-    trial(&plan, Network::new()?, seed, &mut report, |hand| {
-        roll(hand, &old, &new, stay)
-    })?;
+    trial(&plan, Network::new()?, seed, &mut report, |hand| roll(hand, &old, &new, stay))?;
     ended(&report, json, false, &work)
 }
 
@@ -71,11 +65,7 @@ fn roll(hand: &mut Hand<'_>, old: &Path, new: &Path, stay: Duration) -> Outcome 
     std::thread::sleep(stay);
     let steps = [(0, new), (0, old), (0, new), (1, new), (2, new)];
     for (at, binary) in steps {
-        let which = if binary == new {
-            "this tree"
-        } else {
-            "the earlier commit"
-        };
+        let which = if binary == new { "this tree" } else { "the earlier commit" };
         let number = hand.nodes.all[at].number;
         println!("  node {number}: {which}");
         let node = &mut hand.nodes.all[at];

@@ -60,7 +60,7 @@ pub fn judge(operations: &[Operation], dir: &Path, name: fn(u32) -> String) -> O
         if register::judge(&spoiled) == Verdict::Linearizable {
             let name = name(*key);
             return Err(
-                format!("the checker takes the history of {name} with a stale read put into it").into(),
+                format!("the checker takes the history of {name} with a stale read put into it").into()
             );
         }
         judged.spoiled += 1;
@@ -75,11 +75,7 @@ pub fn check_files(files: &[String]) -> Outcome<ExitCode> {
         let text = std::fs::read_to_string(file)?;
         if let Some(calls) = lock::verdict::read(&text) {
             let found = lock::judge(&calls);
-            println!(
-                "{file}: {} calls about locks, {} violations",
-                calls.len(),
-                found.len()
-            );
+            println!("{file}: {} calls about locks, {} violations", calls.len(), found.len());
             for violation in &found {
                 println!("{}", lock::verdict::words(violation, Path::new(file)));
                 code = ExitCode::FAILURE;

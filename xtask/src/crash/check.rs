@@ -12,9 +12,7 @@ pub fn contents(server: &Server, workers: &mut [Worker]) -> Outcome {
         let each = |worker| scope.spawn(move || keys(server, worker));
         let running: Vec<_> = workers.iter_mut().map(each).collect();
         let finish = |thread: std::thread::ScopedJoinHandle<'_, Vec<String>>| {
-            thread
-                .join()
-                .unwrap_or_else(|_| vec!["the check panicked".to_owned()])
+            thread.join().unwrap_or_else(|_| vec!["the check panicked".to_owned()])
         };
         running.into_iter().flat_map(finish).collect()
     });
@@ -51,9 +49,7 @@ fn listing(server: &Server, workers: &[Worker]) -> Outcome {
     if listed == expected {
         return Ok(());
     }
-    let missing = expected
-        .iter()
-        .find(|(key, size)| listed.get(*key) != Some(*size));
+    let missing = expected.iter().find(|(key, size)| listed.get(*key) != Some(*size));
     let extra = listed.iter().find(|(key, _)| !expected.contains_key(*key));
     Err(format!("the listing is wrong: missing or of another size {missing:?}, too many {extra:?}").into())
 }
@@ -61,23 +57,15 @@ fn listing(server: &Server, workers: &[Worker]) -> Outcome {
 /// `stead log verify`
 pub fn chain(settings: &Settings) -> Outcome {
     let said = process::output(&mut settings.stead(&["log", "verify", "--json"]));
-    said.map(drop)
-        .map_err(|why| format!("the chain does not verify: {why}").into())
+    said.map(drop).map_err(|why| format!("the chain does not verify: {why}").into())
 }
 
 /// `stead view rebuild`, which says whether what was there is what comes out.
 pub fn rebuild(settings: &Settings) -> Outcome {
     let said = process::output(&mut settings.stead(&["view", "rebuild", "--json"]))?;
-    let report: Value = said
-        .lines()
-        .rev()
-        .find_map(|line| serde_json::from_str(line).ok())
-        .unwrap_or_default();
-    let report = if report.is_null() {
-        serde_json::from_str(&said).unwrap_or_default()
-    } else {
-        report
-    };
+    let report: Value =
+        said.lines().rev().find_map(|line| serde_json::from_str(line).ok()).unwrap_or_default();
+    let report = if report.is_null() { serde_json::from_str(&said).unwrap_or_default() } else { report };
     match report["equal"].as_bool() {
         Some(true) => Ok(()),
         Some(false) => Err(format!("the views are not what a rebuild gives: {said}").into()),

@@ -25,13 +25,7 @@ impl Worker {
     /// Worker `number` of a run with `seed`.
     pub fn new(number: usize, seed: u64, heavy: bool) -> Self {
         let random = Random::new(seed.wrapping_add(number as u64 * 7_919));
-        Self {
-            number,
-            random,
-            heavy,
-            keys: vec![Key::default(); KEYS],
-            acknowledged: 0,
-        }
+        Self { number, random, heavy, keys: vec![Key::default(); KEYS], acknowledged: 0 }
     }
 
     /// The name of its key `at`.
@@ -104,16 +98,8 @@ pub fn fetch(client: &mut Client, key: &str) -> Call<Option<Found>> {
     let Some(answer) = client.get(BUCKET, key)? else {
         return Ok(None);
     };
-    let etag = answer
-        .head
-        .get("etag")
-        .unwrap_or_default()
-        .trim_matches('"')
-        .to_owned();
-    Ok(Some(Found {
-        bytes: answer.body,
-        etag,
-    }))
+    let etag = answer.head.get("etag").unwrap_or_default().trim_matches('"').to_owned();
+    Ok(Some(Found { bytes: answer.body, etag }))
 }
 
 fn write(client: &mut Client, key: &str, value: &Value) -> Call<()> {

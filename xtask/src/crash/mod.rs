@@ -74,9 +74,8 @@ pub fn run(mut args: Args) -> Outcome {
         disks.extend(pool::mount(&settings)?);
     }
     // Only large objects are stored as shards, so a pool needs both kinds of worker.
-    let workers = (0..WORKERS)
-        .map(|number| Worker::new(number, seed, !power_cut || (pool && number < 2)))
-        .collect();
+    let workers =
+        (0..WORKERS).map(|number| Worker::new(number, seed, !power_cut || (pool && number < 2))).collect();
     let mut run = Run {
         settings,
         random: Random::new(seed),
@@ -150,11 +149,7 @@ impl Run {
             ready.as_secs_f64(),
             checked.as_secs_f64(),
             after - before,
-            if dropped > 0 {
-                format!(", {} KiB dropped", dropped >> 10)
-            } else {
-                String::new()
-            }
+            if dropped > 0 { format!(", {} KiB dropped", dropped >> 10) } else { String::new() }
         );
         Ok(())
     }
@@ -174,17 +169,8 @@ impl Run {
 
     /// A start that does not get far.
     fn kill_while_starting(&mut self) -> Outcome {
-        let log = std::fs::File::options()
-            .append(true)
-            .create(true)
-            .open(&self.settings.log)?;
-        let mut child = self
-            .settings
-            .up()
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn()?;
+        let log = std::fs::File::options().append(true).create(true).open(&self.settings.log)?;
+        let mut child = self.settings.up().stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn()?;
         std::thread::sleep(Duration::from_millis(self.random.below(150)));
         child.kill()?;
         child.wait()?;
@@ -209,26 +195,15 @@ impl Run {
                 .collect();
             std::thread::sleep(moment);
             killed.store(true, Ordering::SeqCst);
-            let ended = if while_draining {
-                server.kill_while_draining(patience)
-            } else {
-                server.kill()
-            };
+            let ended = if while_draining { server.kill_while_draining(patience) } else { server.kill() };
             let finish = |thread: std::thread::ScopedJoinHandle<'_, Result<(), String>>| {
-                thread
-                    .join()
-                    .unwrap_or_else(|_| Err("a client panicked".to_owned()))
-                    .err()
+                thread.join().unwrap_or_else(|_| Err("a client panicked".to_owned())).err()
             };
             let mut findings: Vec<String> = running.into_iter().filter_map(finish).collect();
             findings.extend(ended.err().map(|why| why.to_string()));
             findings
         });
-        if findings.is_empty() {
-            Ok(())
-        } else {
-            Err(findings.join("\n").into())
-        }
+        if findings.is_empty() { Ok(()) } else { Err(findings.join("\n").into()) }
     }
 
     /// Drops what was not synced: all of it, or (in every third round) a random part.

@@ -17,28 +17,19 @@ pub struct Value {
 impl Value {
     /// An object put whole.
     pub fn whole(random: &mut Random, length: usize) -> Self {
-        Self {
-            seed: random.next(),
-            parts: vec![length],
-        }
+        Self { seed: random.next(), parts: vec![length] }
     }
 
     /// An object uploaded in two parts.
     pub fn in_parts(random: &mut Random) -> Self {
         // Half of them with a first part that is not whole MiB, so that leaves are of unequal size.
         let odd = random.below(2) as usize * 12_345;
-        Self {
-            seed: random.next(),
-            parts: vec![PART + odd, 1 + random.below(300_000) as usize],
-        }
+        Self { seed: random.next(), parts: vec![PART + odd, 1 + random.below(300_000) as usize] }
     }
 
     /// The bytes of every part.
     pub fn part_bytes(&self) -> Vec<Vec<u8>> {
-        (0..)
-            .zip(&self.parts)
-            .map(|(at, length)| content::bytes(self.seed + at, *length))
-            .collect()
+        (0..).zip(&self.parts).map(|(at, length)| content::bytes(self.seed + at, *length)).collect()
     }
 
     /// All bytes.
@@ -105,20 +96,16 @@ impl Key {
             return Ok(());
         }
         let words = |state: &Option<Value>| {
-            state
-                .as_ref()
-                .map_or("nothing".to_owned(), |value| format!("{} bytes", value.length()))
+            state.as_ref().map_or("nothing".to_owned(), |value| format!("{} bytes", value.length()))
         };
         let there = found.map_or("nothing".to_owned(), |found| {
             format!("{} other bytes, ETag {}", found.bytes.len(), found.etag)
         });
-        let pending = self.pending.as_ref().map_or(String::new(), |state| {
-            format!(" (or {}, not acknowledged)", words(state))
-        });
-        Err(format!(
-            "acknowledged: {}{pending}; found: {there}",
-            words(&self.settled)
-        ))
+        let pending = self
+            .pending
+            .as_ref()
+            .map_or(String::new(), |state| format!(" (or {}, not acknowledged)", words(state)));
+        Err(format!("acknowledged: {}{pending}; found: {there}", words(&self.settled)))
     }
 }
 
@@ -130,14 +117,8 @@ mod tests {
     fn only_the_acknowledged_or_the_pending_state_will_do() {
         let mut random = Random::new(1);
         let (old, new) = (Value::whole(&mut random, 10), Value::in_parts(&mut random));
-        let found = |value: &Value| Found {
-            bytes: value.bytes(),
-            etag: value.etag(),
-        };
-        let key = Key {
-            settled: Some(old.clone()),
-            pending: Some(Some(new.clone())),
-        };
+        let found = |value: &Value| Found { bytes: value.bytes(), etag: value.etag() };
+        let key = Key { settled: Some(old.clone()), pending: Some(Some(new.clone())) };
         assert!(key.clone().settle(Some(&found(&old))).is_ok());
         let mut after = key.clone();
         assert!(after.settle(Some(&found(&new))).is_ok());
@@ -146,10 +127,7 @@ mod tests {
         let mut half = found(&new);
         half.bytes.truncate(PART);
         assert!(key.clone().settle(Some(&half)).is_err());
-        let mut deleting = Key {
-            settled: Some(old),
-            pending: Some(None),
-        };
+        let mut deleting = Key { settled: Some(old), pending: Some(None) };
         assert!(deleting.settle(None).is_ok());
         assert!(deleting.settle(Some(&found(&new))).is_err());
     }

@@ -8,11 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// The format.
-pub const FORMAT: Format = Format {
-    id: "deb",
-    name,
-    build,
-};
+pub const FORMAT: Format = Format { id: "deb", name, build };
 
 /// The package's file name.
 pub fn name(arch: &Arch) -> String {
@@ -23,10 +19,7 @@ fn build(package: &Package, file: &Path) -> Outcome {
     let (root, sources) = (package.work.join("deb"), paths::root().join("packaging"));
     package.link_prefix(&root.join("usr"))?;
     let share = root.join("usr/share");
-    std::fs::rename(
-        share.join("zsh/site-functions"),
-        share.join("zsh/vendor-completions"),
-    )?;
+    std::fs::rename(share.join("zsh/site-functions"), share.join("zsh/vendor-completions"))?;
     write(
         &share.join("doc/stead/copyright"),
         format!(
@@ -34,24 +27,12 @@ fn build(package: &Package, file: &Path) -> Outcome {
             env!("CARGO_PKG_LICENSE")
         ),
     )?;
-    install(
-        &sources.join("stead.service"),
-        &root.join("lib/systemd/system/stead.service"),
-        0o644,
-    )?;
-    install(
-        &sources.join("compute.conf"),
-        &share.join("stead/compute.conf"),
-        0o644,
-    )?;
+    install(&sources.join("stead.service"), &root.join("lib/systemd/system/stead.service"), 0o644)?;
+    install(&sources.join("compute.conf"), &share.join("stead/compute.conf"), 0o644)?;
     let usage = output(Command::new("du").args(["-sk", "--apparent-size"]).arg(&root))?;
     let size_kib = usage.split_whitespace().next().unwrap_or_default();
     for script in ["postinst", "prerm", "postrm"] {
-        install(
-            &sources.join("debian").join(script),
-            &root.join("DEBIAN").join(script),
-            0o755,
-        )?;
+        install(&sources.join("debian").join(script), &root.join("DEBIAN").join(script), 0o755)?;
     }
     let version = package_version();
     let (arch, glibc) = (package.elf.arch.name, package.elf.glibc_minor);
@@ -76,10 +57,6 @@ Description: {SUMMARY}
     write(&root.join("DEBIAN/control"), control)?;
     let mut dpkg = Command::new("dpkg-deb");
     dpkg.env("SOURCE_DATE_EPOCH", &package.epoch);
-    dpkg.args([
-        if package.fast { "-Znone" } else { "-Zxz" },
-        "--root-owner-group",
-        "--build",
-    ]);
+    dpkg.args([if package.fast { "-Znone" } else { "-Zxz" }, "--root-owner-group", "--build"]);
     output(dpkg.arg(root).arg(file)).map(drop)
 }

@@ -34,13 +34,7 @@ impl Crate {
 /// The dependencies of the program on any architecture, without the workspace's own crates.
 fn crates() -> Outcome<Vec<Crate>> {
     let mut tree = process::cargo();
-    tree.args([
-        "tree",
-        "--locked",
-        "--package=stead",
-        "--edges=normal",
-        "--prefix=none",
-    ]);
+    tree.args(["tree", "--locked", "--package=stead", "--edges=normal", "--prefix=none"]);
     let mut metadata = process::cargo();
     metadata.args(["metadata", "--locked", "--format-version=1"]);
     for arch in ARCHES {
@@ -52,9 +46,7 @@ fn crates() -> Outcome<Vec<Crate>> {
     let label = |line: &str| Vec::from_iter(line.split(' ').take(2)).join(" ");
     let used = BTreeSet::from_iter(tree.lines().map(label));
     let metadata: Value = serde_json::from_str(&output(metadata.current_dir(paths::root()))?)?;
-    let own = metadata["workspace_members"]
-        .as_array()
-        .ok_or("Cargo lists no members")?;
+    let own = metadata["workspace_members"].as_array().ok_or("Cargo lists no members")?;
     let all = metadata["packages"].as_array().ok_or("Cargo lists no packages")?;
     let mut crates = Vec::from_iter(all.iter().cloned().map(Crate));
     crates.retain(|one| used.contains(&one.label()) && !own.contains(&one.0["id"]));
@@ -112,20 +104,10 @@ pub fn notices() -> Outcome<String> {
     );
     let mut users: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for one in crates()? {
-        let authors = one.0["authors"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(Value::as_str);
+        let authors = one.0["authors"].as_array().into_iter().flatten().filter_map(Value::as_str);
         let mut details = Vec::from_iter(authors.chain([one.field("repository")]));
         details.retain(|detail| !detail.is_empty());
-        writeln!(
-            notices,
-            "{}: {}\n    {}",
-            one.label(),
-            one.licence(),
-            details.join(", ")
-        )?;
+        writeln!(notices, "{}: {}\n    {}", one.label(), one.licence(), details.join(", "))?;
         let directory = Path::new(one.field("manifest_path")).parent();
         let mut texts = BTreeSet::new();
         licence_texts(directory.ok_or("a crate has no directory")?, 0, &mut texts)?;

@@ -19,18 +19,8 @@ pub struct Arch {
 
 /// All supported architectures.
 pub const ARCHES: &[Arch] = &[
-    Arch {
-        name: "amd64",
-        cpu: "x86_64",
-        loader: "lib64/ld-linux-x86-64.so.2",
-        max_page_bytes: 4 << 10,
-    },
-    Arch {
-        name: "arm64",
-        cpu: "aarch64",
-        loader: "lib/ld-linux-aarch64.so.1",
-        max_page_bytes: 64 << 10,
-    },
+    Arch { name: "amd64", cpu: "x86_64", loader: "lib64/ld-linux-x86-64.so.2", max_page_bytes: 4 << 10 },
+    Arch { name: "arm64", cpu: "aarch64", loader: "lib/ld-linux-aarch64.so.1", max_page_bytes: 64 << 10 },
 ];
 const SUPPORTED: &str = "the supported targets are x86_64-unknown-linux-gnu and aarch64-unknown-linux-gnu";
 
@@ -71,17 +61,8 @@ impl Elf {
     /// Runs `readelf` on a binary.
     pub fn read(binary: &Path) -> Outcome<Self> {
         let sections = ["--wide", "--program-headers", "--dynamic", "--version-info"];
-        let text = output(
-            Command::new("readelf")
-                .env("LC_ALL", "C")
-                .args(sections)
-                .arg(binary),
-        )?;
-        let values = |prefix| {
-            text.split(prefix)
-                .skip(1)
-                .filter_map(|rest| rest.split([']', ' ']).next())
-        };
+        let text = output(Command::new("readelf").env("LC_ALL", "C").args(sections).arg(binary))?;
+        let values = |prefix| text.split(prefix).skip(1).filter_map(|rest| rest.split([']', ' ']).next());
         let arch = ARCHES.iter().find(|arch| text.contains(arch.loader));
         let arch = arch.ok_or(SUPPORTED)?;
         if segment_alignment(&text).is_none_or(|bytes| bytes < arch.max_page_bytes) {
@@ -105,10 +86,6 @@ impl Elf {
 
 /// The smallest alignment of the loadable segments that `readelf` lists.
 fn segment_alignment(headers: &str) -> Option<u64> {
-    let segments = headers
-        .lines()
-        .filter(|line| line.trim_start().starts_with("LOAD "));
-    segments
-        .filter_map(|line| u64::from_str_radix(line.rsplit_once("0x")?.1.trim(), 16).ok())
-        .min()
+    let segments = headers.lines().filter(|line| line.trim_start().starts_with("LOAD "));
+    segments.filter_map(|line| u64::from_str_radix(line.rsplit_once("0x")?.1.trim(), 16).ok()).min()
 }

@@ -49,16 +49,11 @@ pub struct Package {
 /// Runs the command.
 pub fn run(mut args: Args) -> Outcome {
     let (binary, target) = (args.value("--binary")?, args.value("--target")?);
-    let out = args
-        .value("--out")?
-        .map_or_else(|| paths::target().join("packages"), PathBuf::from);
+    let out = args.value("--out")?.map_or_else(|| paths::target().join("packages"), PathBuf::from);
     let (only, fast) = (args.values("--only")?, args.flag("--fast"));
     let key = args.value("--sign")?;
     args.done()?;
-    if let Some(unknown) = only
-        .iter()
-        .find(|name| FORMATS.iter().all(|format| format.id != *name))
-    {
+    if let Some(unknown) = only.iter().find(|name| FORMATS.iter().all(|format| format.id != *name)) {
         return Err(format!("unknown format {unknown:?}; choose tar, deb or oci").into());
     }
     let binary = match (binary, target) {
@@ -79,10 +74,7 @@ pub fn run(mut args: Args) -> Outcome {
             println!("{} ({} MiB)", file.display(), file.metadata()?.len() >> 20);
         }
     }
-    Ok(fs::write(
-        out.join(format!("SHA256SUMS-{}", package.elf.arch.name)),
-        checksums,
-    )?)
+    Ok(fs::write(out.join(format!("SHA256SUMS-{}", package.elf.arch.name)), checksums)?)
 }
 
 fn compile(target: Option<&str>) -> Outcome<PathBuf> {
@@ -91,20 +83,14 @@ fn compile(target: Option<&str>) -> Outcome<PathBuf> {
     if !cargo.current_dir(paths::root()).status()?.success() {
         return Err("the build failed".into());
     }
-    Ok(paths::target()
-        .join(target.unwrap_or_default())
-        .join("dist/stead"))
+    Ok(paths::target().join(target.unwrap_or_default()).join("dist/stead"))
 }
 
 /// The date of every file in a package, in Unix seconds.
 fn epoch() -> Outcome<String> {
     let epoch = std::env::var("SOURCE_DATE_EPOCH").or_else(|_| {
-        output(
-            Command::new("git")
-                .args(["log", "-1", "--format=%ct"])
-                .current_dir(paths::root()),
-        )
-        .map_err(|error| format!("set SOURCE_DATE_EPOCH outside a Git checkout: {error}"))
+        output(Command::new("git").args(["log", "-1", "--format=%ct"]).current_dir(paths::root()))
+            .map_err(|error| format!("set SOURCE_DATE_EPOCH outside a Git checkout: {error}"))
     })?;
     Ok(epoch.trim().to_owned())
 }
@@ -135,12 +121,7 @@ impl Package {
         let (program, share) = (prefix.join("bin/stead"), prefix.join("share"));
         fs::create_dir_all(prefix.join("bin"))?;
         toolchain::require_c_tools(self.elf.arch)?;
-        output(
-            Command::new(self.elf.arch.tool("strip"))
-                .arg("-o")
-                .arg(&program)
-                .arg(binary),
-        )?;
+        output(Command::new(self.elf.arch.tool("strip")).arg("-o").arg(&program).arg(binary))?;
         fs::set_permissions(&program, Permissions::from_mode(0o755))?;
         let stead = || {
             toolchain::command(self.elf.arch, &program).unwrap_or_else(|| {
@@ -164,13 +145,7 @@ impl Package {
         let doc = share.join("doc/stead");
         fs::create_dir_all(&doc)?;
         fs::write(doc.join(dependencies::NOTICES), dependencies::notices()?)?;
-        let files = [
-            "README.md",
-            "CHANGELOG.md",
-            "LICENSE-APACHE",
-            "LICENSE-MIT",
-            "docs",
-        ];
+        let files = ["README.md", "CHANGELOG.md", "LICENSE-APACHE", "LICENSE-MIT", "docs"];
         output(
             Command::new("cp")
                 .args(["-r", "--no-preserve=mode"])
@@ -183,13 +158,7 @@ impl Package {
     /// Hard-links the staged files into the new directory `to`.
     fn link_prefix(&self, to: &Path) -> Outcome {
         fs::create_dir_all(to)?;
-        output(
-            Command::new("cp")
-                .arg("-alT")
-                .arg(self.work.join("prefix"))
-                .arg(to),
-        )
-        .map(drop)
+        output(Command::new("cp").arg("-alT").arg(self.work.join("prefix")).arg(to)).map(drop)
     }
 
     /// Appends entries of `directory` to a tar archive, owned by user and group `owner`.
@@ -201,23 +170,12 @@ impl Package {
             format!("--owner={owner}"),
             format!("--group={owner}"),
         ]);
-        output(
-            tar.arg("--file")
-                .arg(archive)
-                .arg("--directory")
-                .arg(directory)
-                .args(entries),
-        )
-        .map(drop)
+        output(tar.arg("--file").arg(archive).arg("--directory").arg(directory).args(entries)).map(drop)
     }
 
     /// Replaces a file with its compressed form.
     fn gzip(&self, file: &Path) -> Outcome<PathBuf> {
-        output(
-            Command::new("gzip")
-                .arg(if self.fast { "-1n" } else { "-9n" })
-                .arg(file),
-        )?;
+        output(Command::new("gzip").arg(if self.fast { "-1n" } else { "-9n" }).arg(file))?;
         Ok(file.with_added_extension("gz"))
     }
 }
@@ -235,10 +193,7 @@ pub fn write(path: &Path, content: impl AsRef<[u8]>) -> Outcome {
 }
 
 fn install(from: &Path, to: &Path, mode: u32) -> Outcome {
-    write(
-        to,
-        fs::read(from).map_err(|error| format!("{}: {error}", from.display()))?,
-    )?;
+    write(to, fs::read(from).map_err(|error| format!("{}: {error}", from.display()))?)?;
     Ok(fs::set_permissions(to, Permissions::from_mode(mode))?)
 }
 

@@ -62,12 +62,7 @@ pub fn archive(packages: &[&Package], file: &Path) -> Outcome {
         write(&layout.join(name), content.to_string())?;
     }
     let archive = first.work.join("oci.tar");
-    first.tar(
-        &archive,
-        &layout,
-        &["oci-layout", "index.json", "manifest.json", "blobs"],
-        0,
-    )?;
+    first.tar(&archive, &layout, &["oci-layout", "index.json", "manifest.json", "blobs"], 0)?;
     fs::copy(archive, file)?;
     Ok(())
 }
@@ -116,11 +111,7 @@ fn add_json(layout: &Path, kind: &str, value: &Value) -> Outcome<(Value, String)
 fn layer(package: &Package) -> Outcome<PathBuf> {
     let (root, arch) = (package.work.join("rootfs"), package.elf.arch);
     package.link_prefix(&root.join("usr"))?;
-    let libraries = package
-        .elf
-        .libraries
-        .iter()
-        .map(|name| format!("lib/{}-linux-gnu/{name}", arch.cpu));
+    let libraries = package.elf.libraries.iter().map(|name| format!("lib/{}-linux-gnu/{name}", arch.cpu));
     for path in libraries.chain([arch.loader.to_owned()]) {
         let name = path.rsplit('/').next().unwrap_or_default();
         let source = output(Command::new(arch.tool("gcc")).arg(format!("-print-file-name={name}")))?;
@@ -129,10 +120,7 @@ fn layer(package: &Package) -> Outcome<PathBuf> {
     for path in HOST_FILES {
         install(&Path::new("/").join(path), &root.join(path), 0o644)?;
     }
-    write(
-        &root.join("etc/passwd"),
-        format!("root:x:0:0::/:\nstead:x:{UID}:{UID}::{DATA}:\n"),
-    )?;
+    write(&root.join("etc/passwd"), format!("root:x:0:0::/:\nstead:x:{UID}:{UID}::{DATA}:\n"))?;
     write(&root.join("etc/group"), format!("root:x:0:\nstead:x:{UID}:\n"))?;
     write(&root.join("etc/nsswitch.conf"), "hosts: files dns\n")?;
     let create = |path, mode| {

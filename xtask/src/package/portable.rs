@@ -21,10 +21,7 @@ pub fn compile(arch: &Arch) -> Outcome<PathBuf> {
     let mut cargo = cargo_build(&target_directory, &target, &gcc);
     cargo
         .args(["--locked", "--package", "stead"])
-        .args([
-            "--config",
-            &format!("target.{target}.rustflags={:?}", rust_flags()?),
-        ])
+        .args(["--config", &format!("target.{target}.rustflags={:?}", rust_flags()?)])
         .env("RUSTC", toolchain::compiler(&target)?)
         .env(variable("CC"), gcc)
         .env(variable("AR"), ar);
@@ -94,11 +91,7 @@ mod tests {
             std::fs::write(package.join(file), "fn main() {}").unwrap();
         }
         let compiles = |cargo: &mut Command| {
-            let result = cargo
-                .current_dir(&package)
-                .arg("--message-format=json")
-                .output()
-                .unwrap();
+            let result = cargo.current_dir(&package).arg("--message-format=json").output().unwrap();
             assert!(result.status.success(), "{result:?}");
             String::from_utf8_lossy(&result.stdout).contains(r#""fresh":false"#)
         };
@@ -109,11 +102,7 @@ mod tests {
         assert!(portable());
         assert!(directory.join(host.trim()).join("release/toy").is_file());
         // Like a cross build, this links the build script with the default linker.
-        assert!(compiles(
-            process::cargo()
-                .args(["build", "--release"])
-                .env("CARGO_TARGET_DIR", &directory)
-        ));
+        assert!(compiles(process::cargo().args(["build", "--release"]).env("CARGO_TARGET_DIR", &directory)));
         assert!(!portable());
     }
 }

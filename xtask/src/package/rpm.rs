@@ -8,11 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 /// The format.
-pub const FORMAT: Format = Format {
-    id: "rpm",
-    name,
-    build,
-};
+pub const FORMAT: Format = Format { id: "rpm", name, build };
 
 fn name(arch: &Arch) -> String {
     format!("stead-{}-1.{}.rpm", package_version(), arch.cpu)
@@ -26,10 +22,7 @@ fn build(package: &Package, file: &Path) -> Outcome {
     for (name, value) in [
         ("_topdir", work.join("rpm").display().to_string()),
         ("_sourcedir", sources.display().to_string()),
-        (
-            "_binary_payload",
-            if package.fast { "w1.gzdio" } else { "w6.xzdio" }.into(),
-        ),
+        ("_binary_payload", if package.fast { "w1.gzdio" } else { "w6.xzdio" }.into()),
         ("stead_prefix", work.join("prefix").display().to_string()),
         ("stead_version", package_version()),
         ("stead_summary", SUMMARY.into()),
@@ -40,9 +33,7 @@ fn build(package: &Package, file: &Path) -> Outcome {
     }
     rpmbuild.env("SOURCE_DATE_EPOCH", &package.epoch);
     output(
-        rpmbuild
-            .args(["-bb", "--target", &format!("{}-linux", arch.cpu)])
-            .arg(sources.join("stead.spec")),
+        rpmbuild.args(["-bb", "--target", &format!("{}-linux", arch.cpu)]).arg(sources.join("stead.spec")),
     )?;
     std::fs::copy(work.join("rpm/RPMS").join(arch.cpu).join(name(arch)), file)?;
     Ok(())

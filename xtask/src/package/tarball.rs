@@ -9,18 +9,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The tarball of `cargo xtask package`, whose name scripts may rely on.
-pub const GZIP: Format = Format {
-    id: "tar",
-    name: |arch| format!("{}.tar.gz", top_directory(arch)),
-    build: build_gzip,
-};
+pub const GZIP: Format =
+    Format { id: "tar", name: |arch| format!("{}.tar.gz", top_directory(arch)), build: build_gzip };
 
 /// The tarball of a release, which is a smaller download.
-pub const XZ: Format = Format {
-    id: "tar",
-    name: |arch| format!("{}.tar.xz", top_directory(arch)),
-    build: build_xz,
-};
+pub const XZ: Format =
+    Format { id: "tar", name: |arch| format!("{}.tar.xz", top_directory(arch)), build: build_xz };
 
 fn top_directory(arch: &Arch) -> String {
     format!("stead-{VERSION}-linux-{}", arch.name)

@@ -73,10 +73,7 @@ pub fn command(arch: &Arch, program: &Path) -> Option<Command> {
 
 /// `qemu-user` with the cross toolchain's C libraries, if it is installed.
 fn emulator(arch: &Arch) -> Option<Command> {
-    let (program, root) = (
-        format!("qemu-{}", arch.cpu),
-        format!("/usr/{}-linux-gnu", arch.cpu),
-    );
+    let (program, root) = (format!("qemu-{}", arch.cpu), format!("/usr/{}-linux-gnu", arch.cpu));
     process::installed(&program).then(|| {
         let mut qemu = Command::new(program);
         // Without the path, the loader would prefer a multiarch libc, which can be of another version.

@@ -70,20 +70,11 @@ fn now() -> (u64, u32) {
 impl Inode {
     fn new(mode: u32, uid: u32, gid: u32) -> Self {
         let node = match mode & KIND {
-            DIRECTORY => Node::Directory {
-                seen: Names::new(),
-                kept: Names::new(),
-            },
+            DIRECTORY => Node::Directory { seen: Names::new(), kept: Names::new() },
             FILE => Node::File(Pages::default()),
             _ => Node::Other,
         };
-        Self {
-            mode,
-            uid,
-            gid,
-            modified: now(),
-            node,
-        }
+        Self { mode, uid, gid, modified: now(), node }
     }
 
     /// In bytes.
@@ -98,10 +89,7 @@ impl Inode {
 impl Image {
     /// An empty root, writable by everybody.
     pub fn new() -> Self {
-        Self {
-            inodes: BTreeMap::from([(ROOT, Inode::new(DIRECTORY | 0o777, 0, 0))]),
-            next: ROOT + 1,
-        }
+        Self { inodes: BTreeMap::from([(ROOT, Inode::new(DIRECTORY | 0o777, 0, 0))]), next: ROOT + 1 }
     }
 
     /// An inode.

@@ -100,14 +100,8 @@ impl PowerCut {
         );
         let options = CString::new(options)?;
         let flags = MountFlags::NOSUID | MountFlags::NODEV;
-        rustix::mount::mount("stead-powercut", &self.at, "fuse", flags, options.as_c_str()).map_err(
-            |why| {
-                format!(
-                    "mounting FUSE at {}: {why} (this test needs root)",
-                    self.at.display()
-                )
-            },
-        )?;
+        rustix::mount::mount("stead-powercut", &self.at, "fuse", flags, options.as_c_str())
+            .map_err(|why| format!("mounting FUSE at {}: {why} (this test needs root)", self.at.display()))?;
         let (image, trouble) = (Arc::clone(&self.image), Arc::clone(&self.trouble));
         self.server = Some(std::thread::spawn(move || serve::serve(device, &image, &trouble)));
         Ok(())
@@ -161,11 +155,7 @@ impl PowerCut {
     /// again. Nobody may have files open. Answers how many bytes were dropped.
     pub fn cut(&mut self, torn: Option<&mut Random>) -> Outcome<u64> {
         self.detach()?;
-        let dropped = self
-            .image
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .cut(torn);
+        let dropped = self.image.lock().unwrap_or_else(PoisonError::into_inner).cut(torn);
         self.attach()?;
         Ok(dropped)
     }

@@ -62,11 +62,7 @@ impl Pages {
         while !rest.is_empty() {
             let (page, within) = (at / PAGE, (at % PAGE) as usize);
             let length = (PAGE as usize - within).min(rest.len());
-            let entry = self
-                .seen
-                .pages
-                .entry(page)
-                .or_insert_with(|| Arc::new(vec![0; PAGE as usize]));
+            let entry = self.seen.pages.entry(page).or_insert_with(|| Arc::new(vec![0; PAGE as usize]));
             Arc::make_mut(entry)[within..within + length].copy_from_slice(&rest[..length]);
             self.changed.insert(page);
             (at, rest) = (at + length as u64, &rest[length..]);

@@ -64,11 +64,7 @@ fn answer_when_full(request: &Request<'_>, image: &mut Image) -> Answer<Reply> {
         op::WRITE => image.takes_room(request.node, request.u64(8), u64::from(request.u32(16)))?,
         _ => false,
     };
-    if more {
-        Err(errno::ENOSPC)
-    } else {
-        answer(request, image)
-    }
+    if more { Err(errno::ENOSPC) } else { answer(request, image) }
 }
 
 fn answer(request: &Request<'_>, image: &mut Image) -> Answer<Reply> {
@@ -80,9 +76,7 @@ fn answer(request: &Request<'_>, image: &mut Image) -> Answer<Reply> {
         op::RELEASE | op::RELEASEDIR | op::FLUSH | op::DESTROY => Ok(none),
         op::GETATTR => image.inode(node).map(|inode| none.attr(node, inode)),
         op::FSYNC | op::FSYNCDIR => image.sync(node).map(|()| none),
-        op::READ => image
-            .read(node, request.u64(8), u64::from(request.u32(16)))
-            .map(Reply),
+        op::READ => image.read(node, request.u64(8), u64::from(request.u32(16))).map(Reply),
         op::WRITE => {
             let bytes = request.body.get(40..).ok_or(errno::EIO)?;
             image.write(node, request.u64(8), bytes)?;
@@ -118,18 +112,14 @@ fn names(request: &Request<'_>, image: &mut Image) -> Answer<Reply> {
         }
         op::RENAME => {
             let (from, to) = request.names(8);
-            image
-                .rename((node, from), (request.u64(0), to), false)
-                .map(|()| none)
+            image.rename((node, from), (request.u64(0), to), false).map(|()| none)
         }
         op::RENAME2 => {
             let ((from, to), flags) = (request.names(16), request.u32(8));
             if flags & !1 != 0 {
                 return Err(errno::EINVAL); // exchange and whiteout
             }
-            image
-                .rename((node, from), (request.u64(0), to), flags == 1)
-                .map(|()| none)
+            image.rename((node, from), (request.u64(0), to), flags == 1).map(|()| none)
         }
         _ => Err(errno::ENOSYS),
     }
@@ -161,11 +151,7 @@ fn allocate(request: &Request<'_>, image: &mut Image) -> Answer<()> {
     match mode {
         0 => {
             let end = offset + length;
-            if end > image.inode(request.node)?.length() {
-                image.resize(request.node, end)
-            } else {
-                Ok(())
-            }
+            if end > image.inode(request.node)?.length() { image.resize(request.node, end) } else { Ok(()) }
         }
         1 => Ok(()), // reserve without making the file longer
         _ => Err(errno::EOPNOTSUPP),

@@ -12,9 +12,7 @@ fn disk(name: &str) -> Outcome<(PowerCut, PathBuf)> {
 }
 
 fn sync_directory(at: &Path) {
-    File::open(at)
-        .and_then(|directory| directory.sync_all())
-        .expect("a directory can be synced");
+    File::open(at).and_then(|directory| directory.sync_all()).expect("a directory can be synced");
 }
 
 #[test]
@@ -82,15 +80,9 @@ fn shorter_files_and_many_names() -> Outcome {
     disk.cut(None)?;
     assert_eq!(fs::read_dir(&at)?.count(), 1);
     let mut random = Random::new(3);
-    File::options()
-        .write(true)
-        .open(at.join("file"))?
-        .write_all(&[7; 9_000])?;
+    File::options().write(true).open(at.join("file"))?.write_all(&[7; 9_000])?;
     disk.cut(Some(&mut random))?;
     let torn = fs::read(at.join("file"))?;
-    assert!(
-        torn.iter().all(|byte| *byte == 7 || *byte == 9),
-        "only whole old or new pages"
-    );
+    assert!(torn.iter().all(|byte| *byte == 7 || *byte == 9), "only whole old or new pages");
     Ok(())
 }

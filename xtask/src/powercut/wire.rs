@@ -62,13 +62,7 @@ impl<'a> Request<'a> {
     pub fn parse(bytes: &'a [u8]) -> Option<Self> {
         let body = bytes.get(Self::HEADER..)?;
         let owner = (u32_at(bytes, 24), u32_at(bytes, 28));
-        Some(Self {
-            op: u32_at(bytes, 4),
-            unique: u64_at(bytes, 8),
-            node: u64_at(bytes, 16),
-            owner,
-            body,
-        })
+        Some(Self { op: u32_at(bytes, 4), unique: u64_at(bytes, 8), node: u64_at(bytes, 16), owner, body })
     }
 
     /// The number at an offset of the body.
@@ -89,17 +83,11 @@ impl<'a> Request<'a> {
 }
 
 fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    bytes
-        .get(at..at + 4)
-        .and_then(|four| four.try_into().ok())
-        .map_or(0, u32::from_le_bytes)
+    bytes.get(at..at + 4).and_then(|four| four.try_into().ok()).map_or(0, u32::from_le_bytes)
 }
 
 fn u64_at(bytes: &[u8], at: usize) -> u64 {
-    bytes
-        .get(at..at + 8)
-        .and_then(|eight| eight.try_into().ok())
-        .map_or(0, u64::from_le_bytes)
+    bytes.get(at..at + 8).and_then(|eight| eight.try_into().ok()).map_or(0, u64::from_le_bytes)
 }
 
 /// Builds the body of an answer.
@@ -148,13 +136,7 @@ impl Reply {
 
     /// `fuse_entry_out`
     pub fn entry(self, id: u64, inode: &Inode) -> Self {
-        self.u64(id)
-            .u64(0)
-            .u64(BELIEVE_S)
-            .u64(BELIEVE_S)
-            .u32(0)
-            .u32(0)
-            .attributes(id, inode)
+        self.u64(id).u64(0).u64(BELIEVE_S).u64(BELIEVE_S).u32(0).u32(0).attributes(id, inode)
     }
 
     /// `fuse_attr_out`
@@ -170,15 +152,7 @@ impl Reply {
     /// `fuse_init_out`: asynchronous reads, large writes.
     pub fn init(self, readahead: u32) -> Self {
         let flags = 1 | 1 << 5 | 1 << 22;
-        let reply = self
-            .u32(7)
-            .u32(31)
-            .u32(readahead)
-            .u32(flags)
-            .u16(64)
-            .u16(48)
-            .u32(MAX_WRITE)
-            .u32(1);
+        let reply = self.u32(7).u32(31).u32(readahead).u32(flags).u16(64).u16(48).u32(MAX_WRITE).u32(1);
         let reply = reply.u16((MAX_WRITE / 4_096) as u16).u16(0);
         (0..8).fold(reply, |reply, _| reply.u32(0))
     }
@@ -186,12 +160,7 @@ impl Reply {
     /// `fuse_statfs_out`: a disk of 64 GiB.
     pub fn statfs(self, free_blocks: u64) -> Self {
         let blocks = 16 << 20;
-        let reply = self
-            .u64(blocks)
-            .u64(free_blocks)
-            .u64(free_blocks)
-            .u64(1 << 20)
-            .u64(1 << 19);
+        let reply = self.u64(blocks).u64(free_blocks).u64(free_blocks).u64(1 << 20).u64(1 << 19);
         let reply = reply.u32(4_096).u32(255).u32(4_096).u32(0);
         (0..6).fold(reply, |reply, _| reply.u32(0))
     }
@@ -203,11 +172,8 @@ impl Reply {
             return false;
         }
         let end = self.0.len() + length;
-        let mut reply = Self(std::mem::take(&mut self.0))
-            .u64(*id)
-            .u64(next)
-            .u32(name.len() as u32)
-            .u32(mode >> 12);
+        let mut reply =
+            Self(std::mem::take(&mut self.0)).u64(*id).u64(next).u32(name.len() as u32).u32(mode >> 12);
         reply.0.extend_from_slice(name);
         reply.0.resize(end, 0);
         *self = reply;
@@ -220,11 +186,7 @@ impl Reply {
             Ok(reply) => (0, reply.0),
             Err(error) => (-error, Vec::new()),
         };
-        let mut out = Self::default()
-            .u32(16 + body.len() as u32)
-            .u32(error as u32)
-            .u64(unique)
-            .0;
+        let mut out = Self::default().u32(16 + body.len() as u32).u32(error as u32).u64(unique).0;
         out.extend_from_slice(&body);
         out
     }

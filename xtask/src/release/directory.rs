@@ -27,8 +27,7 @@ impl Directory {
     pub fn open(site: &Path, key: &str, public_key: &str, inputs: &str) -> Outcome<Self> {
         fs::create_dir_all(site)?;
         let lock = File::open(site)?;
-        lock.try_lock()
-            .map_err(|_| format!("another release is being written to {}", site.display()))?;
+        lock.try_lock().map_err(|_| format!("another release is being written to {}", site.display()))?;
         let path = site.join(VERSION);
         if path.join(INPUTS).try_exists()? && fs::read_to_string(path.join(INPUTS))? != inputs {
             if path.join(CHECKSUMS).try_exists()? {
@@ -46,12 +45,7 @@ impl Directory {
         }
         fs::create_dir_all(&work)?;
         fs::create_dir_all(&path)?;
-        let directory = Self {
-            path,
-            work,
-            key: key.into(),
-            _lock: lock,
-        };
+        let directory = Self { path, work, key: key.into(), _lock: lock };
         fs::write(directory.public_key(), public_key)?;
         directory.replace(&directory.path.join(INPUTS), inputs)?;
         Ok(directory)
@@ -77,18 +71,9 @@ impl Directory {
         let file = self.file(name);
         if file.try_exists()? {
             let signature = file.with_added_extension("sig");
-            output(
-                Command::new("gpg")
-                    .args(["--batch", "--verify"])
-                    .arg(signature)
-                    .arg(&file),
-            )
-            .map_err(|error| {
-                format!(
-                    "{} is damaged; delete it to build it again: {error}",
-                    file.display()
-                )
-            })?;
+            output(Command::new("gpg").args(["--batch", "--verify"]).arg(signature).arg(&file)).map_err(
+                |error| format!("{} is damaged; delete it to build it again: {error}", file.display()),
+            )?;
             println!("kept      {name}");
             return Ok(());
         }
@@ -114,10 +99,7 @@ impl Directory {
 
     fn publish(&self, unfinished: &Path, file: &Path) -> Outcome {
         sign::sign(unfinished, Some(&self.key))?;
-        rename(
-            &unfinished.with_added_extension("sig"),
-            &file.with_added_extension("sig"),
-        )?;
+        rename(&unfinished.with_added_extension("sig"), &file.with_added_extension("sig"))?;
         rename(unfinished, file)
     }
 
@@ -127,12 +109,8 @@ impl Directory {
         for entry in fs::read_dir(&self.path)? {
             names.insert(entry?.file_name().to_string_lossy().into_owned());
         }
-        let signed = names
-            .iter()
-            .filter(|name| *name != CHECKSUMS && names.contains(&format!("{name}.sig")));
-        signed
-            .map(|name| Ok(format!("{}  {name}\n", sha256(&self.file(name))?)))
-            .collect()
+        let signed = names.iter().filter(|name| *name != CHECKSUMS && names.contains(&format!("{name}.sig")));
+        signed.map(|name| Ok(format!("{}  {name}\n", sha256(&self.file(name))?))).collect()
     }
 }
 

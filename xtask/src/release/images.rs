@@ -59,21 +59,9 @@ fn usb_command(
     tools::programs(&["cpio", "mksquashfs"])?;
     // The package's executable is the stripped one, and the command puts itself into the image.
     let unpacked = directory.work().join("unpacked");
-    output(
-        Command::new("dpkg-deb")
-            .arg("--extract")
-            .args([package, &unpacked]),
-    )?;
+    output(Command::new("dpkg-deb").arg("--extract").args([package, &unpacked]))?;
     let mut stead = Command::new(unpacked.join("usr/bin/stead"));
-    stead.args([
-        "netboot",
-        "image",
-        "--first-node",
-        "--suite",
-        SUITE,
-        "--channel",
-        channel,
-    ]);
+    stead.args(["netboot", "image", "--first-node", "--suite", SUITE, "--channel", channel]);
     stead.arg("--usb").arg(image);
     stead.arg("--sources").arg(sources);
     stead.arg("--upgrade-key").arg(directory.public_key());

@@ -10,14 +10,8 @@ use std::process::Command;
 
 /// Exports the signing key's public part. It fails early if GnuPG cannot sign with the key.
 pub fn public_key(options: &Options) -> Outcome<String> {
-    let gpg = |arguments: &[&str]| {
-        output(
-            Command::new("gpg")
-                .arg("--batch")
-                .args(arguments)
-                .arg(&options.key),
-        )
-    };
+    let gpg =
+        |arguments: &[&str]| output(Command::new("gpg").arg("--batch").args(arguments).arg(&options.key));
     let secret = gpg(&["--with-colons", "--list-secret-keys", "--"]).unwrap_or_default();
     if secret.lines().filter(|line| line.starts_with("sec:")).count() != 1 {
         return Err(format!(
@@ -34,10 +28,7 @@ pub fn write(directory: &Directory, programs: &[Program], options: &Options, key
     directory.replace_signed(&directory.file(CHECKSUMS), &directory.checksums()?)?;
     directory.replace(&options.out.join("release.asc"), key)?;
     let script = std::fs::read_to_string(paths::root().join("packaging/install.sh"))?;
-    directory.replace_signed(
-        &options.out.join("install.sh"),
-        &script.replace("@PUBLIC_KEY@\n", key),
-    )?;
+    directory.replace_signed(&options.out.join("install.sh"), &script.replace("@PUBLIC_KEY@\n", key))?;
     write_apt(directory, programs, options)?;
 
     let mut packages = Vec::new();
@@ -62,10 +53,8 @@ pub fn write(directory: &Directory, programs: &[Program], options: &Options, key
         "packages": packages,
     });
     // `install.sh` reads the version from its own line.
-    directory.replace_signed(
-        &options.out.join(format!("{}.json", options.channel)),
-        &format!("{channel:#}\n"),
-    )
+    directory
+        .replace_signed(&options.out.join(format!("{}.json", options.channel)), &format!("{channel:#}\n"))
 }
 
 /// The channel is a suite of the repository, and lists only its current version.
@@ -98,16 +87,8 @@ fn write_apt(directory: &Directory, programs: &[Program], options: &Options) -> 
     let unsigned = directory.work().join("Release");
     std::fs::write(&unsigned, output(release.arg("release").arg(&suite))?)?;
     let mut gpg = Command::new("gpg");
-    gpg.args([
-        "--batch",
-        "--local-user",
-        &options.key,
-        "--output=-",
-        "--clearsign",
-    ]);
+    gpg.args(["--batch", "--local-user", &options.key, "--output=-", "--clearsign"]);
     files.push(("InRelease".into(), output(gpg.arg(unsigned))?));
     let published = options.out.join("dists").join(&options.channel);
-    files
-        .iter()
-        .try_for_each(|(name, content)| directory.replace(&published.join(name), content))
+    files.iter().try_for_each(|(name, content)| directory.replace(&published.join(name), content))
 }

@@ -84,9 +84,7 @@ struct Program {
 impl Program {
     fn open(path: &Path, options: &Options) -> Outcome<Self> {
         let path = std::path::absolute(path)?;
-        let Elf {
-            arch, glibc_minor, ..
-        } = Elf::read(&path)?;
+        let Elf { arch, glibc_minor, .. } = Elf::read(&path)?;
         if glibc_minor > portable::GLIBC_MINOR && !options.fast {
             let (name, oldest) = (path.display(), portable::GLIBC_MINOR);
             return Err(format!(
@@ -104,12 +102,7 @@ impl Program {
         if build["version"] != VERSION {
             return Err(format!("{} is not stead {VERSION}", path.display()).into());
         }
-        Ok(Self {
-            path,
-            arch,
-            build,
-            package: OnceCell::new(),
-        })
+        Ok(Self { path, arch, build, package: OnceCell::new() })
     }
 
     fn package(&self, options: &Options) -> Outcome<&Package> {
@@ -150,9 +143,7 @@ fn programs(options: &Options, tagged_commit: Option<&str>) -> Outcome<Vec<Progr
 /// Runs the command.
 pub fn run(args: Args) -> Outcome {
     let options = Options::parse(args)?;
-    let commit = (!options.untagged)
-        .then(|| source::check(&paths::root(), VERSION))
-        .transpose()?;
+    let commit = (!options.untagged).then(|| source::check(&paths::root(), VERSION)).transpose()?;
     tools::programs(&["apt-ftparchive", "gpg", "rpmbuild", "xz"])?;
     let key = index::public_key(&options)?;
     let programs = programs(&options, commit.as_deref())?;
@@ -164,21 +155,17 @@ pub fn run(args: Args) -> Outcome {
 
     for program in &programs {
         for format in FORMATS {
-            directory.add(&(format.name)(program.arch), |file| {
-                (format.build)(program.package(&options)?, file)
-            })?;
+            directory
+                .add(&(format.name)(program.arch), |file| (format.build)(program.package(&options)?, file))?;
         }
     }
     directory.add(&format!("stead-{VERSION}.oci.tar"), |file| {
         let packages = programs.iter().map(|program| program.package(&options));
         oci::archive(&packages.collect::<Outcome<Vec<_>>>()?, file)
     })?;
-    directory.add(&format!("stead-{VERSION}.cdx.json"), |file| {
-        package::write(file, dependencies::sbom()?)
-    })?;
-    directory.add(dependencies::NOTICES, |file| {
-        package::write(file, dependencies::notices()?)
-    })?;
+    directory
+        .add(&format!("stead-{VERSION}.cdx.json"), |file| package::write(file, dependencies::sbom()?))?;
+    directory.add(dependencies::NOTICES, |file| package::write(file, dependencies::notices()?))?;
     if let Some(url) = &options.url {
         images::add(&directory, &programs, &options, url)?;
     }

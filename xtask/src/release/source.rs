@@ -29,10 +29,7 @@ fn disagreements(version: &str, tags: &str, changelog: &str) -> Vec<String> {
     if !tags.lines().any(|tag| tag.strip_prefix('v') == Some(version)) {
         problems.push(format!("HEAD does not have the tag v{version}"));
     }
-    let heading = changelog
-        .lines()
-        .find_map(|line| line.strip_prefix("## "))
-        .unwrap_or_default();
+    let heading = changelog.lines().find_map(|line| line.strip_prefix("## ")).unwrap_or_default();
     if heading.split_whitespace().next() != Some(version) {
         problems.push(format!("the first section of CHANGELOG.md is {heading:?}"));
     }
@@ -46,13 +43,7 @@ mod tests {
     #[test]
     fn the_tag_and_the_first_section_must_have_the_whole_version() {
         let count = |tags, changelog| disagreements("1.2.0", tags, changelog).len();
-        assert_eq!(
-            count(
-                "other\nv1.2.0\n",
-                "# Changelog\r\n\r\n## 1.2.0 (2027-01-31)\r\n## 1.1.0\r\n"
-            ),
-            0
-        );
+        assert_eq!(count("other\nv1.2.0\n", "# Changelog\r\n\r\n## 1.2.0 (2027-01-31)\r\n## 1.1.0\r\n"), 0);
         assert_eq!(count("v1.2.0-rc.1\n", "## 1.2.0\n"), 1);
         assert_eq!(count("v1.2.0\n", "## Unreleased\n## 1.2.0\n"), 1);
         assert_eq!(count("", "## 1.2.01\n"), 2);

@@ -56,10 +56,7 @@ pub fn steps() -> Outcome<Vec<Step>> {
 
 fn parse(table: &'static str, definitions: &[Definition]) -> Outcome<Vec<Step>> {
     let mut steps: Vec<Step> = Vec::new();
-    for line in table
-        .lines()
-        .filter(|line| !line.is_empty() && !line.starts_with('#'))
-    {
+    for line in table.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let step = row(line, definitions).map_err(|error| format!("{error} in `{line}`"))?;
         if steps.iter().any(|other| other.name == step.name) {
             return Err(format!("{} has two rows", step.name).into());
@@ -67,9 +64,7 @@ fn parse(table: &'static str, definitions: &[Definition]) -> Outcome<Vec<Step>> 
         steps.push(step);
     }
     for Definition { name, .. } in definitions {
-        let split = steps
-            .iter()
-            .any(|step| step.name.strip_suffix(ESSENTIAL) == Some(name));
+        let split = steps.iter().any(|step| step.name.strip_suffix(ESSENTIAL) == Some(name));
         let step = steps.iter_mut().find(|step| step.name == *name);
         step.ok_or_else(|| format!("add a row for {name}"))?.part = split.then_some("rest");
     }
@@ -82,9 +77,7 @@ fn row(line: &'static str, definitions: &[Definition]) -> Outcome<Step> {
         return Err("expected five or six columns".into());
     };
     let file = name.strip_suffix(ESSENTIAL);
-    let definition = definitions
-        .iter()
-        .find(|definition| definition.name == file.unwrap_or(name));
+    let definition = definitions.iter().find(|definition| definition.name == file.unwrap_or(name));
     let definition = *definition.ok_or("unknown step")?;
 
     let area = match (definition.area(), area) {
@@ -139,20 +132,16 @@ mod tests {
         let mut redis = steps::all().unwrap();
         redis.retain(|definition| definition.name == "cluster-redis");
 
-        assert_eq!(
-            parse("cluster-redis - area 1 1", &redis).unwrap()[0].area,
-            "database"
-        );
+        assert_eq!(parse("cluster-redis - area 1 1", &redis).unwrap()[0].area, "database");
         assert!(parse("cluster-redis database area 1 1", &redis).is_err());
     }
 
     #[test]
     fn busy_tests_reserve_a_core_only_in_a_full_run() {
         let format = &steps::all().unwrap()[..1];
-        for (table, expected) in [
-            ("format common area 10 2", (10, 20)),
-            ("format common area 10 2 90", (100, 100)),
-        ] {
+        for (table, expected) in
+            [("format common area 10 2", (10, 20)), ("format common area 10 2 90", (100, 100))]
+        {
             let mut step = parse(table, format).unwrap().remove(0);
             assert_eq!((step.seconds, step.load), (10, 20));
             step.include_full_tests();
@@ -166,10 +155,7 @@ mod tests {
         for Step { area, .. } in all.iter().filter(|step| step.area != COMMON) {
             assert!(paths::root().join(area).join("README.md").is_file(), "{area}");
             let mut default = all.iter().filter(|step| step.tier == Tier::Default);
-            assert!(
-                default.any(|step| step.area == *area && step.definition.client),
-                "{area}"
-            );
+            assert!(default.any(|step| step.area == *area && step.definition.client), "{area}");
         }
     }
 
@@ -180,12 +166,7 @@ mod tests {
                 Some(file) => std::fs::read_to_string(paths::root().join("tests").join(file)).unwrap(),
                 None => String::new(),
             };
-            assert_eq!(
-                text.contains("mark.essential"),
-                step.part.is_some(),
-                "{}",
-                step.name
-            );
+            assert_eq!(text.contains("mark.essential"), step.part.is_some(), "{}", step.name);
         }
     }
 }

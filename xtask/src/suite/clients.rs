@@ -39,15 +39,9 @@ pub(super) fn command(program: &Path, binary: &Path, files: &Path) -> Command {
         .env("STEAD_IDENTITY_JS", paths::target().join(tools::IDENTITY_PEERS))
         .env("STEAD_WEB_JS", paths::target().join("web-js"))
         .env("STEAD_COMPUTE_JS", paths::target().join(tools::WASM_TOOLS))
-        .env(
-            "STEAD_INFORMATION_JS",
-            paths::target().join(tools::INFORMATION_PEERS),
-        )
+        .env("STEAD_INFORMATION_JS", paths::target().join(tools::INFORMATION_PEERS))
         .env("STEAD_PYTORCH", paths::target().join(tools::PYTORCH))
-        .env(
-            "STEAD_LANGUAGE_MODELS",
-            paths::target().join(tools::LANGUAGE_MODELS),
-        )
+        .env("STEAD_LANGUAGE_MODELS", paths::target().join(tools::LANGUAGE_MODELS))
         .env("STEAD_GUEST_KERNELS", paths::target().join(tools::GUEST_KERNELS))
         .env("STEAD_N8N", paths::target().join(tools::N8N))
         .env("STEAD_NETBOX", paths::target().join(tools::NETBOX))
@@ -58,13 +52,7 @@ pub(super) fn command(program: &Path, binary: &Path, files: &Path) -> Command {
 
 /// Runs one script or program against a server of its own.
 pub(super) fn against(session: &Session, program: &Path, arguments: &[&str]) -> Outcome {
-    against_binary(
-        session,
-        session.step.name,
-        &binary(Build::Test)?,
-        program,
-        arguments,
-    )
+    against_binary(session, session.step.name, &binary(Build::Test)?, program, arguments)
 }
 
 /// Like [`against`], with a given server binary and the settings of the step `suite`.
@@ -103,10 +91,7 @@ pub(super) fn against_binary(
     if suite == "s3" {
         command.env("STEAD_LIFECYCLE_DAY_SECONDS", DAY_SECONDS);
         command.env("STEAD_READER", new_key(&settings, &["reader", "--read-only"])?);
-        command.env(
-            "STEAD_SCOPED",
-            new_key(&settings, &["scoped", "--bucket", "scoped-bucket"])?,
-        );
+        command.env("STEAD_SCOPED", new_key(&settings, &["scoped", "--bucket", "scoped-bucket"])?);
     }
     let status = process::run_logged(&mut command, &session.log)?;
     if !server.alive() {
@@ -114,11 +99,7 @@ pub(super) fn against_binary(
     }
     server.stop(STOP)?;
     if !status.success() {
-        return Err(format!(
-            "ended with {status}; the server's log is {}",
-            server_log.display()
-        )
-        .into());
+        return Err(format!("ended with {status}; the server's log is {}", server_log.display()).into());
     }
     std::fs::remove_dir_all(&work)?;
     Ok(())
@@ -224,10 +205,7 @@ pub fn standalone(session: &Session, file: &str) -> Outcome {
     let mut command = command(&python, &binary(Build::Test)?, &work);
     command.env("STEAD_XTASK", process::own_binary()?);
     if file == "cluster/core/test_older_release.py" {
-        command.env(
-            "STEAD_OLDER_BIN",
-            revision::binary(revision::OLDER_RELEASE, Build::Test)?,
-        );
+        command.env("STEAD_OLDER_BIN", revision::binary(revision::OLDER_RELEASE, Build::Test)?);
     }
     if file == "cluster/core/test_features.py" {
         command.env("STEAD_FILE_SERVER_BIN", build_file_server(session)?);
@@ -253,9 +231,7 @@ fn build_file_server(session: &Session) -> Outcome<PathBuf> {
     let arguments = "build --locked --workspace --bin stead --no-default-features --features stead/storage";
     let mut command = process::cargo();
     command.args(arguments.split(' '));
-    command
-        .env("CARGO_BUILD_BUILD_DIR", paths::target())
-        .env("CARGO_TARGET_DIR", &output);
+    command.env("CARGO_BUILD_BUILD_DIR", paths::target()).env("CARGO_TARGET_DIR", &output);
     steps::logged(session, &mut command)?;
     Ok(output.join("debug/stead"))
 }

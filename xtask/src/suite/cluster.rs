@@ -42,53 +42,19 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ),
     ("search_formats", &["chromium", "pandoc"]),
     ("search_models", &["chromium"]),
-    (
-        "search_scans",
-        &["chromium", "heif-enc", "heif-thumbnailer", "pandoc", "unshare"],
-    ),
+    ("search_scans", &["chromium", "heif-enc", "heif-thumbnailer", "pandoc", "unshare"]),
     ("setup", &["curl"]),
-    (
-        "upgrade",
-        &["gpg", "gpg-agent", "gpgv", "pgrep", "runc", "systemd-analyze"],
-    ),
+    ("upgrade", &["gpg", "gpg-agent", "gpgv", "pgrep", "runc", "systemd-analyze"]),
     ("vpn_devices", &["zbarimg"]),
-    (
-        "first_node",
-        &["dnsmasq", "gpg", "qemu-system-aarch64", "swtpm", "xz"],
-    ),
-    (
-        "release",
-        &[
-            "apt-ftparchive",
-            "curl",
-            "gpg",
-            "rpmbuild",
-            "runc",
-            "skopeo",
-            "systemd-analyze",
-            "xz",
-        ],
-    ),
+    ("first_node", &["dnsmasq", "gpg", "qemu-system-aarch64", "swtpm", "xz"]),
+    ("release", &["apt-ftparchive", "curl", "gpg", "rpmbuild", "runc", "skopeo", "systemd-analyze", "xz"]),
     ("upgrade_channel", &["chromium", "gpg", "gpgv"]),
-    (
-        "bare_machines",
-        &[
-            super::tools::BUSYBOX,
-            "cpio",
-            "dnsmasq",
-            "gpg",
-            "mksquashfs",
-            "swtpm",
-        ],
-    ),
+    ("bare_machines", &[super::tools::BUSYBOX, "cpio", "dnsmasq", "gpg", "mksquashfs", "swtpm"]),
     ("ceph", &["ceph", "ceph-mgr", "ceph-mon", "ceph-osd", "ipfs"]),
     ("compatibility", &["nbdinfo", "oathtool"]),
     ("apps_auto_update", &["tinyproxy"]),
     ("apps_builds", &["buildah", "setcap"]),
-    (
-        "apps_console",
-        &["as", "chromium", "/usr/share/novnc/core/rfb.js"],
-    ),
+    ("apps_console", &["as", "chromium", "/usr/share/novnc/core/rfb.js"]),
     ("apps_docker", &["buildah", "dig", "dnsmasq"]),
     ("apps_front_end", &["fio"]),
     ("apps_ingress", &["curl", "dig", "nginx", "openssl"]),
@@ -108,21 +74,8 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("identity", &["oathtool"]),
     ("identity_cluster", &["oathtool"]),
     ("identity_ldap", &["ldapsearch", "oathtool", "slapd"]),
-    (
-        "identity_matrix",
-        &[
-            "ldapsearch",
-            "nbdinfo",
-            "psql",
-            "smbclient",
-            "smbd",
-            super::tools::SAMBA_MODULES,
-        ],
-    ),
-    (
-        "identity_oidc",
-        &["apache2", super::tools::MOD_AUTH_OPENIDC, "chromium", "oathtool"],
-    ),
+    ("identity_matrix", &["ldapsearch", "nbdinfo", "psql", "smbclient", "smbd", super::tools::SAMBA_MODULES]),
+    ("identity_oidc", &["apache2", super::tools::MOD_AUTH_OPENIDC, "chromium", "oathtool"]),
     ("import", &["minio"]),
     ("ipfs_dht", &["dnsmasq", "ipfs"]),
     ("inference", &["chromium"]),
@@ -139,30 +92,13 @@ const PROGRAMS: &[(&str, &[&str])] = &[
     ("mirror_migration", &["curl"]),
     ("mirror_push", &["mosquitto", "mosquitto_pub"]),
     ("mirror_serving", &["createrepo_c", "curl", "dnf", "wget"]),
-    (
-        "netboot",
-        &[
-            super::tools::BUSYBOX,
-            "chromium",
-            "cpio",
-            "curl",
-            "dnsmasq",
-            "mksquashfs",
-            "tcpdump",
-        ],
-    ),
+    ("netboot", &[super::tools::BUSYBOX, "chromium", "cpio", "curl", "dnsmasq", "mksquashfs", "tcpdump"]),
     ("nfs", &["nfs-cp"]),
     ("offsite", &["minio"]),
     ("photos", &["curl", "ffmpeg", "heif-enc", "heif-thumbnailer"]),
     ("standard_ports", &["curl"]),
-    (
-        "smb",
-        &["arping", "smbclient", "smbd", super::tools::SAMBA_MODULES, "wsdd"],
-    ),
-    (
-        "smb_torture",
-        &["smbd", super::tools::SAMBA_MODULES, "smbtorture"],
-    ),
+    ("smb", &["arping", "smbclient", "smbd", super::tools::SAMBA_MODULES, "wsdd"]),
+    ("smb_torture", &["smbd", super::tools::SAMBA_MODULES, "smbtorture"]),
     ("stores", &["minio"]),
     ("vms_hardware", &["as", "xorriso", "/usr/share/ovmf/OVMF.fd"]),
     ("volumes", &["curl", "fio", "nbdinfo", "qemu-img"]),
@@ -250,26 +186,13 @@ fn run(session: &Session) -> Outcome {
     if text.contains("run_flow") {
         super::console::scripts()?;
     }
-    if [
-        "admin_pages",
-        "dns_cluster",
-        "identity_directory",
-        "offboarding",
-        "setup",
-        "sharing",
-    ]
-    .contains(&subject)
+    if ["admin_pages", "dns_cluster", "identity_directory", "offboarding", "setup", "sharing"]
+        .contains(&subject)
     {
         need(&["smbclient", "smbd", super::tools::SAMBA_MODULES])?;
     }
     if subject.starts_with("compatibility_") {
-        need(&[
-            "nbdinfo",
-            "oathtool",
-            "smbclient",
-            "smbd",
-            super::tools::SAMBA_MODULES,
-        ])?;
+        need(&["nbdinfo", "oathtool", "smbclient", "smbd", super::tools::SAMBA_MODULES])?;
     }
     if subject.starts_with("smb_") {
         need(&["openssl", "smbclient", "smbd", super::tools::SAMBA_MODULES])?;
@@ -280,10 +203,7 @@ fn run(session: &Session) -> Outcome {
     if subject.starts_with("mirror") || subject == "older_release" {
         need(&["aria2c", "gpg", "gpg-agent", "gpgv", "pgrep", "rsync"])?;
     }
-    if ["postgres", "redis", "rest", "graphql"]
-        .iter()
-        .any(|name| subject.starts_with(name))
-    {
+    if ["postgres", "redis", "rest", "graphql"].iter().any(|name| subject.starts_with(name)) {
         need(&["curl", "psql", "valkey-server"])?;
         super::tools::database_clients()?;
     }
@@ -319,13 +239,7 @@ fn run(session: &Session) -> Outcome {
             "runc",
             "skopeo",
         ])?;
-        need(&[
-            "wg",
-            "wireguard-go",
-            super::tools::BUSYBOX,
-            "psql",
-            "/usr/lib/postgresql/15/bin/pgbench",
-        ])?;
+        need(&["wg", "wireguard-go", super::tools::BUSYBOX, "psql", "/usr/lib/postgresql/15/bin/pgbench"])?;
     }
     if subject == "vms" && session.full {
         need(&super::tools::GUEST.map(|(program, _)| program))?;
@@ -350,22 +264,10 @@ fn run(session: &Session) -> Outcome {
     }
     if subject == "vms_hardware" && session.full {
         need(&super::tools::GUEST.map(|(program, _)| program))?;
-        need(&[
-            "efibootmgr",
-            "grub-mkimage",
-            "mformat",
-            "/usr/lib/grub/x86_64-efi/linux.mod",
-        ])?;
+        need(&["efibootmgr", "grub-mkimage", "mformat", "/usr/lib/grub/x86_64-efi/linux.mod"])?;
     }
-    if [
-        "apps_console",
-        "dry_run_descriptions",
-        "functions",
-        "inference",
-        "matrix",
-        "media",
-    ]
-    .contains(&subject)
+    if ["apps_console", "dry_run_descriptions", "functions", "inference", "matrix", "media"]
+        .contains(&subject)
     {
         super::tools::wasm_tools()?;
     }
@@ -381,14 +283,7 @@ fn run(session: &Session) -> Outcome {
         super::tools::netbox()?;
     }
     if text.contains("from language_models import") {
-        need(&[
-            "nft",
-            "qemu-img",
-            "qemu-system-x86_64",
-            "runc",
-            "wg",
-            "wireguard-go",
-        ])?;
+        need(&["nft", "qemu-img", "qemu-system-x86_64", "runc", "wg", "wireguard-go"])?;
         super::tools::language_models()?;
     }
     if subject == "identity_oidc" {
@@ -428,11 +323,7 @@ mod tests {
     #[test]
     fn every_file_with_tests_is_in_one_step() {
         let all = catalog::steps().expect("the suite is there");
-        let selection = Selection {
-            only: vec!["cluster".to_owned()],
-            full: true,
-            ..Selection::default()
-        };
+        let selection = Selection { only: vec!["cluster".to_owned()], full: true, ..Selection::default() };
         let chosen = selection.plan(&all).expect("there are such steps").steps;
         let mut run: Vec<_> = chosen
             .iter()

@@ -15,13 +15,10 @@ pub struct Counts {
 
 /// The number that stands before `word`.
 fn before(line: &str, word: &str) -> u64 {
-    let words: Vec<&str> = line
-        .split(|letter: char| !letter.is_alphanumeric())
-        .filter(|word| !word.is_empty())
-        .collect();
+    let words: Vec<&str> =
+        line.split(|letter: char| !letter.is_alphanumeric()).filter(|word| !word.is_empty()).collect();
     let at = words.iter().position(|own| *own == word);
-    at.and_then(|at| words.get(at.checked_sub(1)?)?.parse().ok())
-        .unwrap_or(0)
+    at.and_then(|at| words.get(at.checked_sub(1)?)?.parse().ok()).unwrap_or(0)
 }
 
 /// One line of `cargo test` or pytest that sums up.
@@ -59,32 +56,11 @@ mod tests {
     fn every_tool_is_understood() {
         let cargo =
             "test result: ok. 3 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out; finished in 0.00s\n";
-        assert_eq!(
-            from_text(&cargo.repeat(2)),
-            Counts {
-                passed: 6,
-                failed: 0,
-                not_run: 2
-            }
-        );
+        assert_eq!(from_text(&cargo.repeat(2)), Counts { passed: 6, failed: 0, not_run: 2 });
         let pytest = "==== 2 failed, 40 passed, 1 error in 3.21s ====\n";
-        assert_eq!(
-            from_text(pytest),
-            Counts {
-                passed: 40,
-                failed: 3,
-                not_run: 0
-            }
-        );
+        assert_eq!(from_text(pytest), Counts { passed: 40, failed: 3, not_run: 0 });
         let long = "863 passed, 4 deselected, 1 warning in 96.95s (0:01:36)\n";
-        assert_eq!(
-            from_text(long),
-            Counts {
-                passed: 863,
-                failed: 0,
-                not_run: 4
-            }
-        );
+        assert_eq!(from_text(long), Counts { passed: 863, failed: 0, not_run: 4 });
         assert_eq!(from_text("12 files passed the border\n"), Counts::default());
     }
 }

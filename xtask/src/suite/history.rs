@@ -27,11 +27,7 @@ impl<'a> History<'a> {
         // Some tests run only for root.
         options += &rustix::process::geteuid().is_root().to_string();
         options += &prebuilt_digests(|name| std::env::var_os(name).map(PathBuf::from))?;
-        Ok(Self {
-            tree,
-            graph: Graph::new(tree, packages),
-            options,
-        })
+        Ok(Self { tree, graph: Graph::new(tree, packages), options })
     }
 
     /// Removes the steps and crates that `changes` and the earlier passes show to be unaffected.
@@ -68,8 +64,7 @@ impl<'a> History<'a> {
             if !is_needed {
                 plan.unaffected += 1;
             } else if is_quick && self.is_indirect(step, &inputs, changes) {
-                plan.excluded
-                    .push((step.name, "may be affected, needs --changed --all".into()));
+                plan.excluded.push((step.name, "may be affected, needs --changed --all".into()));
             } else {
                 plan.steps.push(step);
             }

@@ -8,13 +8,7 @@ use crate::tidy::Package;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Inputs of everything that is compiled.
-const BUILD_FILES: [&str; 5] = [
-    ".cargo/",
-    "Cargo.lock",
-    "Cargo.toml",
-    "patches/",
-    "rust-toolchain.toml",
-];
+const BUILD_FILES: [&str; 5] = [".cargo/", "Cargo.lock", "Cargo.toml", "patches/", "rust-toolchain.toml"];
 /// The top-level directories that crates and scripts read data from.
 const DATA_DIRECTORIES: [&str; 5] = ["docs", "examples", "integrations", "packaging", "tests"];
 /// The program's crate, which imports all modules.
@@ -70,9 +64,7 @@ pub struct Graph<'a> {
 
 impl<'a> Graph<'a> {
     pub fn new(tree: &'a Tree, packages: &'a [Package]) -> Self {
-        let rows = include_str!("keywords.txt")
-            .lines()
-            .filter(|line| !line.starts_with('#'));
+        let rows = include_str!("keywords.txt").lines().filter(|line| !line.starts_with('#'));
         let rows = rows.filter_map(|line| line.split_once(' '));
         Self {
             tree,
@@ -80,9 +72,7 @@ impl<'a> Graph<'a> {
                 .iter()
                 .map(|package| (package.dir.as_str(), Crate::new(tree, package)))
                 .collect(),
-            keywords: rows
-                .map(|(dir, words)| (dir, words.split_whitespace().collect()))
-                .collect(),
+            keywords: rows.map(|(dir, words)| (dir, words.split_whitespace().collect())).collect(),
             scripts: Index::new(tree),
         }
     }
@@ -98,20 +88,14 @@ impl<'a> Graph<'a> {
     pub fn of_step(&self, step: &str) -> Inputs {
         let scripts = self.scripts.of(step);
         // These check every command, setting and route without naming them.
-        let uses_all = [
-            "cluster-compatibility",
-            "cluster-identity_matrix",
-            "cluster-references",
-        ]
-        .contains(&step);
+        let uses_all =
+            ["cluster-compatibility", "cluster-identity_matrix", "cluster-references"].contains(&step);
         self.collect(step, &scripts, &|word| uses_all || scripts.mention(word))
     }
 
     /// Like [`Self::of_step`], without the modules that only shared helpers name.
     pub fn direct_inputs(&self, step: &str) -> Inputs {
-        self.collect(step, &self.scripts.of(step), &|word| {
-            self.scripts.test_mentions(step, word)
-        })
+        self.collect(step, &self.scripts.of(step), &|word| self.scripts.test_mentions(step, word))
     }
 
     fn collect(&self, step: &str, scripts: &Scripts, has_keyword: &dyn Fn(&str) -> bool) -> Inputs {
@@ -149,17 +133,11 @@ impl<'a> Graph<'a> {
     /// Whether `path` is the step's own test, or belongs to a crate that the step is named after.
     pub fn is_subject(&self, step: &str, path: &str) -> bool {
         let own = &self.scripts.entry_points(step)[0];
-        let mut crates = self
-            .crates
-            .keys()
-            .filter(|dir| path.starts_with(&format!("{dir}/src/")));
+        let mut crates = self.crates.keys().filter(|dir| path.starts_with(&format!("{dir}/src/")));
         (!own.is_empty() && path.starts_with(own))
             || crates.any(|dir| {
                 let subject = step.strip_prefix("cluster-").unwrap_or(step);
-                let has_keyword = self
-                    .keywords
-                    .get(dir)
-                    .is_some_and(|words| words.contains(&subject));
+                let has_keyword = self.keywords.get(dir).is_some_and(|words| words.contains(&subject));
                 has_keyword || dir.ends_with(&format!("/{subject}"))
             })
     }
@@ -169,11 +147,7 @@ impl<'a> Graph<'a> {
         let program = &self.crates[PROGRAM];
         program.add_to(inputs);
         for dir in program.package.imports() {
-            if self
-                .keywords
-                .get(dir)
-                .is_none_or(|words| words.iter().any(is_used))
-            {
+            if self.keywords.get(dir).is_none_or(|words| words.iter().any(is_used)) {
                 self.add_library(inputs, dir);
             }
         }
@@ -241,11 +215,7 @@ impl<'a> Crate<'a> {
                 }
             }
         }
-        Self {
-            package,
-            data,
-            test_data,
-        }
+        Self { package, data, test_data }
     }
 
     fn add_to(&self, inputs: &mut Inputs) {
@@ -290,10 +260,7 @@ mod tests {
         ("tests/cluster/kinds/base.py", "REDIS_PORT"),
         ("tests/web/flows/visit.mjs", "open('/mirrors')"),
         ("tests/compat/data.tar.xz", ""),
-        (
-            "lab/guide/src/lib.rs",
-            "(\"../../../docs/guides/\", name)\nmod tests {\n(\"../../docs/faq.md\")",
-        ),
+        ("lab/guide/src/lib.rs", "(\"../../../docs/guides/\", name)\nmod tests {\n(\"../../docs/faq.md\")"),
     ];
 
     #[test]
@@ -334,10 +301,7 @@ mod tests {
         assert!(!graph.is_subject("cluster-pods", "core/log/src/lib.rs"));
         for dir in graph.keywords.keys() {
             assert!(
-                graph.crates[PROGRAM]
-                    .package
-                    .imports()
-                    .any(|import| import == *dir),
+                graph.crates[PROGRAM].package.imports().any(|import| import == *dir),
                 "keywords.txt: {dir}"
             );
         }

@@ -22,14 +22,7 @@ fn install_and_serve(session: &Session, root: &Path) -> Outcome {
     let mut cargo = process::cargo();
     // The workspace has several binaries, so the package must be named.
     cargo.args(["install", "--locked", "--git", &url, "stead"]);
-    logged(
-        session,
-        cargo
-            .arg("--root")
-            .arg(root)
-            .arg("--target-dir")
-            .arg(root.join("build")),
-    )?;
+    logged(session, cargo.arg("--root").arg(root).arg("--target-dir").arg(root.join("build")))?;
 
     let mut settings = Settings::new(&root.join("bin/stead"), &root.join("data"), &session.log);
     settings.before = vec!["env".into(), "--chdir=/".into()];
@@ -37,10 +30,7 @@ fn install_and_serve(session: &Session, root: &Path) -> Outcome {
     let mut client = server.client();
     client.create_bucket("files")?;
     client.put("files", "note", b"hello")?;
-    if client
-        .get("files", "note")?
-        .is_none_or(|response| response.body != b"hello")
-    {
+    if client.get("files", "note")?.is_none_or(|response| response.body != b"hello") {
         return Err("the installed program did not return the stored object".into());
     }
     server.stop(Duration::from_secs(60)).map(drop)

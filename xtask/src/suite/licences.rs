@@ -21,13 +21,7 @@ pub fn advisories(session: &Session) -> Outcome {
     if logged(session, Command::new(&program).args(["fetch", "db"])).is_err() {
         return Err(Unavailable("cannot download the RustSec advisory database".into()).into());
     }
-    let arguments = [
-        "--locked",
-        "--workspace",
-        "check",
-        "--disable-fetch",
-        "advisories",
-    ];
+    let arguments = ["--locked", "--workspace", "check", "--disable-fetch", "advisories"];
     logged(session, Command::new(program).args(arguments))
 }
 

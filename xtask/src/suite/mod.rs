@@ -65,17 +65,10 @@ static BINARY: LazyLock<Outcome<PathBuf>> = LazyLock::new(|| binary(Build::Test)
 impl Session<'_> {
     /// The command line of the process that runs this step.
     fn arguments(&self) -> Vec<String> {
-        let mut arguments = vec![
-            "test".into(),
-            format!("--step={}", self.step.name),
-            format!("--rounds={}", self.rounds),
-        ];
+        let mut arguments =
+            vec!["test".into(), format!("--step={}", self.step.name), format!("--rounds={}", self.rounds)];
         arguments.extend(self.full.then(|| "--full".into()));
-        arguments.extend(
-            self.packages
-                .iter()
-                .map(|package| format!("--package={}", package.name)),
-        );
+        arguments.extend(self.packages.iter().map(|package| format!("--package={}", package.name)));
         arguments
     }
 }
@@ -131,11 +124,7 @@ impl Options {
     fn session<'a>(&self, step: &'a Step, packages: &'a [&'a Package]) -> Session<'a> {
         Session {
             step,
-            packages: if matches!(step.name, "build" | "tests") {
-                packages
-            } else {
-                &[]
-            },
+            packages: if matches!(step.name, "build" | "tests") { packages } else { &[] },
             log: paths::logs().join(format!("{}.log", step.name)),
             rounds: self.rounds,
             full: self.full,
@@ -169,10 +158,7 @@ pub fn run(args: Args) -> Outcome {
     let folders = options.selection.folders();
     let mut packages = Vec::from_iter(&workspace);
     packages.retain(|package| {
-        folders.is_empty()
-            || folders
-                .iter()
-                .any(|folder| Path::new(&package.dir).starts_with(folder))
+        folders.is_empty() || folders.iter().any(|folder| Path::new(&package.dir).starts_with(folder))
     });
     let tree = match Tree::read(&root) {
         Err(error) if options.resume || options.changed => {
@@ -189,10 +175,7 @@ pub fn run(args: Args) -> Outcome {
         Ok(tree) => Some(tree),
     };
     let variant = format!("{} {}", options.full, options.rounds);
-    let history = tree
-        .as_ref()
-        .map(|tree| History::new(tree, &workspace, variant))
-        .transpose()?;
+    let history = tree.as_ref().map(|tree| History::new(tree, &workspace, variant)).transpose()?;
     if let Some(history) = history.as_ref().filter(|_| options.changed) {
         let changes = tree::changed_since(&root, options.since.as_deref())?;
         history.narrow(&mut plan, &mut packages, &changes, is_quick)?;
@@ -241,22 +224,12 @@ fn perform(session: &Session, history: Option<&History>) -> StepResult {
         Ok((status, cpu)) => ((!status.success()).then(|| status.to_string()), cpu),
         Err(error) => (Some(error.to_string()), Duration::ZERO),
     };
-    let result = report::step(
-        session,
-        error,
-        Some(report::Times {
-            wall: begin.elapsed(),
-            cpu,
-        }),
-    );
+    let result = report::step(session, error, Some(report::Times { wall: begin.elapsed(), cpu }));
     if result.passed()
         && let Some(history) = history
         && let Err(error) = history.record(session)
     {
-        println!(
-            "warning: cannot record the pass of {}: {error}",
-            session.step.name
-        );
+        println!("warning: cannot record the pass of {}: {error}", session.step.name);
     }
     result
 }

@@ -17,9 +17,7 @@ impl Passes {
 
     /// Returns `None` if the step has never run here.
     pub fn contains(&self, fingerprint: &str) -> Outcome<Option<bool>> {
-        Ok(self
-            .read()?
-            .map(|text| text.lines().any(|line| line == fingerprint)))
+        Ok(self.read()?.map(|text| text.lines().any(|line| line == fingerprint)))
     }
 
     /// Call it before the step starts, so that an earlier pass cannot hide a failure.
@@ -46,10 +44,7 @@ impl Passes {
     }
 
     fn write<'a>(&self, lines: impl Iterator<Item = &'a str>) -> Outcome {
-        Ok(std::fs::write(
-            &self.0,
-            Vec::from_iter(lines.take(MAX_FINGERPRINTS)).join("\n"),
-        )?)
+        Ok(std::fs::write(&self.0, Vec::from_iter(lines.take(MAX_FINGERPRINTS)).join("\n"))?)
     }
 }
 

@@ -73,9 +73,7 @@ pub fn namespaces() -> Outcome {
     if let Err(error) = process::output(probe.args(["--net", "--mount", "true"])) {
         println!("{error}");
         root()?;
-        return Err(missing(
-            "needs the right to create namespaces, as in `docker run --privileged`",
-        ));
+        return Err(missing("needs the right to create namespaces, as in `docker run --privileged`"));
     }
     Ok(())
 }

@@ -42,20 +42,10 @@ impl StepResult {
     }
 
     fn print(&self) {
-        let Counts {
-            passed,
-            failed,
-            not_run,
-        } = self.counts;
-        let times = self
-            .times
-            .map_or("  in an earlier run".into(), |Times { wall, cpu }| {
-                format!(
-                    "{:>7.1} s wall {:>7.1} s CPU",
-                    wall.as_secs_f64(),
-                    cpu.as_secs_f64()
-                )
-            });
+        let Counts { passed, failed, not_run } = self.counts;
+        let times = self.times.map_or("  in an earlier run".into(), |Times { wall, cpu }| {
+            format!("{:>7.1} s wall {:>7.1} s CPU", wall.as_secs_f64(), cpu.as_secs_f64())
+        });
         println!(
             "{:<NAMES$} {:<7} {passed:>5} passed {failed:>3} failed {not_run:>3} not run {times}",
             self.name,
@@ -73,11 +63,8 @@ pub fn step(session: &Session, error: Option<String>, times: Option<Times>) -> S
     let name = session.step.name;
     let mut counts = counts::from_log(&session.log);
     let log = process::tail(&session.log, usize::MAX);
-    let missing = BTreeSet::from_iter(
-        log.lines()
-            .filter_map(|line| line.strip_prefix(NOT_RUN))
-            .map(str::to_owned),
-    );
+    let missing =
+        BTreeSet::from_iter(log.lines().filter_map(|line| line.strip_prefix(NOT_RUN)).map(str::to_owned));
     if error.is_some() || counts.failed > 0 {
         counts.failed = counts.failed.max(1);
         println!(
@@ -108,10 +95,7 @@ pub fn summary(results: &[StepResult], plan: &Plan, wall: Duration) -> Counts {
     println!();
     let mut total = StepResult {
         name: "total",
-        times: Some(Times {
-            wall,
-            cpu: results.iter().filter_map(|result| Some(result.times?.cpu)).sum(),
-        }),
+        times: Some(Times { wall, cpu: results.iter().filter_map(|result| Some(result.times?.cpu)).sum() }),
         ..StepResult::default()
     };
     for result in results {
@@ -131,10 +115,7 @@ pub fn summary(results: &[StepResult], plan: &Plan, wall: Duration) -> Counts {
         }
     }
     if plan.unaffected > 0 {
-        println!(
-            "not run, because their inputs have not changed: {} steps",
-            plan.unaffected
-        );
+        println!("not run, because their inputs have not changed: {} steps", plan.unaffected);
     }
     for (reason, names) in by_reason {
         println!("not run, {reason}: {}", names.join(" "));
@@ -153,10 +134,7 @@ pub fn summary(results: &[StepResult], plan: &Plan, wall: Duration) -> Counts {
 pub fn list(steps: &[&Step]) -> Outcome {
     let line = |step: &&Step| {
         let tier = format!("{:?}", step.tier).to_lowercase();
-        format!(
-            "{:<NAMES$} {:<11} {tier:<7} {}\n",
-            step.name, step.area, step.definition.what
-        )
+        format!("{:<NAMES$} {:<11} {tier:<7} {}\n", step.name, step.area, step.definition.what)
     };
     Ok(std::io::stdout().write_all(String::from_iter(steps.iter().map(line)).as_bytes())?)
 }

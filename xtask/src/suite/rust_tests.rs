@@ -12,10 +12,7 @@ pub fn build(session: &Session) -> Outcome {
     if !session.packages.is_empty() {
         logged(session, &mut build_tests(session))?;
     }
-    logged(
-        session,
-        process::cargo().args(["build", "--locked", "--workspace", "--bins"]),
-    )
+    logged(session, process::cargo().args(["build", "--locked", "--workspace", "--bins"]))
 }
 
 fn build_tests(session: &Session) -> Command {
@@ -32,9 +29,7 @@ fn build_tests(session: &Session) -> Command {
 
 /// Runs the tests of the session's crates, except those of [`run_cli`].
 pub fn run(session: &Session) -> Outcome {
-    run_executables(session, session.packages, |package, kind| {
-        package.name != "stead" || kind != "test"
-    })
+    run_executables(session, session.packages, |package, kind| package.name != "stead" || kind != "test")
 }
 
 /// Runs the program's integration tests. As a separate step, they depend only on the modules that they use.
@@ -55,15 +50,11 @@ fn run_executables(
     let mut failed = Vec::new();
     for line in messages.lines() {
         let message: Value = serde_json::from_str(line)?;
-        let Some(executable) = message["executable"]
-            .as_str()
-            .filter(|_| message["profile"]["test"] == true)
+        let Some(executable) = message["executable"].as_str().filter(|_| message["profile"]["test"] == true)
         else {
             continue;
         };
-        let package = packages
-            .iter()
-            .find(|package| message["package_id"] == package.id);
+        let package = packages.iter().find(|package| message["package_id"] == package.id);
         let Some(package) = package.filter(|package| is_selected(package, &message["target"]["kind"][0]))
         else {
             continue;
@@ -76,18 +67,15 @@ fn run_executables(
         } else {
             Command::new(executable)
         };
-        command
-            .current_dir(&directory)
-            .env("CARGO_MANIFEST_DIR", &directory);
+        command.current_dir(&directory).env("CARGO_MANIFEST_DIR", &directory);
         command.arg("--quiet");
         if session.full {
             command.env("STEAD_TEST_FULL", "1").arg("--include-ignored");
         }
         if package.name == "xtask" {
-            for (module, prerequisite) in [
-                ("powercut::tests", prerequisites::fuse()),
-                ("suite::tree", tools::programs(&["git"])),
-            ] {
+            for (module, prerequisite) in
+                [("powercut::tests", prerequisites::fuse()), ("suite::tree", tools::programs(&["git"]))]
+            {
                 if !prerequisites::optional(prerequisite)? {
                     command.args(["--skip", module]);
                 }

@@ -20,21 +20,14 @@ struct Queue<'a> {
 }
 
 fn blocks_any(step: &Step, others: &[&Step]) -> bool {
-    others
-        .iter()
-        .any(|other| other.definition.after.contains(&step.name))
+    others.iter().any(|other| other.definition.after.contains(&step.name))
 }
 
 impl<'a> Queue<'a> {
     fn new(steps: &[&'a Step], jobs: usize, cores: usize) -> Self {
         let mut pending = steps.to_vec();
         pending.sort_by_key(|step| Reverse((blocks_any(step, steps), step.seconds)));
-        Self {
-            pending,
-            running: Vec::new(),
-            jobs,
-            budget: cores * BUDGET_PER_CORE,
-        }
+        Self { pending, running: Vec::new(), jobs, budget: cores * BUDGET_PER_CORE }
     }
 
     /// Marks the first step that can start now as running.

@@ -16,18 +16,12 @@ pub fn check(session: &Session) -> Outcome {
     let mut files = tidy::sources(&root)?;
     files.retain(|file| !exempt.lines().any(|line| line == file));
     let ending = |suffixes: &[&str]| -> Vec<&String> {
-        files
-            .iter()
-            .filter(|file| suffixes.iter().any(|suffix| file.ends_with(suffix)))
-            .collect()
+        files.iter().filter(|file| suffixes.iter().any(|suffix| file.ends_with(suffix))).collect()
     };
     // Without file arguments, each tool would check the whole tree.
     let run = |program: &Path, options: &str, files: &[&String]| match files {
         [] => Ok(()),
-        _ => logged(
-            session,
-            Command::new(program).args(options.split(' ')).args(files),
-        ),
+        _ => logged(session, Command::new(program).args(options.split(' ')).args(files)),
     };
     run(&clients::python()?, "-m ruff check --no-cache", &ending(&[".py"]))?;
 

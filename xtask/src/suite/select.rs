@@ -71,11 +71,9 @@ impl Selection {
     fn validate(&self, all: &[Step]) -> Outcome {
         let areas: BTreeSet<_> = all.iter().map(|step| step.area).collect();
         if let Some(area) = self.areas.iter().find(|area| !areas.contains(area.as_str())) {
-            return Err(format!(
-                "unknown area {area:?}; choose from {}",
-                Vec::from_iter(areas).join(", ")
-            )
-            .into());
+            return Err(
+                format!("unknown area {area:?}; choose from {}", Vec::from_iter(areas).join(", ")).into()
+            );
         }
         if self.all && !self.areas.is_empty() {
             return Err("give either --all or areas, not both".into());
@@ -107,12 +105,7 @@ mod tests {
     fn selected(change: impl FnOnce(&mut Selection)) -> Outcome<BTreeSet<&'static str>> {
         let mut selection = Selection::default();
         change(&mut selection);
-        Ok(selection
-            .plan(&catalog::steps()?)?
-            .steps
-            .iter()
-            .map(|step| step.name)
-            .collect())
+        Ok(selection.plan(&catalog::steps()?)?.steps.iter().map(|step| step.name).collect())
     }
 
     #[test]
@@ -125,10 +118,7 @@ mod tests {
         {
             assert!(plan.steps.iter().any(|step| step.name == name), "{name}");
         }
-        assert!(
-            plan.excluded
-                .contains(&("s3", "needs `cargo xtask test storage`".into()))
-        );
+        assert!(plan.excluded.contains(&("s3", "needs `cargo xtask test storage`".into())));
         Ok(())
     }
 
@@ -147,14 +137,8 @@ mod tests {
     #[test]
     fn a_name_selects_its_whole_file_in_any_tier() -> Outcome {
         let only = |name: &str| selected(|run| run.only.push(name.into()));
-        assert_eq!(
-            only("cluster-redis")?,
-            ["cluster-redis", "cluster-redis.essential"].into()
-        );
-        assert_eq!(
-            only("cluster-redis.essential")?,
-            ["cluster-redis.essential"].into()
-        );
+        assert_eq!(only("cluster-redis")?, ["cluster-redis", "cluster-redis.essential"].into());
+        assert_eq!(only("cluster-redis.essential")?, ["cluster-redis.essential"].into());
         assert_eq!(only("upgrade")?, ["upgrade"].into());
         assert!(only("upgra").is_err() && only("nothing").is_err());
         assert!(selected(|run| run.areas.push("databases".into())).is_err());

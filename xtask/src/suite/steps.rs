@@ -26,24 +26,12 @@ pub struct Definition {
 }
 
 const fn step(name: &'static str, what: &'static str, run: fn(&Session) -> Outcome) -> Definition {
-    Definition {
-        name,
-        what,
-        file: None,
-        client: false,
-        needs_binary: true,
-        after: &["build"],
-        run,
-    }
+    Definition { name, what, file: None, client: false, needs_binary: true, after: &["build"], run }
 }
 
 /// A step that needs only the source tree, so it can run during the build.
 const fn source(name: &'static str, what: &'static str, run: fn(&Session) -> Outcome) -> Definition {
-    Definition {
-        needs_binary: false,
-        after: &[],
-        ..step(name, what, run)
-    }
+    Definition { needs_binary: false, after: &[], ..step(name, what, run) }
 }
 
 pub(super) const fn client(
@@ -51,12 +39,7 @@ pub(super) const fn client(
     what: &'static str,
     run: fn(&Session) -> Outcome,
 ) -> Definition {
-    Definition {
-        name,
-        what,
-        client: true,
-        ..step(name, what, run)
-    }
+    Definition { name, what, client: true, ..step(name, what, run) }
 }
 
 impl Definition {
@@ -85,42 +68,15 @@ const FIXED: &[Definition] = &[
         prerequisites::rust_component("fmt", "rustfmt")?;
         cargo(session, &["fmt", "--all", "--check"])
     }),
-    source("tidy", "layers, fences, sizes, docs", |session| {
-        logged(session, &mut own(&["tidy"])?)
-    }),
-    source("tools", "install the programs that later steps need", |_| {
-        tools::install_all()
-    })
-    .needs_tools(),
-    source(
-        "licences",
-        "cargo-deny: licences, bans and sources",
-        licences::check,
-    )
-    .needs_tools(),
-    source(
-        "scripts",
-        "ruff, oxlint and tsc on Python and JavaScript",
-        scripts::check,
-    )
-    .needs_tools(),
-    source(
-        "advisories",
-        "cargo-deny: security advisories of dependencies",
-        licences::advisories,
-    )
-    .needs_tools(),
+    source("tidy", "layers, fences, sizes, docs", |session| logged(session, &mut own(&["tidy"])?)),
+    source("tools", "install the programs that later steps need", |_| tools::install_all()).needs_tools(),
+    source("licences", "cargo-deny: licences, bans and sources", licences::check).needs_tools(),
+    source("scripts", "ruff, oxlint and tsc on Python and JavaScript", scripts::check).needs_tools(),
+    source("advisories", "cargo-deny: security advisories of dependencies", licences::advisories)
+        .needs_tools(),
     source("build", "binaries and test executables", rust_tests::build),
-    step(
-        "tests",
-        "unit, property and integration tests in Rust",
-        rust_tests::run,
-    ),
-    step(
-        "cli",
-        "the program's integration tests in Rust",
-        rust_tests::run_cli,
-    ),
+    step("tests", "unit, property and integration tests in Rust", rust_tests::run),
+    step("cli", "the program's integration tests in Rust", rust_tests::run_cli),
     // Selecting fewer packages would change the features of dependencies and rebuild them.
     step("doc-tests", "examples in documentation", |session| {
         cargo(session, &["test", "--quiet", "--workspace", "--doc", "--locked"])
@@ -139,89 +95,44 @@ const FIXED: &[Definition] = &[
         "the HTTP API: tokens, pages, proofs, live events, zips, its OpenAPI document",
         clients::api,
     ),
-    client(
-        "boto3",
-        "TransferManager multipart, presigned URLs",
-        clients::boto3,
-    ),
+    client("boto3", "TransferManager multipart, presigned URLs", clients::boto3),
     client("aws", "aws s3 cp and sync, both ways", clients::aws),
-    client(
-        "rclone",
-        "copy, check, sync, both ways, multipart",
-        clients::rclone,
-    ),
-    client(
-        "restic",
-        "init, backup, check --read-data, restore",
-        clients::restic,
-    ),
+    client("rclone", "copy, check, sync, both ways, multipart", clients::rclone),
+    client("restic", "init, backup, check --read-data, restore", clients::restic),
     client("s3cmd", "put, get, sync, multipart", clients::s3cmd),
     client(
         "console",
         "the web console in Chromium: every page, live events, axe-core, sign-out",
         console::console,
     ),
-    step(
-        "crash",
-        "SIGKILL under load, then everything acknowledged reads back",
-        |session| tried(session, &["crash", "--rounds", &session.rounds.to_string()]),
-    ),
-    step(
-        "power-cut",
-        "what was not fsynced is dropped, under load",
-        |session| {
-            tried(
-                session,
-                &[
-                    "crash",
-                    "--power-cut",
-                    "--rounds",
-                    &(session.rounds / 2).max(1).to_string(),
-                ],
-            )
-        },
-    ),
-    step(
-        "pool-power-cut",
-        "a disk pool survives power cuts and the loss of each disk",
-        |session| tried(session, &["crash", "--power-cut", "--pool", "--rounds=8"]),
-    ),
-    client(
-        "chaos-pool",
-        "linearizability with faulty pool disks",
-        |session| {
-            chaos(
-                session,
-                "--minutes=0 --power-cut --pool --fault=pool-unmounted --fault=pool-read-only --fault=pool-stalled",
-            )
-        },
-    ),
-    client(
-        "chaos-power-cut",
-        "linearizability under process, network and disk faults",
-        |session| chaos(session, "--minutes=1 --power-cut"),
-    ),
-    client(
-        "chaos-startup",
-        "a rollback and wrong clocks at startup, under load",
-        |session| {
-            chaos(
-                session,
-                "--minutes=0 --fault=rollback --fault=boot-1970 --fault=boot-future",
-            )
-        },
-    ),
-    client("chaos-real-disks", "linearizability on real disks", |session| {
-        chaos(session, "--minutes=1")
+    step("crash", "SIGKILL under load, then everything acknowledged reads back", |session| {
+        tried(session, &["crash", "--rounds", &session.rounds.to_string()])
     }),
+    step("power-cut", "what was not fsynced is dropped, under load", |session| {
+        tried(session, &["crash", "--power-cut", "--rounds", &(session.rounds / 2).max(1).to_string()])
+    }),
+    step("pool-power-cut", "a disk pool survives power cuts and the loss of each disk", |session| {
+        tried(session, &["crash", "--power-cut", "--pool", "--rounds=8"])
+    }),
+    client("chaos-pool", "linearizability with faulty pool disks", |session| {
+        chaos(
+            session,
+            "--minutes=0 --power-cut --pool --fault=pool-unmounted --fault=pool-read-only --fault=pool-stalled",
+        )
+    }),
+    client("chaos-power-cut", "linearizability under process, network and disk faults", |session| {
+        chaos(session, "--minutes=1 --power-cut")
+    }),
+    client("chaos-startup", "a rollback and wrong clocks at startup, under load", |session| {
+        chaos(session, "--minutes=0 --fault=rollback --fault=boot-1970 --fault=boot-future")
+    }),
+    client("chaos-real-disks", "linearizability on real disks", |session| chaos(session, "--minutes=1")),
     client("chaos-witness", "linearizability with a witness", |session| {
         chaos(session, "--minutes=1 --witness")
     }),
-    step(
-        "upgrade",
-        "a rolling upgrade from the latest release, under load",
-        |session| tried(session, &["upgrade", "--from", LATEST_RELEASE]),
-    )
+    step("upgrade", "a rolling upgrade from the latest release, under load", |session| {
+        tried(session, &["upgrade", "--from", LATEST_RELEASE])
+    })
     // Both steps build a release, in the same directory.
     .after(&["build", "cluster-older_release"]),
     step(
@@ -229,50 +140,30 @@ const FIXED: &[Definition] = &[
         "cargo install --locked --git, then S3 outside the checkout",
         super::install::from_git,
     ),
-    step("bit-rot", "a flipped bit in each kind of file", |session| {
-        tried(session, &["torture", "bit-rot"])
+    step("bit-rot", "a flipped bit in each kind of file", |session| tried(session, &["torture", "bit-rot"])),
+    step("disk-full", "a small file system fills up and is freed", |session| {
+        prerequisites::mounts()?;
+        tried(session, &["torture", "disk-full"])
     }),
-    step(
-        "disk-full",
-        "a small file system fills up and is freed",
-        |session| {
-            prerequisites::mounts()?;
-            tried(session, &["torture", "disk-full"])
-        },
-    ),
-    step(
-        "slow-clients",
-        "stalled bodies and heads are bounded",
-        |session| tried(session, &["torture", "slow-clients"]),
-    ),
-    step(
-        "idle-connections",
-        "10,000 connections that say nothing",
-        |session| tried(session, &["torture", "idle-connections"]),
-    ),
-    step(
-        "refusals",
-        "second process, newer format, read-only directory, wrong owner",
-        |session| tried(session, &["torture", "refusals"]),
-    ),
-    client(
-        "volume-power-cut",
-        "acknowledged NBD writes survive power cuts",
-        |session| {
-            need(&["qemu-img"])?;
-            tried(session, &["torture", "volume-power-cut"])
-        },
-    ),
+    step("slow-clients", "stalled bodies and heads are bounded", |session| {
+        tried(session, &["torture", "slow-clients"])
+    }),
+    step("idle-connections", "10,000 connections that say nothing", |session| {
+        tried(session, &["torture", "idle-connections"])
+    }),
+    step("refusals", "second process, newer format, read-only directory, wrong owner", |session| {
+        tried(session, &["torture", "refusals"])
+    }),
+    client("volume-power-cut", "acknowledged NBD writes survive power cuts", |session| {
+        need(&["qemu-img"])?;
+        tried(session, &["torture", "volume-power-cut"])
+    }),
     client(
         "pictures",
         "the planner's pictures and page to print in Chromium: texts apart, inside, readable",
         console::pictures,
     ),
-    client(
-        "ipfs",
-        "the gateway specifications' cases over their CAR fixtures",
-        clients::ipfs,
-    ),
+    client("ipfs", "the gateway specifications' cases over their CAR fixtures", clients::ipfs),
     client(
         "helia",
         "helia fetches by the trustless gateway and Bitswap, and refuses changed blocks",
@@ -299,11 +190,7 @@ const FIXED: &[Definition] = &[
 
 pub(super) fn logged(session: &Session, command: &mut Command) -> Outcome {
     let status = process::run_logged(command.current_dir(paths::root()), &session.log)?;
-    if status.success() {
-        Ok(())
-    } else {
-        Err(format!("ended with {status}").into())
-    }
+    if status.success() { Ok(()) } else { Err(format!("ended with {status}").into()) }
 }
 
 fn cargo(session: &Session, arguments: &[&str]) -> Outcome {
@@ -315,10 +202,7 @@ fn tried(session: &Session, arguments: &[&str]) -> Outcome {
     if arguments.iter().any(|argument| argument.ends_with("power-cut")) {
         prerequisites::fuse()?;
     }
-    logged(
-        session,
-        own(arguments)?.env("STEAD_BIN", server::binary(Build::Test)?),
-    )
+    logged(session, own(arguments)?.env("STEAD_BIN", server::binary(Build::Test)?))
 }
 
 /// Another chore of this program, as a process of its own, so that its output has a log.

@@ -45,17 +45,9 @@ impl Index {
         ] {
             files.extend(tree.below(prefix));
         }
-        files.retain(|(path, _)| {
-            [".py", ".mjs", ".sh", ".md", ".rs"]
-                .iter()
-                .any(|end| path.ends_with(end))
-        });
-        let javascript = Vec::from_iter(
-            files
-                .iter()
-                .map(|(path, _)| *path)
-                .filter(|path| path.ends_with(".mjs")),
-        );
+        files.retain(|(path, _)| [".py", ".mjs", ".sh", ".md", ".rs"].iter().any(|end| path.ends_with(end)));
+        let javascript =
+            Vec::from_iter(files.iter().map(|(path, _)| *path).filter(|path| path.ends_with(".mjs")));
         let areas = BTreeSet::from_iter(files.iter().filter_map(|(path, _)| area_folder(path)));
 
         Self(
@@ -68,17 +60,12 @@ impl Index {
 
     /// Whether the step's test itself contains a lowercase word, and not only a script that it uses.
     pub fn test_mentions(&self, step: &str, word: &str) -> bool {
-        self.below(&self.entry_points(step)[0])
-            .iter()
-            .any(|script| script.words.contains(word))
+        self.below(&self.entry_points(step)[0]).iter().any(|script| script.words.contains(word))
     }
 
     fn below(&self, prefix: &str) -> Vec<&Script> {
         let files = self.0.range(prefix.to_owned()..);
-        files
-            .take_while(|(path, _)| path.starts_with(prefix))
-            .map(|(_, script)| script)
-            .collect()
+        files.take_while(|(path, _)| path.starts_with(prefix)).map(|(_, script)| script).collect()
     }
 
     /// The step's own scripts, and all that they use.
@@ -106,11 +93,9 @@ impl Index {
         let directory = format!("tests/{suite}/");
         let mut paths = self.0.keys().filter(|path| path.starts_with(&directory));
         match paths.find(|path| subject(path) == Some(name)) {
-            Some(test) => vec![
-                test.clone(),
-                format!("{directory}conftest.py"),
-                format!("{directory}pytest.ini"),
-            ],
+            Some(test) => {
+                vec![test.clone(), format!("{directory}conftest.py"), format!("{directory}pytest.ini")]
+            }
             None => fixed_entry_points(step),
         }
     }
@@ -118,10 +103,7 @@ impl Index {
 
 /// Returns `SUBJECT` for a path whose file name is `test_SUBJECT.py`.
 pub fn subject(path: &str) -> Option<&str> {
-    path.rsplit('/')
-        .next()?
-        .strip_prefix("test_")?
-        .strip_suffix(".py")
+    path.rsplit('/').next()?.strip_prefix("test_")?.strip_suffix(".py")
 }
 
 /// Returns `tests/cluster/AREA` for a test file in that folder.
@@ -155,10 +137,7 @@ fn parse(path: &str, text: &str, javascript: &[&str], areas: &BTreeSet<&str>) ->
     for line in text.lines().map(str::trim_start) {
         let import = line.strip_prefix("from ").or(line.strip_prefix("import "));
         if let Some(import) = import.filter(|_| path.ends_with(".py")) {
-            for module in import
-                .split(',')
-                .filter_map(|name| name.trim().split([' ', '.']).next())
-            {
+            for module in import.split(',').filter_map(|name| name.trim().split([' ', '.']).next()) {
                 for parent in IMPORT_PATH.into_iter().chain([directory]) {
                     script.uses.insert(format!("{parent}/{module}.py"));
 
@@ -169,9 +148,7 @@ fn parse(path: &str, text: &str, javascript: &[&str], areas: &BTreeSet<&str>) ->
                     }
                 }
                 if module.starts_with("test_") {
-                    script
-                        .uses
-                        .extend(areas.iter().map(|area| format!("{area}/{module}.py")));
+                    script.uses.extend(areas.iter().map(|area| format!("{area}/{module}.py")));
                 }
                 // The rest of the line lists names, not modules.
                 if line.starts_with("from ") {
@@ -180,8 +157,7 @@ fn parse(path: &str, text: &str, javascript: &[&str], areas: &BTreeSet<&str>) ->
             }
         } else if !line.starts_with("# ") && !line.starts_with("//") {
             words.extend(
-                line.split(|letter: char| !letter.is_ascii_alphanumeric())
-                    .filter(|word| !word.is_empty()),
+                line.split(|letter: char| !letter.is_ascii_alphanumeric()).filter(|word| !word.is_empty()),
             );
         }
     }

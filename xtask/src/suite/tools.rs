@@ -20,9 +20,7 @@ pub fn lock(name: &str) -> Outcome<File> {
 pub fn install_all() -> Outcome {
     // Ceph, Gitea and llama.cpp are large, and no default step needs them.
     let names = PACKAGES.iter().map(|(program, _)| *program);
-    optional(programs(&Vec::from_iter(
-        names.filter(|name| !name.starts_with("ceph")),
-    )))?;
+    optional(programs(&Vec::from_iter(names.filter(|name| !name.starts_with("ceph")))))?;
     let names = CONDA.iter().map(|(program, _)| *program);
     let names = names.filter(|name| !["gitea", "llama-server"].contains(name));
     optional(programs(&Vec::from_iter(names)))?;
@@ -126,9 +124,7 @@ pub fn guest_kernels() -> Outcome {
     programs(&[BUSYBOX, "cpio", "mmdebstrap", "modprobe", "qemu-system-x86_64"])?;
     let mut command = Command::new(clients::python()?);
     let _held = lock(GUEST_KERNELS)?;
-    command
-        .arg("-B")
-        .arg(paths::root().join("tests/cluster/guest_kernels.py"));
+    command.arg("-B").arg(paths::root().join("tests/cluster/guest_kernels.py"));
     process::output(command.env("STEAD_GUEST_KERNELS", paths::target().join(GUEST_KERNELS))).map(drop)
 }
 
@@ -247,10 +243,7 @@ pub const APPLIANCE: [(&str, &str); 8] = [
 ];
 
 /// Installed only for the mirror steps that need them.
-const MIRROR: [(&str, &str); 2] = [
-    ("createrepo_c", "createrepo-c"),
-    ("mosquitto_pub", "mosquitto-clients"),
-];
+const MIRROR: [(&str, &str); 2] = [("createrepo_c", "createrepo-c"), ("mosquitto_pub", "mosquitto-clients")];
 
 /// Installed only for the compute steps that need them.
 const COMPUTE: [(&str, &str); 11] = [
@@ -291,18 +284,9 @@ pub const DOCUMENTS: [(&str, &str); 6] = [
     ("pdftoppm", "poppler-utils"),
     ("tesseract", "tesseract-ocr"),
     ("/usr/share/doc/tesseract-ocr-deu/copyright", "tesseract-ocr-deu"),
-    (
-        "/usr/lib/libreoffice/program/libsclo.so",
-        "libreoffice-calc-nogui",
-    ),
-    (
-        "/usr/share/doc/libreoffice-impress-nogui/copyright",
-        "libreoffice-impress-nogui",
-    ),
-    (
-        "/usr/lib/libreoffice/program/libswlo.so",
-        "libreoffice-writer-nogui",
-    ),
+    ("/usr/lib/libreoffice/program/libsclo.so", "libreoffice-calc-nogui"),
+    ("/usr/share/doc/libreoffice-impress-nogui/copyright", "libreoffice-impress-nogui"),
+    ("/usr/lib/libreoffice/program/libswlo.so", "libreoffice-writer-nogui"),
 ];
 
 /// The programs in the images of a real WordPress site. Installed only for `--full`.
@@ -310,10 +294,7 @@ pub const WORDPRESS: [(&str, &str); 7] = [
     ("mariadb", "mariadb-client-core"),
     ("mariadbd", "mariadb-server-core"),
     ("php", "php-cli"),
-    (
-        "/usr/share/doc/libapache2-mod-php/copyright",
-        "libapache2-mod-php",
-    ),
+    ("/usr/share/doc/libapache2-mod-php/copyright", "libapache2-mod-php"),
     ("/usr/share/doc/php-mysql/copyright", "php-mysql"),
     (
         "/usr/share/wordpress/wp-content/themes/twentytwentythree/style.css",
@@ -345,24 +326,15 @@ pub const LUKS: [(&str, &str); 10] = [
     ("swtpm", "swtpm"),
     ("systemd-cryptenroll", "systemd"),
     ("/usr/share/doc/libtss2-rc0/copyright", "libtss2-rc0"),
-    (
-        "/usr/share/doc/libtss2-esys-3.0.2-0/copyright",
-        "libtss2-esys-3.0.2-0",
-    ),
-    (
-        "/usr/share/doc/libtss2-tcti-swtpm0/copyright",
-        "libtss2-tcti-swtpm0",
-    ),
+    ("/usr/share/doc/libtss2-esys-3.0.2-0/copyright", "libtss2-esys-3.0.2-0"),
+    ("/usr/share/doc/libtss2-tcti-swtpm0/copyright", "libtss2-tcti-swtpm0"),
 ];
 
 /// Runs a Linux guest for the kernel's clients. Installed only for `--full`.
 pub const GUEST: [(&str, &str); 6] = [
     ("nbd-client", "nbd-client"),
     ("qemu-system-x86_64", "qemu-system-x86"),
-    (
-        "/usr/share/doc/linux-image-cloud-amd64/copyright",
-        "linux-image-cloud-amd64",
-    ),
+    ("/usr/share/doc/linux-image-cloud-amd64/copyright", "linux-image-cloud-amd64"),
     ("/usr/share/doc/busybox-static/copyright", "busybox-static"),
     ("cpio", "cpio"),
     ("modprobe", "kmod"),
@@ -372,10 +344,8 @@ pub const GUEST: [(&str, &str); 6] = [
 pub const USB_KERNEL: (&str, &str) = ("/usr/share/doc/linux-image-amd64/copyright", "linux-image-amd64");
 
 /// Links and runs arm64 programs. Installed only for `--full`.
-pub const ARM64: [(&str, &str); 2] = [
-    ("aarch64-linux-gnu-g++", "crossbuild-essential-arm64"),
-    ("qemu-aarch64", "qemu-user"),
-];
+pub const ARM64: [(&str, &str); 2] =
+    [("aarch64-linux-gnu-g++", "crossbuild-essential-arm64"), ("qemu-aarch64", "qemu-user")];
 
 /// Builds and tests releases and their disk images.
 const RELEASE: [(&str, &str); 6] = [
@@ -390,10 +360,7 @@ const RELEASE: [(&str, &str); 6] = [
 /// Debian's Rust compiler and its standard library for arm64.
 const ARM64_RUST: [(&str, &str); 2] = [
     ("/usr/share/doc/rustc-web/copyright", "rustc-web"),
-    (
-        "/usr/lib/rustlib/aarch64-unknown-linux-gnu/lib",
-        "libstd-rust-web-dev:arm64",
-    ),
+    ("/usr/lib/rustlib/aarch64-unknown-linux-gnu/lib", "libstd-rust-web-dev:arm64"),
 ];
 
 /// Installs [`ARM64_RUST`], which needs arm64 as a foreign architecture of dpkg.
@@ -452,9 +419,7 @@ pub fn conda(program: &str, package: &str) -> Outcome<PathBuf> {
 pub fn cargo_install(arguments: &str) -> Outcome {
     let _held = lock("cargo")?;
     let mut command = process::cargo();
-    command
-        .args(["install", "--locked", "--debug"])
-        .args(arguments.split(' '));
+    command.args(["install", "--locked", "--debug"]).args(arguments.split(' '));
     process::output(command.arg("--root").arg(paths::target().join("programs"))).map(drop)
 }
 
@@ -496,9 +461,7 @@ fn package(program: &str) -> &str {
 fn present(program: &str) -> bool {
     process::installed(program)
         || (program.starts_with('/') && Path::new(program).is_dir())
-        || ["/usr/sbin", "/sbin"]
-            .iter()
-            .any(|dir| Path::new(dir).join(program).is_file())
+        || ["/usr/sbin", "/sbin"].iter().any(|dir| Path::new(dir).join(program).is_file())
 }
 
 /// Makes sure that the programs are there.
@@ -520,12 +483,8 @@ fn debian(wanted: &[&str]) -> Outcome {
 }
 
 fn install_debian(wanted: &[&str]) -> Outcome {
-    let missing: Vec<&str> = wanted
-        .iter()
-        .copied()
-        .filter(|program| !present(program))
-        .map(package)
-        .collect();
+    let missing: Vec<&str> =
+        wanted.iter().copied().filter(|program| !present(program)).map(package).collect();
     if missing.is_empty() {
         return Ok(());
     }
@@ -565,23 +524,13 @@ pub fn python(requirements: &Path) -> Outcome<PathBuf> {
     if python.is_file() && std::fs::read_to_string(&stamp).is_ok_and(|have| have == pinned) {
         return Ok(python);
     }
-    println!(
-        "{:<NAMES$} installing {} into {}",
-        "",
-        requirements.display(),
-        venv.display()
-    );
+    println!("{:<NAMES$} installing {} into {}", "", requirements.display(), venv.display());
     if let Err(error) = process::output(Command::new("python3").args(["-m", "venv"]).arg(&venv)) {
         println!("{error}");
-        return Err(prerequisites::missing(
-            "needs `sudo apt-get install python3-venv`",
-        ));
+        return Err(prerequisites::missing("needs `sudo apt-get install python3-venv`"));
     }
     let mut pip = Command::new(&python);
-    process::output(
-        pip.args(["-m", "pip", "install", "--quiet", "--requirement"])
-            .arg(requirements),
-    )?;
+    process::output(pip.args(["-m", "pip", "install", "--quiet", "--requirement"]).arg(requirements))?;
     std::fs::write(&stamp, pinned)?;
     Ok(python)
 }
@@ -612,13 +561,7 @@ pub fn npm_below(name: &str, sources: &Path) -> Outcome<PathBuf> {
         return Ok(dir);
     }
     println!("{:<NAMES$} installing npm packages into {}", "", dir.display());
-    let arguments = [
-        "install",
-        "--ignore-scripts",
-        "--no-audit",
-        "--no-fund",
-        "--no-package-lock",
-    ];
+    let arguments = ["install", "--ignore-scripts", "--no-audit", "--no-fund", "--no-package-lock"];
     process::output(Command::new("npm").args(arguments).current_dir(&dir))?;
     std::fs::write(&stamp, wanted)?;
     Ok(dir)

@@ -29,16 +29,10 @@ fn modified(path: &Path) -> Option<SystemTime> {
 impl Tree {
     /// Fails outside a Git checkout.
     pub fn read(root: &Path) -> Outcome<Self> {
-        let listing = git(
-            root,
-            &["ls-files", "-z", "--cached", "--others", "--exclude-standard"],
-        )?;
+        let listing = git(root, &["ls-files", "-z", "--cached", "--others", "--exclude-standard"])?;
         let mut files = BTreeMap::new();
         // The index also lists deleted files.
-        for path in listing
-            .split_terminator('\0')
-            .filter(|path| root.join(path).is_file())
-        {
+        for path in listing.split_terminator('\0').filter(|path| root.join(path).is_file()) {
             let modified = modified(&root.join(path));
             let bytes = std::fs::read(root.join(path)).map_err(|error| format!("{path}: {error}"))?;
             let hash = Sha256::digest(&bytes).into();
@@ -53,34 +47,21 @@ impl Tree {
 
     #[cfg(test)]
     pub fn of(files: &[(&str, &str)]) -> Self {
-        let file = |text: &str| File {
-            hash: Sha256::digest(text).into(),
-            modified: None,
-            text: text.to_owned(),
-        };
-        Self(
-            files
-                .iter()
-                .map(|(path, text)| (path.to_string(), file(text)))
-                .collect(),
-        )
+        let file =
+            |text: &str| File { hash: Sha256::digest(text).into(), modified: None, text: text.to_owned() };
+        Self(files.iter().map(|(path, text)| (path.to_string(), file(text))).collect())
     }
 
     /// The paths that start with `prefix`, each with its text.
     pub fn below<'a>(&'a self, prefix: &str) -> Vec<(&'a str, &'a str)> {
         let files = self.0.range(prefix.to_owned()..);
         let files = files.take_while(|(path, _)| path.starts_with(prefix));
-        files
-            .map(|(path, file)| (path.as_str(), file.text.as_str()))
-            .collect()
+        files.map(|(path, file)| (path.as_str(), file.text.as_str())).collect()
     }
 
     /// The files that were written or deleted after the snapshot.
     pub fn edited_since_read(&self, root: &Path) -> Vec<&str> {
-        let edited = self
-            .0
-            .iter()
-            .filter(|(path, file)| modified(&root.join(path)) != file.modified);
+        let edited = self.0.iter().filter(|(path, file)| modified(&root.join(path)) != file.modified);
         edited.map(|(path, _)| path.as_str()).collect()
     }
 
@@ -103,23 +84,9 @@ pub fn changed_since(root: &Path, revision: Option<&str>) -> Outcome<BTreeSet<St
         // A branch need not have an upstream.
         None => merge_base("@{upstream}").unwrap_or_else(|_| "HEAD".into()),
     };
-    let tracked = git(
-        root,
-        &[
-            "diff",
-            "-z",
-            "--name-only",
-            "--no-renames",
-            "--relative",
-            base.trim(),
-            "--",
-        ],
-    )?;
+    let tracked = git(root, &["diff", "-z", "--name-only", "--no-renames", "--relative", base.trim(), "--"])?;
     let untracked = git(root, &["ls-files", "-z", "--others", "--exclude-standard"])?;
-    Ok((tracked + &untracked)
-        .split_terminator('\0')
-        .map(str::to_owned)
-        .collect())
+    Ok((tracked + &untracked).split_terminator('\0').map(str::to_owned).collect())
 }
 
 #[cfg(test)]
@@ -152,10 +119,7 @@ mod tests {
         fs::remove_file(root.join("deleted"))?;
         assert_eq!(tree.edited_since_read(&root), ["deleted"]);
         assert!(seen.insert(fingerprint()));
-        assert_eq!(
-            Vec::from_iter(changed_since(&root, None)?),
-            ["deleted", "edited", "untracked"]
-        );
+        assert_eq!(Vec::from_iter(changed_since(&root, None)?), ["deleted", "edited", "untracked"]);
         assert!(changed_since(&root, Some("no-such-branch")).is_err());
         Ok(fs::remove_dir_all(root)?)
     }

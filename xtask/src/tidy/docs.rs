@@ -7,12 +7,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The documents that are checked; all have to be there.
-const DOCUMENTS: &[&str] = &[
-    "README.md",
-    "CONTRIBUTING.md",
-    "CHANGELOG.md",
-    "docs/internals/architecture.md",
-];
+const DOCUMENTS: &[&str] =
+    &["README.md", "CONTRIBUTING.md", "CHANGELOG.md", "docs/internals/architecture.md"];
 
 /// A word in backticks that begins like this is a path of ours.
 const TREES: &[&str] = &[
@@ -55,14 +51,7 @@ fn named(text: &str) -> Vec<(String, bool)> {
     for part in prose {
         for word in quoted(part).filter(|word| TREES.iter().any(|tree| word.starts_with(tree))) {
             if !word.contains(['*', '<', '{', ' ', '…']) {
-                paths.push((
-                    word.split("::")
-                        .next()
-                        .unwrap_or(word)
-                        .trim_end_matches(':')
-                        .to_owned(),
-                    true,
-                ));
+                paths.push((word.split("::").next().unwrap_or(word).trim_end_matches(':').to_owned(), true));
             }
         }
         paths
@@ -112,21 +101,14 @@ pub fn check(root: &Path, packages: &[Package], findings: &mut Findings) -> Outc
             if from_root && !documents.contains(document) {
                 continue;
             }
-            let base = if from_root {
-                root
-            } else {
-                file.parent().unwrap_or(root)
-            };
+            let base = if from_root { root } else { file.parent().unwrap_or(root) };
             if !base.join(&path).exists() {
                 findings.error(format!("{document} names {path}, which is not there"));
             }
         }
         for package in packages {
             if described_in(package) == *document && !text.contains(&format!("`{}`", package.dir)) {
-                findings.error(format!(
-                    "{document} does not describe `{}` ({})",
-                    package.dir, package.name
-                ));
+                findings.error(format!("{document} does not describe `{}` ({})", package.dir, package.name));
             }
         }
     }

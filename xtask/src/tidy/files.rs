@@ -15,18 +15,10 @@ const WORDS: &[(&str, &[&str])] = &[
     // The media engines listen in a network namespace that only they can reach.
     (
         "TcpListener",
-        &[
-            "core/net/",
-            "core/cluster/src/introduction.rs",
-            "compute/media/src/engine.rs",
-            "xtask/",
-        ],
+        &["core/net/", "core/cluster/src/introduction.rs", "compute/media/src/engine.rs", "xtask/"],
     ),
     // The socket of the SMB supervisor serves only the Samba that it runs.
-    (
-        "UnixListener",
-        &["core/net/", "storage/smb/src/supervisor.rs", "xtask/"],
-    ),
+    ("UnixListener", &["core/net/", "storage/smb/src/supervisor.rs", "xtask/"]),
     ("openraft::", &["core/cluster/"]),
     ("redb::", &["core/block/", "core/view/"]),
 ];
@@ -35,21 +27,10 @@ const WORDS: &[(&str, &[&str])] = &[
 fn walk(dir: &Path, found: &mut Vec<PathBuf>) -> Outcome {
     for entry in std::fs::read_dir(dir)? {
         let path = entry?.path();
-        let name = path
-            .file_name()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .into_owned();
+        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         if path.is_dir() {
-            if ![
-                "target",
-                "node_modules",
-                "corpus",
-                "artifacts",
-                "coverage",
-                "__pycache__",
-            ]
-            .contains(&name.as_str())
+            if !["target", "node_modules", "corpus", "artifacts", "coverage", "__pycache__"]
+                .contains(&name.as_str())
                 && !name.starts_with('.')
             {
                 walk(&path, found)?;
@@ -67,8 +48,7 @@ fn walk(dir: &Path, found: &mut Vec<PathBuf>) -> Outcome {
 /// Whether the part of a file that ships (not a test) has this text.
 fn ships(text: &str, word: &str) -> bool {
     let code = text.split("#[cfg(test)]\nmod ").next().unwrap_or_default();
-    code.lines()
-        .any(|line| !line.trim_start().starts_with("//") && line.contains(word))
+    code.lines().any(|line| !line.trim_start().starts_with("//") && line.contains(word))
 }
 
 /// All source files, relative to `root` and sorted.
@@ -94,9 +74,9 @@ pub fn check(root: &Path, findings: &mut Findings) -> Outcome {
 
 fn size(name: &str, text: &str, findings: &mut Findings) {
     match text.lines().count() {
-        lines if lines > FAIL_LINES => findings.error(format!(
-            "{name} has {lines} lines: split it ({FAIL_LINES} at most)"
-        )),
+        lines if lines > FAIL_LINES => {
+            findings.error(format!("{name} has {lines} lines: split it ({FAIL_LINES} at most)"))
+        }
         lines if lines > WARN_LINES => {
             findings.warn(format!("{name} has {lines} lines: think about splitting it"))
         }
@@ -105,18 +85,12 @@ fn size(name: &str, text: &str, findings: &mut Findings) {
 }
 
 fn rust(name: &str, text: &str, findings: &mut Findings) {
-    let first = text
-        .lines()
-        .find(|line| !line.trim().is_empty() && !line.starts_with("#!["));
+    let first = text.lines().find(|line| !line.trim().is_empty() && !line.starts_with("#!["));
     if !first.is_some_and(|line| line.starts_with("//!")) {
         findings.error(format!("{name} does not begin with module docs (`//!`)"));
     }
     // Spelled in two halves, so that this file does not find itself.
-    for unfinished in [
-        concat!("tod", "o!("),
-        concat!("unimplement", "ed!("),
-        concat!("clippy::", "todo)"),
-    ] {
+    for unfinished in [concat!("tod", "o!("), concat!("unimplement", "ed!("), concat!("clippy::", "todo)")] {
         if text.contains(unfinished) {
             findings.error(format!("{name} is unfinished: it has `{unfinished}`"));
         }
@@ -146,10 +120,7 @@ mod tests {
     fn each_rule_finds_its_breach() {
         assert!(errors("core/a/src/lib.rs", "//! Docs.\nfn main() {}\n").is_empty());
         assert_eq!(errors("core/a/src/lib.rs", "fn main() {}\n").len(), 1);
-        assert_eq!(
-            errors("core/a/src/lib.rs", &format!("//! Docs.\n{}", "\n".repeat(1_000))).len(),
-            1
-        );
+        assert_eq!(errors("core/a/src/lib.rs", &format!("//! Docs.\n{}", "\n".repeat(1_000))).len(), 1);
         let unfinished = format!("//! Docs.\nfn a() {{ {}) }}\n", concat!("tod", "o!("));
         assert_eq!(errors("core/a/src/lib.rs", &unfinished).len(), 1);
         let listener = "//! Docs.\nuse tokio::net::TcpListener;\n";

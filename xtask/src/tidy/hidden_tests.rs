@@ -6,16 +6,12 @@ use crate::Outcome;
 use std::path::Path;
 
 fn has_test(text: &str) -> bool {
-    ["#[test]", "#[tokio::test", "#[cfg(test)]"]
-        .iter()
-        .any(|attribute| text.contains(attribute))
+    ["#[test]", "#[tokio::test", "#[cfg(test)]"].iter().any(|attribute| text.contains(attribute))
 }
 
 fn has_doctest(text: &str) -> bool {
-    let docs = text
-        .lines()
-        .map(str::trim)
-        .filter_map(|line| line.strip_prefix("///").or(line.strip_prefix("//!")));
+    let docs =
+        text.lines().map(str::trim).filter_map(|line| line.strip_prefix("///").or(line.strip_prefix("//!")));
     let mut languages = docs.filter_map(|line| line.trim().strip_prefix("```")).step_by(2);
     text.contains("doc = include_str!")
         || languages.any(|language| !["json", "sh", "sql", "text", "toml", "yaml"].contains(&language))
@@ -23,10 +19,7 @@ fn has_doctest(text: &str) -> bool {
 
 /// Checks the sources of every library.
 pub fn check(root: &Path, packages: &[Package], findings: &mut Findings) -> Outcome {
-    for package in packages
-        .iter()
-        .filter(|package| package.skips_tests || package.skips_doctests)
-    {
+    for package in packages.iter().filter(|package| package.skips_tests || package.skips_doctests) {
         let dir = &package.dir;
         let src = root.join(dir).join("src");
         for file in sources(&src)? {

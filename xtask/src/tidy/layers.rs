@@ -11,13 +11,7 @@ use std::path::{Path, PathBuf};
 const CAPABILITIES: &[(&str, &[&str])] = &[
     (
         "compute/",
-        &[
-            "database/postgres",
-            "identity/accounts",
-            "identity/tls",
-            "storage/nbd",
-            "storage/volumes",
-        ],
+        &["database/postgres", "identity/accounts", "identity/tls", "storage/nbd", "storage/volumes"],
     ),
     ("database/", &[]),
     ("identity/", &[]),
@@ -41,18 +35,7 @@ const CAPABILITIES: &[(&str, &[&str])] = &[
 /// The core's crates, lowest layer first. Each imports only from lower layers.
 const CORE: &[&[&str]] = &[
     &["text"],
-    &[
-        "checksum",
-        "cipher",
-        "sha256",
-        "codes",
-        "debian",
-        "event",
-        "placement",
-        "runtime",
-        "sandbox",
-        "units",
-    ],
+    &["checksum", "cipher", "sha256", "codes", "debian", "event", "placement", "runtime", "sandbox", "units"],
     &["block", "cron", "hardware", "log", "metrics", "release", "sigv4"],
     &["backup", "cluster", "net", "sparse-image", "view"],
     &["auth", "client"],
@@ -109,10 +92,7 @@ const FENCES: &[(&str, &[&str])] = &[
     ("indicatif", &["stead", "core/cli"]),
     ("prometheus-client", &["core/metrics", "core/net", "core/objects"]),
     ("chacha20poly1305", &["core/auth"]),
-    (
-        "mime_guess",
-        &["information/ipfs-gateway", "mirror/serve", "storage/files"],
-    ),
+    ("mime_guess", &["information/ipfs-gateway", "mirror/serve", "storage/files"]),
     ("dav-server", &["storage/webdav"]),
     ("fuser", &["compute/engine", "storage/fuse"]),
     ("rusqlite", &["database/engine", "information/search"]),
@@ -152,9 +132,7 @@ pub struct Package {
 impl Package {
     /// The directories of the workspace's crates that it imports outside of its tests.
     pub fn imports(&self) -> impl Iterator<Item = &str> {
-        self.dependencies
-            .iter()
-            .filter_map(|dependency| dependency.dir.as_deref())
+        self.dependencies.iter().filter_map(|dependency| dependency.dir.as_deref())
     }
 }
 
@@ -171,15 +149,10 @@ pub fn packages(root: &Path) -> Outcome<Vec<Package>> {
     let metadata: Value = serde_json::from_str(&text)?;
     let relative = |path: &str| {
         let path = PathBuf::from(path);
-        path.strip_prefix(root)
-            .map(|path| path.to_string_lossy().into_owned())
-            .ok()
+        path.strip_prefix(root).map(|path| path.to_string_lossy().into_owned()).ok()
     };
     let mut packages = Vec::new();
-    for package in metadata["packages"]
-        .as_array()
-        .ok_or("cargo metadata has no packages")?
-    {
+    for package in metadata["packages"].as_array().ok_or("cargo metadata has no packages")? {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let manifest = text(&package["manifest_path"]);
         let dir = relative(manifest.trim_end_matches("/Cargo.toml")).ok_or("a package outside the tree")?;
@@ -191,10 +164,7 @@ pub fn packages(root: &Path) -> Outcome<Vec<Package>> {
                 test_imports.extend(dir);
                 continue;
             }
-            dependencies.push(Dependency {
-                name: text(&dependency["name"]),
-                dir,
-            });
+            dependencies.push(Dependency { name: text(&dependency["name"]), dir });
         }
         let mut targets = package["targets"].as_array().into_iter().flatten();
         let library = targets.find(|target| target["kind"][0] == "lib");
@@ -212,9 +182,7 @@ pub fn packages(root: &Path) -> Outcome<Vec<Package>> {
 }
 
 fn matches(paths: &[&str], dir: &str) -> bool {
-    paths
-        .iter()
-        .any(|path| *path == dir || (path.ends_with('/') && dir.starts_with(path)))
+    paths.iter().any(|path| *path == dir || (path.ends_with('/') && dir.starts_with(path)))
 }
 
 fn core_layer(dir: &str) -> Option<usize> {
@@ -259,11 +227,7 @@ fn dependents<'a>(packages: &'a [Package], dir: &'a str) -> BTreeSet<&'a str> {
     // Nothing imports a crate's tests, so their rebuild goes no further.
     let mut rebuilt = libraries.clone();
     for package in packages {
-        if package
-            .test_imports
-            .iter()
-            .any(|import| libraries.contains(import.as_str()))
-        {
+        if package.test_imports.iter().any(|import| libraries.contains(import.as_str())) {
             rebuilt.insert(package.dir.as_str());
         }
     }
@@ -290,9 +254,7 @@ pub fn check(packages: &[Package], findings: &mut Findings) {
     for package in packages {
         let own = &package.dir;
         if !is_product(own) && !matches(CONSUMERS, own) && !matches(STANDALONE, own) {
-            findings.error(format!(
-                "{own} has no import rule: add it to xtask/src/tidy/layers.rs"
-            ));
+            findings.error(format!("{own} has no import rule: add it to xtask/src/tidy/layers.rs"));
             continue;
         }
         for dependency in &package.dependencies {
@@ -306,11 +268,7 @@ pub fn check(packages: &[Package], findings: &mut Findings) {
             if let Some((name, rooms)) = fence
                 && !matches(rooms, &package.dir)
             {
-                findings.error(format!(
-                    "{} may not use {name}: only {} does",
-                    package.dir,
-                    rooms.join(", ")
-                ));
+                findings.error(format!("{} may not use {name}: only {} does", package.dir, rooms.join(", ")));
             }
         }
     }
@@ -328,14 +286,8 @@ mod tests {
     }
 
     fn package(dir: &str, ours: &[&str], others: &[&str]) -> Package {
-        let own = ours.iter().map(|dir| Dependency {
-            name: name(dir),
-            dir: Some((*dir).to_owned()),
-        });
-        let other = others.iter().map(|name| Dependency {
-            name: (*name).to_owned(),
-            dir: None,
-        });
+        let own = ours.iter().map(|dir| Dependency { name: name(dir), dir: Some((*dir).to_owned()) });
+        let other = others.iter().map(|name| Dependency { name: (*name).to_owned(), dir: None });
         Package {
             name: name(dir),
             id: name(dir),
@@ -364,10 +316,7 @@ mod tests {
         assert_eq!(errors(package("storage/quotas", &["mirror/fleet"], &[])), 1);
         assert_eq!(errors(package("core/node", &["lab/plan"], &[])), 1);
         assert_eq!(errors(package("storage/nfs", &["storage/s3"], &[])), 1);
-        assert_eq!(
-            errors(package("stead", &["storage/s3", "core/cluster"], &["clap"])),
-            0
-        );
+        assert_eq!(errors(package("stead", &["storage/s3", "core/cluster"], &["clap"])), 0);
         assert_eq!(errors(package("core/unheard-of", &[], &[])), 1);
     }
 
@@ -375,27 +324,17 @@ mod tests {
     fn indirect_and_test_dependents_of_the_cluster_crate_are_limited() {
         let mut packages = vec![
             package("core/node", &[CLUSTER], &[]),
-            Package {
-                test_imports: vec!["core/node".to_owned()],
-                ..package("storage/files", &[], &[])
-            },
+            Package { test_imports: vec!["core/node".to_owned()], ..package("storage/files", &[], &[]) },
             package("storage/nfs", &["storage/files"], &[]),
         ];
-        assert_eq!(
-            Vec::from_iter(dependents(&packages, CLUSTER)),
-            ["core/node", "storage/files"]
-        );
+        assert_eq!(Vec::from_iter(dependents(&packages, CLUSTER)), ["core/node", "storage/files"]);
 
         for count in 3..=MAX_CLUSTER_DEPENDENTS + 1 {
             packages.push(package(&format!("lab/{count}"), &["core/node"], &[]));
 
             let mut findings = Findings::default();
             check(&packages, &mut findings);
-            assert_eq!(
-                findings.errors.len(),
-                usize::from(count > MAX_CLUSTER_DEPENDENTS),
-                "{count}"
-            );
+            assert_eq!(findings.errors.len(), usize::from(count > MAX_CLUSTER_DEPENDENTS), "{count}");
         }
     }
 

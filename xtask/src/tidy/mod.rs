@@ -61,10 +61,7 @@ pub fn run(args: Args) -> Outcome {
     if !findings.errors.is_empty() {
         return Err(format!("tidy: {} rules broken", findings.errors.len()).into());
     }
-    println!(
-        "tidy: nothing to complain about ({} warnings)",
-        findings.warnings.len()
-    );
+    println!("tidy: nothing to complain about ({} warnings)", findings.warnings.len());
     Ok(())
 }
 

@@ -47,11 +47,7 @@ pub fn run(bench: &Bench) -> Outcome {
         );
         failures.extend(done.err().map(|why| format!("{name}: {why}")));
     }
-    if failures.is_empty() {
-        Ok(())
-    } else {
-        Err(failures.join("\n").into())
-    }
+    if failures.is_empty() { Ok(()) } else { Err(failures.join("\n").into()) }
 }
 
 /// 1,500 small objects (more than a segment of log at 1 MiB), some of several blocks, ended well or killed.
@@ -76,14 +72,10 @@ fn prepare(bench: &Bench, name: &str, clean: bool) -> Outcome<Prepared> {
     std::thread::scope(|scope| {
         let put = |part: &[Object]| {
             let mut client = server.client();
-            part.iter()
-                .try_for_each(|object| object.put(&mut client))
-                .map_err(|why| why.to_string())
+            part.iter().try_for_each(|object| object.put(&mut client)).map_err(|why| why.to_string())
         };
-        let running: Vec<_> = objects
-            .chunks(objects.len() / 8 + 1)
-            .map(|part| scope.spawn(move || put(part)))
-            .collect();
+        let running: Vec<_> =
+            objects.chunks(objects.len() / 8 + 1).map(|part| scope.spawn(move || put(part))).collect();
         running
             .into_iter()
             .try_for_each(|thread| thread.join().unwrap_or_else(|_| Err("panicked".to_owned())))
@@ -104,12 +96,7 @@ fn prepare(bench: &Bench, name: &str, clean: bool) -> Outcome<Prepared> {
     } else {
         server.kill()?;
     }
-    Ok(Prepared {
-        settings,
-        objects,
-        key,
-        random,
-    })
+    Ok(Prepared { settings, objects, key, random })
 }
 
 /// Files in a directory whose names end so, sorted.
@@ -154,11 +141,8 @@ fn start(prepared: &Prepared) -> Outcome<Server> {
 /// Runs a command that must fail and say so.
 fn must_name(prepared: &Prepared, arguments: &[&str], words: &[&str]) -> Outcome {
     let output = prepared.settings.stead(arguments).output()?;
-    let said = format!(
-        "{}{}",
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr)
-    );
+    let said =
+        format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     if output.status.success() {
         return Err(format!("`stead {}` finds nothing wrong: {said}", arguments.join(" ")).into());
     }
@@ -218,11 +202,7 @@ fn pack(prepared: &mut Prepared) -> Outcome {
 
 fn segment(prepared: &mut Prepared, file: &Path, offset: u64) -> Outcome {
     flip(file, offset)?;
-    let name = file
-        .file_name()
-        .unwrap_or_default()
-        .to_string_lossy()
-        .into_owned();
+    let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let stem = name.split('.').next().unwrap_or_default().to_owned();
     // Without a server, and with one.
     must_name(prepared, &["log", "verify"], &[&stem])?;
@@ -321,9 +301,7 @@ fn raft_file(prepared: &Prepared) -> Outcome<(PathBuf, u64)> {
     };
     let files = find(&prepared.settings.data.join("raft"), ".wal")?;
     let fullest = files.into_iter().filter_map(used).max();
-    fullest
-        .map(|(used, file)| (file, used))
-        .ok_or_else(|| "no write-ahead log in raft/".into())
+    fullest.map(|(used, file)| (file, used)).ok_or_else(|| "no write-ahead log in raft/".into())
 }
 
 /// Everything in it is durable elsewhere: nothing is lost, whatever it says.
@@ -348,17 +326,9 @@ fn raft_log_killed(prepared: &mut Prepared) -> Outcome {
             goes_on(&server, &mut prepared.random)
         }
         Err(why) => {
-            let (why, name) = (
-                why.to_string(),
-                file.file_name()
-                    .unwrap_or_default()
-                    .to_string_lossy()
-                    .into_owned(),
-            );
-            println!(
-                "    the start is refused: {}",
-                why.lines().last().unwrap_or_default()
-            );
+            let (why, name) =
+                (why.to_string(), file.file_name().unwrap_or_default().to_string_lossy().into_owned());
+            println!("    the start is refused: {}", why.lines().last().unwrap_or_default());
             if why.contains(&name) {
                 Ok(())
             } else {

@@ -17,9 +17,7 @@ const BOUND: Duration = Duration::from_secs(75);
 /// Sends nothing more; answers how long the server put up with it.
 fn until_closed(mut stream: TcpStream, mut drip: impl FnMut(&mut TcpStream)) -> Result<Duration, String> {
     let begin = Instant::now();
-    stream
-        .set_read_timeout(Some(Duration::from_secs(1)))
-        .map_err(|why| why.to_string())?;
+    stream.set_read_timeout(Some(Duration::from_secs(1))).map_err(|why| why.to_string())?;
     let mut buffer = [0; 4_096];
     while begin.elapsed() < BOUND {
         match stream.read(&mut buffer) {
@@ -40,11 +38,7 @@ pub fn slow(bench: &Bench) -> Outcome {
     let mut random = Random::new(5);
     let mut server = Server::start(&settings, None)?;
     server.client().create_bucket(BUCKET)?;
-    let large = Object {
-        key: "large".to_owned(),
-        seed: 1,
-        length: 32 << 20,
-    };
+    let large = Object { key: "large".to_owned(), seed: 1, length: 32 << 20 };
     large.put(&mut server.client())?;
     let host = server.address.to_string();
     let signer = Signer::new(&server.key, &host);
@@ -72,24 +66,9 @@ pub fn slow(bench: &Bench) -> Outcome {
     let silent = |_: &mut TcpStream| {};
     type Drip<'a> = &'a (dyn Fn(&mut TcpStream) + Sync);
     let cases: Vec<(&str, Vec<u8>, Drip<'_>, bool)> = vec![
-        (
-            "half a head",
-            b"GET / HTTP/1.1\r\nhost: x\r\nx-a".to_vec(),
-            &silent,
-            true,
-        ),
-        (
-            "a head by single bytes",
-            b"GET / HTTP/1.1\r\nhost: x\r\nx-a: ".to_vec(),
-            &byte,
-            true,
-        ),
-        (
-            "a body that stalls",
-            [put("stalled"), vec![7; 1_000]].concat(),
-            &silent,
-            true,
-        ),
+        ("half a head", b"GET / HTTP/1.1\r\nhost: x\r\nx-a".to_vec(), &silent, true),
+        ("a head by single bytes", b"GET / HTTP/1.1\r\nhost: x\r\nx-a: ".to_vec(), &byte, true),
+        ("a body that stalls", [put("stalled"), vec![7; 1_000]].concat(), &silent, true),
         ("a body that never begins", put("never"), &silent, true),
         ("a body by single bytes", put("drip"), &byte, true),
         ("an answer that nobody reads", get, &silent, false),
@@ -117,11 +96,7 @@ pub fn slow(bench: &Bench) -> Outcome {
             .collect();
         let mut failures: Vec<String> = Vec::new();
         for _ in 0..10 {
-            failures.extend(
-                goes_on(&server, &mut random)
-                    .err()
-                    .map(|why| format!("meanwhile: {why}")),
-            );
+            failures.extend(goes_on(&server, &mut random).err().map(|why| format!("meanwhile: {why}")));
             std::thread::sleep(Duration::from_millis(500));
         }
         let finish = |thread: std::thread::ScopedJoinHandle<'_, Result<(), String>>| {
@@ -133,10 +108,7 @@ pub fn slow(bench: &Bench) -> Outcome {
     for (name, mut after) in ends.into_inner().map_err(|_| "a client panicked")? {
         after.sort_by(f64::total_cmp);
         let (least, most) = (after[0], after[after.len() - 1]);
-        println!(
-            "  {name}, {} times: ended by the server after {least:.1} to {most:.1} s",
-            after.len()
-        );
+        println!("  {name}, {} times: ended by the server after {least:.1} to {most:.1} s", after.len());
     }
     if let Some(first) = failures.first() {
         return Err(format!("{} failures, the first: {first}", failures.len()).into());
@@ -166,14 +138,7 @@ pub fn idle(bench: &Bench) -> Outcome {
     server.client().create_bucket(BUCKET)?;
     goes_on(&server, &mut random)?;
     let path = format!("/{BUCKET}/none");
-    let head = Request {
-        method: "HEAD",
-        path: &path,
-        query: "",
-        payload: UNSIGNED,
-        headers: &[],
-        length: 0,
-    };
+    let head = Request { method: "HEAD", path: &path, query: "", payload: UNSIGNED, headers: &[], length: 0 };
     let request = Signer::new(&server.key, &server.address.to_string()).head(head);
     let before = process::resident(server.pid())?;
     let mut connections = Vec::with_capacity(IDLE);
@@ -196,11 +161,7 @@ pub fn idle(bench: &Bench) -> Outcome {
     }
     let each = begin.elapsed() / 20;
     let with = process::resident(server.pid())?;
-    let open = connections
-        .iter_mut()
-        .map(still_open)
-        .filter(|open| *open)
-        .count();
+    let open = connections.iter_mut().map(still_open).filter(|open| *open).count();
     println!(
         "  {IDLE} connections in {:.1} s, {open} kept; put and get of 100 kB in {:.1} ms beside them; resident {} -> {} MiB",
         connected.as_secs_f64(),
@@ -248,13 +209,7 @@ fn raise_limit() -> Outcome {
         .into());
     }
     if limit.current.is_some_and(|now| now < wanted) {
-        setrlimit(
-            Resource::Nofile,
-            Rlimit {
-                current: limit.maximum,
-                maximum: limit.maximum,
-            },
-        )?;
+        setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum })?;
     }
     Ok(())
 }

@@ -28,10 +28,7 @@ impl Small {
             let path = std::env::var("PATH").unwrap_or_default();
             let with_sbin = format!("{path}:/usr/sbin:/sbin");
             process::output(
-                Command::new("mkfs.ext4")
-                    .args(["-q", "-m", "0"])
-                    .arg(&image)
-                    .env("PATH", with_sbin),
+                Command::new("mkfs.ext4").args(["-q", "-m", "0"]).arg(&image).env("PATH", with_sbin),
             )?;
             process::output(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(&at)).map(drop)
         };
@@ -79,19 +76,13 @@ fn fill(server: &Server, random: &mut Random, round: usize) -> Outcome<(Vec<Obje
             } else {
                 500_000 + random.below(3_000_000) as usize
             };
-            let object = Object::new(
-                &mut random,
-                round * 10_000_000 + number * 1_000_000 + count,
-                length,
-            );
+            let object = Object::new(&mut random, round * 10_000_000 + number * 1_000_000 + count, length);
             let result = object.put(&mut client);
             let mut kept = kept.lock().map_err(|_| "a client panicked")?;
             match result {
                 Ok(()) => kept.0.push(object),
                 Err(CallError::Refused(status @ (503 | 507), body)) if body.contains("<Code>") => {
-                    let code = crate::client::element(&body, "Code")
-                        .unwrap_or_default()
-                        .to_owned();
+                    let code = crate::client::element(&body, "Code").unwrap_or_default().to_owned();
                     kept.1.push(format!("{status} {code}"));
                     refused += 1;
                     if refused == 5 {
@@ -112,10 +103,8 @@ fn fill(server: &Server, random: &mut Random, round: usize) -> Outcome<(Vec<Obje
         Err("the disk does not fill up".to_owned())
     };
     std::thread::scope(|scope| {
-        let running: Vec<_> = (0..)
-            .zip(seeds)
-            .map(|(number, seed)| scope.spawn(move || each(number, seed)))
-            .collect();
+        let running: Vec<_> =
+            (0..).zip(seeds).map(|(number, seed)| scope.spawn(move || each(number, seed))).collect();
         running
             .into_iter()
             .try_for_each(|thread| thread.join().unwrap_or_else(|_| Err("panicked".to_owned())))
@@ -163,10 +152,7 @@ pub fn run(bench: &Bench) -> Outcome {
     let mut settings = bench.settings("stead", "")?;
     settings.data = small.0.join("data");
     std::fs::create_dir(&settings.data)?;
-    std::fs::write(
-        settings.data.join("stead.toml"),
-        "[storage]\nreserve_mib = 24\nsegment_mib = 1\n",
-    )?;
+    std::fs::write(settings.data.join("stead.toml"), "[storage]\nreserve_mib = 24\nsegment_mib = 1\n")?;
     let filler = small.0.join("filler");
     let mut random = Random::new(99);
     let mut server = Server::start(&settings, None)?;
@@ -174,11 +160,7 @@ pub fn run(bench: &Bench) -> Outcome {
     let (mut objects, mut said) = fill(&server, &mut random, 0)?;
     said.sort();
     said.dedup();
-    println!(
-        "  full after {} objects; refusals: {}",
-        objects.len(),
-        said.join(", ")
-    );
+    println!("  full after {} objects; refusals: {}", objects.len(), said.join(", "));
     if !said.iter().any(|refusal| refusal.starts_with("50")) {
         return Err("no client was told in words that the disk is full".into());
     }
@@ -199,9 +181,7 @@ pub fn run(bench: &Bench) -> Outcome {
     let gone: Vec<Object> = objects.drain(..objects.len() / 8).collect();
     let mut client = server.client();
     for object in &gone {
-        client
-            .delete(BUCKET, &object.key)
-            .map_err(|why| format!("a delete on a full disk: {why}"))?;
+        client.delete(BUCKET, &object.key).map_err(|why| format!("a delete on a full disk: {why}"))?;
     }
     println!(
         "  after the reserve is free again: {}",

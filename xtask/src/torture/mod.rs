@@ -47,17 +47,13 @@ pub fn run(mut args: Args) -> Outcome {
         crate::powercut::isolate_process()?;
     }
     let binary = binary(Build::Test)?;
-    for (name, torture) in ALL
-        .iter()
-        .filter(|(name, _)| names.is_empty() || names.iter().any(|own| own == name))
+    for (name, torture) in
+        ALL.iter().filter(|(name, _)| names.is_empty() || names.iter().any(|own| own == name))
     {
         let begin = Instant::now();
         println!("{name}");
         let work = paths::scratch(name)?;
-        let bench = Bench {
-            binary: binary.clone(),
-            work: work.clone(),
-        };
+        let bench = Bench { binary: binary.clone(), work: work.clone() };
         torture(&bench).map_err(|why| format!("{name}: {why}\nleft as it is: {}", work.display()))?;
         std::fs::remove_dir_all(&work)?;
         println!("{name}: well, {:.1} s", begin.elapsed().as_secs_f64());
@@ -73,11 +69,7 @@ impl Bench {
             std::fs::create_dir_all(&data)?;
             std::fs::write(data.join("stead.toml"), toml)?;
         }
-        Ok(Settings::new(
-            &self.binary,
-            &data,
-            &self.work.join(format!("{name}.log")),
-        ))
+        Ok(Settings::new(&self.binary, &data, &self.work.join(format!("{name}.log"))))
     }
 }
 
@@ -96,11 +88,7 @@ struct Object {
 
 impl Object {
     fn new(random: &mut Random, number: usize, length: usize) -> Self {
-        Self {
-            key: format!("object-{number:05}"),
-            seed: random.next(),
-            length,
-        }
+        Self { key: format!("object-{number:05}"), seed: random.next(), length }
     }
 
     fn bytes(&self) -> Vec<u8> {
@@ -130,9 +118,7 @@ fn survey(server: &Server, objects: &[Object]) -> Survey {
         match client.get(BUCKET, &object.key) {
             Ok(Some(answer)) if answer.body == object.bytes() => survey.good += 1,
             Ok(Some(answer)) => {
-                survey
-                    .wrong
-                    .push(format!("{}: {} wrong bytes", object.key, answer.body.len()))
+                survey.wrong.push(format!("{}: {} wrong bytes", object.key, answer.body.len()))
             }
             Ok(None) => survey.wrong.push(format!("{}: not there", object.key)),
             Err(why) => survey.refused.push(format!("{}: {why}", object.key)),
@@ -159,11 +145,7 @@ fn all_good(server: &Server, objects: &[Object]) -> Outcome {
 
 /// New writes and reads work.
 fn goes_on(server: &Server, random: &mut Random) -> Outcome {
-    let object = Object {
-        key: format!("later-{}", random.next()),
-        seed: random.next(),
-        length: 100_000,
-    };
+    let object = Object { key: format!("later-{}", random.next()), seed: random.next(), length: 100_000 };
     object.put(&mut server.client())?;
     all_good(server, &[object])
 }

@@ -15,22 +15,15 @@ const NOBODY: u32 = 65_534;
 /// `stead up` ends by itself with an error that has a code and these words.
 fn refused(settings: &Settings, what: &str, words: &[&str]) -> Outcome {
     let mut command = settings.up();
-    let mut child = command
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()?;
+    let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
     if crate::process::wait(&mut child, Duration::from_secs(15))?.is_none() {
         child.kill()?;
         child.wait()?;
         return Err(format!("{what}: `stead up` runs").into());
     }
     let output = child.wait_with_output()?;
-    let said = format!(
-        "{}{}",
-        String::from_utf8_lossy(&output.stdout),
-        String::from_utf8_lossy(&output.stderr)
-    );
+    let said =
+        format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     if output.status.success() || said.contains("panicked") {
         return Err(format!("{what}: ended with {}: {said}", output.status).into());
     }
@@ -42,11 +35,7 @@ fn refused(settings: &Settings, what: &str, words: &[&str]) -> Outcome {
     }
     println!(
         "  {what}:\n{}",
-        said.trim()
-            .lines()
-            .map(|line| format!("    {line}\n"))
-            .collect::<String>()
-            .trim_end()
+        said.trim().lines().map(|line| format!("    {line}\n")).collect::<String>().trim_end()
     );
     Ok(())
 }
@@ -61,10 +50,7 @@ fn contents(dir: &Path) -> Outcome<BTreeMap<String, Vec<u8>>> {
             if entry.file_type()?.is_dir() {
                 dirs.push(entry.path());
             } else if entry.file_type()?.is_file() && entry.file_name() != "lock" {
-                all.insert(
-                    entry.path().to_string_lossy().into_owned(),
-                    std::fs::read(entry.path())?,
-                );
+                all.insert(entry.path().to_string_lossy().into_owned(), std::fs::read(entry.path())?);
             }
         }
     }
@@ -86,17 +72,9 @@ pub fn run(bench: &Bench) -> Outcome {
     let settings = bench.settings("stead", "")?;
     let server = Server::start(&settings, None)?;
     server.client().create_bucket(BUCKET)?;
-    let object = Object {
-        key: "one".to_owned(),
-        seed: 3,
-        length: 100_000,
-    };
+    let object = Object { key: "one".to_owned(), seed: 3, length: 100_000 };
     object.put(&mut server.client())?;
-    refused(
-        &settings,
-        "a second process on the same directory",
-        &["in use by process"],
-    )?;
+    refused(&settings, "a second process on the same directory", &["in use by process"])?;
     all_good(&server, std::slice::from_ref(&object))?;
     server.stop(STOP)?;
 
@@ -148,9 +126,8 @@ fn as_nobody(settings: &Settings, place: &Path) -> Outcome {
     let at = |name: &str| {
         let mut theirs = Settings::new(&binary, &place.join(name), &place.join("log"));
         let user = NOBODY.to_string();
-        theirs.before = ["setpriv", "--reuid", &user, "--regid", &user, "--clear-groups"]
-            .map(str::to_owned)
-            .to_vec();
+        theirs.before =
+            ["setpriv", "--reuid", &user, "--regid", &user, "--clear-groups"].map(str::to_owned).to_vec();
         theirs
     };
     let read_only = at("read-only");
@@ -159,11 +136,7 @@ fn as_nobody(settings: &Settings, place: &Path) -> Outcome {
     std::fs::set_permissions(&read_only.data, std::fs::Permissions::from_mode(0o555))?;
     refused(&read_only, "a directory that may only be read", &[])?;
     let wrong_owner = at("wrong-owner");
-    let copied = Command::new("cp")
-        .arg("-a")
-        .arg(&settings.data)
-        .arg(&wrong_owner.data)
-        .status()?;
+    let copied = Command::new("cp").arg("-a").arg(&settings.data).arg(&wrong_owner.data).status()?;
     if !copied.success() {
         return Err("cp does not copy".into());
     }

@@ -31,10 +31,7 @@ pub fn run(bench: &Bench) -> Outcome {
     for round in 0..ROUNDS {
         let writes = (0..WRITES).map(|_| {
             let (start, limit) = (random.below(SIZE), [8192, 1 << 20][random.below(2) as usize]);
-            (
-                start as usize..SIZE.min(start + 1 + random.below(limit)) as usize,
-                random.next() as u8,
-            )
+            (start as usize..SIZE.min(start + 1 + random.below(limit)) as usize, random.next() as u8)
         });
         let writes: Vec<Write> = writes.collect();
         let acknowledged = write_and_kill(&settings, server, &writes, 1 + random.below(WRITES) as usize)?;
@@ -67,23 +64,13 @@ fn write_and_kill(settings: &Settings, server: Server, writes: &[Write], target:
         serde_json::from_str(&process::output(&mut settings.stead(&["status", "--json"]))?)?;
     let endpoint = status["endpoints"]["nbd"].as_str().ok_or("NBD is not running")?;
     let mut command = Command::new("stdbuf");
-    command.args([
-        "-oL",
-        "qemu-io",
-        "-f",
-        "raw",
-        "-t",
-        "writeback",
-        &format!("{endpoint}/disk"),
-    ]);
+    command.args(["-oL", "qemu-io", "-f", "raw", "-t", "writeback", &format!("{endpoint}/disk")]);
     for (range, byte) in writes {
         command.args(["-c", &format!("write -P {byte} {} {}", range.start, range.len())]);
     }
     let mut client = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
     let lines = BufReader::new(client.stdout.take().ok_or("no output")?).lines();
-    let mut acknowledgements = lines
-        .map_while(Result::ok)
-        .filter(|line| line.starts_with("wrote "));
+    let mut acknowledgements = lines.map_while(Result::ok).filter(|line| line.starts_with("wrote "));
     let before = acknowledgements.by_ref().take(target).count();
     server.kill()?;
     let total = before + acknowledgements.count();

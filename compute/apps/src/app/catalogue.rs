@@ -55,24 +55,13 @@ pub struct Choices {
 impl Choices {
     /// Whether `source` names a template. A directory of that name wins if it has a Compose file.
     pub fn select_template(&self, source: &str, files: &FileOptions) -> Result<bool, Failure> {
-        let (directory, usual) = (
-            Path::new(source),
-            [
-                "compose.yaml",
-                "compose.yml",
-                "docker-compose.yaml",
-                "docker-compose.yml",
-            ],
-        );
-        let mut candidates = usual
-            .iter()
-            .map(Path::new)
-            .chain(files.file.iter().map(|file| file.as_path()));
+        let (directory, usual) =
+            (Path::new(source), ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"]);
+        let mut candidates = usual.iter().map(Path::new).chain(files.file.iter().map(|file| file.as_path()));
         let is_project = directory.is_dir() && candidates.any(|file| directory.join(file).is_file());
         match Template::find(source).is_ok() && !is_project {
-            true if !files.file.is_empty() => Err(Failure::usage("-f does not apply to a template").next(
-                format!("to edit it, run `stead app catalogue {source} --write DIRECTORY`"),
-            )),
+            true if !files.file.is_empty() => Err(Failure::usage("-f does not apply to a template")
+                .next(format!("to edit it, run `stead app catalogue {source} --write DIRECTORY`"))),
             false if directory.exists() && (self.host.is_some() || !self.set.is_empty()) => {
                 Err(Failure::usage(format!(
                     "--host and --set apply only to a template, and {source} is a project"
@@ -132,10 +121,8 @@ impl<'a> Plan<'a> {
         name: &str,
         choices: &Choices,
     ) -> Result<Self, Failure> {
-        let (cluster, secrets) = (
-            Cluster::read(&remote.client).await?,
-            Secrets::read(&remote.client, name).await?,
-        );
+        let (cluster, secrets) =
+            (Cluster::read(&remote.client).await?, Secrets::read(&remote.client, name).await?);
         let is_new = !cluster::has_app(remote, name).await?;
         let mut record = secrets.previous(&template.name, is_new)?;
         record.compose = choices.compose.as_deref().cloned();
@@ -166,15 +153,7 @@ impl<'a> Plan<'a> {
             // A later install must fail rather than drop the sign-in.
             record.settings.insert("SIGN_IN".into(), "on".into());
         }
-        Ok(Self {
-            template,
-            cluster,
-            secrets,
-            record,
-            sign_in,
-            url,
-            is_new,
-        })
+        Ok(Self { template, cluster, secrets, record, sign_in, url, is_new })
     }
 
     fn application(&self, name: &str) -> Result<Application, Failure> {
@@ -211,11 +190,7 @@ impl<'a> Plan<'a> {
         if self.is_new {
             self.secrets.store_record(&self.record).await?;
         }
-        if options.detach {
-            Ok((info, comparison))
-        } else {
-            Ok((remote.wait(&info.name).await?, comparison))
-        }
+        if options.detach { Ok((info, comparison)) } else { Ok((remote.wait(&info.name).await?, comparison)) }
     }
 
     /// Removes what a failed [`Self::deploy`] has created and the app's data cannot depend on.
@@ -270,10 +245,7 @@ impl<'a> Plan<'a> {
         notes.extend(self.sign_in.note());
         if self.sign_in.is_on() || self.template.sign_in.is_none() {
             notes.extend(
-                self.template
-                    .sign_in_note
-                    .as_ref()
-                    .map(|text| template::fill(text, name, &self.url)),
+                self.template.sign_in_note.as_ref().map(|text| template::fill(text, name, &self.url)),
             );
         }
         notes
@@ -287,10 +259,7 @@ pub async fn install(
     choices: &Choices,
     options: &Settings,
 ) -> Result<u8, Failure> {
-    let (name, template) = (
-        options.name.as_deref().unwrap_or(template),
-        Template::find(template)?,
-    );
+    let (name, template) = (options.name.as_deref().unwrap_or(template), Template::find(template)?);
     check_name(name).map_err(Failure::usage)?;
     template.check_settings(&choices.set)?;
     let remote = Remote::connect(global, Kind::App).await?;
@@ -298,9 +267,7 @@ pub async fn install(
     if options.dry_run {
         let application = plan.application(name)?;
         output::notice(format_args!("{name} would be at {}", plan.url));
-        plan.notes(name)
-            .iter()
-            .for_each(|note| output::notice(format_args!("note: {note}")));
+        plan.notes(name).iter().for_each(|note| output::notice(format_args!("note: {note}")));
         return preview(global, application, None, options.strict).await;
     }
     let installed = plan.install(&remote, name, options).await?;
@@ -310,17 +277,12 @@ pub async fn install(
 
 fn print(installed: Installed, is_new: bool) {
     let (info, url) = (installed.info, installed.url.unwrap_or_default());
-    output::line(format_args!(
-        "app {}: {} at {url} (revision {})",
-        info.name, info.phase, info.revision
-    ));
+    output::line(format_args!("app {}: {} at {url} (revision {})", info.name, info.phase, info.revision));
     if is_new || installed.admin_password_secret.is_some() {
         output::line(installed.first_sign_in);
     }
     if let Some(secret) = installed.admin_password_secret {
-        output::line(format_args!(
-            "For the first password, run `stead secret get {secret}`."
-        ));
+        output::line(format_args!("For the first password, run `stead secret get {secret}`."));
     }
     for note in installed.notes {
         output::line(format_args!("note: {note}"));

@@ -83,10 +83,8 @@ pub enum Action {
         name: Option<String>,
     },
     /// Deploy the current images of an app's tags, after a snapshot of its volumes
-    #[command(
-        after_help = "Example:\n  stead app update blog\n\nTo update it every night:\n  \
-        stead config set apps.update_cron '0 4 * * *'\n  stead config set apps.auto_update '[\"blog\"]'"
-    )]
+    #[command(after_help = "Example:\n  stead app update blog\n\nTo update it every night:\n  \
+        stead config set apps.update_cron '0 4 * * *'\n  stead config set apps.auto_update '[\"blog\"]'")]
     Update {
         /// The app
         name: String,
@@ -105,17 +103,10 @@ pub enum Action {
 async fn control(
     remote: &Remote<'_>,
     action: Control,
-    Services {
-        name,
-        services,
-        detach,
-    }: Services,
+    Services { name, services, detach }: Services,
 ) -> Result<(), Failure> {
     let request = json!({ "action": action, "services": services });
-    let mut info: WorkloadInfo = remote
-        .client
-        .post(remote.url(&name).segment("control"), &request)
-        .await?;
+    let mut info: WorkloadInfo = remote.client.post(remote.url(&name).segment("control"), &request).await?;
     if !matches!(action, Control::Stop) {
         return remote.finish(info, detach).await;
     }
@@ -137,22 +128,14 @@ async fn control(
 
 /// Places a one-off instance, and returns its name once it waits for its command.
 async fn prepare(remote: &Remote<'_>, name: &str, service: &str) -> Result<String, Failure> {
-    let label: String = remote
-        .client
-        .post(
-            remote.url(name).segment("one-offs"),
-            &json!({ "service": service }),
-        )
-        .await?;
+    let label: String =
+        remote.client.post(remote.url(name).segment("one-offs"), &json!({ "service": service })).await?;
     let mut message = String::new();
     loop {
         let info: WorkloadInfo = remote.poll(|| remote.url(name)).await?;
         let instance = info.instances.into_iter().find(|one| one.name == label);
         let state = instance.as_ref().map(|one| one.state);
-        message = instance
-            .map(|one| one.message)
-            .filter(|text| !text.is_empty())
-            .unwrap_or(message);
+        message = instance.map(|one| one.message).filter(|text| !text.is_empty()).unwrap_or(message);
         match state {
             Some(Some(State::Starting)) => return Ok(label),
             Some(None | Some(State::Preparing)) => tokio::time::sleep(POLL).await,
@@ -166,8 +149,7 @@ async fn prepare(remote: &Remote<'_>, name: &str, service: &str) -> Result<Strin
 
 /// Splits `SERVICE:/PATH`.
 fn in_container(path: &str) -> Option<(&str, &str)> {
-    path.split_once(':')
-        .filter(|(service, _)| !service.is_empty() && !service.contains('/'))
+    path.split_once(':').filter(|(service, _)| !service.is_empty() && !service.contains('/'))
 }
 
 async fn copy_files(remote: &Remote<'_>, name: &str, source: &str, destination: &str) -> Result<(), Failure> {
@@ -176,11 +158,8 @@ async fn copy_files(remote: &Remote<'_>, name: &str, source: &str, destination: 
     let (mut archive, mut errors) = (tempfile::tempfile().map_err(failed)?, Vec::new());
     let check = |code: u8, errors: &[u8]| match code {
         0 => Ok(()),
-        _ => Err(Failure::new(
-            codes::INVALID,
-            format!("cannot copy: {}", String::from_utf8_lossy(errors)),
-        )
-        .next("check the paths")),
+        _ => Err(Failure::new(codes::INVALID, format!("cannot copy: {}", String::from_utf8_lossy(errors)))
+            .next("check the paths")),
     };
     match (in_container(source), in_container(destination)) {
         (Some((target, path)), None) => {
@@ -203,21 +182,14 @@ async fn copy_files(remote: &Remote<'_>, name: &str, source: &str, destination: 
                     path.file_name().unwrap_or_default().to_owned(),
                 ),
             };
-            blocking(move || {
-                archive
-                    .rewind()
-                    .and_then(|()| copy::unpack(archive, &root, inside.as_ref()))
-            })
-            .await
-            .map_err(failed)
+            blocking(move || archive.rewind().and_then(|()| copy::unpack(archive, &root, inside.as_ref())))
+                .await
+                .map_err(failed)
         }
         (None, Some((target, path))) => {
             let source = absolute(source)?;
-            let source = if source.file_name().is_some() {
-                source
-            } else {
-                source.canonicalize().map_err(failed)?
-            };
+            let source =
+                if source.file_name().is_some() { source } else { source.canonicalize().map_err(failed)? };
             let pack = move || {
                 copy::pack(Path::new("/"), &source, &archive)
                     .and_then(|()| archive.rewind())
@@ -225,13 +197,7 @@ async fn copy_files(remote: &Remote<'_>, name: &str, source: &str, destination: 
             };
             let archive = tokio::fs::File::from_std(blocking(pack).await.map_err(failed)?);
             let code = remote
-                .operate(
-                    name,
-                    target,
-                    Operation::Upload(path.into()),
-                    archive,
-                    [&mut sink(), &mut errors],
-                )
+                .operate(name, target, Operation::Upload(path.into()), archive, [&mut sink(), &mut errors])
                 .await?;
             check(code, &errors)
         }
@@ -256,10 +222,7 @@ async fn for_apps<T: serde::de::DeserializeOwned>(
             .collect(),
     };
     let requests = names.into_iter().map(|name| async move {
-        Ok((
-            name.clone(),
-            remote.client.get(remote.url(&name).segment(route)).await?,
-        ))
+        Ok((name.clone(), remote.client.get(remote.url(&name).segment(route)).await?))
     });
     futures::future::try_join_all(requests).await
 }
@@ -277,88 +240,53 @@ async fn stats(remote: &Remote<'_>, name: Option<String>) -> Result<(), Failure>
         output::notice(format_args!("warning: a node of app {app} did not respond"));
     }
     let all = Vec::from_iter(
-        apps.iter()
-            .flat_map(|(app, stats)| stats.instances.iter().map(move |one| (app, one))),
+        apps.iter().flat_map(|(app, stats)| stats.instances.iter().map(move |one| (app, one))),
     );
-    report(
-        remote.global,
-        Vec::from_iter(all.iter().map(|(app, one)| with_app(app, one))),
-        |_| {
-            let rows = all.iter().map(|(app, one)| {
-                let volumes = one.volumes.iter().map(|space| {
-                    format!(
-                        "{} {} of {}",
-                        space.volume,
-                        size(space.used_bytes),
-                        size(space.size_bytes)
-                    )
-                });
-                vec![
-                    (*app).clone(),
-                    one.name.clone(),
-                    format!("{:.1}%", one.cpu_millis as f64 / 10.0),
-                    size(one.memory_bytes),
-                    one.processes.to_string(),
-                    size(one.layer_bytes),
-                    Vec::from_iter(volumes).join(", "),
-                ]
+    report(remote.global, Vec::from_iter(all.iter().map(|(app, one)| with_app(app, one))), |_| {
+        let rows = all.iter().map(|(app, one)| {
+            let volumes = one.volumes.iter().map(|space| {
+                format!("{} {} of {}", space.volume, size(space.used_bytes), size(space.size_bytes))
             });
-            table(
-                &[
-                    "App",
-                    "Instance",
-                    "CPU",
-                    "Memory",
-                    "Processes",
-                    "Layer",
-                    "Volumes",
-                ],
-                "no running instances",
-                rows,
-            );
-        },
-    );
+            vec![
+                (*app).clone(),
+                one.name.clone(),
+                format!("{:.1}%", one.cpu_millis as f64 / 10.0),
+                size(one.memory_bytes),
+                one.processes.to_string(),
+                size(one.layer_bytes),
+                Vec::from_iter(volumes).join(", "),
+            ]
+        });
+        table(
+            &["App", "Instance", "CPU", "Memory", "Processes", "Layer", "Volumes"],
+            "no running instances",
+            rows,
+        );
+    });
     Ok(())
 }
 
 /// Fails if any image could not be checked.
 async fn outdated(remote: &Remote<'_>, name: Option<String>) -> Result<u8, Failure> {
     let apps = for_apps::<Vec<ImageStatus>>(remote, name, "images").await?;
-    let all = Vec::from_iter(
-        apps.iter()
-            .flat_map(|(app, images)| images.iter().map(move |one| (app, one))),
-    );
-    report(
-        remote.global,
-        Vec::from_iter(all.iter().map(|(app, one)| with_app(app, one))),
-        |_| {
-            let rows = all.iter().map(|(app, one)| {
-                let newer = match &one.tags_error {
-                    Some(_) if one.error.is_some() => "unknown".into(),
-                    Some(error) => format!("unknown: {error}"),
-                    None => one.newer_tags.join(", "),
-                };
-                let state = match (&one.error, one.outdated) {
-                    (Some(error), _) => format!("unknown: {error}"),
-                    (_, true) => format!("outdated; run `stead app update {app}`"),
-                    _ => "current".into(),
-                };
-                vec![
-                    (*app).clone(),
-                    one.service.clone(),
-                    one.image.clone(),
-                    state,
-                    newer,
-                ]
-            });
-            table(&["App", "Service", "Image", "State", "Newer"], "no apps", rows);
-        },
-    );
-    Ok(if all.iter().any(|(_, one)| one.error.is_some()) {
-        failure::FAILED
-    } else {
-        failure::OK
-    })
+    let all = Vec::from_iter(apps.iter().flat_map(|(app, images)| images.iter().map(move |one| (app, one))));
+    report(remote.global, Vec::from_iter(all.iter().map(|(app, one)| with_app(app, one))), |_| {
+        let rows = all.iter().map(|(app, one)| {
+            let newer = match &one.tags_error {
+                Some(_) if one.error.is_some() => "unknown".into(),
+                Some(error) => format!("unknown: {error}"),
+                None => one.newer_tags.join(", "),
+            };
+            let state = match (&one.error, one.outdated) {
+                (Some(error), _) => format!("unknown: {error}"),
+                (_, true) => format!("outdated; run `stead app update {app}`"),
+                _ => "current".into(),
+            };
+            vec![(*app).clone(), one.service.clone(), one.image.clone(), state, newer]
+        });
+        table(&["App", "Service", "Image", "State", "Newer"], "no apps", rows);
+    });
+    Ok(if all.iter().any(|(_, one)| one.error.is_some()) { failure::FAILED } else { failure::OK })
 }
 
 pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
@@ -367,31 +295,17 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
         Action::Stop(services) => control(&remote, Control::Stop, services).await?,
         Action::Start(services) => control(&remote, Control::Start, services).await?,
         Action::Restart(services) => control(&remote, Control::Restart, services).await?,
-        Action::Run {
-            no_tty,
-            entrypoint,
-            name,
-            service,
-            command,
-        } => {
+        Action::Run { no_tty, entrypoint, name, service, command } => {
             let label = prepare(&remote, &name, &service).await?;
             let entrypoint =
                 entrypoint.map(|program| Vec::from_iter(Some(program).filter(|program| !program.is_empty())));
-            return remote
-                .run_one_off(&name, &label, entrypoint, command, !no_tty)
-                .await;
+            return remote.run_one_off(&name, &label, entrypoint, command, !no_tty).await;
         }
-        Action::Cp {
-            name,
-            source,
-            destination,
-        } => {
+        Action::Cp { name, source, destination } => {
             copy_files(&remote, &name, &source, &destination).await?;
-            report(
-                global,
-                json!({ "source": source, "destination": destination }),
-                |_| output::line(format_args!("copied {source} to {destination}")),
-            );
+            report(global, json!({ "source": source, "destination": destination }), |_| {
+                output::line(format_args!("copied {source} to {destination}"))
+            });
         }
         Action::Stats { name } => stats(&remote, name).await?,
         Action::Outdated { name } => return outdated(&remote, name).await,
@@ -399,9 +313,7 @@ pub async fn run(global: &Global, action: Action) -> Result<u8, Failure> {
             review::confirm(&remote, &name, &Deployment::default(), Consent::Proceed).await?;
             return outdated(&remote, Some(name)).await;
         }
-        Action::Update {
-            name, detach, yes, ..
-        } => {
+        Action::Update { name, detach, yes, .. } => {
             let comparison =
                 review::confirm(&remote, &name, &Deployment::default(), Consent::of(yes)).await?;
             let url = remote.url(&name).segment("update");

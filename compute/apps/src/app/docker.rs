@@ -79,8 +79,7 @@ impl Project<'_> {
                 mounts::add_undeclared(app, container);
             } else {
                 let reason = "is a further replica or has no active service, so its own data is not imported";
-                app.warnings
-                    .push(format!("container {} {reason}", container.name));
+                app.warnings.push(format!("container {} {reason}", container.name));
             }
         }
     }
@@ -92,10 +91,7 @@ impl Project<'_> {
             // A mount that cannot be resolved is not among the sources, which have all been resolved.
             let mut paths = writable.filter_map(|mount| self.host.data(mount).ok());
             container.label("project") == self.name
-                || paths.any(|path| {
-                    data.values()
-                        .any(|own| own.starts_with(&path) || path.starts_with(own))
-                })
+                || paths.any(|path| data.values().any(|own| own.starts_with(&path) || path.starts_with(own)))
         })
     }
 }
@@ -118,9 +114,7 @@ pub async fn hint(remote: &Remote<'_>, app: &Application) -> Option<String> {
         let url = Url::new("/api/v1/volumes").segment(volume);
         let is_in_docker = host.volume(&own).is_ok_and(|path| path.exists());
         if is_in_docker && remote.client.get::<Value>(url).await.is_err() {
-            return Some(format!(
-                "only `stead app import {name}` copies Docker's volume {own}"
-            ));
+            return Some(format!("only `stead app import {name}` copies Docker's volume {own}"));
         }
     }
     None
@@ -140,11 +134,7 @@ fn list(global: &Global, host: &Host, containers: &[Container]) -> Result<(), Fa
     let mut projects = Vec::new();
     let mut rows = Vec::new();
     for name in names {
-        let project = Project {
-            name,
-            host,
-            containers,
-        };
+        let project = Project { name, host, containers };
         let files = project.files("project.config_files")?;
         let state = if project.own().any(Container::is_running) {
             "running"
@@ -196,11 +186,7 @@ impl Import {
         let Some(name) = self.project.as_deref() else {
             return list(global, host, containers).map(|()| failure::OK);
         };
-        let project = Project {
-            name,
-            host,
-            containers,
-        };
+        let project = Project { name, host, containers };
         let text = project.complete(&mut self.options)?;
         let locate = |path: &Path| project.locate(&self.options, path);
         let (mut app, directory) = load_mapped(&self.options, Path::new("."), locate)?;
@@ -214,8 +200,7 @@ impl Import {
                 return Err(failure.next("stop it; if Docker or its host has crashed, add --assume-stopped"));
             }
             if container.label("project") != name {
-                app.warnings
-                    .push(format!("{subject} will no longer share data with the app"));
+                app.warnings.push(format!("{subject} will no longer share data with the app"));
             }
         }
         let metadata = host.data_root.metadata();

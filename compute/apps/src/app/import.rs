@@ -74,29 +74,19 @@ pub struct Import {
 
 impl fmt::Display for Import {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (path, volume, bytes) = (
-            self.path.display(),
-            self.volume.as_deref().unwrap_or_default(),
-            size(self.bytes),
-        );
+        let (path, volume, bytes) =
+            (self.path.display(), self.volume.as_deref().unwrap_or_default(), size(self.bytes));
         match self.action {
             Action::Embed => write!(formatter, "{path}: is stored with the app ({bytes})"),
             Action::Keep if self.seed.is_some() => write!(
                 formatter,
                 "{path}: already in volume {volume}; edits apply unless the app has changed the same files"
             ),
-            Action::Keep => write!(
-                formatter,
-                "{path}: already in volume {volume}, and not copied again"
-            ),
-            Action::Create if self.volume.is_none() => write!(
-                formatter,
-                "{path}: does not exist, so the app gets an empty directory"
-            ),
-            Action::Create => write!(
-                formatter,
-                "{path}: does not exist, so volume {volume} starts empty"
-            ),
+            Action::Keep => write!(formatter, "{path}: already in volume {volume}, and not copied again"),
+            Action::Create if self.volume.is_none() => {
+                write!(formatter, "{path}: does not exist, so the app gets an empty directory")
+            }
+            Action::Create => write!(formatter, "{path}: does not exist, so volume {volume} starts empty"),
             Action::Seed | Action::Upload => write!(formatter, "{path}: goes into volume {volume} ({bytes})"),
         }
     }
@@ -108,10 +98,7 @@ impl Import {
     }
 
     fn volume_bytes(&self) -> u64 {
-        THIN_VOLUME_BYTES
-            .max(self.bytes.saturating_mul(4))
-            .min(1 << 44)
-            .next_multiple_of(1 << 20)
+        THIN_VOLUME_BYTES.max(self.bytes.saturating_mul(4)).min(1 << 44).next_multiple_of(1 << 20)
     }
 
     /// Returns the volume that the submission must create, if any.
@@ -120,9 +107,7 @@ impl Import {
             return Ok(None);
         };
         let url = remote.url(app).segment("imports").segment(&volume);
-        let url = url
-            .with("bytes", &self.bytes.to_string())
-            .with("size", &self.volume_bytes().to_string());
+        let url = url.with("bytes", &self.bytes.to_string()).with("size", &self.volume_bytes().to_string());
         pack::upload(remote, url, &self.path).await.map(|()| Some(volume))
     }
 }
@@ -138,13 +123,7 @@ pub fn label(path: &Path, directory: &Path) -> String {
     let relative = bases.into_iter().find_map(|(levels, base)| {
         Some(Path::new(&"../".repeat(levels)).join(path.strip_prefix(base).ok()?))
     });
-    relative
-        .as_deref()
-        .unwrap_or(path)
-        .display()
-        .to_string()
-        .trim_end_matches('/')
-        .to_owned()
+    relative.as_deref().unwrap_or(path).display().to_string().trim_end_matches('/').to_owned()
 }
 
 /// The imported path that contains `path`, with its volume.
@@ -158,17 +137,11 @@ fn imported_ancestor<'a>(
         .ancestors()
         .filter(|one| one.parent().is_some())
         .map(|one| (one, VolumeOrigin::Directory.name(app, &label(one, directory))));
-    names
-        .filter(|(_, volume)| cluster.volumes.contains(volume))
-        .last()
+    names.filter(|(_, volume)| cluster.volumes.contains(volume)).last()
 }
 
 fn binds(application: &Application) -> impl Iterator<Item = &Mount> {
-    application
-        .deployment
-        .services
-        .values()
-        .flat_map(|one| one.task.mounts_of(MountKind::Bind))
+    application.deployment.services.values().flat_map(|one| one.task.mounts_of(MountKind::Bind))
 }
 
 /// A mounted host path whose data has moved to a volume.
@@ -200,11 +173,8 @@ impl Planner<'_> {
     /// Refuses a first import that would not have the app's current data.
     fn check_source(&self, path: &Path, label: &str) -> Result<(), Failure> {
         let (app, shown) = (self.app, path.display());
-        if let Some(part) = self
-            .cluster
-            .volumes
-            .iter()
-            .find(|volume| VolumeOrigin::Directory.is_below(app, label, volume))
+        if let Some(part) =
+            self.cluster.volumes.iter().find(|volume| VolumeOrigin::Directory.is_below(app, label, volume))
         {
             return Err(conflict(
                 format!("a part of {shown} is already in volume {part}"),
@@ -261,17 +231,8 @@ impl Planner<'_> {
             // The source is no longer needed, so it may be large or unreadable.
             let listing = Listing::read(&path, true).await.ok().flatten();
             let listing = listing.filter(|_| !is_protected);
-            let seed = self
-                .seed(&path, listing.as_ref(), mounts.len())
-                .await
-                .unwrap_or_default();
-            return Ok(Import {
-                path,
-                volume: Some(own),
-                action: Action::Keep,
-                bytes: 0,
-                seed,
-            });
+            let seed = self.seed(&path, listing.as_ref(), mounts.len()).await.unwrap_or_default();
+            return Ok(Import { path, volume: Some(own), action: Action::Keep, bytes: 0, seed });
         }
         let is_writable = mounts.iter().any(|mount| !mount.read_only);
         if is_writable {
@@ -280,18 +241,10 @@ impl Planner<'_> {
         let listing = Listing::read(&path, false).await?;
         let seedable = listing.as_ref().filter(|_| !(is_protected && is_writable));
         let mut seed = self.seed(&path, seedable, mounts.len()).await?;
-        let copies = format!(
-            "{}{}-",
-            VolumeOrigin::Copy.prefix(self.app),
-            pack::short_hash(label.as_bytes())
-        );
+        let copies =
+            format!("{}{}-", VolumeOrigin::Copy.prefix(self.app), pack::short_hash(label.as_bytes()));
         let (volume, action) = match (&listing, &seed) {
-            (None, _) => match self
-                .cluster
-                .mounted
-                .iter()
-                .find(|volume| volume.starts_with(&copies))
-            {
+            (None, _) => match self.cluster.mounted.iter().find(|volume| volume.starts_with(&copies)) {
                 Some(copy) => (Some(copy.clone()), Action::Keep),
                 None if is_writable => (Some(own), Action::Create),
                 None if is_protected => {
@@ -310,31 +263,17 @@ impl Planner<'_> {
                 let copy = copies + &listing.fingerprint;
                 (
                     Some(copy.clone()),
-                    if self.cluster.volumes.contains(&copy) {
-                        Action::Keep
-                    } else {
-                        Action::Upload
-                    },
+                    if self.cluster.volumes.contains(&copy) { Action::Keep } else { Action::Upload },
                 )
             }
         };
-        Ok(Import {
-            path,
-            volume,
-            action,
-            bytes: listing.map_or(0, |listing| listing.bytes),
-            seed,
-        })
+        Ok(Import { path, volume, action, bytes: listing.map_or(0, |listing| listing.bytes), seed })
     }
 }
 
 /// Resolves a path of the command line, if a service mounts it or something below it.
 pub fn mounted_path(application: &Application, directory: &Path, path: &Path) -> Option<PathBuf> {
-    let candidates = [
-        std::path::absolute(path),
-        path.canonicalize(),
-        Ok(directory.join(path)),
-    ];
+    let candidates = [std::path::absolute(path), path.canonicalize(), Ok(directory.join(path))];
     let mut paths = candidates.into_iter().flatten();
     paths.find(|path| binds(application).any(|mount| Path::new(&mount.source).starts_with(path)))
 }
@@ -374,31 +313,17 @@ fn sources<'a>(
             || ((is_own || is_new || added.iter().any(|one| path.starts_with(one)))
                 && !kept.iter().any(|one| path.starts_with(one)))
     };
-    let (selected, mut groups) = (
-        Vec::from_iter(binds(application).filter(is_selected)),
-        BTreeMap::<_, Vec<_>>::new(),
-    );
-    let writable = || {
-        selected
-            .iter()
-            .filter(|mount| !mount.read_only)
-            .map(|mount| Path::new(&mount.source))
-    };
+    let (selected, mut groups) =
+        (Vec::from_iter(binds(application).filter(is_selected)), BTreeMap::<_, Vec<_>>::new());
+    let writable = || selected.iter().filter(|mount| !mount.read_only).map(|mount| Path::new(&mount.source));
     for mount in &selected {
         let path = Path::new(&mount.source);
         // A directory is shared with the mounts inside it if any of them writes.
         let is_shared =
             |outer: &&Path| path.starts_with(outer) && writable().any(|written| written.starts_with(outer));
-        let outermost = selected
-            .iter()
-            .map(|other| Path::new(&other.source))
-            .filter(is_shared)
-            .min()
-            .unwrap_or(path);
-        groups
-            .entry(existing(outermost).unwrap_or(outermost.to_owned()))
-            .or_default()
-            .push(*mount);
+        let outermost =
+            selected.iter().map(|other| Path::new(&other.source)).filter(is_shared).min().unwrap_or(path);
+        groups.entry(existing(outermost).unwrap_or(outermost.to_owned())).or_default().push(*mount);
     }
     Ok(groups)
 }
@@ -423,11 +348,7 @@ pub async fn plan(
             let import = planner.import(label(&path, directory), data, &mounts).await?;
             let is_missing =
                 |path: &&String| application.required_paths.contains(*path) && !Path::new(path).exists();
-            if let Some(path) = members
-                .iter()
-                .find(is_missing)
-                .filter(|_| import.action != Action::Keep)
-            {
+            if let Some(path) = members.iter().find(is_missing).filter(|_| import.action != Action::Keep) {
                 return Err(stead_scheduler::invalid(format!(
                     "{path} does not exist, and create_host_path is false"
                 )));
@@ -460,16 +381,10 @@ pub async fn plan(
             else {
                 return true;
             };
-            let inside = Path::new(&mount.source)
-                .strip_prefix(path)
-                .ok()
-                .filter(|rest| *rest != Path::new(""));
-            options
-                .subpaths
-                .extend(inside.map(|rest| (mount.target.clone(), rest.display().to_string())));
-            options
-                .seeds
-                .extend(import.seed.clone().map(|seed| (mount.target.clone(), seed)));
+            let inside =
+                Path::new(&mount.source).strip_prefix(path).ok().filter(|rest| *rest != Path::new(""));
+            options.subpaths.extend(inside.map(|rest| (mount.target.clone(), rest.display().to_string())));
+            options.seeds.extend(import.seed.clone().map(|seed| (mount.target.clone(), seed)));
             (mount.kind, mount.size_bytes) = (MountKind::Volume, Some(THIN_VOLUME_BYTES));
             mount.source = import.volume.clone().unwrap_or_default();
             import.volume.is_some()

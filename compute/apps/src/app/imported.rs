@@ -92,10 +92,7 @@ impl Imported {
         if fixes.is_empty() || accept {
             return Ok(self);
         }
-        let problem = format!(
-            "the files lack what Docker's containers had: {}",
-            fixes.join("; ")
-        );
+        let problem = format!("the files lack what Docker's containers had: {}", fixes.join("; "));
         let next = "edit the files, or run `stead app install --accept-changes`; see docs/how-to/apps.md";
         Err(Failure::new(codes::CONFLICT, problem).next(next))
     }

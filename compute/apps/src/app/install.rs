@@ -85,16 +85,10 @@ struct Preview {
 
 impl Preview {
     fn print(self, global: &Global) -> u8 {
-        let code = if self.accepted {
-            failure::OK
-        } else {
-            failure::FAILED
-        };
+        let code = if self.accepted { failure::OK } else { failure::FAILED };
         output::report(global, self, |preview| {
             let _ = warn(&preview.warnings, false);
-            review::warnings(&preview.comparison)
-                .iter()
-                .for_each(output::line);
+            review::warnings(&preview.comparison).iter().for_each(output::line);
             preview.imports.iter().for_each(output::line);
             for file in &preview.comparison.changed_files {
                 output::line(format_args!("changed in the project: {file}"));
@@ -111,10 +105,7 @@ impl Preview {
                 (.., Some(1)) => "the app is accepted, and can fail over once a second node runs apps",
                 _ => "the app is accepted, and can fail over",
             });
-            preview
-                .reasons
-                .iter()
-                .for_each(|reason| output::line(format_args!("  {reason}")));
+            preview.reasons.iter().for_each(|reason| output::line(format_args!("  {reason}")));
         });
         code
     }
@@ -122,11 +113,7 @@ impl Preview {
 
 fn binds(application: &Application) -> impl Iterator<Item = (&String, &Mount)> {
     let services = application.deployment.services.iter();
-    services.flat_map(|(name, one)| {
-        one.task
-            .mounts_of(MountKind::Bind)
-            .map(move |mount| (name, mount))
-    })
+    services.flat_map(|(name, one)| one.task.mounts_of(MountKind::Bind).map(move |mount| (name, mount)))
 }
 
 fn refuse_engine_socket(
@@ -146,13 +133,7 @@ fn refuse_engine_socket(
 }
 
 async fn assess(remote: &Remote<'_>, application: &Application) -> Result<Assessment, Failure> {
-    remote
-        .client
-        .post(
-            remote.url(&application.name).segment("check"),
-            &application.deployment,
-        )
-        .await
+    remote.client.post(remote.url(&application.name).segment("check"), &application.deployment).await
 }
 
 fn built_image(app: &str, service: &str) -> String {
@@ -161,27 +142,16 @@ fn built_image(app: &str, service: &str) -> String {
 
 /// Drops the builds of services that name an image, unless `is_wanted` accepts them.
 fn select_builds(
-    Application {
-        name,
-        deployment,
-        builds,
-        ..
-    }: &mut Application,
+    Application { name, deployment, builds, .. }: &mut Application,
     is_wanted: impl Fn(&Build) -> bool,
 ) -> Result<(), Failure> {
     builds.retain(|service, build| {
         deployment.services[service].task.image == built_image(name, service) || is_wanted(build)
     });
-    match builds
-        .iter()
-        .find(|(_, build)| !Path::new(&build.context).is_dir())
-    {
+    match builds.iter().find(|(_, build)| !Path::new(&build.context).is_dir()) {
         Some((service, build)) => Err(Failure::new(
             codes::INVALID,
-            format!(
-                "service {service}: the build context {} is not a directory",
-                build.context
-            ),
+            format!("service {service}: the build context {} is not a directory", build.context),
         )
         .next("correct the file; nothing was changed")),
         None => Ok(()),
@@ -201,10 +171,7 @@ async fn build(
         let services = &mut application.deployment.services;
         let named = services[service].task.image.clone();
         let is_user = |name: &String| name == service || !application.builds.contains_key(name);
-        for (_, one) in services
-            .iter_mut()
-            .filter(|(name, one)| one.task.image == named && is_user(name))
-        {
+        for (_, one) in services.iter_mut().filter(|(name, one)| one.task.image == named && is_user(name)) {
             one.task.image = format!("{tag}@{digest}");
         }
     }
@@ -216,13 +183,8 @@ async fn put<T: serde::de::DeserializeOwned>(
     url: Url,
     application: &Application,
 ) -> Result<T, Failure> {
-    client::read(
-        remote
-            .client
-            .send(client::json_request(Method::PUT, url, &application.deployment)?)
-            .await?,
-    )
-    .await
+    client::read(remote.client.send(client::json_request(Method::PUT, url, &application.deployment)?).await?)
+        .await
 }
 
 /// Builds an app's images, submits it, and waits for its rollout. Its relative mounts stay host paths.
@@ -239,12 +201,7 @@ pub async fn up(
     for warning in review::warnings(&comparison) {
         log(&format!("warning: {warning}"));
     }
-    remote
-        .finish(
-            put(&remote, remote.url(&application.name), &application).await?,
-            false,
-        )
-        .await
+    remote.finish(put(&remote, remote.url(&application.name), &application).await?, false).await
 }
 
 /// Replaces the project's mounts, and asks the cluster about the result.
@@ -265,9 +222,8 @@ async fn plan(
     };
     let before = check(application).await?.unwrap_or_default();
     let imports = import::plan(application, project, &before).await?;
-    if let Some(import) = imports
-        .iter()
-        .find(|import| import.needs_upload() && remote.is_some() && !before.may_import)
+    if let Some(import) =
+        imports.iter().find(|import| import.needs_upload() && remote.is_some() && !before.may_import)
     {
         return Err(Failure::new(
             codes::ACCESS_DENIED,
@@ -299,19 +255,8 @@ pub async fn preview(
         remote => Some(remote?),
     };
     let planned = plan(remote.as_ref(), &mut application, project).await;
-    let Application {
-        name,
-        deployment,
-        builds,
-        warnings,
-        ..
-    } = application;
-    let mut preview = Preview {
-        name,
-        warnings,
-        builds: builds.into_keys().collect(),
-        ..Preview::default()
-    };
+    let Application { name, deployment, builds, warnings, .. } = application;
+    let mut preview = Preview { name, warnings, builds: builds.into_keys().collect(), ..Preview::default() };
     match planned {
         Err(failure) => preview.reasons.push(failure.message),
         Ok((imports, assessment)) => {
@@ -320,16 +265,10 @@ pub async fn preview(
                     review::preview(remote, &preview.name, &deployment, &preview.builds).await;
             }
             (preview.imports, preview.nodes) = (imports, assessment.as_ref().map(|cluster| cluster.nodes));
-            let Assessment {
-                refusal, single_node, ..
-            } = assessment.unwrap_or_default();
+            let Assessment { refusal, single_node, .. } = assessment.unwrap_or_default();
             let refusal = refusal.or((strict && !preview.warnings.is_empty()).then(|| STRICT.to_owned()));
             preview.accepted = refusal.is_none();
-            preview.reasons = refusal
-                .into_iter()
-                .chain(immovable(&deployment))
-                .chain(single_node)
-                .collect();
+            preview.reasons = refusal.into_iter().chain(immovable(&deployment)).chain(single_node).collect();
             preview.fails_over = preview.reasons.is_empty();
         }
     }
@@ -346,9 +285,7 @@ pub async fn submit(
 ) -> Result<(WorkloadInfo, Comparison), Failure> {
     let (imports, assessment) = plan(Some(remote), &mut application, project).await?;
     let warn = |warnings: &[String]| {
-        warnings
-            .iter()
-            .for_each(|warning| remote.note(format_args!("warning: {warning}")));
+        warnings.iter().for_each(|warning| remote.note(format_args!("warning: {warning}")));
         check_strict(warnings, strict)
     };
     warn(&application.warnings)?;
@@ -366,29 +303,18 @@ pub async fn submit(
         remote.note(import);
         uploaded.extend(import.upload(remote, &name).await?);
     }
-    let info = put(
-        remote,
-        remote.url(&name).with("imports", &uploaded.join(",")),
-        &application,
-    )
-    .await?;
+    let info = put(remote, remote.url(&name).with("imports", &uploaded.join(",")), &application).await?;
     let is_unused = |volume: &&String| {
         VolumeOrigin::Copy.matches(&name, volume)
             && !assessment.retained.contains(*volume)
-            && !imports
-                .iter()
-                .any(|import| import.volume.as_ref() == Some(volume))
+            && !imports.iter().any(|import| import.volume.as_ref() == Some(volume))
     };
     for volume in assessment.volumes.iter().filter(is_unused) {
-        if let Err(failure) = remote
-            .client
-            .call(Method::DELETE, Url::new("/api/v1/volumes").segment(volume))
-            .await
+        if let Err(failure) =
+            remote.client.call(Method::DELETE, Url::new("/api/v1/volumes").segment(volume)).await
         {
-            remote.note(format_args!(
-                "warning: cannot delete the unused volume {volume}: {}",
-                failure.message
-            ));
+            remote
+                .note(format_args!("warning: cannot delete the unused volume {volume}: {}", failure.message));
         }
     }
     Ok((info, comparison))
@@ -435,9 +361,7 @@ impl Install {
         }
         let mut base = PathBuf::from(&self.source);
         if base.is_file() {
-            self.options
-                .file
-                .insert(0, std::mem::replace(&mut base, ".".into()));
+            self.options.file.insert(0, std::mem::replace(&mut base, ".".into()));
         }
         if !base.is_dir() {
             return Err(Failure::usage(format!(
@@ -451,12 +375,9 @@ impl Install {
         let (application, directory, source) = match self.load(remote.as_ref().ok(), &base).await {
             Err(failure) if self.dry_run => {
                 let name = self.options.name.unwrap_or_default();
-                return Ok(Preview {
-                    name,
-                    reasons: vec![failure.message],
-                    ..Preview::default()
-                }
-                .print(global));
+                return Ok(
+                    Preview { name, reasons: vec![failure.message], ..Preview::default() }.print(global)
+                );
             }
             loaded => loaded?,
         };
@@ -504,16 +425,12 @@ impl Up {
             .iter()
             .flat_map(|(name, one)| one.task.host_data().map(move |path| (name, path)));
         let pinned = stored.map(|(name, path)| {
-            hint(format!(
-                "service {name} cannot fail over, because it writes to the host path {path}"
-            ))
+            hint(format!("service {name} cannot fail over, because it writes to the host path {path}"))
         });
         warn(&Vec::from_iter(pinned.filter(|_| assessment.nodes > 1)), false)?;
         let has_files = binds(application).any(|(_, mount)| Path::new(&mount.source).starts_with(directory));
-        let single_node = assessment
-            .single_node
-            .into_iter()
-            .map(|reason| if has_files { hint(reason) } else { reason });
+        let single_node =
+            assessment.single_node.into_iter().map(|reason| if has_files { hint(reason) } else { reason });
         warn(&Vec::from_iter(single_node), self.options.strict && has_files)
     }
 
@@ -523,15 +440,10 @@ impl Up {
         refuse_engine_socket(&application, |socket| !socket.exists())?;
         warn(&application.warnings, self.options.strict)?;
         select_builds(&mut application, |_| self.build)?;
-        let (remote, name) = (
-            Remote::connect(global, Kind::App).await?,
-            application.name.clone(),
-        );
+        let (remote, name) = (Remote::connect(global, Kind::App).await?, application.name.clone());
         let mut source = source::describe(&application, &directory, &self.options, &Selection::default());
         let yes = self.yes || self.dry_run;
-        source
-            .admit(&remote, None, &application, &self.options, yes, false)
-            .await?;
+        source.admit(&remote, None, &application, &self.options, yes, false).await?;
         self.check(&remote, &application, &directory).await?;
         if self.dry_run {
             let mut plan: Value =
@@ -545,11 +457,7 @@ impl Up {
             output::report(global, plan, |plan| {
                 output::line(format_args!(
                     "app {name} {}",
-                    if plan["changed"] == true {
-                        "would change"
-                    } else {
-                        "is unchanged"
-                    }
+                    if plan["changed"] == true { "would change" } else { "is unchanged" }
                 ));
             });
             return Ok(());

@@ -44,60 +44,35 @@ pub fn load_mapped(
     base: &Path,
     locate: impl Fn(&Path) -> Result<PathBuf, Failure>,
 ) -> Result<(Application, PathBuf), Failure> {
-    let FileOptions {
-        file,
-        env_file,
-        name,
-        profile,
-        ..
-    } = options;
+    let FileOptions { file, env_file, name, profile, .. } = options;
     let read = |path: &Path| read_if_present(&locate(path).map_err(|failure| failure.message)?);
     let variables = std::env::vars_os()
         .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
         .collect();
     let invalid =
         |problem: String| Failure::new(codes::INVALID, problem).next("correct the file; nothing was changed");
-    let mut here = Source {
-        directory: base,
-        overrides: &[],
-        name: name.as_deref(),
-        variables,
-        read: &read,
-    };
+    let mut here = Source { directory: base, overrides: &[], name: name.as_deref(), variables, read: &read };
     if !env_file.is_empty() {
-        here.variables
-            .insert("COMPOSE_ENV_FILES".into(), env_file.join(","));
+        here.variables.insert("COMPOSE_ENV_FILES".into(), env_file.join(","));
     }
     if !profile.is_empty() {
-        here.variables
-            .insert("COMPOSE_PROFILES".into(), profile.join(","));
+        here.variables.insert("COMPOSE_PROFILES".into(), profile.join(","));
     }
     let mut warnings = Vec::new();
     let files = match file.is_empty() {
         true => here.default_files(&mut warnings).map_err(invalid)?,
         false => file.clone(),
     };
-    let files = Vec::from_iter(files.into_iter().map(|file| {
-        if base == Path::new(".") {
-            file
-        } else {
-            base.join(file)
-        }
-    }));
+    let files = Vec::from_iter(
+        files.into_iter().map(|file| if base == Path::new(".") { file } else { base.join(file) }),
+    );
     let (file, overrides) = files.split_first().ok_or_else(|| {
         Failure::usage(format!("there is no compose.yaml in {}", base.display()))
             .next("name the file with -f")
     })?;
     let absolute = std::path::absolute(file).map_err(|error| Failure::io(file.display(), &error))?;
-    let directory = absolute
-        .parent()
-        .and_then(|parent| parent.canonicalize().ok())
-        .unwrap_or_default();
-    let source = Source {
-        directory: &directory,
-        overrides,
-        ..here
-    };
+    let directory = absolute.parent().and_then(|parent| parent.canonicalize().ok()).unwrap_or_default();
+    let source = Source { directory: &directory, overrides, ..here };
     let names = Vec::from_iter(files.iter().map(|file| file.to_string_lossy())).join(" + ");
     let invalid = |problem: String| invalid(format!("{names}: {problem}"));
     let mut project = stead_compose::load(&read_text(file, MAX_FILE_BYTES)?, &source).map_err(invalid)?;
@@ -129,9 +104,7 @@ fn read_if_present(path: &Path) -> Result<Option<String>, String> {
 
 /// Prints warnings, and fails if there are any and `strict` is set.
 pub fn warn(warnings: &[String], strict: bool) -> Result<(), Failure> {
-    warnings
-        .iter()
-        .for_each(|warning| stead_cli::output::notice(format_args!("warning: {warning}")));
+    warnings.iter().for_each(|warning| stead_cli::output::notice(format_args!("warning: {warning}")));
     check_strict(warnings, strict)
 }
 

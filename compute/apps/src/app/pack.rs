@@ -46,9 +46,7 @@ fn has_attributes(path: &Path) -> bool {
     let mut names = vec![0; 1024];
     let length = rustix::fs::llistxattr(path, &mut names[..]).unwrap_or(0);
     // Labels belong to the machine's policy.
-    names[..length]
-        .split(|byte| *byte == 0)
-        .any(|name| !name.is_empty() && name != b"security.selinux")
+    names[..length].split(|byte| *byte == 0).any(|name| !name.is_empty() && name != b"security.selinux")
 }
 
 impl Listing {
@@ -63,20 +61,9 @@ impl Listing {
             let times = (!kind.is_dir()).then(|| (own.len(), own.mtime(), own.mtime_nsec()));
             hash.update(format!(
                 "{:?}",
-                (
-                    entry.depth(),
-                    entry.file_name(),
-                    own.mode(),
-                    own.uid(),
-                    own.gid(),
-                    times
-                )
+                (entry.depth(), entry.file_name(), own.mode(), own.uid(), own.gid(), times)
             ));
-            listing.bytes += if kind.is_file() {
-                own.len().min(own.blocks() * 512 + 4096)
-            } else {
-                0
-            };
+            listing.bytes += if kind.is_file() { own.len().min(own.blocks() * 512 + 4096) } else { 0 };
             listing.entries += 1;
             let is_sparse = kind.is_file() && own.len() > MAX_SEED_BYTES;
             listing.is_special = listing.is_special
@@ -96,16 +83,11 @@ impl Listing {
     /// `None` if the path does not exist, or if it is too large for a seed and `only_if_small` is set.
     pub async fn read(path: &Path, only_if_small: bool) -> Result<Option<Self>, Failure> {
         // A broken link may lead to a disk that is not mounted.
-        if path
-            .symlink_metadata()
-            .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
-        {
+        if path.symlink_metadata().is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
             return Ok(None);
         }
         let own = path.to_owned();
-        blocking(move || Self::walk(&own, only_if_small))
-            .await
-            .map_err(|error| unreadable(path, error))
+        blocking(move || Self::walk(&own, only_if_small)).await.map_err(|error| unreadable(path, error))
     }
 
     pub fn suits_a_seed(&self) -> bool {
@@ -115,10 +97,8 @@ impl Listing {
 
 /// The command that writes an archive with one top-level entry.
 fn tar(path: &Path, options: &str) -> Result<Command, Failure> {
-    let (source, mut tar) = (
-        path.canonicalize().map_err(|error| unreadable(path, error))?,
-        Command::new("tar"),
-    );
+    let (source, mut tar) =
+        (path.canonicalize().map_err(|error| unreadable(path, error))?, Command::new("tar"));
     let (parent, name) = source
         .parent()
         .zip(source.file_name())
@@ -128,15 +108,8 @@ fn tar(path: &Path, options: &str) -> Result<Command, Failure> {
             .split(' ')
             .chain(options.split(' ')),
     );
-    tar.arg("--")
-        .arg(name)
-        .current_dir(parent)
-        .env_remove("TAR_OPTIONS")
-        .env_remove("GZIP");
-    tar.stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .kill_on_drop(true);
+    tar.arg("--").arg(name).current_dir(parent).env_remove("TAR_OPTIONS").env_remove("GZIP");
+    tar.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     Ok(tar)
 }
 
@@ -144,10 +117,9 @@ fn finished(path: &Path, output: io::Result<Output>) -> Result<Vec<u8>, Failure>
     let output = output.map_err(|error| unreadable(path, format_args!("cannot run GNU tar: {error}")))?;
     match output.status.success() {
         true => Ok(output.stdout),
-        false => Err(unreadable(
-            path,
-            format_args!("{:.400}", String::from_utf8_lossy(&output.stderr).trim()),
-        )),
+        false => {
+            Err(unreadable(path, format_args!("{:.400}", String::from_utf8_lossy(&output.stderr).trim())))
+        }
     }
 }
 
@@ -171,9 +143,7 @@ pub fn empty_seed() -> Result<Seed, Failure> {
         .append_data(&mut header, "empty", io::empty())
         .and_then(|()| archive.into_inner()?.finish())
         .map_err(|error| Failure::io("cannot pack a directory", &error))?;
-    Ok(Seed {
-        archive: BASE64_STANDARD.encode(packed),
-    })
+    Ok(Seed { archive: BASE64_STANDARD.encode(packed) })
 }
 
 pub async fn upload(remote: &Remote<'_>, url: Url, path: &Path) -> Result<(), Failure> {
@@ -182,18 +152,11 @@ pub async fn upload(remote: &Remote<'_>, url: Url, path: &Path) -> Result<(), Fa
         path,
         "--format=posix --sparse --acls --xattrs --xattrs-include=* --xattrs-exclude=security.selinux",
     )?;
-    let mut child = command
-        .spawn()
-        .map_err(|error| unreadable(path, format_args!("cannot run GNU tar: {error}")))?;
-    let archive = child
-        .stdout
-        .take()
-        .ok_or_else(|| unreadable(path, "tar has no output"))?;
-    let bar = progress::bytes(
-        "importing",
-        before.as_ref().map_or(0, |listing| listing.bytes),
-        remote.global.json,
-    );
+    let mut child =
+        command.spawn().map_err(|error| unreadable(path, format_args!("cannot run GNU tar: {error}")))?;
+    let archive = child.stdout.take().ok_or_else(|| unreadable(path, "tar has no output"))?;
+    let bar =
+        progress::bytes("importing", before.as_ref().map_or(0, |listing| listing.bytes), remote.global.json);
     let counter = bar.clone();
     let body = client::streamed(
         ReaderStream::with_capacity(archive, 1 << 20)

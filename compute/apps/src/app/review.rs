@@ -90,11 +90,7 @@ pub async fn finish(
     if !remote.global.json {
         return remote.finish(info, detach).await;
     }
-    let mut result = json!(if detach {
-        info
-    } else {
-        remote.wait(&info.name).await?
-    });
+    let mut result = json!(if detach { info } else { remote.wait(&info.name).await? });
     result["unmounted"] = json!(comparison.unmounted);
     result["unchecked"] = json!(comparison.unchecked);
     output::json(&result);

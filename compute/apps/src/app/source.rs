@@ -30,9 +30,7 @@ fn repository(directory: &Path) -> Option<PathBuf> {
     // Without a readable remote, the project is recognized by its parts.
     let config = std::fs::read_to_string(root.join(".git/config")).ok()?;
     let (_, origin) = config.split_once("[remote \"origin\"]")?;
-    let url = origin
-        .lines()
-        .find_map(|line| line.trim().strip_prefix("url = "))?;
+    let url = origin.lines().find_map(|line| line.trim().strip_prefix("url = "))?;
     let url = url.rsplit('@').next()?.split('?').next()?.trim_end_matches('/');
     let (rest, name) = url.trim_end_matches(".git").rsplit_once(['/', ':'])?;
     let owner = Path::new(rest.rsplit(['/', ':']).next()?);

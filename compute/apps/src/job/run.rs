@@ -88,10 +88,7 @@ fn bucket(text: &str) -> Result<(String, BucketMount), &'static str> {
     if name.is_empty() || !target.starts_with('/') {
         return Err("expected BUCKET:/PATH or BUCKET:/PATH:ro");
     }
-    let mount = BucketMount {
-        bucket: name.into(),
-        read_only,
-    };
+    let mount = BucketMount { bucket: name.into(), read_only };
     Ok((target.into(), mount))
 }
 
@@ -106,10 +103,7 @@ impl RunOptions {
     fn buckets(&self) -> Result<BTreeMap<String, BucketMount>, String> {
         let mut buckets = BTreeMap::<String, _>::new();
         for (target, mount) in &self.bucket {
-            if buckets
-                .keys()
-                .any(|other| std::path::Path::new(other) == std::path::Path::new(target))
-            {
+            if buckets.keys().any(|other| std::path::Path::new(other) == std::path::Path::new(target)) {
                 return Err(format!("two buckets have the path {target}"));
             }
             buckets.insert(target.clone(), mount.clone());
@@ -118,11 +112,7 @@ impl RunOptions {
     }
 
     fn into_deployment(self) -> Result<Deployment, String> {
-        let options = Options {
-            gang: self.gang(),
-            buckets: self.buckets()?,
-            ..Options::default()
-        };
+        let options = Options { gang: self.gang(), buckets: self.buckets()?, ..Options::default() };
         let mut task = Task {
             image: self.image,
             command: Some(self.command).filter(|command| !command.is_empty()),
@@ -141,10 +131,7 @@ impl RunOptions {
         let service = Service {
             replicas: self.count,
             parallel: (!self.gang).then_some(self.parallel),
-            needs: Needs {
-                cpu_millis: self.cpus.unwrap_or(0),
-                ..Needs::default()
-            },
+            needs: Needs { cpu_millis: self.cpus.unwrap_or(0), ..Needs::default() },
             ..Service::default()
         };
         Ok(Deployment {

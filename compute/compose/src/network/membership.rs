@@ -49,8 +49,7 @@ fn keys(service: &Item<'_>) -> Result<BTreeSet<String>> {
 fn is_segmented(context: &Context<'_>) -> bool {
     let attached = services(context).filter(|service| mode(service) == Ok(Mode::Bridge));
     let all = BTreeSet::from_iter(attached.filter_map(|service| keys(&service).ok()));
-    all.iter()
-        .any(|one| all.iter().any(|other| one.is_disjoint(other)))
+    all.iter().any(|one| all.iter().any(|other| one.is_disjoint(other)))
 }
 
 /// `is_attached` says that the service has its own interface.

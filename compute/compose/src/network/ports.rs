@@ -41,12 +41,8 @@ fn parse_entry(text: &str) -> Option<(Vec<Port>, Option<&'static str>)> {
         _ if address.is_loopback() => Some(Ipv4Addr::LOCALHOST),
         _ => return Some((Vec::new(), Some("not published, because the address is IPv6"))),
     };
-    let ports = published.zip(targets).map(|(published, target)| Port {
-        address,
-        published,
-        target,
-        protocol,
-    });
+    let ports =
+        published.zip(targets).map(|(published, target)| Port { address, published, target, protocol });
     Some((ports.collect(), warning))
 }
 

@@ -21,17 +21,9 @@ fn load(text: &str) -> Result<Application, String> {
 fn port_forms() {
     for (list, expected, warnings) in [
         ("'0.0.0.0:80:81', '[::]:80:81'", "*:80:81/tcp", 1),
-        (
-            "'[::1]:80:81', '::1:82:83'",
-            "127.0.0.1:80:81/tcp 127.0.0.1:82:83/tcp",
-            2,
-        ),
+        ("'[::1]:80:81', '::1:82:83'", "127.0.0.1:80:81/tcp 127.0.0.1:82:83/tcp", 2),
         ("'8000-8010:80/UDP'", "*:8000:80/udp", 0),
-        (
-            "{target: 1, published: 2, mode: host, name: a, app_protocol: http}",
-            "*:2:1/tcp",
-            0,
-        ),
+        ("{target: 1, published: 2, mode: host, name: a, app_protocol: http}", "*:2:1/tcp", 0),
         ("80, '0:80', '127.0.0.1::80', '[2001:db8::1]:80:80'", "", 4),
     ] {
         let app = load(&format!("services: {{a: {{image: a, ports: [{list}]}}}}")).unwrap();
@@ -39,10 +31,7 @@ fn port_forms() {
             let address = port.address.map_or("*".into(), |address| address.to_string());
             format!("{address}:{}:{}/{}", port.published, port.target, port.protocol)
         });
-        assert_eq!(
-            (Vec::from_iter(ports).join(" ").as_str(), app.warnings.len()),
-            (expected, warnings)
-        );
+        assert_eq!((Vec::from_iter(ports).join(" ").as_str(), app.warnings.len()), (expected, warnings));
     }
     for text in ["80:80-81", "80:80/sctp", "host:80:80", "80-82:80-81"] {
         parse_ports(text).unwrap_err();
@@ -62,11 +51,9 @@ fn modes() {
     let app = with("service:b", "host").unwrap();
     let a = &app.deployment.services["a"];
     assert!(a.task.host_network && a.service.ports.is_empty() && app.warnings.len() == 1);
-    for (mode, problem) in [
-        ("service:b", "cycle"),
-        ("service:d", "does not exist"),
-        ("container:b", "service:NAME"),
-    ] {
+    for (mode, problem) in
+        [("service:b", "cycle"), ("service:d", "does not exist"), ("container:b", "service:NAME")]
+    {
         assert!(with(mode, "service:a").unwrap_err().contains(problem), "{mode}");
     }
 }
@@ -79,10 +66,7 @@ fn only_networks_that_separate_or_share_become_options() {
             format!("{{a: {{image: a, networks: [front, back]}}, b: {{image: a, networks: [{b}]}}}}");
         let app = load(&format!("{{services: {services}, networks: {networks}}}")).unwrap();
         assert_eq!(app.warnings, [""; 0]);
-        let options = app
-            .deployment
-            .options()
-            .filter(|(_, options)| !is_default(*options));
+        let options = app.deployment.options().filter(|(_, options)| !is_default(*options));
         BTreeMap::from_iter(options.map(|(name, options)| (name.clone(), options.clone())))
     };
     assert!(with("front").is_empty());

@@ -77,11 +77,7 @@ impl Parser<'_> {
     }
 
     fn expect(&mut self, word: &str) -> Result<()> {
-        if self.accept(&[word]) {
-            Ok(())
-        } else {
-            self.unexpected()
-        }
+        if self.accept(&[word]) { Ok(()) } else { self.unexpected() }
     }
 
     fn list<T>(&mut self, separators: &[&str], read: fn(&mut Self) -> Result<T>) -> Result<Vec<T>> {
@@ -121,10 +117,7 @@ impl Parser<'_> {
             let inner = self.any()?;
             return self.expect(")").map(|()| inner);
         }
-        match [true, false]
-            .into_iter()
-            .find(|value| self.accept(&[&value.to_string()]))
-        {
+        match [true, false].into_iter().find(|value| self.accept(&[&value.to_string()])) {
             Some(value) => Ok(Expression::Constant(value)),
             None => self.comparison(),
         }
@@ -163,11 +156,7 @@ impl Expression {
         let tokens = tokenize(text)?;
         let mut parser = Parser(&tokens);
         let expression = parser.any()?;
-        if parser.0.is_empty() {
-            Ok(expression)
-        } else {
-            parser.unexpected()
-        }
+        if parser.0.is_empty() { Ok(expression) } else { parser.unexpected() }
     }
 
     /// A variable that is not set is empty.

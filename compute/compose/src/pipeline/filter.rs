@@ -111,12 +111,8 @@ impl Filter {
         for (key, value) in item.entries()? {
             match key.as_str() {
                 "status" => {
-                    filter.status = Some(Patterns::read_choices(
-                        &value,
-                        &key,
-                        "success failure",
-                        "success or failure",
-                    )?)
+                    filter.status =
+                        Some(Patterns::read_choices(&value, &key, "success failure", "success or failure")?)
                 }
                 "event" => {
                     let expected = "push, manual, tag, pull_request or cron";
@@ -176,14 +172,8 @@ impl Filter {
         let status = if has_failed { "failure" } else { "success" };
         VARIABLES.iter().all(matches)
             && (self.status.as_ref()).map_or(!has_failed, |patterns| patterns.admit(status, matches_pattern))
-            && self
-                .matrix
-                .iter()
-                .all(|(name, patterns)| patterns.admit(facts.get(name), matches_pattern))
-            && self
-                .expression
-                .iter()
-                .all(|expression| expression.holds(facts.variables))
+            && self.matrix.iter().all(|(name, patterns)| patterns.admit(facts.get(name), matches_pattern))
+            && self.expression.iter().all(|expression| expression.holds(facts.variables))
             && self.paths.iter().all(|paths| paths.admit(facts))
             && !(self.excludes_local && facts.is_local)
     }
@@ -192,11 +182,7 @@ impl Filter {
 impl<'a> Facts<'a> {
     /// A run on the cluster, whose changed files are not known.
     pub fn new(variables: &'a BTreeMap<String, String>) -> Self {
-        Self {
-            variables,
-            changed_files: None,
-            is_local: false,
-        }
+        Self { variables, changed_files: None, is_local: false }
     }
 
     fn get(&self, name: &str) -> &str {
@@ -232,18 +218,11 @@ pub fn read(list: &Item<'_>) -> Result<Vec<Filter>> {
 
 /// The conditions of a whole document, including the older key `branches`.
 pub fn read_workflow(root: &Item<'_>) -> Result<Vec<Filter>> {
-    let (mut filters, branches) = (
-        read(&root.get("when").or(root.get("trigger")))?,
-        root.get("branches"),
-    );
+    let (mut filters, branches) = (read(&root.get("when").or(root.get("trigger")))?, root.get("branches"));
     if branches.exists() {
         filters.resize_with(filters.len().max(1), Filter::default);
         for filter in &mut filters {
-            if filter
-                .patterns
-                .insert("branch", Patterns::read(&branches)?)
-                .is_some()
-            {
+            if filter.patterns.insert("branch", Patterns::read(&branches)?).is_some() {
                 return branches.error("when also has a branch condition; keep one");
             }
         }

@@ -61,11 +61,7 @@ fn read(
         }
     }
     warnings.sort();
-    let pipeline = Pipeline {
-        steps,
-        when,
-        warnings,
-    };
+    let pipeline = Pipeline { steps, when, warnings };
     Ok((pipeline, options))
 }
 

@@ -62,8 +62,7 @@ impl Step {
     fn read_environment(&mut self, environment: &Item<'_>) -> Result<()> {
         if environment.value.is_array() {
             let pairs = environment.pairs()?.into_iter();
-            self.environment
-                .extend(pairs.map(|(key, value)| (key, value.unwrap_or_default())));
+            self.environment.extend(pairs.map(|(key, value)| (key, value.unwrap_or_default())));
         }
         self.set_variables(environment.entries().unwrap_or_default())
     }
@@ -85,9 +84,7 @@ fn variable_name(key: &str) -> String {
 }
 
 fn read(root: &Item<'_>, item: &Item<'_>, name: String, is_service: bool) -> Result<Step> {
-    let failure = item
-        .get("failure")
-        .choice(&[("ignore", true), ("fail", false), ("always", false)])?;
+    let failure = item.get("failure").choice(&[("ignore", true), ("fail", false), ("always", false)])?;
     let mut step = Step {
         name,
         image: item.get("image").text()?.unwrap_or_default(),
@@ -157,17 +154,12 @@ fn chain(steps: &mut [Step], groups: &[Option<String>]) {
 pub fn read_all(root: &Item<'_>, text: &str) -> Result<(Vec<Step>, BTreeMap<String, StepOptions>)> {
     let (mut steps, mut options) = (Vec::<Step>::new(), BTreeMap::new());
     let (mut services, mut groups, mut is_graph) = (Vec::new(), Vec::new(), false);
-    let main = if root.get("steps").exists() {
-        "steps"
-    } else {
-        "pipeline"
-    };
+    let main = if root.get("steps").exists() { "steps" } else { "pipeline" };
     for (section, prefix) in [("services", "service"), (main, "step")] {
         for (name, item) in named(&root.get(section), prefix, text)? {
             if steps.iter().any(|other| other.name == name) || steps.len() == MAX_STEPS {
-                return item.error(format!(
-                    "names must be unique, and there may be at most {MAX_STEPS} steps"
-                ));
+                return item
+                    .error(format!("names must be unique, and there may be at most {MAX_STEPS} steps"));
             }
             is_graph |= item.get("depends_on").exists();
             groups.push(item.get("group").text()?);
@@ -186,16 +178,10 @@ pub fn read_all(root: &Item<'_>, text: &str) -> Result<(Vec<Step>, BTreeMap<Stri
     }
     // Drone has an implicit step of this name.
     if !options.contains_key("clone") {
-        steps
-            .iter_mut()
-            .for_each(|step| step.depends_on.retain(|name| name != "clone"));
+        steps.iter_mut().for_each(|step| step.depends_on.retain(|name| name != "clone"));
     }
-    let graph = steps.iter().map(|step| {
-        (
-            step.name.as_str(),
-            step.depends_on.iter().map(String::as_str).collect(),
-        )
-    });
+    let graph =
+        steps.iter().map(|step| (step.name.as_str(), step.depends_on.iter().map(String::as_str).collect()));
     check_dependencies(graph.collect())?;
     options.retain(|_, options| *options != StepOptions::default());
     Ok((steps, options))

@@ -24,9 +24,7 @@ fn is_builtin(name: &str) -> bool {
 }
 
 fn is_inert(value: &str) -> bool {
-    value
-        .chars()
-        .all(|c| c.is_alphanumeric() || "._/:@+=,-".contains(c))
+    value.chars().all(|c| c.is_alphanumeric() || "._/:@+=,-".contains(c))
 }
 
 /// Splits the text after `${` at the matching brace.
@@ -53,10 +51,7 @@ fn remove_suffix(value: &str, pattern: &str, is_greedy: bool) -> String {
     let (mut parts, mut characters) = (Vec::new(), pattern.chars());
     while let Some(c) = characters.next() {
         parts.push(match c {
-            '[' => format!(
-                "[{}]",
-                String::from_iter(characters.by_ref().take_while(|c| *c != ']'))
-            ),
+            '[' => format!("[{}]", String::from_iter(characters.by_ref().take_while(|c| *c != ']'))),
             '\\' => String::from_iter([c].into_iter().chain(characters.next())),
             _ => c.to_string(),
         });
@@ -74,12 +69,7 @@ fn substring(value: &str, range: &str) -> Option<String> {
     };
     let start: i64 = start.trim().parse().ok()?;
     let start = if start < 0 { count + start } else { start }.clamp(0, count);
-    let length = if length < 0 {
-        count - start + length
-    } else {
-        length
-    }
-    .clamp(0, count);
+    let length = if length < 0 { count - start + length } else { length }.clamp(0, count);
     Some(value.chars().skip(start as usize).take(length as usize).collect())
 }
 
@@ -88,12 +78,8 @@ fn replace(value: &str, operator: &str, argument: &str) -> Option<String> {
     let (old, new) = argument.split_once('/').unwrap_or((&argument, ""));
     let [old, new] = [old, new].map(|text| text.replace('\0', "/"));
     Some(match operator {
-        "/#" => value
-            .strip_prefix(&old)
-            .map_or(value.into(), |rest| format!("{new}{rest}")),
-        "/%" => value
-            .strip_suffix(&old)
-            .map_or(value.into(), |rest| format!("{rest}{new}")),
+        "/#" => value.strip_prefix(&old).map_or(value.into(), |rest| format!("{new}{rest}")),
+        "/%" => value.strip_suffix(&old).map_or(value.into(), |rest| format!("{rest}{new}")),
         _ if old.is_empty() => value.into(),
         "/" => value.replacen(&old, &new, 1),
         _ if value.matches(&old).count().saturating_mul(new.len()) > MAX_OUTPUT_BYTES => return None,
@@ -202,11 +188,7 @@ impl Substitution<'_> {
 
 /// Replaces the given variables and `$$`. Returns the generated variables, which the commands need.
 pub fn apply(document: &mut Value, variables: &BTreeMap<String, String>) -> Result<BTreeMap<String, String>> {
-    let mut substitution = Substitution {
-        variables,
-        deferred: BTreeMap::new(),
-        output_bytes: 0,
-    };
+    let mut substitution = Substitution { variables, deferred: BTreeMap::new(), output_bytes: 0 };
     substitution.rewrite(document, "", false)?;
     Ok(substitution.deferred)
 }

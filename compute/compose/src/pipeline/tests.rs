@@ -53,28 +53,17 @@ fn documents_and_matrices_become_ordered_workflows() {
         format!("\u{feff}{}", DOCUMENTS.replace('\n', "\r\n")),
     ] {
         let all = parse(&text, &variables("CI_COMMIT_TAG=v1.0")).unwrap();
-        assert_eq!(
-            Vec::from_iter(all.iter().map(|one| &one.label)),
-            ["test#1", "test#2", "notify"]
-        );
+        assert_eq!(Vec::from_iter(all.iter().map(|one| &one.label)), ["test#1", "test#2", "notify"]);
         assert!(all.iter().all(|one| one.pipeline.warnings.is_empty()), "{all:?}");
-        let [z, y, x] = &all[0].pipeline.steps[..] else {
-            panic!("{all:?}")
-        };
-        assert_eq!(
-            [&z.image, &z.environment["PLUGIN_TAGS"]],
-            ["go:1.20", "latest,1.0"]
-        );
+        let [z, y, x] = &all[0].pipeline.steps[..] else { panic!("{all:?}") };
+        assert_eq!([&z.image, &z.environment["PLUGIN_TAGS"]], ["go:1.20", "latest,1.0"]);
         assert_eq!(z.commands, ["one", "two", "three"]);
         assert!(y.depends_on.is_empty() && x.depends_on == ["z", "y"]);
         assert_eq!(all[0].options["y"].directory.as_deref(), Some("web"));
         assert_eq!(all[0].platform.as_deref(), Some("linux/arm64"));
         let (notify, facts) = (&all[2], Facts::new(&all[2].variables));
         assert!(notify.skips_clone && notify.is_admitted(&facts, true) && !notify.is_admitted(&facts, false));
-        assert_eq!(
-            notify.pipeline.steps[0].secrets,
-            variables("TOKEN=token SSH_KEY=key")
-        );
+        assert_eq!(notify.pipeline.steps[0].secrets, variables("TOKEN=token SSH_KEY=key"));
     }
 }
 
@@ -82,33 +71,15 @@ fn documents_and_matrices_become_ordered_workflows() {
 fn invalid_workflows_are_refused() {
     let step = "steps: [{image: base}]";
     for (text, message) in [
-        (
-            format!("{step}\n---\n{step}\ndepends_on: [tset]"),
-            "\"tset\", which is not defined",
-        ),
-        (
-            format!("name: a\n{step}\ndepends_on: [b]\n---\nname: b\n{step}\ndepends_on: [a]"),
-            "form a cycle",
-        ),
+        (format!("{step}\n---\n{step}\ndepends_on: [tset]"), "\"tset\", which is not defined"),
+        (format!("name: a\n{step}\ndepends_on: [b]\n---\nname: b\n{step}\ndepends_on: [a]"), "form a cycle"),
         (format!("name: a\n{step}\n---\nname: a\n{step}"), "must be unique"),
         (format!("{step}\n---\n\nsteps: ]"), "line 4"),
-        (
-            format!("{step}\nmatrix: {{A: &n [1, 2, 3, 4, 5], B: *n, C: *n}}"),
-            "at most 64",
-        ),
+        (format!("{step}\nmatrix: {{A: &n [1, 2, 3, 4, 5], B: *n, C: *n}}"), "at most 64"),
         (format!("{step}\nwhen: {{brunch: main}}"), "unknown condition"),
-        (
-            format!("{step}\nwhen: {{path: {{inclde: a}}}}"),
-            "did you mean include",
-        ),
-        (
-            format!("{step}\nwhen: {{evaluate: 'A matches \"b\"'}}"),
-            "\"matches\" is not supported",
-        ),
-        (
-            format!("{step}\nwhen: {{evaluate: 'len(A) > 1'}}"),
-            "\"len\" is not supported",
-        ),
+        (format!("{step}\nwhen: {{path: {{inclde: a}}}}"), "did you mean include"),
+        (format!("{step}\nwhen: {{evaluate: 'A matches \"b\"'}}"), "\"matches\" is not supported"),
+        (format!("{step}\nwhen: {{evaluate: 'len(A) > 1'}}"), "\"len\" is not supported"),
         ("steps: [{image: '${CI_REPO@Q}'}]".into(), "unsupported operation"),
         ("# Nothing\n---\n".into(), "at least one step"),
     ] {
@@ -135,25 +106,15 @@ fn conditions_select_events() {
         ("{matrix: {GO: 1.20}}", [true, false, false]),
         ("{target: production}", [false; 3]),
         ("{path: 'src/**'}", [true; 3]),
-        (
-            "{path: {include: '*.rs', ignore_message: '[ALL]'}}",
-            [false, false, true],
-        ),
+        ("{path: {include: '*.rs', ignore_message: '[ALL]'}}", [false, false, true]),
         ("{path: {exclude: ['*.md', 'src/**']}}", [false; 3]),
-        (
-            r#"{evaluate: 'CI_REPO == "a/b" || CI_COMMIT_TAG startsWith "v" && false'}"#,
-            [true, false, false],
-        ),
+        (r#"{evaluate: 'CI_REPO == "a/b" || CI_COMMIT_TAG startsWith "v" && false'}"#, [true, false, false]),
         (
             r#"{evaluate: 'CI_PIPELINE_EVENT not in ["push"] and !(CI_COMMIT_REF contains "tags")'}"#,
             [false, false, true],
         ),
     ] {
-        let all = parse(
-            &format!("when: {when}\nsteps: [{{image: base}}]"),
-            &BTreeMap::new(),
-        )
-        .unwrap();
+        let all = parse(&format!("when: {when}\nsteps: [{{image: base}}]"), &BTreeMap::new()).unwrap();
         let changed = ["README.md".into(), "src/a/main.rs".into()];
         let admitted = runs.map(variables).map(|variables| {
             let mut facts = Facts::new(&variables);
@@ -194,11 +155,7 @@ fn string_operations_agree_with_bash() {
             &variables(&format!("A={value} E=")),
         )
         .unwrap();
-        assert_eq!(
-            &all[0].pipeline.steps[0].name.as_bytes()[1..],
-            bash.unwrap().stdout,
-            "{text}"
-        );
+        assert_eq!(&all[0].pipeline.steps[0].name.as_bytes()[1..], bash.unwrap().stdout, "{text}");
     }
 }
 

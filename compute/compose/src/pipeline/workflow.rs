@@ -52,19 +52,14 @@ impl Workflow {
 
     fn read_order(&mut self, root: &Item<'_>) -> Result<()> {
         for item in root.get("depends_on").items() {
-            let name = if item.value.is_object() {
-                item.get("name")
-            } else {
-                item.clone()
-            };
+            let name = if item.value.is_object() { item.get("name") } else { item.clone() };
             self.depends_on.push(name.required()?);
             if item.get("optional").flag()? {
                 self.optional.push(name.required()?);
             }
         }
         for item in root.get("runs_on").items() {
-            self.runs_on
-                .extend(item.choice(&[("success", false), ("failure", true)])?);
+            self.runs_on.extend(item.choice(&[("success", false), ("failure", true)])?);
         }
         Ok(())
     }
@@ -94,11 +89,7 @@ impl Workflow {
         self.skips_clone = root.get("skip_clone").flag()?;
         let steps = match clone.value.is_object() {
             true => clone.entries()?,
-            false => clone
-                .items()
-                .into_iter()
-                .map(|item| (String::new(), item))
-                .collect(),
+            false => clone.items().into_iter().map(|item| (String::new(), item)).collect(),
         };
         for (key, item) in steps {
             let settings = item.value.get("settings").unwrap_or(item.value);
@@ -115,9 +106,7 @@ impl Workflow {
 }
 
 fn too_many<T>() -> Result<T> {
-    Err(format!(
-        "there may be at most {MAX_WORKFLOWS} workflows, counting each combination of a matrix"
-    ))
+    Err(format!("there may be at most {MAX_WORKFLOWS} workflows, counting each combination of a matrix"))
 }
 
 /// The combinations of a matrix. Without one, there is a single empty combination.
@@ -129,9 +118,7 @@ fn combinations(matrix: &Item<'_>) -> Result<Vec<Variables>> {
         }
         let read = |item: &Item<'_>| {
             let values = item.entries()?.into_iter();
-            values
-                .map(|(name, value)| Ok((name, value.text()?.unwrap_or_default())))
-                .collect()
+            values.map(|(name, value)| Ok((name, value.text()?.unwrap_or_default()))).collect()
         };
         return list.items().iter().map(read).collect();
     }
@@ -148,10 +135,7 @@ fn combinations(matrix: &Item<'_>) -> Result<Vec<Variables>> {
             combination.insert(name.clone(), value.clone());
             combination
         };
-        all = all
-            .iter()
-            .flat_map(|base| values.iter().map(|value| with(base, value)))
-            .collect();
+        all = all.iter().flat_map(|base| values.iter().map(|value| with(base, value))).collect();
     }
     Ok(all)
 }
@@ -246,34 +230,21 @@ pub fn parse_workflows(files: &[(String, String)], variables: &Variables) -> Res
     let is_alone = files.len() == 1 && names.iter().all(|name| name == first);
     for workflow in &mut pending {
         if is_alone && !std::mem::take(&mut workflow.depends_on).is_empty() {
-            workflow
-                .pipeline
-                .warnings
-                .push("depends_on: ignored, because there is no other workflow".into());
+            workflow.pipeline.warnings.push("depends_on: ignored, because there is no other workflow".into());
         }
-        workflow
-            .depends_on
-            .retain(|name| names.contains(name) || !workflow.optional.contains(name));
+        workflow.depends_on.retain(|name| names.contains(name) || !workflow.optional.contains(name));
     }
-    let graph = pending.iter().map(|one| {
-        (
-            one.name.as_str(),
-            one.depends_on.iter().map(String::as_str).collect(),
-        )
-    });
+    let graph =
+        pending.iter().map(|one| (one.name.as_str(), one.depends_on.iter().map(String::as_str).collect()));
     check_dependencies(graph.collect()).map_err(|problem| format!("workflows: {problem}"))?;
     let mut ordered = Vec::new();
-    while let Some(index) = pending
-        .iter()
-        .position(|one| pending.iter().all(|other| !one.depends_on.contains(&other.name)))
+    while let Some(index) =
+        pending.iter().position(|one| pending.iter().all(|other| !one.depends_on.contains(&other.name)))
     {
         ordered.push(pending.remove(index));
     }
     match pending.first() {
-        Some(workflow) => Err(format!(
-            "workflows: the dependencies of {} form a cycle",
-            workflow.label
-        )),
+        Some(workflow) => Err(format!("workflows: the dependencies of {} form a cycle", workflow.label)),
         None => Ok(ordered),
     }
 }

@@ -74,9 +74,8 @@ fn flatten_lists(value: &mut Value) {
             *items = std::mem::take(items).into_iter().flat_map(flatten).collect();
         }
         Value::Object(entries) => {
-            let structure = entries
-                .iter_mut()
-                .filter(|(key, _)| !["settings", "environment"].contains(&key.as_str()));
+            let structure =
+                entries.iter_mut().filter(|(key, _)| !["settings", "environment"].contains(&key.as_str()));
             structure.for_each(|(_, item)| flatten_lists(item));
         }
         _ => {}

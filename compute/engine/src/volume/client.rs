@@ -165,12 +165,8 @@ impl Client {
             std::thread::Builder::new().spawn_scoped(scope, || {
                 let mut writer = self.writer.lock();
                 *writer = Some(clone);
-                let messages = Vec::from_iter(
-                    self.pending
-                        .lock()
-                        .values()
-                        .map(|request| request.message.clone()),
-                );
+                let messages =
+                    Vec::from_iter(self.pending.lock().values().map(|request| request.message.clone()));
                 for message in messages {
                     send(stream, &message);
                 }
@@ -189,20 +185,12 @@ impl Client {
         }
         let errno = i32::from_be_bytes(read(reader)?);
         let cookie = u64::from_be_bytes(read(reader)?);
-        let length = self
-            .pending
-            .lock()
-            .get(&cookie)
-            .map(|request| request.reply_bytes);
+        let length = self.pending.lock().get(&cookie).map(|request| request.reply_bytes);
         let mut data = vec![0; length.ok_or(io::ErrorKind::InvalidData)?];
         if errno == 0 {
             reader.read_exact(&mut data)?;
         }
-        let request = self
-            .pending
-            .lock()
-            .remove(&cookie)
-            .ok_or(io::ErrorKind::InvalidData)?;
+        let request = self.pending.lock().remove(&cookie).ok_or(io::ErrorKind::InvalidData)?;
         (request.complete)(if errno == 0 { Ok(data) } else { Err(errno) });
         Ok(())
     }
@@ -220,11 +208,7 @@ mod tests {
             let other_information = vec![1; rng.below(40) as usize];
             let export = [&[0; 2][..], &size, &[0; 2]].concat();
             let mut input = b"NBDMAGICIHAVEOPT\0\x01".to_vec();
-            for (kind, data) in [
-                (REP_INFO, export),
-                (REP_INFO, other_information),
-                (REP_ACK, Vec::new()),
-            ] {
+            for (kind, data) in [(REP_INFO, export), (REP_INFO, other_information), (REP_ACK, Vec::new())] {
                 input.put_bytes(0, 12);
                 input.put_u32(kind);
                 input.put_u32(data.len() as u32);

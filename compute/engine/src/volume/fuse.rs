@@ -28,10 +28,7 @@ pub struct Disk {
 pub fn mount(export: Export, file: &Path) -> io::Result<Session<Disk>> {
     let (mut stream, size) = export.connect()?;
     let client = Arc::new(Client::default());
-    let disk = Disk {
-        client: client.clone(),
-        size,
-    };
+    let disk = Disk { client: client.clone(), size };
     std::thread::Builder::new().spawn(move || {
         loop {
             let Err(error) = client.serve(&stream);
@@ -90,11 +87,10 @@ impl Filesystem for Disk {
         reply: ReplyData,
     ) {
         let length = self.size.saturating_sub(offset).min(size.into()) as u32;
-        self.client
-            .submit(READ, offset, length, &[], |outcome| match outcome {
-                Ok(data) => reply.data(&data),
-                Err(errno) => reply.error(Errno::from_i32(errno)),
-            });
+        self.client.submit(READ, offset, length, &[], |outcome| match outcome {
+            Ok(data) => reply.data(&data),
+            Err(errno) => reply.error(Errno::from_i32(errno)),
+        });
     }
 
     fn write(
@@ -110,11 +106,10 @@ impl Filesystem for Disk {
         reply: ReplyWrite,
     ) {
         let length = data.len() as u32;
-        self.client
-            .submit(WRITE, offset, length, data, move |outcome| match outcome {
-                Ok(_) => reply.written(length),
-                Err(errno) => reply.error(Errno::from_i32(errno)),
-            });
+        self.client.submit(WRITE, offset, length, data, move |outcome| match outcome {
+            Ok(_) => reply.written(length),
+            Err(errno) => reply.error(Errno::from_i32(errno)),
+        });
     }
 
     /// The loop device discards and zeroes with this call. The node frees the space in both cases.
@@ -132,15 +127,9 @@ impl Filesystem for Disk {
         if mode as u32 & zeroing.bits() == 0 || length > u64::from(u32::MAX) {
             return reply.error(Errno::EINVAL);
         }
-        self.client.submit(
-            WRITE_ZEROES,
-            offset,
-            length as u32,
-            &[],
-            |outcome| match outcome {
-                Ok(_) => reply.ok(),
-                Err(errno) => reply.error(Errno::from_i32(errno)),
-            },
-        );
+        self.client.submit(WRITE_ZEROES, offset, length as u32, &[], |outcome| match outcome {
+            Ok(_) => reply.ok(),
+            Err(errno) => reply.error(Errno::from_i32(errno)),
+        });
     }
 }

@@ -23,10 +23,7 @@ pub fn main(arguments: &[OsString]) -> ExitCode {
         }
         [front_end, directory, socket, name] => {
             let name = name.to_string_lossy().into_owned();
-            let export = Export {
-                socket: socket.into(),
-                name,
-            };
+            let export = Export { socket: socket.into(), name };
             serve(&front_end.to_string_lossy(), directory.as_ref(), export)
         }
         _ => Err(io::ErrorKind::InvalidInput.into()),
@@ -48,9 +45,7 @@ fn serve(front_end: &str, directory: &Path, export: Export) -> io::Result<()> {
     rustix::process::setsid()?;
     std::fs::write(directory.join("pid"), std::process::id().to_string())?;
     if front_end != "fuse" {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let result = runtime.block_on(serve_kernel(directory, &export));
         // A thread may still be reconnecting.
         runtime.shutdown_background();

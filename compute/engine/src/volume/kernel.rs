@@ -81,16 +81,11 @@ impl<'a> Driver<'a> {
         let request = [vec![GET_FAMILY, 1, 0, 0], encode(FAMILY_NAME, b"nbd\0")].concat();
         let mut family = None;
         netlink.request(CONTROLLER, ACKNOWLEDGE, &request, |message| {
-            family = message
-                .get(4..)
-                .and_then(|rest| attribute(rest, &[FAMILY_ID])?.first_chunk::<2>().copied());
+            family =
+                message.get(4..).and_then(|rest| attribute(rest, &[FAMILY_ID])?.first_chunk::<2>().copied());
         })?;
         let family = u16::from_ne_bytes(family.ok_or(io::ErrorKind::InvalidData)?);
-        Ok(Self {
-            netlink,
-            family,
-            directory,
-        })
+        Ok(Self { netlink, family, directory })
     }
 
     fn request(&self, command: u8, index: u32, attributes: &[Vec<u8>]) -> io::Result<()> {

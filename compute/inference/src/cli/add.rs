@@ -81,9 +81,7 @@ async fn upload(
     input: Input,
 ) -> Result<ModelInfo, Failure> {
     let (header, content) = read_header(&input.origin, input.content).await?;
-    input
-        .size
-        .map_or(Ok(()), |size| check_size(&input.origin, &header, size))?;
+    input.size.map_or(Ok(()), |size| check_size(&input.origin, &header, size))?;
     ModelSettings::defaults(Some(&header.summary)).with(&options.settings, Some(&header.summary))?;
     let url = url(&options.name)
         .with("origin", &input.origin)
@@ -99,9 +97,7 @@ async fn upload(
         Ok(chunk) => progress.inc(chunk.len() as u64),
         Err(problem) => *error.lock() = Some(problem.to_string()),
     }));
-    let body = client::streamed(stream::poll_fn(move |context| {
-        content.lock().poll_next_unpin(context)
-    }));
+    let body = client::streamed(stream::poll_fn(move |context| content.lock().poll_next_unpin(context)));
     let response = client.send(client::request(Method::PUT, url, body)?).await;
     bar.finish_and_clear();
     let source_error = source_error.lock().take();
@@ -120,11 +116,7 @@ pub async fn run(global: &Global, client: &Client, options: Options) -> Result<M
             model: options.remote_model.unwrap_or(options.name),
             secret: options.secret,
         };
-        let new = NewExternalModel {
-            endpoint,
-            settings: options.settings,
-            replace: options.replace,
-        };
+        let new = NewExternalModel { endpoint, settings: options.settings, replace: options.replace };
         return client::read(client.send(client::json_request(Method::PUT, url, &new)?).await?).await;
     };
     match client.get::<ModelInfo>(url(&options.name)).await {
@@ -138,11 +130,7 @@ pub async fn run(global: &Global, client: &Client, options: Options) -> Result<M
     let (input, copy) = download::fetch(global, &file).await?;
     let result = upload(global, client, &options, input).await;
     // After another failure, the next attempt needs no download.
-    if result
-        .as_ref()
-        .err()
-        .is_none_or(|failure| failure.is(INVALID_FILE))
-    {
+    if result.as_ref().err().is_none_or(|failure| failure.is(INVALID_FILE)) {
         copy.remove();
     }
     result

@@ -31,24 +31,16 @@ pub struct Copy {
 impl Copy {
     /// The name depends on the content, so a file that has changed on the hub starts again.
     fn open(response: &Input) -> Result<Self, Failure> {
-        let absolute = |name| {
-            std::env::var_os(name)
-                .map(PathBuf::from)
-                .filter(|path| path.is_absolute())
-        };
+        let absolute = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
         let cache = absolute("XDG_CACHE_HOME").or_else(|| Some(absolute("HOME")?.join(".cache")));
         let cache = cache.ok_or_else(|| Failure::usage("a download needs HOME or XDG_CACHE_HOME"))?;
         let directory = cache.join("stead/downloads");
         let identity = format!("{} {:?} {:?}", response.origin, response.sha256, response.size);
         let path = directory.join(hex::encode(Sha256::digest(identity)));
         let open = || {
-            std::fs::DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(&directory)?;
+            std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
             let file = std::fs::File::options().create(true).append(true).open(&path)?;
-            file.try_lock()
-                .map_err(|_| io::Error::other("another command is downloading this model"))?;
+            file.try_lock().map_err(|_| io::Error::other("another command is downloading this model"))?;
             // Without a digest, nothing would detect the start of another file.
             if response.sha256.is_none() || Some(file.metadata()?.len()) > response.size {
                 file.set_len(0)?;
@@ -61,10 +53,7 @@ impl Copy {
 
     pub fn remove(self) {
         if let Err(error) = std::fs::remove_file(&self.path) {
-            output::notice(format_args!(
-                "warning: cannot delete {}: {error}",
-                self.path.display()
-            ));
+            output::notice(format_args!("warning: cannot delete {}: {error}", self.path.display()));
         }
     }
 }
@@ -98,9 +87,7 @@ async fn first_response(file: &File) -> Result<Input, Failure> {
 /// Fails if the start of the copy shows that it is not a model.
 async fn check_signature(origin: &str, path: &Path) -> Result<(), Failure> {
     let start = open(path).await?.content.try_next().await;
-    let start = start
-        .map_err(|error| unwritable(path, &error))?
-        .unwrap_or_default();
+    let start = start.map_err(|error| unwritable(path, &error))?.unwrap_or_default();
     match start.starts_with(b"GGUF") {
         true => Ok(()),
         false => read_header(origin, open(path).await?.content).await.map(drop),
@@ -111,11 +98,7 @@ async fn check_signature(origin: &str, path: &Path) -> Result<(), Failure> {
 pub async fn fetch(global: &Global, file: &File) -> Result<(Input, Copy), Failure> {
     let mut response = first_response(file).await?;
     let mut copy = Copy::open(&response)?;
-    let mut offset = copy
-        .file
-        .metadata()
-        .map_err(|error| unwritable(&copy.path, &error))?
-        .len();
+    let mut offset = copy.file.metadata().map_err(|error| unwritable(&copy.path, &error))?.len();
     let mut content = (offset == 0).then_some(response.content);
     let bar = progress::bytes("downloading", response.size.unwrap_or(0), global.json);
     let mut pauses = RETRY_SECONDS.iter();
@@ -139,9 +122,7 @@ pub async fn fetch(global: &Global, file: &File) -> Result<(Input, Copy), Failur
         match next.await {
             Ok(None) => break,
             Ok(Some(chunk)) => {
-                copy.file
-                    .write_all(&chunk)
-                    .map_err(|error| unwritable(&copy.path, &error))?;
+                copy.file.write_all(&chunk).map_err(|error| unwritable(&copy.path, &error))?;
                 let needs_check = offset < SIGNATURE_BYTES;
                 offset += chunk.len() as u64;
                 pauses = RETRY_SECONDS.iter();

@@ -29,10 +29,7 @@ pub struct File {
 
 /// Whether another attempt may succeed.
 pub fn is_temporary(error: &io::Error) -> bool {
-    !matches!(
-        error.kind(),
-        io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData
-    )
+    !matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData)
 }
 
 fn permanent(message: impl Into<String>) -> io::Error {
@@ -72,11 +69,7 @@ impl File {
         let source = from_link(source).unwrap_or_else(|| source.to_owned());
         let malformed = || Failure::usage(format!("{source} is not of the form hf:OWNER/REPO/FILE.gguf"));
         let Some(location) = source.strip_prefix(PREFIX) else {
-            return if source.contains("://") {
-                Err(malformed())
-            } else {
-                Ok(None)
-            };
+            return if source.contains("://") { Err(malformed()) } else { Ok(None) };
         };
         let parts = Vec::from_iter(location.split('/'));
         let is_plain = !parts.iter().any(|part| ["", ".", ".."].contains(part));
@@ -105,10 +98,7 @@ impl File {
     pub async fn get(&self, offset: u64) -> io::Result<Input> {
         let (mut url, mut size, mut sha256) = (self.url.clone(), None, None);
         for _ in 0..=MAX_REDIRECTS {
-            let (server, is_hub) = (
-                TcpEndpoint::from_url(url.as_str())?,
-                url.origin() == self.url.origin(),
-            );
+            let (server, is_hub) = (TcpEndpoint::from_url(url.as_str())?, url.origin() == self.url.origin());
             if !server.tls && self.url.scheme() == "https" {
                 return Err(permanent("the hub redirects to plain HTTP"));
             }
@@ -138,11 +128,7 @@ impl File {
                 origin: self.source.clone(),
                 size: size.or(header(headers, CONTENT_LENGTH).and_then(|text| text.parse().ok())),
                 sha256,
-                content: response
-                    .into_body()
-                    .into_data_stream()
-                    .map_err(io::Error::other)
-                    .boxed(),
+                content: response.into_body().into_data_stream().map_err(io::Error::other).boxed(),
             });
         }
         Err(permanent(format!("more than {MAX_REDIRECTS} redirects")))
@@ -172,12 +158,7 @@ mod tests {
     fn a_source_is_a_link_a_name_on_the_hub_or_a_path() {
         let path = |source: &str| File::parse(source).map(|file| file.map(|file| file.url.path().to_owned()));
         let link = format!("{DEFAULT_HUB}/owner/repo/blob/main/sub/a%20b.gguf?download=true");
-        assert!(
-            path(&link)
-                .unwrap()
-                .unwrap()
-                .ends_with("/owner/repo/resolve/main/sub/a%20b.gguf")
-        );
+        assert!(path(&link).unwrap().unwrap().ends_with("/owner/repo/resolve/main/sub/a%20b.gguf"));
         let proposed = path("hf:owner/repo@refs/pr/1/a.gguf").unwrap().unwrap();
         assert!(proposed.ends_with("/resolve/refs%2Fpr%2F1/a.gguf"));
         assert_eq!(path("models/a.gguf").unwrap(), None);

@@ -13,9 +13,7 @@ const PACKAGE: &str = "llama.cpp=*=cpu*";
 
 /// A package manager that has conda-forge's llama.cpp.
 pub fn package_manager() -> Option<PathBuf> {
-    ["micromamba", "mamba", "conda"]
-        .into_iter()
-        .find_map(programs::find)
+    ["micromamba", "mamba", "conda"].into_iter().find_map(programs::find)
 }
 
 async fn run(mut command: Command, task: &str) -> Result<(), Failure> {
@@ -26,10 +24,7 @@ async fn run(mut command: Command, task: &str) -> Result<(), Failure> {
     }
     let errors = String::from_utf8_lossy(&output.stderr);
     let last = &errors[errors.floor_char_boundary(errors.len().saturating_sub(600))..];
-    Err(Failure::new(
-        UNAVAILABLE,
-        format!("cannot {task}: {}", last.trim()),
-    ))
+    Err(Failure::new(UNAVAILABLE, format!("cannot {task}: {}", last.trim())))
 }
 
 /// Installs llama.cpp into `lib/stead/llama.cpp` below a prefix, and links its server into `bin`.

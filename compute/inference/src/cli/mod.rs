@@ -36,11 +36,9 @@ pub enum Command {
 #[derive(Subcommand)]
 pub enum AiAction {
     /// Find or install llama.cpp, add two models that fit, and ask for a first answer
-    #[command(
-        after_help = "Examples:\n  stead ai setup --dry-run\n  stead ai setup --index home\n  \
+    #[command(after_help = "Examples:\n  stead ai setup --dry-run\n  stead ai setup --index home\n  \
             stead ai setup --chat hf:OWNER/REPO/model.gguf\n\n\
-            It keeps the models that exist, so repeat it to continue after an interruption."
-    )]
+            It keeps the models that exist, so repeat it to continue after an interruption.")]
     Setup(Box<setup::Options>),
 }
 
@@ -104,14 +102,7 @@ fn row(model: ModelInfo) -> Vec<String> {
         (None, server) => ("-".into(), server.map(|server| server.url).unwrap_or_default()),
     };
     let (purpose, context) = (model.settings.purpose.name(), model.settings.context_tokens);
-    vec![
-        model.name,
-        purpose.into(),
-        model.state,
-        size,
-        context.to_string(),
-        source,
-    ]
+    vec![model.name, purpose.into(), model.state, size, context.to_string(), source]
 }
 
 fn show(model: ModelInfo) {
@@ -137,24 +128,13 @@ fn show(model: ModelInfo) {
             (file.architecture, file.dimensions, file.max_context_tokens);
         field("File", &format!("{} ({})", file.origin, size(file.size_bytes)));
         field("SHA-256", &file.sha256);
-        field(
-            "Type",
-            &format!("{architecture}, {dimensions} dimensions, up to {longest} tokens"),
-        );
-        field(
-            "Program",
-            settings.image.as_deref().unwrap_or("the node's llama-server"),
-        );
-        let threads = settings
-            .threads
-            .map_or("all".into(), |threads| threads.to_string());
+        field("Type", &format!("{architecture}, {dimensions} dimensions, up to {longest} tokens"));
+        field("Program", settings.image.as_deref().unwrap_or("the node's llama-server"));
+        let threads = settings.threads.map_or("all".into(), |threads| threads.to_string());
         let gpu = if settings.gpu { "yes" } else { "no" };
         field(
             "Compute",
-            &format!(
-                "threads: {threads}, parallel requests: {}, GPU: {gpu}",
-                settings.parallel
-            ),
+            &format!("threads: {threads}, parallel requests: {}, GPU: {gpu}", settings.parallel),
         );
         field("Memory", &format!("about {}", size(file.memory_bytes)));
         field("Idle", &format!("stops after {}", duration(settings.idle_secs)));
@@ -186,36 +166,22 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
     let announce = |json, text: String| report(global, json, |_| output::line(text));
     match action {
         Action::Add(options) => report(global, add::run(global, &client, *options).await?, |model| {
-            output::line(format_args!(
-                "added {} model {}",
-                model.settings.purpose.name(),
-                model.name
-            ));
+            output::line(format_args!("added {} model {}", model.settings.purpose.name(), model.name));
             if let Some(problem) = model.problem {
-                output::notice(format_args!(
-                    "warning: {problem}; see docs/reference/language-models.md"
-                ));
+                output::notice(format_args!("warning: {problem}; see docs/reference/language-models.md"));
             }
         }),
-        Action::List => report(
-            global,
-            client.get(Url::new(MODELS)).await?,
-            |all: Vec<ModelInfo>| {
-                let headings = ["Model", "Purpose", "State", "Size", "Context", "Source"];
-                table(&headings, "no models", all.into_iter().map(row))
-            },
-        ),
+        Action::List => report(global, client.get(Url::new(MODELS)).await?, |all: Vec<ModelInfo>| {
+            let headings = ["Model", "Purpose", "State", "Size", "Context", "Source"];
+            table(&headings, "no models", all.into_iter().map(row))
+        }),
         Action::Show { name } => report(global, client.get(url(&name)).await?, show),
-        Action::Set { name, changes } => report(
-            global,
-            client.post(url(&name).segment("settings"), &changes).await?,
-            show,
-        ),
-        Action::Run {
-            name,
-            text,
-            max_tokens,
-        } => run_prompt(global, &client, &name, ModelPrompt { text, max_tokens }).await?,
+        Action::Set { name, changes } => {
+            report(global, client.post(url(&name).segment("settings"), &changes).await?, show)
+        }
+        Action::Run { name, text, max_tokens } => {
+            run_prompt(global, &client, &name, ModelPrompt { text, max_tokens }).await?
+        }
         Action::Stop { name } => {
             client.call(Method::POST, url(&name).segment("stop")).await?;
             announce(json!({ "stopping": name }), format!("stopping model {name}"));

@@ -94,12 +94,7 @@ fn largest_node(nodes: &[NodeUsage]) -> Result<(u64, u64), Failure> {
             Err(reason) => reasons.push(format!("{} {reason}", usage.node.name())),
         }
     }
-    let failure = || {
-        Failure::new(
-            UNAVAILABLE,
-            format!("no node can run models: {}", reasons.join("; ")),
-        )
-    };
+    let failure = || Failure::new(UNAVAILABLE, format!("no node can run models: {}", reasons.join("; ")));
     largest.ok_or_else(|| failure().next(ENABLE_APPS))
 }
 
@@ -160,29 +155,18 @@ fn describe(plan: &Plan, options: &Options) -> String {
     let mut lines = Vec::from_iter(plan.enables_apps.then(|| "Enable the module apps.".to_owned()));
     lines.push(match (&options.image, &plan.installs_with) {
         (Some(image), _) => format!("Run llama.cpp from the image {image}."),
-        (None, Some(_)) => format!(
-            "Install llama.cpp from conda-forge into {}.",
-            options.prefix.display()
-        ),
+        (None, Some(_)) => format!("Install llama.cpp from conda-forge into {}.", options.prefix.display()),
         (None, None) => format!("Run a node's {PROGRAM}, or else the image {IMAGE}."),
     });
     for model in &plan.models {
         let details = model.size_bytes.zip(model.licence);
         let details = details.map(|(bytes, licence)| format!(" ({}, {licence})", size(bytes)));
         lines.push(match &model.source {
-            Some(source) => format!(
-                "Add the model {}: {source}{}.",
-                model.name,
-                details.unwrap_or_default()
-            ),
+            Some(source) => format!("Add the model {}: {source}{}.", model.name, details.unwrap_or_default()),
             None => format!("Keep the {} model {}.", model.purpose.name(), model.name),
         });
     }
-    lines.extend(
-        plan.indexes
-            .iter()
-            .map(|bucket| format!("Index the bucket {bucket}.")),
-    );
+    lines.extend(plan.indexes.iter().map(|bucket| format!("Index the bucket {bucket}.")));
     lines.join("\n")
 }
 
@@ -200,30 +184,19 @@ async fn add_model(
     };
     let mut info: ModelInfo = match &model.source {
         Some(source) => {
-            add::run(
-                global,
-                client,
-                add::Options::new(&model.name, source, with_image(None)),
-            )
-            .await?
+            add::run(global, client, add::Options::new(&model.name, source, with_image(None))).await?
         }
         None => client.get(url(&model.name)).await?,
     };
-    let lacks_program = info
-        .problem
-        .as_ref()
-        .is_some_and(|problem| problem.contains(PROGRAM));
+    let lacks_program = info.problem.as_ref().is_some_and(|problem| problem.contains(PROGRAM));
     let image = options.image.as_deref().or(lacks_program.then_some(IMAGE));
     if image.is_some() && image != info.settings.image.as_deref() {
-        info = client
-            .post(url(&model.name).segment("settings"), &with_image(image))
-            .await?;
+        info = client.post(url(&model.name).segment("settings"), &with_image(image)).await?;
     }
     match info.problem.filter(|_| info.state == "stopped") {
-        Some(problem) => Err(Failure::new(
-            UNAVAILABLE,
-            format!("model {} cannot run: {problem}", model.name),
-        )),
+        Some(problem) => {
+            Err(Failure::new(UNAVAILABLE, format!("model {} cannot run: {problem}", model.name)))
+        }
         None => Ok(()),
     }
 }
@@ -237,9 +210,7 @@ async fn add_index(client: &Client, bucket: &str, model: &str) -> Result<(), Fai
     let config = json!({ "model": model, "encrypted": encrypted });
     let result = client.put(url.segment(bucket), &config).await;
     result.map_err(|failure| {
-        failure.next(format!(
-            "run `stead index add {bucket} --model {model}` with its options"
-        ))
+        failure.next(format!("run `stead index add {bucket} --model {model}` with its options"))
     })
 }
 
@@ -247,10 +218,7 @@ async fn add_index(client: &Client, bucket: &str, model: &str) -> Result<(), Fai
 async fn try_models(global: &Global, client: &Client, plan: &Plan) -> Result<Option<String>, Failure> {
     let mut answer = None;
     for model in &plan.models {
-        let prompt = ModelPrompt {
-            text: QUESTION.to_owned(),
-            max_tokens: Some(80),
-        };
+        let prompt = ModelPrompt { text: QUESTION.to_owned(), max_tokens: Some(80) };
         let spinner = progress::spinner(&format!("starting model {}", model.name), global.json);
         let result = client.post(url(&model.name).segment("run"), &prompt).await;
         spinner.finish_and_clear();
@@ -265,9 +233,7 @@ async fn try_models(global: &Global, client: &Client, plan: &Plan) -> Result<Opt
 fn local_root_node(global: &Global, client: &Client) -> Option<PathBuf> {
     given_directory(global).ok()?;
     let data = PathBuf::from(&client.identity);
-    data.metadata()
-        .is_ok_and(|directory| directory.uid() == 0)
-        .then_some(data)
+    data.metadata().is_ok_and(|directory| directory.uid() == 0).then_some(data)
 }
 
 async fn propose(client: &Client, options: &Options, is_local: bool) -> Result<Plan, Failure> {
@@ -279,11 +245,7 @@ async fn propose(client: &Client, options: &Options, is_local: bool) -> Result<P
     };
     // The setting applies to all nodes, and others may not be ready for it.
     let enables_apps = is_local && matches!(&nodes[..], [only] if !has_apps(only));
-    let (free_bytes, cores) = if enables_apps {
-        this_machine()
-    } else {
-        largest_node(&nodes)?
-    };
+    let (free_bytes, cores) = if enables_apps { this_machine() } else { largest_node(&nodes)? };
     for bucket in &options.index {
         let listing = Url::new("/api/v1/objects").segment(bucket).with("limit", "1");
         client.get::<Value>(listing).await?;

@@ -140,10 +140,7 @@ impl Metadata<'_> {
         let architecture = architecture.ok_or_else(|| damaged("architecture"))?;
         let own = |key: &str| self.number(&format!("{architecture}.{key}"));
         let small = |number: u64| u32::try_from(number).unwrap_or(u32::MAX);
-        let (pooling, dimensions) = (
-            own("pooling_type").unwrap_or(0),
-            own("embedding_length").unwrap_or(0),
-        );
+        let (pooling, dimensions) = (own("pooling_type").unwrap_or(0), own("embedding_length").unwrap_or(0));
         if self.text("general.type") == Some("adapter") {
             return refuse("is a LoRA adapter, not a complete model");
         } else if pooling == POOLING_RANK {
@@ -204,9 +201,7 @@ pub fn parse(start: &[u8]) -> Result<Header, Error> {
     let data_start = ((start.len() - reader.0.len()) as u64).checked_next_multiple_of(alignment);
     Ok(Header {
         summary,
-        file_bytes: data_start
-            .ok_or_else(|| damaged("alignment"))?
-            .saturating_add(data_bytes),
+        file_bytes: data_start.ok_or_else(|| damaged("alignment"))?.saturating_add(data_bytes),
     })
 }
 
@@ -214,10 +209,7 @@ pub fn parse(start: &[u8]) -> Result<Header, Error> {
 pub fn fuzz(input: &[u8]) {
     if let Ok(header) = parse(input) {
         match parse(&input[..(input.len() / 2).max(4)]) {
-            Ok(other) => assert_eq!(
-                (other.summary, other.file_bytes),
-                (header.summary, header.file_bytes)
-            ),
+            Ok(other) => assert_eq!((other.summary, other.file_bytes), (header.summary, header.file_bytes)),
             Err(error) => assert_eq!(error, Error::Incomplete),
         }
     }

@@ -47,9 +47,7 @@ impl<'a> Reader<'a> {
     }
 
     fn length(&mut self) -> Result<u64, Error> {
-        Some(self.u64()?)
-            .filter(|length| *length <= MAX_LENGTH)
-            .ok_or_else(|| damaged("length"))
+        Some(self.u64()?).filter(|length| *length <= MAX_LENGTH).ok_or_else(|| damaged("length"))
     }
 
     pub fn text(&mut self) -> Result<&'a [u8], Error> {

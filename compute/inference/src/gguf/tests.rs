@@ -60,10 +60,7 @@ fn a_header_gives_the_purpose_the_context_and_the_size() {
     assert_eq!(file_bytes, file.len().next_multiple_of(32) as u64 + 256 + 2 * 34);
     assert_eq!((summary.is_embedding, summary.context_tokens), (false, 8192));
     assert_eq!(summary.bytes_per_token, 2 * 2 * 30 * 3 * 64);
-    for marker in [
-        ("llama.pooling_type", Number(3)),
-        ("llama.attention.causal", Number(0)),
-    ] {
+    for marker in [("llama.pooling_type", Number(3)), ("llama.attention.causal", Number(0))] {
         assert!(parse(&header(vec![marker], &[0])).unwrap().summary.is_embedding);
     }
 }
@@ -91,16 +88,9 @@ fn generated_headers_are_complete_only_at_their_end_and_survive_damage() {
         let below = |limit: usize| rng.below(limit as u64) as usize;
         let tensors = Vec::from_iter((0..=below(4)).map(|_| below(45) as u32));
         let mut file = header(vec![("tokenizer.ggml.merges", Texts(below(20)))], &tensors);
-        assert!(
-            parse(&file).unwrap().file_bytes > file.len() as u64,
-            "seed {seed}"
-        );
+        assert!(parse(&file).unwrap().file_bytes > file.len() as u64, "seed {seed}");
         for length in 4..file.len() {
-            assert_eq!(
-                parse(&file[..length]).err(),
-                Some(Error::Incomplete),
-                "seed {seed}"
-            );
+            assert_eq!(parse(&file[..length]).err(), Some(Error::Incomplete), "seed {seed}");
         }
         for _ in 0..30 {
             let index = below(file.len());

@@ -67,20 +67,9 @@ const X11_OPTIONS: [&str; 4] = ["x11", "xauthority", "control", "run_as"];
 
 pub(super) async fn run(remote: &Remote<'_>, action: Action) -> Result<(), Failure> {
     match action {
-        Action::Share {
-            options,
-            x11,
-            xauthority,
-            control,
-            view_socket,
-            control_socket,
-        } => {
+        Action::Share { options, x11, xauthority, control, view_socket, control_socket } => {
             let device = match (view_socket, control_socket) {
-                (None, None) => Device::X11 {
-                    display: x11,
-                    xauthority,
-                    control,
-                },
+                (None, None) => Device::X11 { display: x11, xauthority, control },
                 (view, control) => Device::Vnc { view, control },
             };
             remote.share(options, device).await

@@ -70,14 +70,10 @@ impl Remote<'_> {
 
     async fn share(&self, options: ShareOptions, device: Device) -> Result<(), Failure> {
         let (ShareOptions { name, node, run_as }, kind) = (options, self.kind);
-        self.client
-            .put(self.url(&name), &NewMediaShare { node, device, run_as })
-            .await?;
+        self.client.put(self.url(&name), &NewMediaShare { node, device, run_as }).await?;
         output::report(self.global, json!({ "shared": name }), |_| {
             output::line(format_args!("Shared {kind} {name}."));
-            output::notice(format_args!(
-                "Users need a role that names arn:stead:{kind}s:::{name}."
-            ));
+            output::notice(format_args!("Users need a role that names arn:stead:{kind}s:::{name}."));
         });
         Ok(())
     }
@@ -93,21 +89,11 @@ impl Remote<'_> {
     async fn list(&self) -> Result<(), Failure> {
         let all: MediaShares = self.client.get(Url::new("/api/v1/media")).await?;
         let (shares, headings, none) = match self.kind {
-            Kind::Speaker => (
-                all.speakers,
-                ["Speaker", "Node", "Volume", "Status"],
-                "No speakers.",
-            ),
-            Kind::Display => (
-                all.displays,
-                ["Display", "Node", "Access", "Status"],
-                "No displays.",
-            ),
+            Kind::Speaker => (all.speakers, ["Speaker", "Node", "Volume", "Status"], "No speakers."),
+            Kind::Display => (all.displays, ["Display", "Node", "Access", "Status"], "No displays."),
         };
         let row = |share: MediaShare| {
-            let detail = share
-                .volume
-                .map_or_else(|| share.modes.join(", "), |percent| format!("{percent}%"));
+            let detail = share.volume.map_or_else(|| share.modes.join(", "), |percent| format!("{percent}%"));
             let status = match share.problem {
                 Some(problem) => format!("unavailable: {problem}"),
                 None if share.users.is_empty() => "idle".to_owned(),

@@ -72,12 +72,7 @@ fn read_chunks(mut input: impl Read + Send + 'static) -> io::Result<mpsc::Receiv
 }
 
 pub(super) async fn play(remote: &Remote<'_>, options: PlayOptions) -> Result<(), Failure> {
-    let PlayOptions {
-        speakers,
-        file,
-        raw,
-        volume,
-    } = options;
+    let PlayOptions { speakers, file, raw, volume } = options;
     let (format, input) = stead_runtime::blocking(move || open(&file, raw.as_deref())).await?;
     let unreadable = |cause| Failure::io("cannot read the audio", &cause);
     let mut chunks = read_chunks(input).map_err(unreadable)?;
@@ -85,14 +80,9 @@ pub(super) async fn play(remote: &Remote<'_>, options: PlayOptions) -> Result<()
     let sessions = remote.url(&speakers).segment("sessions");
     let session: String = remote.client.post(sessions.clone(), &format).await?;
     let exchange = async |input: Option<&[u8]>, close| {
-        let (url, input) = (
-            sessions.clone().segment(&session),
-            input.map(|bytes| BASE64_STANDARD.encode(bytes)),
-        );
-        remote
-            .client
-            .post::<SessionOutput>(url, &SessionInput { input, close })
-            .await
+        let (url, input) =
+            (sessions.clone().segment(&session), input.map(|bytes| BASE64_STANDARD.encode(bytes)));
+        remote.client.post::<SessionOutput>(url, &SessionInput { input, close }).await
     };
     let (spinner, sent) = (progress::spinner("Playing", remote.global.json), Cell::new(0));
     let send = async {
@@ -104,9 +94,7 @@ pub(super) async fn play(remote: &Remote<'_>, options: PlayOptions) -> Result<()
         }
         let mut batch = Vec::new();
         while chunks.recv_many(&mut batch, 4).await > 0 {
-            let bytes = io::Result::<Vec<_>>::from_iter(batch.drain(..))
-                .map_err(unreadable)?
-                .concat();
+            let bytes = io::Result::<Vec<_>>::from_iter(batch.drain(..)).map_err(unreadable)?.concat();
             while exchange(Some(&bytes), false).await?.busy {}
             sent.set(sent.get() + bytes.len() as u64);
             progress::message(&spinner, &duration(sent.get() / format.bytes_per_second() as u64));
@@ -128,13 +116,9 @@ pub(super) async fn play(remote: &Remote<'_>, options: PlayOptions) -> Result<()
     // It may have ended already, and otherwise expires.
     let _ = exchange(None, true).await;
     let (finished, seconds) = (finished?, sent.get() as f64 / format.bytes_per_second() as f64);
-    output::report(
-        remote.global,
-        json!({ "finished": finished, "seconds": seconds }),
-        |_| match finished {
-            true => output::line(format_args!("Played {seconds:.1} s on {speakers}.")),
-            false => output::line("Stopped."),
-        },
-    );
+    output::report(remote.global, json!({ "finished": finished, "seconds": seconds }), |_| match finished {
+        true => output::line(format_args!("Played {seconds:.1} s on {speakers}.")),
+        false => output::line("Stopped."),
+    });
     Ok(())
 }

@@ -55,20 +55,12 @@ pub enum Action {
 }
 
 pub(super) async fn set_volume(remote: &Remote<'_>, name: &str, percent: u8) -> Result<(), Failure> {
-    remote
-        .client
-        .put(remote.url(name).segment("volume"), &SpeakerVolume { percent })
-        .await
+    remote.client.put(remote.url(name).segment("volume"), &SpeakerVolume { percent }).await
 }
 
 pub(super) async fn run(remote: &Remote<'_>, action: Action) -> Result<(), Failure> {
     match action {
-        Action::Share {
-            options,
-            soundcard,
-            pulse,
-            file,
-        } => {
+        Action::Share { options, soundcard, pulse, file } => {
             let device = match file {
                 Some(path) => Device::File { path },
                 None if pulse => Device::Pulse { soundcard },

@@ -49,9 +49,7 @@ impl Addresses {
 
     /// The best of a member's socket addresses for other machines.
     pub(crate) fn outside(self, sockets: &[String]) -> Option<IpAddr> {
-        let all = sockets
-            .iter()
-            .filter_map(|text| Some(text.parse::<SocketAddr>().ok()?.ip()));
+        let all = sockets.iter().filter_map(|text| Some(text.parse::<SocketAddr>().ok()?.ip()));
         let is_usable = |address: &IpAddr| {
             !address.is_loopback() && !matches!(address, IpAddr::V4(address) if self.contains(*address))
         };

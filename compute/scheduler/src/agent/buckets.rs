@@ -26,17 +26,12 @@ impl Supervisor {
         let names = try_list(&self.mount_points())?
             .into_iter()
             .filter(|name| name.starts_with(&format!("{}.", self.id)));
-        Ok(names
-            .map(|name| (name.clone(), self.agent.engine.container(&name)))
-            .collect())
+        Ok(names.map(|name| (name.clone(), self.agent.engine.container(&name))).collect())
     }
 
     pub(super) async fn mount_bucket(&self, number: usize, mount: &BucketMount) -> io::Result<PathBuf> {
         let name = format!("{}.bucket-{number}", self.id);
-        let (point, process) = (
-            self.mount_points().join(&name),
-            self.agent.engine.container(&name),
-        );
+        let (point, process) = (self.mount_points().join(&name), self.agent.engine.container(&name));
         fs::create_dir_all(&point).and(fs::create_dir_all(&process.directory))?;
         let mut fuse = command("/proc/self/exe", ["mount", "--allow-other", "--shared"]);
         fuse.args(mount.read_only.then_some("--read-only"))

@@ -31,17 +31,12 @@ impl Supervisor {
         let state = scheduler.snapshot()?;
         let others = Vec::from_iter(state.active().filter(|one| one.id != assignment.workload.id));
         let leases = stead_workload::leases_of(others.iter().copied());
-        let Some(provider) = scheduler
-            .device_provider()
-            .filter(|_| !paths.is_empty() && !leases.is_empty())
+        let Some(provider) = scheduler.device_provider().filter(|_| !paths.is_empty() && !leases.is_empty())
         else {
             return Ok(());
         };
         let inventory = provider.inventory(paths).await;
-        let own = inventory
-            .nodes
-            .iter()
-            .find(|report| report.node == scheduler.node());
+        let own = inventory.nodes.iter().find(|report| report.node == scheduler.node());
         let own = own.ok_or_else(|| StartError::Waiting("its node has not listed its devices yet".into()))?;
         for (path, (location, _)) in &own.paths {
             // Only the node of an imported device can tell its id.
@@ -68,8 +63,7 @@ impl Supervisor {
         let leases = &assignment.task.options.leases;
         let is_leased = |source: &String| leases.iter().any(|lease| lease.source == *source);
         task.devices.retain(|_, source| !is_leased(source));
-        self.check_unleased(assignment, task.devices.values().cloned().collect())
-            .await?;
+        self.check_unleased(assignment, task.devices.values().cloned().collect()).await?;
         task.options.hardware.usb.clear();
         if leases.is_empty() {
             return Ok(());
@@ -84,14 +78,8 @@ impl Supervisor {
             let attached = attached.map_err(|reason| waiting(&reason))?;
             tokens += &format!("{}\n", attached.token);
             if task.machine.is_some() {
-                let raw = attached
-                    .paths
-                    .iter()
-                    .filter(|(file, _)| file.starts_with(RAW_USB));
-                task.options
-                    .hardware
-                    .usb
-                    .extend(raw.map(|(_, path)| path.clone()));
+                let raw = attached.paths.iter().filter(|(file, _)| file.starts_with(RAW_USB));
+                task.options.hardware.usb.extend(raw.map(|(_, path)| path.clone()));
                 continue;
             }
             let entries = assignment.task.devices.iter();

@@ -27,25 +27,14 @@ impl Agent {
         assignment: &Assignment,
         container: &Container,
     ) -> io::Result<Option<(PathBuf, String)>> {
-        let Assignment {
-            workload,
-            instance,
-            task,
-            ..
-        } = assignment;
+        let Assignment { workload, instance, task, .. } = assignment;
         let export = |volume: &str| {
-            self.export(
-                &self.lease(workload, instance, volume),
-                &workload.instance_id(instance),
-            )
+            self.export(&self.lease(workload, instance, volume), &workload.instance_id(instance))
         };
         let mut mounts = task.mounts_of(MountKind::Volume);
         let disk = mounts.next().map(|disk| export(&disk.source)).transpose()?;
         for mount in mounts {
-            if let Some(volume) = MachineVolume::ALL
-                .iter()
-                .find(|volume| volume.target() == mount.target)
-            {
+            if let Some(volume) = MachineVolume::ALL.iter().find(|volume| volume.target() == mount.target) {
                 std::fs::write(export_file(container, *volume), export(&mount.source)?.1)?;
             }
         }

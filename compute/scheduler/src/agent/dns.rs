@@ -54,10 +54,7 @@ impl Resolver {
         };
         match resolver == Self::default() {
             true => Ok(()),
-            false => std::fs::write(
-                container.directory.join(Self::FILE),
-                serde_json::to_vec(&resolver)?,
-            ),
+            false => std::fs::write(container.directory.join(Self::FILE), serde_json::to_vec(&resolver)?),
         }
     }
 
@@ -79,18 +76,12 @@ fn reply(query: &[u8], code: RCODE, addresses: &[Ipv4Addr]) -> Option<Vec<u8>> {
     *reply.rcode_mut() = code;
     reply.questions.push(question.clone());
     // More would not fit into 512 bytes.
-    for address in addresses
-        .iter()
-        .take(12)
-        .filter(|_| question.qtype == TYPE::A.into())
-    {
+    for address in addresses.iter().take(12).filter(|_| question.qtype == TYPE::A.into()) {
         reply.answers.push(ResourceRecord::new(
             question.qname.clone(),
             CLASS::IN,
             TTL_SECS,
-            RData::A(A {
-                address: address.to_bits(),
-            }),
+            RData::A(A { address: address.to_bits() }),
         ));
     }
     reply.build_bytes_vec_compressed().ok()
@@ -98,9 +89,8 @@ fn reply(query: &[u8], code: RCODE, addresses: &[Ipv4Addr]) -> Option<Vec<u8>> {
 
 /// Whether `wanted` is the service's name, an alias, or the name that Compose gives its first container.
 fn is_named(workload: &Workload, name: &str, service: &Service, wanted: &str) -> bool {
-    let of_container = wanted
-        .strip_prefix(&workload.name)
-        .and_then(|rest| rest.strip_prefix('-')?.strip_suffix("-1"));
+    let of_container =
+        wanted.strip_prefix(&workload.name).and_then(|rest| rest.strip_prefix('-')?.strip_suffix("-1"));
     let mut names = service.aliases.iter().map(String::as_str).chain([name]);
     names.any(|own| own.eq_ignore_ascii_case(wanted))
         || of_container.is_some_and(|own| own.eq_ignore_ascii_case(name))
@@ -133,14 +123,11 @@ impl Agent {
         let qualified = || {
             let (service, network) = name.rsplit_once('.')?;
             let key = network.strip_prefix(&format!("{}_", own.name));
-            key.and_then(|_| find(service))
-                .filter(|(workload, _)| workload.id == own.id)
+            key.and_then(|_| find(service)).filter(|(workload, _)| workload.id == own.id)
         };
         if let Some((workload, service)) = find(name).or_else(qualified) {
             let last_byte = workload.addresses.get(&service);
-            return Some(Vec::from_iter(
-                last_byte.map(|byte| addresses.host(workload, *byte)),
-            ));
+            return Some(Vec::from_iter(last_byte.map(|byte| addresses.host(workload, *byte))));
         }
         let (workload, service) = name.strip_prefix("tasks.").and_then(find)?;
         let ready = workload.ready(&service);
@@ -157,11 +144,7 @@ impl Agent {
         registry.cluster_name().filter(|own| own == name)?;
         let (bound, url) = (registry.listener_address("web")?, registry.console_url()?);
         let url = url.parse::<http::Uri>().ok()?;
-        let default_port = if url.scheme_str() == Some("https") {
-            443
-        } else {
-            80
-        };
+        let default_port = if url.scheme_str() == Some("https") { 443 } else { 80 };
         let port = url.port_u16().unwrap_or(default_port);
         let standard_port = stead_module::standard_ports::port_of(registry, "web");
         let is_direct = url.host() == Some(name) && (port == bound.port() || Some(port) == standard_port);
@@ -191,11 +174,9 @@ impl Agent {
             return None;
         };
         let (workload, instance) =
-            snapshot
-                .instances_on(self.scheduler.node())
-                .find(|(workload, instance)| {
-                    instance.is_live() && self.scheduler.addresses.host(workload, instance.address) == address
-                })?;
+            snapshot.instances_on(self.scheduler.node()).find(|(workload, instance)| {
+                instance.is_live() && self.scheduler.addresses.host(workload, instance.address) == address
+            })?;
         let resolver = Resolver::load(&self.engine.container(&workload.instance_id(instance)));
         let name = Packet::parse(query).ok()?.questions.first()?.qname.to_string();
         let name = name.to_ascii_lowercase();
@@ -248,10 +229,7 @@ impl Agent {
         let address = socket.local_addr()?;
         // If the TCP port is taken, the caller's next attempt gets another one.
         let listener = Listener::bind(address).await?;
-        let options = ListenOptions {
-            max_connections: MAX_CONNECTIONS,
-            ..ListenOptions::new("app-dns")
-        };
+        let options = ListenOptions { max_connections: MAX_CONNECTIONS, ..ListenOptions::new("app-dns") };
         let this = self.clone();
         let tcp = serve_raw_tcp(listener, options, self.host().runtime(), move |stream, peer| {
             let connection = this.clone().serve_dns_connection(stream, peer);

@@ -21,17 +21,9 @@ pub enum FileTask {
     /// Applies the seed on standard input, and prints the name of a file that prevents it.
     Refresh { root: PathBuf },
     /// Mounts a path while it is open, so that a container cannot replace it with a link before the runtime uses it.
-    Bind {
-        root: PathBuf,
-        subpath: String,
-        point: PathBuf,
-    },
+    Bind { root: PathBuf, subpath: String, point: PathBuf },
     /// Creates a directory with the image's files at `target`, unless it exists.
-    CopyFromImage {
-        directory: PathBuf,
-        rootfs: PathBuf,
-        target: String,
-    },
+    CopyFromImage { directory: PathBuf, rootfs: PathBuf, target: String },
     /// Writes an archive to standard output.
     Pack { root: PathBuf, path: PathBuf },
     /// Reads an archive from standard input.
@@ -56,10 +48,7 @@ fn open_inside(root: &Path, path: &str) -> io::Result<File> {
 impl FileTask {
     /// The command that performs it.
     pub fn command(&self) -> io::Result<Command> {
-        Ok(command(
-            "/proc/self/exe",
-            ["compute", "file-task", &serde_json::to_string(self)?],
-        ))
+        Ok(command("/proc/self/exe", ["compute", "file-task", &serde_json::to_string(self)?]))
     }
 
     pub async fn spawn(&self) -> io::Result<()> {
@@ -68,11 +57,7 @@ impl FileTask {
 
     /// See [`seeds::refresh`].
     pub async fn refresh(root: PathBuf, seed: &Seed) -> io::Result<Option<String>> {
-        let printed = output(
-            &mut Self::Refresh { root }.command()?,
-            &serde_json::to_string(seed)?,
-        )
-        .await?;
+        let printed = output(&mut Self::Refresh { root }.command()?, &serde_json::to_string(seed)?).await?;
         Ok(serde_json::from_str(&printed)?)
     }
 
@@ -85,22 +70,12 @@ impl FileTask {
             }
             Self::Bind { root, subpath, point } => {
                 let source = open_inside(&root, &subpath)?;
-                if source.metadata()?.is_dir() {
-                    fs::create_dir(&point)
-                } else {
-                    fs::write(&point, "")
-                }?;
+                if source.metadata()?.is_dir() { fs::create_dir(&point) } else { fs::write(&point, "") }?;
                 let path = format!("/proc/{}/fd/{}", std::process::id(), source.as_raw_fd());
-                run("mount", &[&"--no-canonicalize", &"--bind", &path, &point])
-                    .await
-                    .map(drop)
+                run("mount", &[&"--no-canonicalize", &"--bind", &path, &point]).await.map(drop)
             }
             Self::CopyFromImage { directory, .. } if directory.exists() => Ok(()),
-            Self::CopyFromImage {
-                directory,
-                rootfs,
-                target,
-            } => {
+            Self::CopyFromImage { directory, rootfs, target } => {
                 let partial = directory.with_extension("partial");
                 copy_from_image(&rootfs, &target, &partial, true).await?;
                 fs::rename(partial, directory)

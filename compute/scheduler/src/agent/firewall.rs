@@ -22,16 +22,9 @@ pub struct Firewall<'a> {
 }
 
 fn round_robin(targets: &[impl Display]) -> String {
-    let choices: Vec<_> = targets
-        .iter()
-        .enumerate()
-        .map(|(index, target)| format!("{index} : {target}"))
-        .collect();
-    format!(
-        "dnat ip to numgen inc mod {} map {{ {} }}",
-        targets.len(),
-        choices.join(", ")
-    )
+    let choices: Vec<_> =
+        targets.iter().enumerate().map(|(index, target)| format!("{index} : {target}")).collect();
+    format!("dnat ip to numgen inc mod {} map {{ {} }}", targets.len(), choices.join(", "))
 }
 
 /// The addresses that a service's own address leads to. Like a container in Docker, it is reachable before it is ready.
@@ -41,14 +34,8 @@ pub fn service_targets(addresses: Addresses, workload: &Workload, service: &str)
         true => instance.ready,
         false => instance.is_live() && !instance.stopping && !instance.is_one_off(),
     };
-    let instances = workload
-        .instances
-        .iter()
-        .filter(|instance| instance.service == service);
-    instances
-        .filter(is_target)
-        .map(|instance| addresses.instance(workload, instance))
-        .collect()
+    let instances = workload.instances.iter().filter(|instance| instance.service == service);
+    instances.filter(is_target).map(|instance| addresses.instance(workload, instance)).collect()
 }
 
 /// The generated parts of the table.
@@ -82,10 +69,7 @@ impl Firewall<'_> {
             sources.insert(network, format!("@network{index}"));
         }
         for workload in snapshot.active().filter(|workload| topology.is_flat(workload)) {
-            sources.insert(
-                Network::Flat(workload.id),
-                format!("{}/24", addresses.host(workload, 0)),
-            );
+            sources.insert(Network::Flat(workload.id), format!("{}/24", addresses.host(workload, 0)));
         }
         for source in sources.values() {
             for interface in [&format!("{LINK_PREFIX}*"), self.tunnel] {
@@ -97,9 +81,8 @@ impl Firewall<'_> {
             for (name, last_byte) in &workload.addresses {
                 let targets = service_targets(addresses, workload, name);
                 let networks = topology.networks(workload, name).into_iter();
-                for source in networks
-                    .filter_map(|network| sources.get(&network))
-                    .filter(|_| !targets.is_empty())
+                for source in
+                    networks.filter_map(|network| sources.get(&network)).filter(|_| !targets.is_empty())
                 {
                     rules.inbound += &format!(
                         "iifname \"{LINK_PREFIX}*\" ip saddr {source} ip daddr {} {}\n",
@@ -112,22 +95,13 @@ impl Firewall<'_> {
     }
 
     fn publish(&self, workload: &Workload, service: &str, port: &Port, rules: &mut Rules) {
-        let target = |instance| {
-            format!(
-                "{} . {}",
-                self.addresses.instance(workload, instance),
-                port.target
-            )
-        };
+        let target = |instance| format!("{} . {}", self.addresses.instance(workload, instance), port.target);
         let targets = Vec::from_iter(workload.ready(service).map(target));
         if targets.is_empty() {
             return;
         }
-        let destination = port
-            .address
-            .map_or(format!("!= {}/16", self.addresses.0), |address| {
-                address.to_string()
-            });
+        let destination =
+            port.address.map_or(format!("!= {}/16", self.addresses.0), |address| address.to_string());
         let rule = format!(
             "fib daddr type local ip daddr {destination} {} dport {} {}\n",
             port.protocol,
@@ -154,10 +128,7 @@ impl Firewall<'_> {
                 }
             }
         }
-        for (workload, instance) in snapshot
-            .instances_on(own)
-            .filter(|(_, instance)| instance.is_live())
-        {
+        for (workload, instance) in snapshot.instances_on(own).filter(|(_, instance)| instance.is_live()) {
             let address = self.addresses.host(workload, instance.address);
             rules.hairpins += &format!("ip saddr {address} ip daddr {address} snat to {}\n", self.node);
         }
@@ -166,24 +137,10 @@ impl Firewall<'_> {
 
     /// The `reject` rule completes the reset of a connection to a service address (see `overlay/flows.rs`).
     fn table(&self, rules: Rules) -> String {
-        let Self {
-            addresses,
-            node,
-            tunnel,
-            dns_port,
-        } = self;
-        let Rules {
-            sets,
-            inbound,
-            local,
-            allowed,
-            hairpins,
-        } = rules;
-        let (base, gateway, links) = (
-            addresses.0,
-            addresses.gateway(),
-            format!("iifname \"{LINK_PREFIX}*\""),
-        );
+        let Self { addresses, node, tunnel, dns_port } = self;
+        let Rules { sets, inbound, local, allowed, hairpins } = rules;
+        let (base, gateway, links) =
+            (addresses.0, addresses.gateway(), format!("iifname \"{LINK_PREFIX}*\""));
         let instance_bits = !(FIRST_INSTANCE_ADDRESS - 1);
         format!(
             r#"table ip stead

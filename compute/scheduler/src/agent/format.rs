@@ -39,9 +39,7 @@ pub fn visible_path(root: PathBuf) -> io::Result<PathBuf> {
     let has_state = if_present(root.join(STATE).metadata())?.is_some_and(|state| state.is_dir());
     let is_own = if_present(root.join(DATA).symlink_metadata())?
         .is_some_and(|data| data.is_dir() || (data.is_file() && has_state))
-        && try_list(&root)?
-            .iter()
-            .all(|name| [DATA, STATE, "lost+found"].contains(&name.as_str()));
+        && try_list(&root)?.iter().all(|name| [DATA, STATE, "lost+found"].contains(&name.as_str()));
     Ok(if is_own { root.join(DATA) } else { root })
 }
 
@@ -49,9 +47,7 @@ pub fn visible_path(root: PathBuf) -> io::Result<PathBuf> {
 pub fn only_entry(directory: &Path) -> io::Result<PathBuf> {
     match &fs::read_dir(directory)?.collect::<io::Result<Vec<_>>>()?[..] {
         [entry] if entry.file_type()?.is_dir() || entry.file_type()?.is_file() => Ok(entry.path()),
-        _ => Err(io::Error::other(
-            "the archive must have one top-level file or directory",
-        )),
+        _ => Err(io::Error::other("the archive must have one top-level file or directory")),
     }
 }
 
@@ -86,13 +82,8 @@ pub async fn create_volume(
                 blocking(move || seeds::install(&files, &seed)).await?;
             }
             None => {
-                copy_from_image(
-                    &content.rootfs,
-                    &mount.target,
-                    &files.join(DATA),
-                    content.copies_image,
-                )
-                .await?
+                copy_from_image(&content.rootfs, &mount.target, &files.join(DATA), content.copies_image)
+                    .await?
             }
         }
         std::os::unix::fs::lchown(files.join(DATA), content.owner, content.owner)?;
@@ -122,12 +113,7 @@ pub async fn copy_from_image(rootfs: &Path, target: &str, data: &Path, with_file
         metadata if !with_files => copy_access(&metadata, data),
         _ => {
             let mut copy = command("cp", ["--archive", "--no-target-directory"]);
-            output(
-                copy.arg(fs::read_link(archive::proc_path(&source))?).arg(data),
-                "",
-            )
-            .await
-            .map(drop)
+            output(copy.arg(fs::read_link(archive::proc_path(&source))?).arg(data), "").await.map(drop)
         }
     }
 }
@@ -143,8 +129,7 @@ pub fn extents(file: &File) -> impl Iterator<Item = Result<(u64, Bytes), Failure
         let read = start.map_err(io::Error::from).and_then(|start| {
             offset = seek(file, SeekFrom::Hole(start))?.min(start + CHUNK_BYTES);
             let mut data = vec![0; (offset - start) as usize];
-            file.read_exact_at(&mut data, start)
-                .map(|()| (start, data.into()))
+            file.read_exact_at(&mut data, start).map(|()| (start, data.into()))
         });
         Some(read.map_err(|error| Failure::io("cannot read the new file system", &error)))
     })

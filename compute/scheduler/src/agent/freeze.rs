@@ -25,15 +25,9 @@ fsfreeze --unfreeze .
 /// Freezes the mount in a lease's directory until the result is dropped, or for at most 30 seconds.
 pub(super) async fn freeze(directory: &Path) -> io::Result<Child> {
     let mut shell = command("flock", [directory]);
-    shell
-        .args(["sh", "-c", SCRIPT])
-        .arg(directory)
-        .kill_on_drop(false)
-        .process_group(0);
+    shell.args(["sh", "-c", SCRIPT]).arg(directory).kill_on_drop(false).process_group(0);
     let mut child = shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     let mut output = child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
     let frozen = tokio::time::timeout(TIMEOUT, output.read_u8()).await?;
-    frozen
-        .map(|_| child)
-        .map_err(|_| io::Error::other("fsfreeze failed"))
+    frozen.map(|_| child).map_err(|_| io::Error::other("fsfreeze failed"))
 }

@@ -35,19 +35,14 @@ impl Supervisor {
         let addresses = Vec::from_iter(workload.instances.iter().map(address));
         add_gang_variables(&mut task.environment, workload, instance, &addresses);
         let names = workload.instances.iter().map(host_name);
-        task.extra_hosts
-            .extend(names.zip(addresses.iter().map(Ipv4Addr::to_string)));
+        task.extra_hosts.extend(names.zip(addresses.iter().map(Ipv4Addr::to_string)));
     }
 
     /// Whether the log says that a matching task of this instance's attempt has started.
     fn has_started(&self, own: &Assignment, matches: impl Fn(&Instance) -> bool) -> bool {
         let Ok(snapshot) = self.agent.scheduler.snapshot() else {
             // The assignment has an earlier state of the log.
-            return own
-                .workload
-                .instances
-                .iter()
-                .any(|one| one.started && matches(one));
+            return own.workload.instances.iter().any(|one| one.started && matches(one));
         };
         let workload = snapshot.active().find(|one| one.id == own.workload.id);
         workload.is_some_and(|workload| workload.instances.iter().any(|one| one.started && matches(one)))

@@ -39,10 +39,7 @@ impl Assignment {
             _ => DEFAULT_DURATION,
         };
         // A chain of dependencies must fit into the rollout's time limit.
-        let rollout_secs = self
-            .workload
-            .current()
-            .map_or(0, |revision| revision.timeout_secs);
+        let rollout_secs = self.workload.current().map_or(0, |revision| revision.timeout_secs);
         let limit = Duration::from_secs(rollout_secs / 10).max(STARTUP_INTERVAL);
         interval.min(delay).min(limit)
     }
@@ -61,12 +58,7 @@ impl Supervisor {
     }
 
     /// Whether it accepts connections on the ports that the ingress uses.
-    async fn is_listening(
-        &self,
-        Assignment {
-            workload, instance, ..
-        }: &Assignment,
-    ) -> bool {
+    async fn is_listening(&self, Assignment { workload, instance, .. }: &Assignment) -> bool {
         // The listener may be a service that joins its network, and waits for it to be ready.
         let mut services = workload.services();
         if services.any(|(_, other)| other.network_owner() == Some(&instance.service)) {
@@ -77,10 +69,7 @@ impl Supervisor {
         let current = snapshot.active().find(|other| other.id == workload.id);
         let addresses = self.agent.scheduler.addresses;
         let address = addresses.instance(current.unwrap_or(workload), instance);
-        for route in workload
-            .service_of(instance)
-            .map_or(&[][..], |service| &service.routes)
-        {
+        for route in workload.service_of(instance).map_or(&[][..], |service| &service.routes) {
             if !matches!(
                 timeout(STARTUP_INTERVAL, TcpStream::connect((address, route.port))).await,
                 Ok(Ok(_))
@@ -101,8 +90,7 @@ impl Supervisor {
             .get(&self.id)
             .is_some_and(|(_, observed)| observed.state == State::Ready);
         if !is_ready {
-            self.agent
-                .observe(&self.id, |observed| observed.state = State::Starting);
+            self.agent.observe(&self.id, |observed| observed.state = State::Starting);
         }
         wait_until_started(&self.container).await;
         let Some(check) = assignment.task.health_check(&assignment.image) else {
@@ -145,10 +133,7 @@ impl Supervisor {
             } else if is_ready || Instant::now() >= counts_at {
                 (failures, counts_at) = (failures + 1, Instant::now() + interval);
                 if failures >= check.retries.unwrap_or(3) {
-                    self.report(
-                        State::Unhealthy,
-                        "its health check fails, or its ingress port is closed",
-                    );
+                    self.report(State::Unhealthy, "its health check fails, or its ingress port is closed");
                 }
             }
         }

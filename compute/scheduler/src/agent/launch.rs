@@ -53,9 +53,10 @@ impl Supervisor {
     pub(super) async fn prepare(&self, assignment: &Assignment) -> Result<Prepared, StartError> {
         let (agent, mut task) = (&self.agent, assignment.task.clone());
         let container = self.container.with_options(task.options.clone());
-        agent.overlay.failure().map_or(Ok(()), |problem| {
-            Err(StartError::Waiting(format!("its node {problem}")))
-        })?;
+        agent
+            .overlay
+            .failure()
+            .map_or(Ok(()), |problem| Err(StartError::Waiting(format!("its node {problem}"))))?;
         if let Some(database) = &assignment.task.options.postgres {
             agent.scheduler.configure_client(database, &mut task).await?;
         }
@@ -67,9 +68,7 @@ impl Supervisor {
         self.pull(&assignment.image).await?;
         container.mount(&assignment.image).await?;
         if let Some(servers) = agent.scheduler.model_servers(&assignment.workload) {
-            servers
-                .prepare(&assignment.workload, &container, &mut task)
-                .await?;
+            servers.prepare(&assignment.workload, &container, &mut task).await?;
         }
         self.attach_devices(assignment, &mut task).await?;
         let container = container.with_options(task.options.clone());
@@ -78,15 +77,7 @@ impl Supervisor {
             None => (self.provide_mounts(assignment, &mut task).await?, None),
         };
         let (network, resolver) = agent.join_network(assignment, &container, &mut task).await?;
-        Ok(Prepared {
-            container,
-            task,
-            image: assignment.image.clone(),
-            network,
-            resolver,
-            volumes,
-            disk,
-        })
+        Ok(Prepared { container, task, image: assignment.image.clone(), network, resolver, volumes, disk })
     }
 
     pub(super) async fn start(&self, assignment: &Assignment) -> Result<(), StartError> {
@@ -105,8 +96,7 @@ impl Supervisor {
             setup: prepared.setup(),
             disk: prepared.disk.clone(),
         };
-        self.container
-            .start(&driver.command(launch).await?, &agent.log_directory(assignment))?;
+        self.container.start(&driver.command(launch).await?, &agent.log_directory(assignment))?;
         agent.observe(&self.id, |observed| observed.state = State::Starting);
         Ok(())
     }

@@ -34,9 +34,7 @@ fn search_log(directory: &Path, query: &WorkloadLogSearch) -> io::Result<Vec<(i6
         *micros >= query.since_micros && text.to_lowercase().contains(&query.text)
     };
     let (mut found, end) = logs::read(directory, None)?;
-    let covers_period = found
-        .first()
-        .is_some_and(|(micros, _)| *micros < query.since_micros);
+    let covers_period = found.first().is_some_and(|(micros, _)| *micros < query.since_micros);
     found.retain(is_match);
     if !covers_period && found.len() < query.limit {
         found.clear();

@@ -27,8 +27,7 @@ pub struct Excerpt {
 /// The serial numbers and labels, newest first.
 pub(super) fn entries(directory: &Path) -> Vec<(u32, String)> {
     let parse = |name: &String| {
-        name.split_once('-')
-            .and_then(|(serial, label)| Some((serial.parse().ok()?, label.to_owned())))
+        name.split_once('-').and_then(|(serial, label)| Some((serial.parse().ok()?, label.to_owned())))
     };
     let mut entries: Vec<_> = list(directory).iter().filter_map(parse).collect();
     entries.sort_by(|a, b| b.cmp(a));
@@ -36,18 +35,8 @@ pub(super) fn entries(directory: &Path) -> Vec<(u32, String)> {
 }
 
 impl Agent {
-    pub(super) fn log_directory(
-        &self,
-        Assignment {
-            workload, instance, ..
-        }: &Assignment,
-    ) -> PathBuf {
-        self.root.join(format!(
-            "logs/{}/{}-{}",
-            workload.id,
-            instance.serial,
-            instance.label()
-        ))
+    pub(super) fn log_directory(&self, Assignment { workload, instance, .. }: &Assignment) -> PathBuf {
+        self.root.join(format!("logs/{}/{}-{}", workload.id, instance.serial, instance.label()))
     }
 
     pub async fn read_logs(
@@ -64,13 +53,8 @@ impl Agent {
                     label == service || label.rsplit_once('.').is_some_and(|(name, _)| name == service)
                 })
             };
-            for (serial, label) in entries(&directory)
-                .into_iter()
-                .filter(|(_, label)| is_wanted(label))
-            {
-                let offset = offsets
-                    .as_ref()
-                    .map(|offsets| offsets.get(&serial).copied().unwrap_or(0));
+            for (serial, label) in entries(&directory).into_iter().filter(|(_, label)| is_wanted(label)) {
+                let offset = offsets.as_ref().map(|offsets| offsets.get(&serial).copied().unwrap_or(0));
                 let is_full = bytes >= RESPONSE_BYTES;
                 // An old log that does not fit is skipped, and one that is being followed is continued later.
                 if !is_full || offset.is_none() {
@@ -79,12 +63,7 @@ impl Agent {
                         if is_full { Some(u64::MAX) } else { offset },
                     )?;
                     bytes += lines.iter().map(|(_, text)| text.len() + 20).sum::<usize>();
-                    excerpts.push(Excerpt {
-                        serial,
-                        label,
-                        lines,
-                        next,
-                    });
+                    excerpts.push(Excerpt { serial, label, lines, next });
                 }
             }
             Ok(excerpts)
@@ -95,20 +74,14 @@ impl Agent {
     pub(super) fn prune_logs(&self, snapshot: &Snapshot) -> io::Result<()> {
         for name in list(&self.root.join("logs")) {
             let directory = self.root.join("logs").join(&name);
-            let Some(workload) = snapshot
-                .workloads
-                .iter()
-                .find(|workload| workload.id.to_string() == name)
+            let Some(workload) = snapshot.workloads.iter().find(|workload| workload.id.to_string() == name)
             else {
                 std::fs::remove_dir_all(directory)?;
                 continue;
             };
-            let removed = entries(&directory).into_iter().filter(|(serial, _)| {
-                !workload
-                    .instances
-                    .iter()
-                    .any(|instance| instance.serial == *serial)
-            });
+            let removed = entries(&directory)
+                .into_iter()
+                .filter(|(serial, _)| !workload.instances.iter().any(|instance| instance.serial == *serial));
             removed.skip(KEPT).try_for_each(|(serial, label)| {
                 std::fs::remove_dir_all(directory.join(format!("{serial}-{label}")))
             })?;

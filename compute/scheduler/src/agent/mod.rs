@@ -69,9 +69,7 @@ pub struct Agent {
 
 impl Agent {
     pub fn root(host: &Host) -> PathBuf {
-        std::path::absolute(host.data())
-            .unwrap_or_else(|_| host.data().to_owned())
-            .join("compute")
+        std::path::absolute(host.data()).unwrap_or_else(|_| host.data().to_owned()).join("compute")
     }
 
     pub fn engine(host: &Host) -> Engine {
@@ -96,10 +94,7 @@ impl Agent {
         });
         let this = agent.clone();
         // Waits until all drivers have started.
-        host.serve(
-            "agent",
-            async move { this.host().spawn("agent", this.clone().run()) },
-        );
+        host.serve("agent", async move { this.host().spawn("agent", this.clone().run()) });
         Ok(agent)
     }
 
@@ -116,34 +111,21 @@ impl Agent {
     }
 
     fn engines(&self) -> BTreeMap<String, String> {
-        let is_cluster = self
-            .scheduler
-            .snapshot()
-            .is_ok_and(|snapshot| snapshot.peers.len() > 1);
+        let is_cluster = self.scheduler.snapshot().is_ok_and(|snapshot| snapshot.peers.len() > 1);
         let describe = |driver: Arc<Box<dyn Driver>>| {
             let needed = [driver.programs(), vec![(programs::runtime(), "runc")]].concat();
             (
                 driver.module().to_owned(),
-                missing_programs(needed, is_cluster)
-                    .or_else(|| self.overlay.failure())
-                    .unwrap_or_default(),
+                missing_programs(needed, is_cluster).or_else(|| self.overlay.failure()).unwrap_or_default(),
             )
         };
-        self.host()
-            .registry()
-            .services()
-            .into_iter()
-            .map(describe)
-            .collect()
+        self.host().registry().services().into_iter().map(describe).collect()
     }
 
     pub fn problems(&self) -> BTreeSet<String> {
         let lacks_limits = !has_memory_cgroup() && !self.engines().is_empty();
-        let lacks = self
-            .engines()
-            .into_values()
-            .chain(self.overlay.failure())
-            .filter(|problem| !problem.is_empty());
+        let lacks =
+            self.engines().into_values().chain(self.overlay.failure()).filter(|problem| !problem.is_empty());
         lacks
             .map(|problem| format!("this node {problem}"))
             .chain(self.overlay.conflicts())
@@ -165,10 +147,7 @@ impl Agent {
                 affected.insert(workload.id);
             }
         }
-        let warning = |id| Warning {
-            workload: Some(id),
-            text: NO_MEMORY_LIMITS.to_owned(),
-        };
+        let warning = |id| Warning { workload: Some(id), text: NO_MEMORY_LIMITS.to_owned() };
         affected.into_iter().map(warning).collect()
     }
 
@@ -183,9 +162,7 @@ impl Agent {
             cpu_millis: settings.cpus.unwrap_or(cores).saturating_mul(1000),
             memory_bytes: settings
                 .memory_mib
-                .map_or(memory.saturating_sub(RESERVED_BYTES), |mib| {
-                    mib.saturating_mul(1 << 20)
-                }),
+                .map_or(memory.saturating_sub(RESERVED_BYTES), |mib| mib.saturating_mul(1 << 20)),
             watts: settings.budget_watts,
             watts_per_cpu: settings.watts_per_cpu,
             paths: paths
@@ -195,12 +172,8 @@ impl Agent {
                 .collect(),
             engines: self.engines(),
         };
-        let instances = self
-            .instances
-            .lock()
-            .iter()
-            .map(|(id, (_, observed))| (id.clone(), observed.clone()))
-            .collect();
+        let instances =
+            self.instances.lock().iter().map(|(id, (_, observed))| (id.clone(), observed.clone())).collect();
         Report {
             capacity,
             peer: self.overlay.peer(),
@@ -231,9 +204,7 @@ impl Agent {
 
     fn wake_coordinator(&self) {
         let host = self.host().clone();
-        self.host().spawn("wake", async move {
-            drop(host.request_all(&ComputeWake, RETRY).await)
-        });
+        self.host().spawn("wake", async move { drop(host.request_all(&ComputeWake, RETRY).await) });
     }
 
     async fn run(self: Arc<Self>) {
@@ -280,11 +251,7 @@ impl Agent {
                     (self.clone(), snapshot.clone(), pruned.elapsed() >= PRUNE_INTERVAL);
                 pruned = if is_due { Instant::now() } else { pruned };
                 let prune = move || {
-                    this.prune_logs(&snapshot).and(if is_due {
-                        this.engine.prune_layers()
-                    } else {
-                        Ok(())
-                    })
+                    this.prune_logs(&snapshot).and(if is_due { this.engine.prune_layers() } else { Ok(()) })
                 };
                 blocking(prune)
                     .await
@@ -292,11 +259,7 @@ impl Agent {
             }
             self.sessions.expire();
             let _ = timeout(
-                if is_connected && is_current {
-                    REFRESH
-                } else {
-                    RETRY
-                },
+                if is_connected && is_current { REFRESH } else { RETRY },
                 self.scheduler.changed(snapshot.revision),
             )
             .await;
@@ -317,26 +280,12 @@ impl Agent {
                 Err(error) => tracing::warn!(%error, "cannot list the instances on disk"),
             }
         }
-        let on_disk = on_disk
-            .iter()
-            .filter_map(|name| name.split('.').next())
-            .map(str::to_owned);
-        let live = assigned
-            .iter()
-            .filter(|(_, (_, instance))| instance.is_live())
-            .map(|(id, _)| id.clone());
-        for id in on_disk
-            .chain(live)
-            .chain(instances.keys().cloned())
-            .collect::<BTreeSet<_>>()
-        {
+        let on_disk = on_disk.iter().filter_map(|name| name.split('.').next()).map(str::to_owned);
+        let live = assigned.iter().filter(|(_, (_, instance))| instance.is_live()).map(|(id, _)| id.clone());
+        for id in on_disk.chain(live).chain(instances.keys().cloned()).collect::<BTreeSet<_>>() {
             let assignment = assigned.get(&id).filter(|(_, instance)| instance.is_live());
             let wanted = assignment.map_or(Wanted::Gone, |(_, instance)| {
-                if instance.stopping {
-                    Wanted::Stopped
-                } else {
-                    Wanted::Running
-                }
+                if instance.stopping { Wanted::Stopped } else { Wanted::Running }
             });
             match instances.get(&id) {
                 // The report of an exited instance keeps its message.
@@ -348,26 +297,13 @@ impl Agent {
                     // After a restart of the node, a container keeps its traffic while it is checked again.
                     let is_ready = assignment.is_some_and(|(_, instance)| instance.ready)
                         && self.engine.container(&id).is_running();
-                    let ((sender, receiver), state) = (
-                        watch::channel(wanted),
-                        if is_ready { State::Ready } else { State::Preparing },
-                    );
-                    instances.insert(
-                        id.clone(),
-                        (
-                            sender,
-                            Observed {
-                                state,
-                                ..Observed::default()
-                            },
-                        ),
-                    );
+                    let ((sender, receiver), state) =
+                        (watch::channel(wanted), if is_ready { State::Ready } else { State::Preparing });
+                    instances.insert(id.clone(), (sender, Observed { state, ..Observed::default() }));
                     let assignment =
                         assignment.map(|(workload, instance)| ((*workload).clone(), (*instance).clone()));
-                    self.host().spawn(
-                        "instance",
-                        Supervisor::new(self.clone(), id).supervise(assignment, receiver),
-                    );
+                    self.host()
+                        .spawn("instance", Supervisor::new(self.clone(), id).supervise(assignment, receiver));
                 }
             }
         }

@@ -23,22 +23,12 @@ async fn bind(lease: &Path, name: &str, root: PathBuf, subpath: String) -> io::R
     unbind(lease, name).await?;
     fs::create_dir_all(lease.join(BINDS))?;
     let point = lease.join(BINDS).join(name);
-    FileTask::Bind {
-        root,
-        subpath,
-        point: point.clone(),
-    }
-    .spawn()
-    .await
-    .map(|()| point)
+    FileTask::Bind { root, subpath, point: point.clone() }.spawn().await.map(|()| point)
 }
 
 /// Removes the mount points whose names have a prefix. It fails rather than delete anything inside them.
 pub async fn unbind(lease: &Path, prefix: &str) -> io::Result<()> {
-    for name in try_list(&lease.join(BINDS))?
-        .iter()
-        .filter(|name| name.starts_with(prefix))
-    {
+    for name in try_list(&lease.join(BINDS))?.iter().filter(|name| name.starts_with(prefix)) {
         let point = lease.join(BINDS).join(name);
         // Nothing may be mounted. If something stays, the removal fails.
         let _ = run("umount", &[&"--lazy", &"--no-canonicalize", &point]).await;
@@ -70,18 +60,10 @@ fn host_mount(source: &Path, target: &str, read_only: bool) -> Mount {
 
 /// The read-only mounts that let a container without an image run the node's programs.
 pub fn system_mounts() -> impl Iterator<Item = Mount> {
-    [
-        "/usr",
-        "/lib",
-        "/lib64",
-        "/bin",
-        "/etc/alternatives",
-        "/etc/ld.so.cache",
-        "/etc/localtime",
-    ]
-    .into_iter()
-    .filter(|path| Path::new(path).exists())
-    .map(|path| host_mount(path.as_ref(), path, true))
+    ["/usr", "/lib", "/lib64", "/bin", "/etc/alternatives", "/etc/ld.so.cache", "/etc/localtime"]
+        .into_iter()
+        .filter(|path| Path::new(path).exists())
+        .map(|path| host_mount(path.as_ref(), path, true))
 }
 
 impl Supervisor {
@@ -91,26 +73,14 @@ impl Supervisor {
         number: usize,
         mount: &Mount,
     ) -> Result<PathBuf, StartError> {
-        let Assignment {
-            workload,
-            instance,
-            task,
-            ..
-        } = assignment;
+        let Assignment { workload, instance, task, .. } = assignment;
         let options = &task.options;
         let has_origin = |origin: VolumeOrigin| origin.matches(&workload.name, &mount.source);
-        let (lease, subpath) = (
-            self.agent.lease(workload, instance, &mount.source),
-            options.subpaths.get(&mount.target),
-        );
+        let (lease, subpath) =
+            (self.agent.lease(workload, instance, &mount.source), options.subpaths.get(&mount.target));
         // An empty volume would pass for the import.
         if has_origin(VolumeOrigin::Copy)
-            && !self
-                .agent
-                .host()
-                .require::<Volumes>()?
-                .exists(&mount.source)
-                .await?
+            && !self.agent.host().require::<Volumes>()?.exists(&mount.source).await?
         {
             return Err(io::Error::other(format!(
                 "the files for {} are missing; run `stead app install`",
@@ -124,35 +94,23 @@ impl Supervisor {
             seed: options.seeds.get(&mount.target).cloned(),
             owner: options.volume_owner,
         };
-        let data = self
-            .agent
-            .mount_volume(lease.clone(), self.id.clone(), mount.clone(), content)
-            .await?;
+        let data = self.agent.mount_volume(lease.clone(), self.id.clone(), mount.clone(), content).await?;
         let is_private =
             (has_origin(VolumeOrigin::Anonymous) || has_origin(VolumeOrigin::Image)) && instance.index > 0;
         match subpath.cloned() {
             // Like an anonymous volume in Docker, it belongs to one replica.
             _ if is_private && !instance.is_one_off() => {
-                let own = data
-                    .with_file_name(STATE)
-                    .join(format!("replica-{}", instance.index + 1));
+                let own = data.with_file_name(STATE).join(format!("replica-{}", instance.index + 1));
                 let (rootfs, target) = (self.container.rootfs(), mount.target.clone());
-                Ok(FileTask::CopyFromImage {
-                    directory: own.clone(),
-                    rootfs,
-                    target,
-                }
-                .spawn()
-                .await
-                .map(|()| own)?)
+                Ok(FileTask::CopyFromImage { directory: own.clone(), rootfs, target }
+                    .spawn()
+                    .await
+                    .map(|()| own)?)
             }
-            Some(subpath) => Ok(bind(
-                &self.agent.directory(&lease),
-                &format!("{}.{number}.", self.id),
-                data,
-                subpath,
-            )
-            .await?),
+            Some(subpath) => {
+                Ok(bind(&self.agent.directory(&lease), &format!("{}.{number}.", self.id), data, subpath)
+                    .await?)
+            }
             None => Ok(data),
         }
     }
@@ -166,18 +124,13 @@ impl Supervisor {
         let mut sources = BTreeMap::new();
         for (number, mount) in assignment.task.mounts.iter().enumerate() {
             if mount.kind == MountKind::Volume {
-                sources.insert(
-                    mount.target.clone(),
-                    self.volume_source(assignment, number, mount).await?,
-                );
+                sources.insert(mount.target.clone(), self.volume_source(assignment, number, mount).await?);
             }
         }
         for (number, (target, seed)) in assignment.task.options.seeds.iter().enumerate() {
             if !sources.contains_key(target) {
-                let (seed, directory) = (
-                    seed.clone(),
-                    self.container.directory.join(format!("seed-{number}")),
-                );
+                let (seed, directory) =
+                    (seed.clone(), self.container.directory.join(format!("seed-{number}")));
                 task.mounts.push(host_mount(
                     &blocking(move || seeds::unpack(&seed, &directory)).await?,
                     target,
@@ -186,11 +139,7 @@ impl Supervisor {
             }
         }
         for (number, (target, bucket)) in assignment.task.options.buckets.iter().enumerate() {
-            task.mounts.push(host_mount(
-                &self.mount_bucket(number, bucket).await?,
-                target,
-                bucket.read_only,
-            ));
+            task.mounts.push(host_mount(&self.mount_bucket(number, bucket).await?, target, bucket.read_only));
         }
         if assignment.task.options.host_program.is_some() {
             task.mounts.extend(system_mounts());

@@ -26,16 +26,11 @@ struct Owner {
 }
 
 fn name_servers(servers: &[IpAddr]) -> String {
-    servers
-        .iter()
-        .map(|server| format!("nameserver {server}\n"))
-        .collect()
+    servers.iter().map(|server| format!("nameserver {server}\n")).collect()
 }
 
 fn add_host(task: &mut Task, name: &str, address: Ipv4Addr) {
-    task.extra_hosts
-        .entry(name.to_owned())
-        .or_insert_with(|| address.to_string());
+    task.extra_hosts.entry(name.to_owned()).or_insert_with(|| address.to_string());
 }
 
 impl Assignment {
@@ -71,9 +66,8 @@ impl Agent {
     /// For an instance that does not use the node's DNS server.
     fn add_service_hosts(&self, workload: &Workload, task: &mut Task) {
         let addresses = self.scheduler.addresses;
-        for ((name, service), last_byte) in workload
-            .services()
-            .filter_map(|entry| Some((entry, workload.addresses.get(entry.0)?)))
+        for ((name, service), last_byte) in
+            workload.services().filter_map(|entry| Some((entry, workload.addresses.get(entry.0)?)))
         {
             for name in service.aliases.iter().chain([name]) {
                 add_host(task, name, addresses.host(workload, *last_byte));
@@ -90,10 +84,8 @@ impl Agent {
         task: &mut Task,
     ) -> Result<(Option<PathBuf>, String), StartError> {
         let (addresses, options) = (self.scheduler.addresses, &assignment.task.options);
-        let (mut address, mut gateway) = (
-            addresses.host(&assignment.workload, assignment.instance.address),
-            addresses.gateway(),
-        );
+        let (mut address, mut gateway) =
+            (addresses.host(&assignment.workload, assignment.instance.address), addresses.gateway());
         let mut resolver = format!("nameserver {gateway}\noptions ndots:0\n");
         let inherited = Upstream::of_node().search;
         if options.dns_search.is_empty() && !options.internal && !inherited.is_empty() {
@@ -124,14 +116,11 @@ impl Agent {
             }
             Some(namespace)
         };
-        task.extra_hosts
-            .extend(task.hostname.clone().map(|name| (name, address.to_string())));
+        task.extra_hosts.extend(task.hostname.clone().map(|name| (name, address.to_string())));
         if assignment.network_owner().is_some() && !options.dns.is_empty() {
             self.add_service_hosts(&assignment.workload, task);
         }
-        let Options {
-            links, dns_search, ..
-        } = options;
+        let Options { links, dns_search, .. } = options;
         for (name, _) in links.iter().filter(|(_, target)| *target == HOST_NAME) {
             add_host(task, name, gateway);
         }
@@ -150,10 +139,7 @@ impl Agent {
         if assignment.network_owner().is_none() {
             return std::future::pending().await;
         }
-        while self
-            .owner(assignment)
-            .is_some_and(|owner| namespace::is_shared(container, &owner.container))
-        {
+        while self.owner(assignment).is_some_and(|owner| namespace::is_shared(container, &owner.container)) {
             tokio::time::sleep(OWNER_POLL).await;
         }
         "the service whose network it uses has stopped"

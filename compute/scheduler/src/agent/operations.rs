@@ -160,11 +160,7 @@ impl Agent {
         configuration["process"]["terminal"] = terminal.is_some().into();
         std::fs::write(file, configuration.to_string())?;
         let Streams(input, outputs, exit) = spawn(run, terminal)?;
-        Ok(Streams(
-            input,
-            outputs,
-            exit.inspect(|code| _ = done.send(*code)).boxed(),
-        ))
+        Ok(Streams(input, outputs, exit.inspect(|code| _ = done.send(*code)).boxed()))
     }
 
     /// The root directory of a running container, with its mounts.
@@ -174,27 +170,15 @@ impl Agent {
 
     pub async fn operate(&self, owner: String, id: &str, operation: Operation) -> io::Result<String> {
         let streams = match operation {
-            Operation::Run {
-                entrypoint,
-                command,
-                terminal,
-            } => self.run_command(id, entrypoint, command, terminal).await?,
-            Operation::Download(path) => spawn(
-                FileTask::Pack {
-                    root: self.root_of(id).await?,
-                    path: path.into(),
-                }
-                .command()?,
-                None,
-            )?,
-            Operation::Upload(path) => spawn(
-                FileTask::Unpack {
-                    root: self.root_of(id).await?,
-                    path: path.into(),
-                }
-                .command()?,
-                None,
-            )?,
+            Operation::Run { entrypoint, command, terminal } => {
+                self.run_command(id, entrypoint, command, terminal).await?
+            }
+            Operation::Download(path) => {
+                spawn(FileTask::Pack { root: self.root_of(id).await?, path: path.into() }.command()?, None)?
+            }
+            Operation::Upload(path) => {
+                spawn(FileTask::Unpack { root: self.root_of(id).await?, path: path.into() }.command()?, None)?
+            }
         };
         self.add_session(owner, &format!("{id}-"), streams)
     }
@@ -202,9 +186,7 @@ impl Agent {
     /// Measures the running instances of a workload.
     pub async fn stats(&self, workload: u64) -> Vec<InstanceStats> {
         let snapshot = self.scheduler.snapshot().unwrap_or_default();
-        let own = snapshot
-            .instances_on(self.scheduler.node())
-            .filter(|(one, _)| one.id == workload);
+        let own = snapshot.instances_on(self.scheduler.node()).filter(|(one, _)| one.id == workload);
         let own = Vec::from_iter(
             own.map(|(workload, instance)| (workload.instance_id(instance), instance.label())),
         );
@@ -223,10 +205,6 @@ impl Agent {
                 volumes: self.measure_volumes(&id).await,
             })
         };
-        futures::future::join_all(own.into_iter().map(measure))
-            .await
-            .into_iter()
-            .flatten()
-            .collect()
+        futures::future::join_all(own.into_iter().map(measure)).await.into_iter().flatten().collect()
     }
 }

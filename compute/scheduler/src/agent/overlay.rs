@@ -91,9 +91,7 @@ impl Agent {
         let member = member.ok_or_else(|| io::Error::other("it is not a member"))?;
         let address = self.settings.overlay_address;
         let address = address.or(self.scheduler.addresses.outside(&member.addresses));
-        let own = if_addrs::get_if_addrs()?
-            .into_iter()
-            .map(|interface| interface.ip());
+        let own = if_addrs::get_if_addrs()?.into_iter().map(|interface| interface.ip());
         let own = BTreeSet::from_iter(
             own.filter(|ip| matches!(ip, IpAddr::V4(ip) if !self.scheduler.addresses.contains(*ip))),
         );
@@ -109,22 +107,14 @@ impl Agent {
     }
 
     pub(super) fn node_address(&self) -> Ipv4Addr {
-        self.scheduler
-            .addresses
-            .node(self.overlay.peer().map_or(0, |peer| peer.number))
+        self.scheduler.addresses.node(self.overlay.peer().map_or(0, |peer| peer.number))
     }
 
     /// Empty on a single node. A peer may send only from the addresses of its own instances.
     fn wireguard_script(&self, snapshot: &Snapshot) -> String {
         let (addresses, mut peers) = (self.scheduler.addresses, String::new());
-        for peer in snapshot
-            .peers
-            .iter()
-            .filter(|peer| peer.node != self.scheduler.node())
-        {
-            let instances = snapshot
-                .instances_on(&peer.node)
-                .filter(|(_, instance)| instance.is_live());
+        for peer in snapshot.peers.iter().filter(|peer| peer.node != self.scheduler.node()) {
+            let instances = snapshot.instances_on(&peer.node).filter(|(_, instance)| instance.is_live());
             let allowed: String = instances
                 .map(|(workload, instance)| format!(", {}", addresses.host(workload, instance.address)))
                 .collect();
@@ -133,20 +123,13 @@ impl Agent {
                 peer.public_key,
                 addresses.node(peer.number)
             );
-            peers.extend(
-                peer.endpoint
-                    .iter()
-                    .map(|endpoint| format!("Endpoint = {endpoint}\n")),
-            );
+            peers.extend(peer.endpoint.iter().map(|endpoint| format!("Endpoint = {endpoint}\n")));
         }
         let key = self.overlay.key.private_key();
         if peers.is_empty() {
             peers
         } else {
-            format!(
-                "[Interface]\nPrivateKey = {key}\nListenPort = {}\n{peers}",
-                self.settings.overlay_port
-            )
+            format!("[Interface]\nPrivateKey = {key}\nListenPort = {}\n{peers}", self.settings.overlay_port)
         }
     }
 
@@ -175,12 +158,7 @@ impl Agent {
 
     async fn apply(self: &Arc<Self>, snapshot: &Snapshot) -> io::Result<()> {
         let (overlay, addresses) = (&self.overlay, self.scheduler.addresses);
-        let previous = overlay
-            .state
-            .lock()
-            .scripts
-            .take()
-            .filter(|(_, since)| since.elapsed() < REFRESH);
+        let previous = overlay.state.lock().scripts.take().filter(|(_, since)| since.elapsed() < REFRESH);
         if previous.is_none() {
             let peer = self.own_peer().await?;
             if overlay.state.lock().peer.replace(peer).is_none() {
@@ -195,12 +173,7 @@ impl Agent {
             Some(port) => port,
             None => self.serve_dns().await?,
         };
-        let firewall = Firewall {
-            addresses,
-            node: self.node_address(),
-            tunnel: &overlay.tunnel,
-            dns_port,
-        };
+        let firewall = Firewall { addresses, node: self.node_address(), tunnel: &overlay.tunnel, dns_port };
         let host_rules = self.host_rules(snapshot).await;
         let (mut conflicts, mut published) =
             (self.blocked_traffic(snapshot, &host_rules, dns_port), Vec::new());
@@ -212,11 +185,8 @@ impl Agent {
             is_free
         });
         let scripts = [self.wireguard_script(snapshot), rules];
-        let has_changed = |index: usize| {
-            previous
-                .as_ref()
-                .is_none_or(|(old, _)| old[index] != scripts[index])
-        };
+        let has_changed =
+            |index: usize| previous.as_ref().is_none_or(|(old, _)| old[index] != scripts[index]);
         overlay.state.lock().dns_port = Some(dns_port);
         let relay = self.plan_relay(snapshot);
         if previous.is_none() || overlay.state.lock().relay != relay {
@@ -241,10 +211,8 @@ impl Agent {
             format!("this node cannot move existing clients to new instances: connection tracking: {error}")
         }));
         let mut state = overlay.state.lock();
-        (state.conflicts, state.scripts) = (
-            conflicts,
-            Some((scripts, previous.map_or_else(Instant::now, |(_, since)| since))),
-        );
+        (state.conflicts, state.scripts) =
+            (conflicts, Some((scripts, previous.map_or_else(Instant::now, |(_, since)| since))));
         Ok(())
     }
 

@@ -74,27 +74,18 @@ fn fingerprint(path: &Path) -> io::Result<String> {
     match if_present(path.symlink_metadata())? {
         Some(own) if own.is_symlink() => return Ok(format!("link {:?}", fs::read_link(path)?)),
         Some(own) if own.is_file() => {
-            let file = rustix::fs::open(
-                path,
-                OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC,
-                Mode::empty(),
-            )?;
+            let file =
+                rustix::fs::open(path, OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty())?;
             File::from(file).take(MAX_BYTES).read_to_end(&mut bytes)?;
         }
         _ => {}
     }
-    Ok(if bytes.is_empty() {
-        String::new()
-    } else {
-        hex::encode(Sha256::digest(bytes))
-    })
+    Ok(if bytes.is_empty() { String::new() } else { hex::encode(Sha256::digest(bytes)) })
 }
 
 /// Each path at or below `content`, parents first, with its name relative to that.
 fn walk(content: &Path) -> impl Iterator<Item = io::Result<(PathBuf, String)>> {
-    let entries = walkdir::WalkDir::new(content)
-        .follow_root_links(false)
-        .into_iter();
+    let entries = walkdir::WalkDir::new(content).follow_root_links(false).into_iter();
     entries.map(move |entry| {
         let path = entry?.into_path();
         let name = path
@@ -219,10 +210,7 @@ fn is_empty_directory(path: &Path) -> io::Result<bool> {
 pub fn refresh(root: &Path, seed: &Seed) -> io::Result<Option<String>> {
     let old = if_present(fs::read(root.join(STATE).join(RECORD)))?
         .and_then(|bytes| serde_json::from_slice::<Record>(&bytes).ok());
-    if old
-        .as_ref()
-        .is_some_and(|old| old.seed == hex::encode(Sha256::digest(&seed.archive)))
-    {
+    if old.as_ref().is_some_and(|old| old.seed == hex::encode(Sha256::digest(&seed.archive))) {
         return Ok(None);
     }
     let (data, content) = (root.join(DATA), unpack(seed, &root.join(STATE).join("other"))?);

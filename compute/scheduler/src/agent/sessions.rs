@@ -98,41 +98,25 @@ pub(super) fn spawn(mut command: tokio::process::Command, terminal: Option<[u16;
         async move { child.wait().await.map_or(-1, stead_engine::shim::exit_code) }.boxed()
     };
     let Some([rows, columns]) = terminal else {
-        let mut child = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()?;
+        let mut child =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
         let ((stdin, stdout), stderr) = child
             .stdin
             .take()
             .zip(child.stdout.take())
             .zip(child.stderr.take())
             .ok_or(io::ErrorKind::BrokenPipe)?;
-        return Ok(Streams(
-            Box::new(stdin),
-            vec![Box::new(stdout), Box::new(stderr)],
-            wait(child),
-        ));
+        return Ok(Streams(Box::new(stdin), vec![Box::new(stdout), Box::new(stderr)], wait(child)));
     };
     let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
     let master = pty::openpt(flags)?;
     pty::unlockpt(&master)?;
     rustix::termios::tcsetwinsize(
         &master,
-        rustix::termios::Winsize {
-            ws_row: rows,
-            ws_col: columns,
-            ws_xpixel: 0,
-            ws_ypixel: 0,
-        },
+        rustix::termios::Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 },
     )?;
     let slave = pty::ioctl_tiocgptpeer(&master, flags)?;
-    let child = command
-        .stdin(slave.try_clone()?)
-        .stdout(slave.try_clone()?)
-        .stderr(slave)
-        .spawn()?;
+    let child = command.stdin(slave.try_clone()?).stdout(slave.try_clone()?).stderr(slave).spawn()?;
     let [input, output] = [master.try_clone()?, master].map(|end| tokio::fs::File::from_std(end.into()));
     Ok(Streams(Box::new(input), vec![Box::new(output)], wait(child)))
 }
@@ -180,10 +164,7 @@ impl Agent {
         }
         let is_screen = kind == Kind::Vm && request.command == ["screen"];
         let prefix = format!("{instance}-{}", if is_screen { "screen-" } else { "text-" });
-        let streams = match self
-            .driver(kind)
-            .filter(|_| request.command.is_empty() || kind == Kind::Vm)
-        {
+        let streams = match self.driver(kind).filter(|_| request.command.is_empty() || kind == Kind::Vm) {
             Some(driver) => {
                 let stream = match is_screen {
                     true => driver.screen(&container).await?,
@@ -194,10 +175,7 @@ impl Agent {
                 self.sessions.0.remove_prefix(&prefix);
                 Streams(Box::new(writer), vec![Box::new(reader)], async { 0 }.boxed())
             }
-            None => spawn(
-                container.exec(&request.command, request.terminal.is_some()),
-                request.terminal,
-            )?,
+            None => spawn(container.exec(&request.command, request.terminal.is_some()), request.terminal)?,
         };
         self.add_session(owner, &prefix, streams)
     }
@@ -205,9 +183,7 @@ impl Agent {
     pub(super) fn add_session(&self, owner: String, prefix: &str, streams: Streams) -> io::Result<String> {
         self.sessions.expire();
         if self.sessions.0.list().len() >= MAX_SESSIONS {
-            return Err(io::Error::other(format!(
-                "the instance's node has {MAX_SESSIONS} sessions"
-            )));
+            return Err(io::Error::other(format!("the instance's node has {MAX_SESSIONS} sessions")));
         }
         let (input, receiver) = mpsc::channel(QUEUED_CHUNKS);
         let (sender, output) = Outbox::channel();
@@ -217,12 +193,7 @@ impl Agent {
             pump(streams, receiver, sender),
         ));
         let id = format!("{prefix}{}", hex::encode(self.host().context().rng.bytes::<16>()));
-        let session = Session {
-            owner,
-            input,
-            output,
-            _task: task,
-        };
+        let session = Session { owner, input, output, _task: task };
         self.sessions.0.insert(&id, Arc::new(session));
         Ok(id)
     }
@@ -235,9 +206,7 @@ impl Agent {
             // Input for a command that has closed its own is discarded.
             response.busy = timeout(
                 POLL_TIMEOUT,
-                session
-                    .input
-                    .send(BASE64_STANDARD.decode(input).map_err(io::Error::other)?),
+                session.input.send(BASE64_STANDARD.decode(input).map_err(io::Error::other)?),
             )
             .await
             .is_err();

@@ -66,11 +66,7 @@ pub struct Assignment {
 
 impl Supervisor {
     pub fn new(agent: Arc<Agent>, id: String) -> Self {
-        Self {
-            container: agent.engine.container(&id),
-            agent,
-            id,
-        }
+        Self { container: agent.engine.container(&id), agent, id }
     }
 
     /// The exit code, from the removal of the container until the log has it.
@@ -79,9 +75,7 @@ impl Supervisor {
     }
 
     pub(super) fn report(&self, state: State, message: impl Into<String>) {
-        self.agent.observe(&self.id, |observed| {
-            (observed.state, observed.message) = (state, message.into())
-        });
+        self.agent.observe(&self.id, |observed| (observed.state, observed.message) = (state, message.into()));
     }
 
     pub async fn supervise(
@@ -129,12 +123,7 @@ impl Supervisor {
             let is_stopped = *wanted.borrow() != Wanted::Running;
             // An instance that was already stopping when the node started still gets its grace period.
             let stopped = async {
-                sleep(if is_stopped && self.container.is_running() {
-                    RETRY
-                } else {
-                    Duration::ZERO
-                })
-                .await;
+                sleep(if is_stopped && self.container.is_running() { RETRY } else { Duration::ZERO }).await;
                 drop(wanted.wait_for(|wanted| *wanted != Wanted::Running).await);
             };
             exit = tokio::select! {
@@ -157,14 +146,8 @@ impl Supervisor {
             self.agent.suspension.ended().await;
         }
         self.agent.observe(&self.id, |observed| {
-            (observed.state, observed.exit) = (
-                if exit.is_some() {
-                    State::Exited
-                } else {
-                    State::Stopped
-                },
-                exit,
-            )
+            (observed.state, observed.exit) =
+                (if exit.is_some() { State::Exited } else { State::Stopped }, exit)
         });
         std::future::pending().await
     }
@@ -173,10 +156,7 @@ impl Supervisor {
         loop {
             match self.agent.scheduler.task(&workload, &instance).await {
                 Ok(mut task) => {
-                    let image = task
-                        .images
-                        .remove(stead_engine::architecture())
-                        .unwrap_or_default();
+                    let image = task.images.remove(stead_engine::architecture()).unwrap_or_default();
                     task.stop_signal = task
                         .stop_signal
                         .or(Some(image.stop_signal.clone()).filter(|signal| !signal.is_empty()));
@@ -184,24 +164,15 @@ impl Supervisor {
                     if task.options.gang.is_some() {
                         self.configure_gang(&workload, &instance, &mut task);
                     }
-                    let count = workload
-                        .service_of(&instance)
-                        .map_or(0, |service| service.replicas);
+                    let count = workload.service_of(&instance).map_or(0, |service| service.replicas);
                     let variables = [("STEAD_JOB_INDEX", instance.index), ("STEAD_JOB_COUNT", count)]
                         .into_iter()
                         .filter(|_| workload.kind.is_batch());
                     task.environment
                         .extend(variables.map(|(name, value)| (name.to_owned(), value.to_string())));
-                    return Assignment {
-                        workload,
-                        instance,
-                        task,
-                        image,
-                    };
+                    return Assignment { workload, instance, task, image };
                 }
-                Err(failure) => self
-                    .agent
-                    .observe(&self.id, |observed| observed.message = failure.message),
+                Err(failure) => self.agent.observe(&self.id, |observed| observed.message = failure.message),
             }
             sleep(RETRY).await;
         }
@@ -263,8 +234,7 @@ impl Supervisor {
                             self.report(State::Stopping, "");
                             return code;
                         }
-                        self.agent
-                            .observe(&self.id, |observed| observed.exit = Some(code));
+                        self.agent.observe(&self.id, |observed| observed.exit = Some(code));
                         format!("exited with code {code}")
                     }
                 },
@@ -272,11 +242,7 @@ impl Supervisor {
             restarts += 1;
             // The problem may quote the task, so only the instance's status has it.
             tracing::info!(instance = self.id, "restarting an instance");
-            failures = if began.elapsed() > MAX_BACKOFF {
-                1
-            } else {
-                failures + 1
-            };
+            failures = if began.elapsed() > MAX_BACKOFF { 1 } else { failures + 1 };
             self.agent.observe(&self.id, |observed| {
                 (observed.state, observed.restarts, observed.message) = (State::Restarting, restarts, problem)
             });
@@ -307,24 +273,14 @@ impl Supervisor {
         Err(problem)
     }
 
-    async fn stop(
-        &self,
-        Assignment {
-            workload,
-            instance,
-            task,
-            ..
-        }: &Assignment,
-    ) {
+    async fn stop(&self, Assignment { workload, instance, task, .. }: &Assignment) {
         self.report(State::Stopping, "");
         if !self.container.is_running() {
             return;
         }
         if let Some(servers) = self.agent.scheduler.model_servers(workload) {
             servers.drain(&self.id).await;
-        } else if workload
-            .service_of(instance)
-            .is_some_and(|service| !service.stop_first)
+        } else if workload.service_of(instance).is_some_and(|service| !service.stop_first)
             && !workload.kind.is_batch()
         {
             sleep(DRAIN).await;

@@ -32,23 +32,14 @@ pub struct Suspension(watch::Sender<Option<Deadlines>>);
 
 impl Suspension {
     pub(super) fn current(&self) -> Option<Deadlines> {
-        self.0
-            .borrow()
-            .filter(|deadlines| Instant::now() < deadlines.resume)
+        self.0.borrow().filter(|deadlines| Instant::now() < deadlines.resume)
     }
 
     /// Begins a suspension, or extends the current one.
     pub fn request(&self, grace: Duration) {
         let kill = Instant::now() + grace;
-        let new = Deadlines {
-            signal: kill - grace / 2,
-            kill,
-            resume: kill + RESUME_DELAY,
-        };
-        let extend = |old: Deadlines| Deadlines {
-            resume: old.resume.max(new.resume),
-            ..old
-        };
+        let new = Deadlines { signal: kill - grace / 2, kill, resume: kill + RESUME_DELAY };
+        let extend = |old: Deadlines| Deadlines { resume: old.resume.max(new.resume), ..old };
         self.0.send_replace(Some(self.current().map_or(new, extend)));
     }
 
@@ -95,15 +86,13 @@ impl Agent {
 
     fn runs_dependents(&self, own: &Assignment) -> bool {
         self.scheduler.snapshot().is_ok_and(|snapshot| {
-            snapshot
-                .instances_on(self.scheduler.node())
-                .any(|(workload, other)| {
-                    workload.id == own.workload.id
-                        && workload
-                            .service_of(other)
-                            .is_some_and(|service| service.depends_on.contains_key(&own.instance.service))
-                        && self.engine.container(&workload.instance_id(other)).is_running()
-                })
+            snapshot.instances_on(self.scheduler.node()).any(|(workload, other)| {
+                workload.id == own.workload.id
+                    && workload
+                        .service_of(other)
+                        .is_some_and(|service| service.depends_on.contains_key(&own.instance.service))
+                    && self.engine.container(&workload.instance_id(other)).is_running()
+            })
         })
     }
 
@@ -143,10 +132,7 @@ impl Scheduler {
         loop {
             let responses = self.host.request_members(request, RPC_TIMEOUT).await;
             if !responses.iter().any(|(_, busy)| {
-                matches!(
-                    busy,
-                    Ok(true) | Err(MemberError::Failed(_) | MemberError::Unreachable)
-                )
+                matches!(busy, Ok(true) | Err(MemberError::Failed(_) | MemberError::Unreachable))
             }) {
                 return;
             }

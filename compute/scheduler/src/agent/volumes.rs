@@ -52,10 +52,7 @@ impl Locks {
 async fn is_writable(directory: &Path) -> bool {
     let mut sync = command("sync", [directory.join("mount")]);
     // A process that cannot be started says nothing about the volume.
-    sync.stderr(Stdio::null())
-        .status()
-        .await
-        .map_or(true, |status| status.success())
+    sync.stderr(Stdio::null()).status().await.map_or(true, |status| status.success())
 }
 
 fn is_mounted(directory: &Path) -> bool {
@@ -64,9 +61,7 @@ fn is_mounted(directory: &Path) -> bool {
 
 /// A warning for the workload that has a lease.
 fn warning(lease: &str, text: String) -> Warning {
-    let workload = lease
-        .split_once('@')
-        .and_then(|(_, id)| id.split('-').next()?.parse().ok());
+    let workload = lease.split_once('@').and_then(|(_, id)| id.split('-').next()?.parse().ok());
     Warning { workload, text }
 }
 
@@ -76,11 +71,7 @@ async fn disconnect(directory: &Path) -> io::Result<()> {
     mounts::unbind(directory, "").await?;
     for name in ["mount", "disk"] {
         // Nothing may be mounted. If something stays, the removal below fails.
-        let _ = run(
-            "umount",
-            &[&"--lazy", &"--no-canonicalize", &directory.join(name)],
-        )
-        .await;
+        let _ = run("umount", &[&"--lazy", &"--no-canonicalize", &directory.join(name)]).await;
     }
     ignore_missing(fs::remove_dir(directory.join("mount")))
         .and(ignore_missing(fs::remove_file(directory.join("disk"))))
@@ -94,10 +85,7 @@ impl Freezer for Agent {
         let lease =
             leases.find(|lease| lease.split('@').next() == Some(volume) && self.holds(&snapshot, lease));
         // A virtual machine has no daemon: its guest mounts the volume.
-        match lease
-            .map(|lease| self.directory(&lease))
-            .filter(|directory| daemon(directory).is_some())
-        {
+        match lease.map(|lease| self.directory(&lease)).filter(|directory| daemon(directory).is_some()) {
             Some(directory) => Ok(Some(Box::new(super::freeze::freeze(&directory).await?))),
             None => Ok(None),
         }
@@ -107,22 +95,14 @@ impl Freezer for Agent {
 impl Agent {
     /// `VOLUME@WORKLOAD-SERIAL`.
     pub(super) fn lease(&self, workload: &Workload, instance: &Instance, volume: &str) -> String {
-        format!(
-            "{volume}@{}-{}",
-            workload.id,
-            instance.leases.get(volume).unwrap_or(&0)
-        )
+        format!("{volume}@{}-{}", workload.id, instance.leases.get(volume).unwrap_or(&0))
     }
 
     fn holds(&self, snapshot: &Snapshot, lease: &str) -> bool {
-        let mut instances = snapshot
-            .instances_on(self.scheduler.node())
-            .filter(|(_, instance)| instance.is_live());
+        let mut instances =
+            snapshot.instances_on(self.scheduler.node()).filter(|(_, instance)| instance.is_live());
         instances.any(|(workload, instance)| {
-            instance
-                .leases
-                .keys()
-                .any(|volume| self.lease(workload, instance, volume) == lease)
+            instance.leases.keys().any(|volume| self.lease(workload, instance, volume) == lease)
         })
     }
 
@@ -145,10 +125,7 @@ impl Agent {
                 result.unwrap_or_else(|error| tracing::debug!(%error, "a volume's connection ended"));
             }
         };
-        self.host().serve(
-            "volume socket",
-            listen::serve_unix(listener, self.host().runtime(), handler),
-        );
+        self.host().serve("volume socket", listen::serve_unix(listener, self.host().runtime(), handler));
         Ok(())
     }
 
@@ -184,10 +161,7 @@ impl Agent {
                 hex::encode(self.host().context().rng.bytes::<16>()).as_bytes(),
             )?;
         }
-        Ok((
-            self.socket(),
-            format!("{lease}:{}", fs::read_to_string(directory.join("token"))?),
-        ))
+        Ok((self.socket(), format!("{lease}:{}", fs::read_to_string(directory.join("token"))?)))
     }
 
     async fn attach(&self, directory: &Path, export: &str) -> io::Result<()> {
@@ -245,8 +219,7 @@ impl Agent {
                 }
                 blocking(move || format::visible_path(target)).await.map_err(failed)
             });
-        task.await
-            .map_err(|error| Failure::new(codes::INTERNAL, error.to_string()))?
+        task.await.map_err(|error| Failure::new(codes::INTERNAL, error.to_string()))?
     }
 
     fn leases_of(&self, user: &str) -> io::Result<Vec<String>> {
@@ -324,9 +297,7 @@ impl Agent {
         for lease in self.leases_of(user).unwrap_or_default() {
             let directory = self.directory(&lease);
             let status = blocking(move || {
-                rustix::fs::statvfs(directory.join("mount"))
-                    .ok()
-                    .filter(|_| is_mounted(&directory))
+                rustix::fs::statvfs(directory.join("mount")).ok().filter(|_| is_mounted(&directory))
             })
             .await;
             if let Some(space) =
@@ -341,24 +312,15 @@ impl Agent {
 
     pub fn full_volumes(&self) -> Vec<Warning> {
         let space = self.space.lock();
-        let full = space
-            .iter()
-            .filter(|(_, space)| space.used_percent >= FULL_PERCENT);
+        let full = space.iter().filter(|(_, space)| space.used_percent >= FULL_PERCENT);
         full.map(|(lease, space)| {
-            warning(
-                lease,
-                format!("volume {} is {}% full", space.volume, space.used_percent),
-            )
+            warning(lease, format!("volume {} is {}% full", space.volume, space.used_percent))
         })
         .collect()
     }
 
     pub(super) fn seed_conflicts(&self) -> Vec<Warning> {
-        self.conflicts
-            .lock()
-            .iter()
-            .filter_map(|(lease, text)| Some(warning(lease, text.clone()?)))
-            .collect()
+        self.conflicts.lock().iter().filter_map(|(lease, text)| Some(warning(lease, text.clone()?))).collect()
     }
 
     pub(super) fn has_volumes(&self) -> bool {
@@ -366,9 +328,7 @@ impl Agent {
             // A shutdown must wait, because a volume may have unwritten data.
             return true;
         };
-        leases
-            .iter()
-            .any(|lease| daemon(&self.directory(lease)).is_some())
+        leases.iter().any(|lease| daemon(&self.directory(lease)).is_some())
     }
 
     /// Detaches every volume without writing it back.

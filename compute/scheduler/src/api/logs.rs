@@ -57,39 +57,26 @@ pub(super) async fn local_logs(
 
 async fn read_logs(scope: Scope, name: String, query: LogQuery, is_local: bool) -> Reply<WorkloadLogs> {
     let (scheduler, workload) = (scope.scheduler()?, scope.workload(&name)?);
-    if let Some(service) = query.service.as_ref().filter(|wanted| {
-        !workload
-            .services()
-            .any(|(name, _)| wanted.starts_with(name.as_str()))
-    }) {
+    if let Some(service) = query
+        .service
+        .as_ref()
+        .filter(|wanted| !workload.services().any(|(name, _)| wanted.starts_with(name.as_str())))
+    {
         return Err(refusal(no_such_service(&workload, service)));
     }
     let parse = |pair: &str| {
-        pair.split_once('-')
-            .and_then(|(serial, offset)| serial.parse().ok().zip(offset.parse().ok()))
+        pair.split_once('-').and_then(|(serial, offset)| serial.parse().ok().zip(offset.parse().ok()))
     };
-    let offsets: Option<BTreeMap<u32, u64>> = query
-        .cursor
-        .map(|cursor| cursor.split('.').filter_map(parse).collect());
+    let offsets: Option<BTreeMap<u32, u64>> =
+        query.cursor.map(|cursor| cursor.split('.').filter_map(parse).collect());
     let (members, mut requests) = (scheduler.host.cluster().nodes().await, Vec::new());
-    for member in members.iter().filter(|member| {
-        if is_local {
-            member.node.0 == scheduler.node()
-        } else {
-            member.up != Some(false)
-        }
-    }) {
-        let request = ComputeLogs {
-            workload: workload.id,
-            service: query.service.clone(),
-            offsets: offsets.clone(),
-        };
-        requests.push(async {
-            (
-                &member.node.0,
-                scheduler.request(&member.node.0, request, TIMEOUT).await,
-            )
-        });
+    for member in members
+        .iter()
+        .filter(|member| if is_local { member.node.0 == scheduler.node() } else { member.up != Some(false) })
+    {
+        let request =
+            ComputeLogs { workload: workload.id, service: query.service.clone(), offsets: offsets.clone() };
+        requests.push(async { (&member.node.0, scheduler.request(&member.node.0, request, TIMEOUT).await) });
     }
     let (mut offsets, mut lines, mut online) = (offsets.unwrap_or_default(), Vec::new(), Vec::new());
     for (node, excerpts) in join_all(requests).await {
@@ -114,12 +101,6 @@ async fn read_logs(scope: Scope, name: String, query: LogQuery, is_local: bool) 
         .collect();
     let cursor = offsets
         .iter()
-        .fold("start".to_owned(), |cursor, (serial, offset)| {
-            format!("{cursor}.{serial}-{offset}")
-        });
-    Ok(Json(WorkloadLogs {
-        lines,
-        cursor,
-        offline,
-    }))
+        .fold("start".to_owned(), |cursor, (serial, offset)| format!("{cursor}.{serial}-{offset}"));
+    Ok(Json(WorkloadLogs { lines, cursor, offline }))
 }

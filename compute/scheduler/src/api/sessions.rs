@@ -23,11 +23,7 @@ pub(crate) fn find_instance<'a>(workload: &'a Workload, target: &str) -> Result<
             || (!instance.is_one_off() && ["", &instance.service].contains(&target));
         instance.is_live() && !instance.stopping && is_named
     };
-    let instance = workload
-        .instances
-        .iter()
-        .filter(is_target)
-        .min_by_key(|instance| !instance.ready);
+    let instance = workload.instances.iter().filter(is_target).min_by_key(|instance| !instance.ready);
     instance.ok_or_else(|| {
         refusal(
             Failure::new(
@@ -65,10 +61,7 @@ pub(super) async fn open(
     Ok(Json(format!(
         "{}.{}",
         instance.node,
-        scope
-            .scheduler()?
-            .request(&instance.node, request, TIMEOUT)
-            .await?
+        scope.scheduler()?.request(&instance.node, request, TIMEOUT).await?
     )))
 }
 
@@ -80,19 +73,8 @@ pub(super) async fn exchange(
 ) -> Reply<SessionOutput> {
     let (owner, (node, session)) = (
         owner(&caller, &scope.workload(&name)?)?,
-        session
-            .split_once('.')
-            .ok_or_else(|| invalid("invalid session"))?,
+        session.split_once('.').ok_or_else(|| invalid("invalid session"))?,
     );
-    let request = ComputeExchange {
-        owner,
-        session: session.to_owned(),
-        input,
-    };
-    Ok(Json(
-        scope
-            .scheduler()?
-            .request(node, request, TIMEOUT + POLL_TIMEOUT)
-            .await?,
-    ))
+    let request = ComputeExchange { owner, session: session.to_owned(), input };
+    Ok(Json(scope.scheduler()?.request(node, request, TIMEOUT + POLL_TIMEOUT).await?))
 }

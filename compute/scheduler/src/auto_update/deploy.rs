@@ -23,9 +23,7 @@ fn repeats(rolled_back: &Revision, current: &Revision, next: &Revision) -> bool 
     changed.retain(|name| hash(rolled_back, name) != hash(current, name));
     rolled_back.number > current.number
         && !changed.is_empty()
-        && changed
-            .iter()
-            .all(|name| hash(rolled_back, name) == hash(next, name))
+        && changed.iter().all(|name| hash(rolled_back, name) == hash(next, name))
 }
 
 pub(super) async fn update(scheduler: &Arc<Scheduler>, app: &Workload) -> Result<(), Failure> {
@@ -39,9 +37,7 @@ pub(super) async fn update(scheduler: &Arc<Scheduler>, app: &Workload) -> Result
     let origins = ImageOrigins::of(&next);
     let nodes = scheduler.survey(homes::probes(&next)).await.nodes;
     image_volumes::remove(name, &mut next);
-    scheduler
-        .resolve_images(system, &mut next, Kind::App, &nodes, &origins)
-        .await?;
+    scheduler.resolve_images(system, &mut next, Kind::App, &nodes, &origins).await?;
     let comparison = scheduler.compare(system, name, next.clone()).await?;
     scheduler.hash(&mut next);
     scheduler.add_image_volumes(system, name, &mut next).await?;
@@ -55,13 +51,8 @@ pub(super) async fn update(scheduler: &Arc<Scheduler>, app: &Workload) -> Result
         return Err(failure(problem));
     }
     // A user may have stopped, changed or removed the app during the pull.
-    let extras = Extras {
-        based_on: Some(current),
-        ..Extras::default()
-    };
-    scheduler
-        .commit(system, Kind::App, name, revision, next, extras)
-        .await?;
+    let extras = Extras { based_on: Some(current), ..Extras::default() };
+    scheduler.commit(system, Kind::App, name, revision, next, extras).await?;
     let rollout = timeout(ROLLOUT_TIMEOUT, wait_for_rollout(scheduler, name)).await;
     rollout.map_err(|_| failure("the rollout has not finished within an hour"))?
 }

@@ -77,10 +77,7 @@ pub struct CreateOptions {
 fn settings(options: &CreateOptions) -> Result<NewMachine, Failure> {
     let read = |file: &Option<PathBuf>| {
         Ok::<_, Failure>(
-            file.as_ref()
-                .map(|file| read_text(file, 256 << 10))
-                .transpose()?
-                .unwrap_or_default(),
+            file.as_ref().map(|file| read_text(file, 256 << 10)).transpose()?.unwrap_or_default(),
         )
     };
     let keys = read(&options.ssh_key)?;
@@ -112,17 +109,8 @@ fn describe(options: &CreateOptions, user_data: &str, keys: &str) -> Result<NewM
         memory_bytes: options.memory,
         architecture: options.architecture.clone(),
         user_data: user_data.replace("\r\n", "\n"),
-        ssh_keys: keys
-            .lines()
-            .filter(|line| !line.is_empty())
-            .map(str::to_owned)
-            .collect(),
-        ports: options
-            .publish
-            .iter()
-            .map(parse)
-            .collect::<Result<Vec<Vec<Port>>, _>>()?
-            .concat(),
+        ssh_keys: keys.lines().filter(|line| !line.is_empty()).map(str::to_owned).collect(),
+        ports: options.publish.iter().map(parse).collect::<Result<Vec<Vec<Port>>, _>>()?.concat(),
         routes: options
             .host
             .iter()
@@ -144,14 +132,10 @@ async fn create_source(
 ) -> Result<Option<(String, String)>, Failure> {
     let (client, first) = (&remote.client, &disks[0]);
     if let Some(from) = &options.from {
-        let (name, snapshot) = from
-            .split_once('@')
-            .ok_or_else(|| Failure::usage("--from must be NAME@SNAPSHOT"))?;
+        let (name, snapshot) =
+            from.split_once('@').ok_or_else(|| Failure::usage("--from must be NAME@SNAPSHOT"))?;
         let is_machine = volumes::exists(remote, &disk_of(name)).await?;
-        return Ok(Some((
-            if is_machine { disk_of(name) } else { name.into() },
-            snapshot.into(),
-        )));
+        return Ok(Some((if is_machine { disk_of(name) } else { name.into() }, snapshot.into())));
     }
     if let Some(image) = &options.image {
         volumes::import(remote, first, image).await?;
@@ -164,9 +148,7 @@ async fn create_source(
         let size = options.disk.ok_or_else(|| {
             Failure::usage("the machine needs a disk to install on").next("add its size, such as --disk 20G")
         })?;
-        client
-            .post::<Value>(volumes::url(first), &json!({ "size_bytes": size }))
-            .await?;
+        client.post::<Value>(volumes::url(first), &json!({ "size_bytes": size })).await?;
         created.push(first.clone());
     }
     Ok(None)
@@ -184,10 +166,7 @@ async fn create_disks(
         let source = source.as_ref().filter(|_| !created.contains(disk));
         if let Some((source, snapshot)) = source {
             let clone = snapshot_url(source, snapshot).segment("clone");
-            remote
-                .client
-                .post::<Value>(clone, &json!({ "name": disk }))
-                .await?;
+            remote.client.post::<Value>(clone, &json!({ "name": disk })).await?;
             created.push(disk.clone());
         }
         let variables = MachineVolume::Variables.name(disk);
@@ -216,14 +195,9 @@ async fn launch(
 ) -> Result<Vec<WorkloadInfo>, Failure> {
     let mut unused = Vec::new();
     let names = options.count.map_or(vec![options.name.clone()], |count| {
-        (1..=count)
-            .map(|number| format!("{}-{number}", options.name))
-            .collect()
+        (1..=count).map(|number| format!("{}-{number}", options.name)).collect()
     });
-    names
-        .iter()
-        .try_for_each(|name| check_name(name))
-        .map_err(Failure::usage)?;
+    names.iter().try_for_each(|name| check_name(name)).map_err(Failure::usage)?;
     let submit = async {
         let disks = Vec::from_iter(names.iter().map(|name| disk_of(name)));
         create_disks(remote, options, &disks, &mut unused).await?;
@@ -237,10 +211,7 @@ async fn launch(
             unused.retain(|volume| {
                 *volume != disk && !MachineVolume::ALL.iter().any(|one| one.name(&disk) == *volume)
             });
-            machine
-                .ports
-                .iter_mut()
-                .for_each(|port| port.published = port.published.wrapping_add(1));
+            machine.ports.iter_mut().for_each(|port| port.published = port.published.wrapping_add(1));
         }
         Ok(())
     };
@@ -262,12 +233,7 @@ pub async fn create(remote: &Remote<'_>, options: &CreateOptions) -> Result<(), 
     let started = launch(remote, options, settings(options)?).await?;
     report(remote.global, started, |started| {
         started.iter().for_each(|info| {
-            output::line(format_args!(
-                "vm {}: {} {}",
-                info.name,
-                info.phase,
-                info.endpoints.join(", ")
-            ))
+            output::line(format_args!("vm {}: {} {}", info.name, info.phase, info.endpoints.join(", ")))
         })
     });
     if options.iso.is_some() && !remote.global.json {

@@ -114,11 +114,7 @@ async fn remove(remote: &Remote<'_>, name: &str, with_volumes: bool) -> Result<V
     if with_volumes {
         let disk = disk_of(name);
         for volume in MachineVolume::ALL.iter().map(|volume| volume.name(&disk)) {
-            deleted.extend(
-                volumes::delete_if_present(remote, &volume)
-                    .await?
-                    .then_some(volume),
-            );
+            deleted.extend(volumes::delete_if_present(remote, &volume).await?.then_some(volume));
         }
         volumes::delete(remote, &disk).await?;
         deleted.insert(0, disk);
@@ -129,14 +125,7 @@ async fn remove(remote: &Remote<'_>, name: &str, with_volumes: bool) -> Result<V
 pub async fn run(global: &Global, Command::Vm(action): Command) -> Result<u8, Failure> {
     let remote = Remote::connect(global, Kind::Vm).await?;
     let switch = async |name: &str, replicas| {
-        remote
-            .finish(
-                remote
-                    .scale(name, &[(SERVICE.to_owned(), replicas)].into())
-                    .await?,
-                false,
-            )
-            .await
+        remote.finish(remote.scale(name, &[(SERVICE.to_owned(), replicas)].into()).await?, false).await
     };
     let confirm = |verb: &str, name, snapshot| {
         report(global, json!({ "name": name, "snapshot": snapshot }), |_| {

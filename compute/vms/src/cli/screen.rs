@@ -35,26 +35,17 @@ fn owner(client: SocketAddr, server_port: u16) -> Option<u32> {
         return None;
     };
     let text = |ip: Ipv4Addr, port: u16| format!("{:08X}:{port:04X}", u32::from_ne_bytes(ip.octets()));
-    let ends = [
-        text(*client.ip(), client.port()),
-        text(Ipv4Addr::LOCALHOST, server_port),
-    ];
+    let ends = [text(*client.ip(), client.port()), text(Ipv4Addr::LOCALHOST, server_port)];
     // An IPv6 socket has IPv4-mapped addresses.
     let mapped = format!("{:024X}", u32::from_ne_bytes([0, 0, 0xff, 0xff]));
-    [("tcp", ""), ("tcp6", &*mapped)]
-        .into_iter()
-        .find_map(|(file, prefix)| {
-            let [local, remote] = ends.each_ref().map(|end| format!("{prefix}{end}"));
-            let table = std::fs::read_to_string(format!("/proc/net/{file}")).ok()?;
-            table
-                .lines()
-                .find_map(|line| match Vec::from_iter(line.split_whitespace())[..] {
-                    [_, from, to, ESTABLISHED, _, _, _, uid, ..] if from == local && to == remote => {
-                        uid.parse().ok()
-                    }
-                    _ => None,
-                })
+    [("tcp", ""), ("tcp6", &*mapped)].into_iter().find_map(|(file, prefix)| {
+        let [local, remote] = ends.each_ref().map(|end| format!("{prefix}{end}"));
+        let table = std::fs::read_to_string(format!("/proc/net/{file}")).ok()?;
+        table.lines().find_map(|line| match Vec::from_iter(line.split_whitespace())[..] {
+            [_, from, to, ESTABLISHED, _, _, _, uid, ..] if from == local && to == remote => uid.parse().ok(),
+            _ => None,
         })
+    })
 }
 
 /// Whether this is the user who runs the command, also through `sudo`.
@@ -66,19 +57,11 @@ fn is_own_user(uid: u32) -> bool {
 
 /// Passes on the connections of the command's own user. Never returns.
 async fn listen(listener: Listener, port: u16, viewers: Sender<TcpStream>) {
-    let runtime = Runtime {
-        clock: Clock::system(),
-        tasks: Tasks::new(),
-        metrics: Default::default(),
-    };
+    let runtime = Runtime { clock: Clock::system(), tasks: Tasks::new(), metrics: Default::default() };
     let handler = move |stream, peer: Peer| {
         let viewers = viewers.clone();
         async move {
-            match peer
-                .remote
-                .and_then(|client| owner(client, port))
-                .is_some_and(is_own_user)
-            {
+            match peer.remote.and_then(|client| owner(client, port)).is_some_and(is_own_user) {
                 true => drop(viewers.send(stream).await),
                 false => output::notice("refused a connection that is not from your user"),
             }
@@ -88,10 +71,7 @@ async fn listen(listener: Listener, port: u16, viewers: Sender<TcpStream>) {
 }
 
 pub async fn offer(remote: &Remote<'_>, ScreenOptions { name, port }: &ScreenOptions) -> Result<(), Failure> {
-    let request = json!(SessionRequest {
-        command: vec!["screen".into()],
-        ..SessionRequest::default()
-    });
+    let request = json!(SessionRequest { command: vec!["screen".into()], ..SessionRequest::default() });
     let screen = Screen::new(&remote.client, remote.url(name).segment("sessions"), request);
     screen.offer(remote.global, "the screen of vm", name, *port).await
 }
@@ -106,11 +86,7 @@ pub struct Screen<'a> {
 impl<'a> Screen<'a> {
     /// Posting `request` to `sessions` must open a session, and return its id.
     pub fn new(client: &'a Client, sessions: Url, request: Value) -> Self {
-        Self {
-            client,
-            sessions,
-            request,
-        }
+        Self { client, sessions, request }
     }
 
     /// Returns the session's URL.
@@ -129,10 +105,7 @@ impl<'a> Screen<'a> {
         let send = async {
             let mut buffer = vec![0; 64 << 10];
             while let Ok(length @ 1..) = reader.read(&mut buffer).await {
-                while exchange(Some(BASE64_STANDARD.encode(&buffer[..length])), false)
-                    .await?
-                    .busy
-                {}
+                while exchange(Some(BASE64_STANDARD.encode(&buffer[..length])), false).await?.busy {}
             }
             Ok::<_, Failure>(())
         };
@@ -169,9 +142,7 @@ impl<'a> Screen<'a> {
         let address = listener.address().unwrap_or(wanted);
         // Reports a stopped machine or a missing right before a viewer connects.
         let session = self.open().await?;
-        self.client
-            .post::<SessionOutput>(session, &json!({ "close": true }))
-            .await?;
+        self.client.post::<SessionOutput>(session, &json!({ "close": true })).await?;
         report(global, json!({ "name": name, "address": address }), |_| {
             output::line(format_args!("{label} {name} is at vnc://{address}"));
             output::notice(format_args!(

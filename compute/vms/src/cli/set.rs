@@ -54,14 +54,7 @@ pub struct SetOptions {
 }
 
 impl SetOptions {
-    fn apply(
-        &self,
-        MachineSettings {
-            cpus,
-            memory_bytes,
-            hardware,
-        }: &mut MachineSettings,
-    ) {
+    fn apply(&self, MachineSettings { cpus, memory_bytes, hardware }: &mut MachineSettings) {
         *cpus = self.cpus.unwrap_or(*cpus);
         *memory_bytes = self.memory.unwrap_or(*memory_bytes);
         hardware.uefi = self.uefi || (hardware.uefi && !self.bios);
@@ -72,10 +65,7 @@ impl SetOptions {
         // A restored copy still has the address of its original, and needs its own on the LAN.
         let joins_lan = self.bridge.is_some() && hardware.bridge.is_none();
         hardware.mac = self.mac.clone().or(hardware.mac.take().filter(|_| !joins_lan));
-        hardware.bridge = self
-            .bridge
-            .clone()
-            .or(hardware.bridge.take().filter(|_| !self.nat));
+        hardware.bridge = self.bridge.clone().or(hardware.bridge.take().filter(|_| !self.nat));
     }
 }
 
@@ -94,10 +84,7 @@ async fn require_stopped(remote: &Remote<'_>, name: &str) -> Result<(), Failure>
 
 /// Returns once the machine has released the volumes that it no longer has.
 async fn store(remote: &Remote<'_>, name: &str, settings: &MachineSettings) -> Result<(), Failure> {
-    remote
-        .client
-        .put(remote.url(name).segment("settings"), settings)
-        .await?;
+    remote.client.put(remote.url(name).segment("settings"), settings).await?;
     remote.wait(name).await.map(drop)
 }
 
@@ -138,32 +125,19 @@ pub async fn set(remote: &Remote<'_>, options: &SetOptions) -> Result<(), Failur
 }
 
 pub async fn eject(remote: &Remote<'_>, name: &str) -> Result<(), Failure> {
-    let (mut wanted, volume) = (
-        settings(remote, name).await?,
-        MachineVolume::Cdrom.name(&disk_of(name)),
-    );
+    let (mut wanted, volume) = (settings(remote, name).await?, MachineVolume::Cdrom.name(&disk_of(name)));
     let had_drive = std::mem::take(&mut wanted.hardware.cdrom);
     if had_drive {
         store(remote, name, &wanted).await?;
     }
-    let deleted = Vec::from_iter(
-        volumes::delete_if_present(remote, &volume)
-            .await?
-            .then_some(&volume),
-    );
+    let deleted = Vec::from_iter(volumes::delete_if_present(remote, &volume).await?.then_some(&volume));
     if !had_drive && deleted.is_empty() {
         return Err(Failure::usage(format!("vm {name} has no CD-ROM"))
             .next(format!("insert one with `stead vm set {name} --iso FILE`")));
     }
-    report(
-        remote.global,
-        json!({ "ejected": name, "deleted_volumes": deleted }),
-        |_| {
-            output::line(format_args!("ejected the CD-ROM of vm {name}"));
-            deleted
-                .iter()
-                .for_each(|volume| output::line(format_args!("deleted volume {volume}")));
-        },
-    );
+    report(remote.global, json!({ "ejected": name, "deleted_volumes": deleted }), |_| {
+        output::line(format_args!("ejected the CD-ROM of vm {name}"));
+        deleted.iter().for_each(|volume| output::line(format_args!("deleted volume {volume}")));
+    });
     Ok(())
 }

@@ -39,10 +39,7 @@ async fn has_snapshot(remote: &Remote<'_>, volume: &str, snapshot: &str) -> Resu
 
 /// Deletes a volume with its snapshots.
 pub async fn delete(remote: &Remote<'_>, volume: &str) -> Result<(), Failure> {
-    remote
-        .client
-        .call(Method::DELETE, url(volume).with("snapshots", "true"))
-        .await
+    remote.client.call(Method::DELETE, url(volume).with("snapshots", "true")).await
 }
 
 /// Returns whether the volume existed.
@@ -55,9 +52,7 @@ pub async fn delete_if_present(remote: &Remote<'_>, volume: &str) -> Result<bool
 
 /// Fails if [`resize`] would.
 pub async fn check_growth(remote: &Remote<'_>, volume: &str, size: u64) -> Result<(), Failure> {
-    let current = remote.client.get::<Value>(url(volume)).await?["size_bytes"]
-        .as_u64()
-        .unwrap_or(0);
+    let current = remote.client.get::<Value>(url(volume)).await?["size_bytes"].as_u64().unwrap_or(0);
     match (current..=MAX_DISK_BYTES).contains(&size) && size.is_multiple_of(512) {
         true => Ok(()),
         false => Err(Failure::usage(format!(
@@ -69,11 +64,7 @@ pub async fn check_growth(remote: &Remote<'_>, volume: &str, size: u64) -> Resul
 
 pub async fn resize(remote: &Remote<'_>, volume: &str, size: u64) -> Result<(), Failure> {
     let body = json!({ "size_bytes": size });
-    remote
-        .client
-        .post::<Value>(url(volume).segment("resize"), &body)
-        .await
-        .map(drop)
+    remote.client.post::<Value>(url(volume).segment("resize"), &body).await.map(drop)
 }
 
 /// The volume with the UEFI variables that belong to a disk, if there is one.
@@ -96,9 +87,7 @@ pub async fn copy_variables(
         client::empty(),
     )?;
     let content = client::read_bytes(remote.client.send(export).await?).await?;
-    let target = url(target)
-        .segment("data")
-        .with("length", &content.len().to_string());
+    let target = url(target).segment("data").with("length", &content.len().to_string());
     let import = client::request(Method::PUT, target, client::bytes_body(content))?;
     remote.client.send(import).await.map(drop)
 }
@@ -113,22 +102,15 @@ pub async fn snapshot(remote: &Remote<'_>, name: &str, snapshot: &str) -> Result
     };
     // Deleting a snapshot of the disk leaves that of the variables.
     if has_snapshot(remote, &variables, snapshot).await? {
-        client
-            .call(Method::DELETE, snapshot_url(&variables, snapshot))
-            .await?;
+        client.call(Method::DELETE, snapshot_url(&variables, snapshot)).await?;
     }
-    client
-        .call(Method::POST, snapshot_url(&variables, snapshot))
-        .await
+    client.call(Method::POST, snapshot_url(&variables, snapshot)).await
 }
 
 /// Rolls a machine's disk and UEFI variables back. Repeating it completes an interrupted restore.
 pub async fn restore(remote: &Remote<'_>, name: &str, snapshot: &str) -> Result<(), Failure> {
     let restore = async |volume: &str| {
-        remote
-            .client
-            .call(Method::POST, snapshot_url(volume, snapshot).segment("restore"))
-            .await
+        remote.client.call(Method::POST, snapshot_url(volume, snapshot).segment("restore")).await
     };
     restore(&disk_of(name)).await?;
     match variables_of(remote, &disk_of(name)).await? {
@@ -156,13 +138,8 @@ pub fn check_iso(iso: &Path) -> Result<(), Failure> {
 pub async fn import_iso(remote: &Remote<'_>, name: &str, iso: &Path) -> Result<String, Failure> {
     let volume = MachineVolume::Cdrom.name(&disk_of(name));
     if exists(remote, &volume).await? {
-        return Err(Failure::new(
-            codes::CONFLICT,
-            format!("volume {volume} already has an ISO image"),
-        )
-        .next(format!(
-            "run `stead vm eject {name}`, or delete the volume if the machine is gone"
-        )));
+        return Err(Failure::new(codes::CONFLICT, format!("volume {volume} already has an ISO image"))
+            .next(format!("run `stead vm eject {name}`, or delete the volume if the machine is gone")));
     }
     stead_volumes::upload(remote.global, &remote.client, &volume, iso).await?;
     Ok(volume)
@@ -170,22 +147,12 @@ pub async fn import_iso(remote: &Remote<'_>, name: &str, iso: &Path) -> Result<S
 
 /// Creates a disk from a raw or qcow2 image.
 pub async fn import(remote: &Remote<'_>, disk: &str, image: &Path) -> Result<(), Failure> {
-    let (failed, mut signature) = (
-        |error| Failure::io(format_args!("cannot read {}", image.display()), &error),
-        [0; 80],
-    );
-    std::fs::File::open(image)
-        .and_then(|file| file.read_at(&mut signature, 0))
-        .map_err(failed)?;
-    if [
-        &b"\x1f\x8b\x08"[..],
-        b"\xfd7zXZ",
-        b"\x28\xb5\x2f\xfd",
-        b"BZh",
-        b"PK\x03\x04",
-    ]
-    .iter()
-    .any(|magic| signature.starts_with(magic))
+    let (failed, mut signature) =
+        (|error| Failure::io(format_args!("cannot read {}", image.display()), &error), [0; 80]);
+    std::fs::File::open(image).and_then(|file| file.read_at(&mut signature, 0)).map_err(failed)?;
+    if [&b"\x1f\x8b\x08"[..], b"\xfd7zXZ", b"\x28\xb5\x2f\xfd", b"BZh", b"PK\x03\x04"]
+        .iter()
+        .any(|magic| signature.starts_with(magic))
     {
         return Err(Failure::usage(format!("{} is compressed", image.display()))
             .next("unpack it to a raw or qcow2 image"));
@@ -200,10 +167,8 @@ pub async fn import(remote: &Remote<'_>, disk: &str, image: &Path) -> Result<(),
     }
     // So could an external data file, which is bit 2 of the incompatible features of version 3.
     if signature[7] >= 3 && signature[79] & 4 != 0 {
-        return Err(
-            Failure::usage(format!("{} has an external data file", image.display()))
-                .next("flatten it with `qemu-img convert`"),
-        );
+        return Err(Failure::usage(format!("{} has an external data file", image.display()))
+            .next("flatten it with `qemu-img convert`"));
     }
     let raw = tempfile::NamedTempFile::new_in("/var/tmp").map_err(failed)?;
     let status = programs::command("qemu-img", ["convert", "-f", "qcow2", "-O", "raw", "--"])
@@ -212,9 +177,7 @@ pub async fn import(remote: &Remote<'_>, disk: &str, image: &Path) -> Result<(),
         .await;
     match status.is_ok_and(|status| status.success()) {
         true => stead_volumes::upload(remote.global, &remote.client, disk, raw.path()).await,
-        false => Err(
-            Failure::usage(format!("qemu-img cannot convert {}", image.display()))
-                .next("install qemu-utils, and check the image"),
-        ),
+        false => Err(Failure::usage(format!("qemu-img cannot convert {}", image.display()))
+            .next("install qemu-utils, and check the image")),
     }
 }

@@ -31,9 +31,7 @@ fn prefer<'a>(candidates: &mut Vec<Candidate<'a>>, is_preferred: impl Fn(&Candid
 
 fn in_use(device: &str, workload: &Workload, service: &str) -> LeaseError {
     let (kind, name) = (workload.kind, &workload.name);
-    LeaseError::InUse(format!(
-        "device {device} is in use by {kind} {name} (service {service})"
-    ))
+    LeaseError::InUse(format!("device {device} is in use by {kind} {name} (service {service})"))
 }
 
 fn sources(Definition { task, .. }: &Definition) -> BTreeSet<&String> {
@@ -83,8 +81,7 @@ impl<'a> Resolver<'a> {
             Some((node, device, role.as_str()))
         });
         let all = by_id.chain(by_path);
-        all.map(|(node, device, role)| Candidate { node, device, role })
-            .collect()
+        all.map(|(node, device, role)| Candidate { node, device, role }).collect()
     }
 
     fn check_free(&self, device: &Device) -> Result<(), LeaseError> {
@@ -111,19 +108,13 @@ impl<'a> Resolver<'a> {
     fn lease(&self, source: &str, service: &Service) -> Result<Option<Lease>, LeaseError> {
         let (mut found, is_id) = (self.candidates(source), is_device_id(source));
         if !is_id {
-            prefer(&mut found, |one| {
-                service.needs.named_node() == Some(one.node.name.as_str())
-            });
+            prefer(&mut found, |one| service.needs.named_node() == Some(one.node.name.as_str()));
             prefer(&mut found, |one| self.check_free(one.device).is_ok());
         }
         let Some(Candidate { device, role, .. }) = found.first() else {
             self.check_name_free(source)?;
             let missing = format!("device {source} is not connected to any online node");
-            return if is_id {
-                Err(LeaseError::NotFound(missing))
-            } else {
-                Ok(None)
-            };
+            return if is_id { Err(LeaseError::NotFound(missing)) } else { Ok(None) };
         };
         if found.iter().all(|one| self.check_free(one.device).is_err()) {
             self.check_free(device)?;
@@ -133,15 +124,9 @@ impl<'a> Resolver<'a> {
                 format!("{} on {}", self.inventory.unique_id(one.device), one.node.name)
             };
             let all = Vec::from_iter(found.iter().map(describe)).join(", ");
-            return Err(LeaseError::NotFound(format!(
-                "{source} matches several devices: {all}"
-            )));
+            return Err(LeaseError::NotFound(format!("{source} matches several devices: {all}")));
         }
-        let id = if is_id {
-            source
-        } else {
-            self.inventory.unique_id(device)
-        };
+        let id = if is_id { source } else { self.inventory.unique_id(device) };
         Ok(Some(Lease {
             id: id.to_owned(),
             location: device.location.clone(),
@@ -164,10 +149,7 @@ impl Inventory {
         replaced: &BTreeSet<String>,
     ) -> Result<(), LeaseError> {
         let leases = leases_of(others.iter().copied().chain(previous));
-        let resolver = Resolver {
-            inventory: self,
-            others,
-        };
+        let resolver = Resolver { inventory: self, others };
         for (name, definition) in &mut deployment.services {
             let old = previous.and_then(|workload| workload.current()?.services.get(name));
             let service = &definition.service;
@@ -199,9 +181,7 @@ impl Inventory {
                     |lease: &Lease| lease.id.starts_with("usb-") && !lease.id.contains(crate::PORT_SUFFIX);
                 if definition.task.machine.is_some() && sources.contains(source) && !lease.iter().any(is_usb)
                 {
-                    return Err(LeaseError::NotFound(format!(
-                        "{source} is not a whole USB device"
-                    )));
+                    return Err(LeaseError::NotFound(format!("{source} is not a whole USB device")));
                 }
                 granted.extend(lease.filter(|_| sources.contains(source)));
             }

@@ -54,10 +54,7 @@ impl<'a> Planner<'a> {
         let is_intact = was_intact && problem.is_none();
         let cause = problem.map(|problem| {
             let problem = problem.replace(SEPARATOR, ", ");
-            format!(
-                "{CAUSE_PREFIX}{attempt} of {} ended: {problem}",
-                gang.max_attempts()
-            )
+            format!("{CAUSE_PREFIX}{attempt} of {} ended: {problem}", gang.max_attempts())
         });
         let mut cause = cause.or_else(|| recorded_cause(workload));
         let live = self.select(Instance::is_live);
@@ -69,18 +66,10 @@ impl<'a> Planner<'a> {
             (true, false) => {
                 let has_started = self.after.instances.iter().any(|one| one.started);
                 let stay = draining.map(|node| {
-                    let obstacle = if may_retry {
-                        "it fits nowhere else"
-                    } else {
-                        "no retries remain"
-                    };
+                    let obstacle = if may_retry { "it fits nowhere else" } else { "no retries remain" };
                     format!("staying on the draining node {}, because {obstacle}", node.name())
                 });
-                let phase = if has_started {
-                    Phase::Running
-                } else {
-                    Phase::Pending
-                };
+                let phase = if has_started { Phase::Running } else { Phase::Pending };
                 (phase, stay.or(restarted(attempt)))
             }
             (false, false) => {
@@ -101,11 +90,7 @@ impl<'a> Planner<'a> {
         let instance = self.before.instances.iter().find(|one| self.is_lost(one))?;
         let node = self.node(instance).map_or("its node was removed".into(), |node| {
             let reason = node.offer(self.before.kind).err();
-            format!(
-                "its node {} {}",
-                node.name(),
-                reason.as_deref().unwrap_or("is unavailable")
-            )
+            format!("its node {} {}", node.name(), reason.as_deref().unwrap_or("is unavailable"))
         });
         Some(format!("{}: {node}", instance.label()))
     }

@@ -32,10 +32,7 @@ pub fn plan_move(
         destinations.insert(name.clone(), node.id.clone());
     }
     planner.check_destination(&node.id)?;
-    let mut change = Change {
-        status: planner.after.status,
-        ..Change::default()
-    };
+    let mut change = Change { status: planner.after.status, ..Change::default() };
     change.status.phase = Phase::Pending;
     change.status.rollback = None;
     Ok((change, moved))
@@ -43,12 +40,7 @@ pub fn plan_move(
 
 impl Planner<'_> {
     pub(super) fn destination(&self, service: &str) -> Option<&str> {
-        self.after
-            .status
-            .affinity
-            .destinations
-            .get(service)
-            .map(String::as_str)
+        self.after.status.affinity.destinations.get(service).map(String::as_str)
     }
 
     pub(super) fn is_misplaced(&self, instance: &Instance) -> bool {

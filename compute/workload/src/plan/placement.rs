@@ -28,17 +28,12 @@ impl Planner<'_> {
 
     /// The services that share a volume or a network namespace with this one, directly or through others.
     pub(super) fn group(&self, name: &str) -> Vec<(&str, &Service)> {
-        let Some((all, (name, _))) = self
-            .before
-            .current()
-            .and_then(|one| Some((&one.services, one.services.get_key_value(name)?)))
+        let Some((all, (name, _))) =
+            self.before.current().and_then(|one| Some((&one.services, one.services.get_key_value(name)?)))
         else {
             return Vec::new();
         };
-        reachable(all, [name.as_str()], are_tied)
-            .into_iter()
-            .map(|name| (name, &all[name]))
-            .collect()
+        reachable(all, [name.as_str()], are_tied).into_iter().map(|name| (name, &all[name])).collect()
     }
 
     /// Chooses a node as if the instances that match `without` did not exist.
@@ -56,11 +51,8 @@ impl Planner<'_> {
             other.leases.keys().any(|volume| service.volumes.contains(volume))
                 || (service.network_owner() == Some(&other.service) && !other.stopping)
         });
-        let homes = BTreeSet::from_iter(
-            holders
-                .map(|holder| &holder.node)
-                .chain(self.home_of(name, service)),
-        );
+        let homes =
+            BTreeSet::from_iter(holders.map(|holder| &holder.node).chain(self.home_of(name, service)));
         if homes.len() > 1 {
             return Err("its volumes are in use on different nodes; run `down`, then `up`".into());
         }
@@ -75,19 +67,10 @@ impl Planner<'_> {
             placement.reason = "chosen with `stead app move`".into();
             return Ok(placement);
         }
-        let replicas = others
-            .iter()
-            .filter(|other| other.service == name && !other.stopping);
+        let replicas = others.iter().filter(|other| other.service == name && !other.stopping);
         let replicas: Vec<_> = replicas.map(|other| other.node.as_str()).collect();
         let place = |needs, home: Option<&String>| {
-            place(
-                self.after.kind,
-                needs,
-                self.nodes,
-                &usage,
-                &replicas,
-                home.map(String::as_str),
-            )
+            place(self.after.kind, needs, self.nodes, &usage, &replicas, home.map(String::as_str))
         };
         let group = self.group(name);
         if !homes.is_empty() || group.len() < 2 {
@@ -115,10 +98,7 @@ impl Planner<'_> {
             return false;
         };
         let remote = |id: &str| {
-            let node = self
-                .nodes
-                .iter()
-                .find(|node| node.id == id && node.capacity.is_some());
+            let node = self.nodes.iter().find(|node| node.id == id && node.capacity.is_some());
             node.map(|node| remote_devices(&service.needs, node))
         };
         remote(&instance.node).is_some_and(|now| {
@@ -129,13 +109,9 @@ impl Planner<'_> {
 
     /// Checks that the instance's service could run elsewhere once its node is empty.
     pub(super) fn place_elsewhere(&self, instance: &Instance) -> Result<(), String> {
-        let service = self
-            .before
-            .current()
-            .and_then(|revision| revision.services.get(&instance.service));
+        let service = self.before.current().and_then(|revision| revision.services.get(&instance.service));
         service.map_or(Ok(()), |service| {
-            self.place(&instance.service, service, |other| other.node == instance.node)
-                .map(drop)
+            self.place(&instance.service, service, |other| other.node == instance.node).map(drop)
         })
     }
 }

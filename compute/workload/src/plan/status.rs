@@ -75,13 +75,8 @@ impl Planner<'_> {
             (Some(code), _) => format!("exited with code {code}"),
             _ if instance.ready || instance.stopping => return None,
             _ if self.is_lost(instance) => {
-                let reason = self
-                    .node(instance)
-                    .and_then(|node| node.offer(self.before.kind).err());
-                format!(
-                    "its node {}, and no other node fits",
-                    reason.as_deref().unwrap_or("is unavailable")
-                )
+                let reason = self.node(instance).and_then(|node| node.offer(self.before.kind).err());
+                format!("its node {}, and no other node fits", reason.as_deref().unwrap_or("is unavailable"))
             }
             (_, Some(observed))
                 if (observed.state == State::Unhealthy && !self.may_migrate(instance))
@@ -97,9 +92,7 @@ impl Planner<'_> {
     pub(super) fn update_status(&mut self, overdue: bool) {
         let (workload, instances) = (self.before, &self.after.instances);
         let all = |test: fn(&Instance) -> bool| {
-            workload
-                .services()
-                .all(|(name, service)| self.all_replicas(name, service, test))
+            workload.services().all(|(name, service)| self.all_replicas(name, service, test))
         };
         let (is_complete, has_ended) = (all(is_done), all(|instance| !instance.is_live()));
         let is_settled = is_complete && !instances.iter().any(|instance| instance.stopping);
@@ -113,10 +106,8 @@ impl Planner<'_> {
             .filter(is_current)
             .filter(|instance| overdue || !self.may_await_service(instance))
             .find_map(|instance| self.problem(instance));
-        let (has_started, status) = (
-            instances.iter().any(|instance| instance.started),
-            &mut self.after.status,
-        );
+        let (has_started, status) =
+            (instances.iter().any(|instance| instance.started), &mut self.after.status);
         let has_failed = problem.is_some() || (overdue && !is_complete);
         status.message = problem.or(self.waiting.take()).unwrap_or_default();
         self.after.status.phase = match status.phase {

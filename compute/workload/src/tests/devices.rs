@@ -9,28 +9,15 @@ const PATH: &str = "/dev/ttyUSB0";
 /// same id.
 fn inventory(owners: &[&str]) -> Inventory {
     let report = |name: &str| {
-        let mut report = NodeDevices {
-            node: name.into(),
-            name: name.into(),
-            ..NodeDevices::default()
-        };
+        let mut report = NodeDevices { node: name.into(), name: name.into(), ..NodeDevices::default() };
         if owners.contains(&name) {
             let location = format!("usb-0403-6001@{name}");
-            report
-                .paths
-                .insert(PATH.into(), (location.clone(), "ttyUSB#0".into()));
-            report.devices.push(Device {
-                id: STICK.into(),
-                location,
-                ..Device::default()
-            });
+            report.paths.insert(PATH.into(), (location.clone(), "ttyUSB#0".into()));
+            report.devices.push(Device { id: STICK.into(), location, ..Device::default() });
         }
         report
     };
-    Inventory {
-        nodes: ["a", "b", "c"].map(report).into(),
-        ..Inventory::default()
-    }
+    Inventory { nodes: ["a", "b", "c"].map(report).into(), ..Inventory::default() }
 }
 
 fn deployment(source: &str) -> Deployment {
@@ -87,10 +74,7 @@ fn a_path_from_an_earlier_release_stays_unchanged_and_protected() {
     let service = &plain.services["main"].service;
     let old = deployed(service.clone()).workload;
     assert_eq!(lease(&inventory, PATH, Some(&old), &[&old]).as_ref(), Ok(service));
-    assert!(matches!(
-        lease(&inventory, STICK, None, &[&old]),
-        Err(LeaseError::InUse(_))
-    ));
+    assert!(matches!(lease(&inventory, STICK, None, &[&old]), Err(LeaseError::InUse(_))));
 }
 
 #[test]
@@ -101,31 +85,21 @@ fn a_path_gets_its_lease_when_its_container_is_replaced() {
 
     update.services.get_mut("main").unwrap().service.hash = "new".into();
     let replaced = update.replaced_without_lease(&old);
-    inventory(&["a"])
-        .lease(&mut update, Some(&old), &[], &replaced)
-        .unwrap();
+    inventory(&["a"]).lease(&mut update, Some(&old), &[], &replaced).unwrap();
 
     let needs = &update.services["main"].service.needs;
     assert!(needs.paths.is_empty());
-    assert_eq!(
-        Vec::from_iter(needs.leases.iter().map(|lease| &lease.id)),
-        [STICK]
-    );
+    assert_eq!(Vec::from_iter(needs.leases.iter().map(|lease| &lease.id)), [STICK]);
 }
 
 #[test]
 fn a_holder_never_takes_a_twin_that_has_a_lease() {
     let first = deployed(lease(&inventory(&["a"]), STICK, None, &[]).unwrap()).workload;
     let twins = inventory(&["a", "b"]);
-    assert!(matches!(
-        lease(&twins, "usb-0403-6001@a", None, &[&first]),
-        Err(LeaseError::InUse(_))
-    ));
+    assert!(matches!(lease(&twins, "usb-0403-6001@a", None, &[&first]), Err(LeaseError::InUse(_))));
     let second = deployed(lease(&twins, PATH, None, &[&first]).unwrap()).workload;
     let leases = leases_of([&first, &second]);
-    let owners = leases
-        .iter()
-        .map(|lease| twins.find(lease, &leases).unwrap().0.name.as_str());
+    let owners = leases.iter().map(|lease| twins.find(lease, &leases).unwrap().0.name.as_str());
     assert_eq!(Vec::from_iter(owners), ["a", "b"]);
     assert!(inventory(&["b"]).find(&leases[0], &leases).is_err());
 }

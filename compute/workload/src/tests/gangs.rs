@@ -9,10 +9,7 @@ struct Cluster {
 
 impl Cluster {
     fn new() -> Self {
-        Self {
-            nodes: Simulation::new(Kind::Job).nodes,
-            jobs: Vec::new(),
-        }
+        Self { nodes: Simulation::new(Kind::Job).nodes, jobs: Vec::new() }
     }
 
     fn submit(&mut self, tasks: u32, cpu_millis: u64, retries: u32) {
@@ -20,10 +17,7 @@ impl Cluster {
         task.needs.cpu_millis = cpu_millis;
         simulation.deploy(&[("task", task)]);
         simulation.workload.id = self.jobs.len() as u64;
-        let gang = Gang {
-            retries,
-            ..Gang::default()
-        };
+        let gang = Gang { retries, ..Gang::default() };
         self.jobs.push((simulation.workload, gang));
     }
 
@@ -48,17 +42,10 @@ impl Cluster {
             let Some(change) = plan_gang(job, gang, &self.nodes, &others).change else {
                 continue;
             };
-            let added = change
-                .put
-                .iter()
-                .filter(|one| one.serial > job.last_serial)
-                .count();
+            let added = change.put.iter().filter(|one| one.serial > job.last_serial).count();
             let tasks = job.services().next().unwrap().1.replicas as usize;
             job.apply(change);
-            assert!(
-                added == 0 || (added == tasks && job.instances.len() == tasks),
-                "{job:#?}"
-            );
+            assert!(added == 0 || (added == tasks && job.instances.len() == tasks), "{job:#?}");
             assert!(job.gang_attempt() <= gang.max_attempts());
             assert!(!job.is_finished() || !job.instances.iter().any(Instance::is_live));
             has_changed = true;
@@ -95,11 +82,7 @@ impl Cluster {
         let job = &self.jobs[index].0;
         for instance in job.instances.iter().filter(|one| one.index == rank) {
             let node = self.nodes.iter_mut().find(|node| node.id == instance.node);
-            let observed = node
-                .unwrap()
-                .instances
-                .entry(job.instance_id(instance))
-                .or_default();
+            let observed = node.unwrap().instances.entry(job.instance_id(instance)).or_default();
             (observed.state, observed.exit) = (State::Exited, Some(code));
         }
     }
@@ -145,13 +128,7 @@ fn a_failure_restarts_all_tasks_until_no_retries_remain() {
     assert!(!cluster.step(), "the next attempt must wait for the last task");
     cluster.settle();
     assert_eq!(cluster.status(0).1, format!("{cause}; restarted as attempt 2"));
-    assert!(
-        cluster
-            .job(0)
-            .instances
-            .iter()
-            .all(|one| one.is_live() && one.serial > 3)
-    );
+    assert!(cluster.job(0).instances.iter().all(|one| one.is_live() && one.serial > 3));
     cluster.exit(0, 2, 1);
     cluster.settle();
     let cause = "attempt 2 of 2 ended: task.3: exited with code 1";
@@ -185,18 +162,11 @@ fn a_lost_node_costs_one_attempt_and_replaces_the_cause() {
     cluster.settle();
     let expected = "attempt 1 of 2 ended: task.1: its node a is offline; \
         waiting for more nodes, because even on idle nodes only 2 of 3 tasks fit: a is offline";
-    assert!(
-        cluster.status(0).1.starts_with(expected),
-        "{:?}",
-        cluster.status(0)
-    );
+    assert!(cluster.status(0).1.starts_with(expected), "{:?}", cluster.status(0));
     assert!(!cluster.job(0).instances.iter().any(Instance::is_live));
     cluster.set_online(0, true);
     cluster.settle();
-    assert_eq!(
-        (cluster.status(0).0, cluster.job(0).gang_attempt()),
-        (Phase::Running, 2)
-    );
+    assert_eq!((cluster.status(0).0, cluster.job(0).gang_attempt()), (Phase::Running, 2));
 }
 
 #[test]
@@ -233,9 +203,7 @@ fn invalid_gangs_are_refused_and_gpus_need_a_node_each() {
 
         let mut deployment = Deployment::default();
         deployment.services.insert("task".into(), definition);
-        deployment
-            .normalize()
-            .map(|()| deployment.gang().unwrap().clone())
+        deployment.normalize().map(|()| deployment.gang().unwrap().clone())
     };
     assert!(normalize(|one| one.service.replicas = 0).is_err());
     assert!(normalize(|one| one.service.parallel = Some(3)).is_err());

@@ -47,10 +47,7 @@ fn leases_are_stored_among_the_paths() {
         r#"{{"cpu_millis":1,"memory_bytes":2,"watts":3,"architectures":["arm64"],"paths":{paths},"constraints":[]}}"#
     ));
     assert_eq!(json!(needs.paths), json!(["/srv", "nvidia.com/gpu=all"]));
-    assert_eq!(
-        needs.leases.first().unwrap().source,
-        "/dev/serial/by-path/pci-0000:00"
-    );
+    assert_eq!(needs.leases.first().unwrap().source, "/dev/serial/by-path/pci-0000:00");
 
     // The fold copies them into the data of a removed app.
     let service = json!({ "needs": needs, "pinned": true });
@@ -82,10 +79,7 @@ fn options_are_stored_in_a_task_and_submitted_beside_it() {
     let written = json!(deployment);
     assert_eq!(written["options"], json!({ "web": options }));
     assert_eq!(written["services"]["web"]["task"].get("options"), None);
-    assert_eq!(
-        json!(Deployment::default()),
-        json!({ "services": {}, "timeout_secs": null })
-    );
+    assert_eq!(json!(Deployment::default()), json!({ "services": {}, "timeout_secs": null }));
     assert!(serde_json::from_value::<Deployment>(json!({ "options": { "web": options } })).is_err());
 }
 
@@ -112,8 +106,5 @@ fn schemas_keep_their_names() {
     assert!(schema["properties"]["options"].is_object());
     assert!(schema["$defs"]["Task"]["properties"]["options"].is_null());
     assert!(schema["$defs"]["Needs"]["properties"]["paths"].is_object());
-    assert_eq!(
-        schema["$defs"]["IngressRoute"]["properties"]["host"]["type"],
-        "string"
-    );
+    assert_eq!(schema["$defs"]["IngressRoute"]["properties"]["host"]["type"], "string");
 }

@@ -31,14 +31,7 @@ impl App {
     fn step(&mut self) -> bool {
         self.simulation.report();
         let Simulation { workload, nodes } = &mut self.simulation;
-        let decision = plan(
-            workload,
-            nodes,
-            &Usage::default(),
-            false,
-            Some(&self.data),
-            &BTreeSet::new(),
-        );
+        let decision = plan(workload, nodes, &Usage::default(), false, Some(&self.data), &BTreeSet::new());
         let is_active = decision.change.is_some() || decision.is_data_step_due;
         for new in decision
             .change
@@ -47,20 +40,11 @@ impl App {
             .filter(|new| new.serial > workload.last_serial)
         {
             let is_bad = workload.service_of(new).unwrap().hash == "bad";
-            assert!(
-                is_bad || !self.is_damaged || new.service != "web",
-                "old code starts on damaged data"
-            );
-            assert!(
-                !is_bad || self.data.update.is_some(),
-                "new code starts without a snapshot"
-            );
+            assert!(is_bad || !self.is_damaged || new.service != "web", "old code starts on damaged data");
+            assert!(!is_bad || self.data.update.is_some(), "new code starts without a snapshot");
             self.is_damaged |= is_bad;
         }
-        decision
-            .change
-            .into_iter()
-            .for_each(|change| workload.apply(change));
+        decision.change.into_iter().for_each(|change| workload.apply(change));
         self.data.observe(workload);
         let mut snapshot = DataSnapshot {
             name: format!("{}-{}", workload.last_serial, self.restores),
@@ -75,10 +59,8 @@ impl App {
             }
             (_, true) => {
                 snapshot.revision = workload.status.stable.unwrap();
-                snapshot.volumes = workload
-                    .services()
-                    .flat_map(|(_, service)| service.volumes.clone())
-                    .collect();
+                snapshot.volumes =
+                    workload.services().flat_map(|(_, service)| service.volumes.clone()).collect();
                 self.data.begin(workload, snapshot);
             }
             _ => {}
@@ -101,11 +83,7 @@ fn exposed(mut service: Service, dependency: &str) -> Service {
 
 fn site(hash: &str) -> [(&'static str, Service); 3] {
     let web = exposed(service(hash, 1, Some("files")), "db");
-    [
-        ("proxy", exposed(service("1", 1, None), "web")),
-        ("web", web),
-        ("db", service("1", 1, Some("rows"))),
-    ]
+    [("proxy", exposed(service("1", 1, None), "web")), ("web", web), ("db", service("1", 1, Some("rows")))]
 }
 
 #[test]
@@ -119,21 +97,13 @@ fn a_failed_update_restores_only_data_that_no_client_has_reached() {
     app.deploy(&with_api("bad"));
     assert_eq!(app.settle(), (Phase::Failed, 2, 0));
     let workload = &app.simulation.workload;
-    assert_eq!(
-        app.data
-            .unfinished_migration(workload, &workload.revisions[0].services),
-        Some("web")
-    );
+    assert_eq!(app.data.unfinished_migration(workload, &workload.revisions[0].services), Some("web"));
 }
 
 #[test]
 fn old_code_that_is_still_serving_keeps_its_data() {
-    let services = |hash| {
-        [
-            ("web", exposed(service(hash, 1, None), "db")),
-            ("db", service("1", 1, Some("rows"))),
-        ]
-    };
+    let services =
+        |hash| [("web", exposed(service(hash, 1, None), "db")), ("db", service("1", 1, Some("rows")))];
     let mut app = App::new(&services("1"));
     app.deploy(&services("bad"));
     assert_eq!(app.settle(), (Phase::Running, 1, 0));
@@ -141,16 +111,7 @@ fn old_code_that_is_still_serving_keeps_its_data() {
 
 #[test]
 fn host_data_cannot_be_restored() {
-    let services = |hash| {
-        [(
-            "web",
-            Service {
-                pinned: true,
-                stop_first: true,
-                ..service(hash, 1, None)
-            },
-        )]
-    };
+    let services = |hash| [("web", Service { pinned: true, stop_first: true, ..service(hash, 1, None) })];
     let mut app = App::new(&services("1"));
     app.deploy(&services("bad"));
     assert_eq!(app.settle(), (Phase::Failed, 2, 0));
@@ -159,12 +120,7 @@ fn host_data_cannot_be_restored() {
 #[test]
 fn a_group_goes_to_the_node_that_suits_all_of_it() {
     let mut simulation = Simulation::new(Kind::App);
-    simulation.nodes[2]
-        .capacity
-        .as_mut()
-        .unwrap()
-        .paths
-        .insert("/dev/dri".into());
+    simulation.nodes[2].capacity.as_mut().unwrap().paths.insert("/dev/dri".into());
     let mut both = service("1", 1, Some("one"));
     both.volumes.insert("two".into());
     both.needs.paths.insert("/dev/dri".into());

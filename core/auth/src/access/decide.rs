@@ -28,14 +28,8 @@ impl Access {
             // An account needs a role to create buckets, but not to list its own.
             let by_default =
                 request.who.rights().is_none() || request.action.resource_type() == ResourceType::Service;
-            let allowed = self
-                .role_decision(request, "", None)
-                .map_or(by_default, |ruling| ruling.allows);
-            return if allowed && !request.who.is_anonymous() {
-                Ok(())
-            } else {
-                Err(denied(request))
-            };
+            let allowed = self.role_decision(request, "", None).map_or(by_default, |ruling| ruling.allows);
+            return if allowed && !request.who.is_anonymous() { Ok(()) } else { Err(denied(request)) };
         }
         let bucket = self.existing(request.bucket)?;
         let found;
@@ -47,11 +41,7 @@ impl Access {
             found = self.object(&request)?;
             request.object = found.as_ref().map_or(ObjectState::Missing, ObjectState::Present);
         }
-        if self.decide(&request, &bucket)? {
-            Ok(())
-        } else {
-            Err(denied(&request))
-        }
+        if self.decide(&request, &bucket)? { Ok(()) } else { Err(denied(&request)) }
     }
 
     /// Fails only on an explicit Deny. Use it for an action that another one implies, such as the tags of a put.
@@ -60,11 +50,7 @@ impl Access {
             return Ok(());
         }
         let bucket = self.existing(request.bucket)?;
-        if self.policy_decision(request, &bucket) == Decision::Deny {
-            Err(denied(request))
-        } else {
-            Ok(())
-        }
+        if self.policy_decision(request, &bucket) == Decision::Deny { Err(denied(request)) } else { Ok(()) }
     }
 
     /// Whether the policy denies `s3:GetObject` or `s3:GetObjectVersion` for an object state with these tags.
@@ -94,10 +80,7 @@ impl Access {
             return Ok(());
         }
         let bucket = self.existing(request.bucket)?;
-        let put = AccessRequest {
-            action: Action::PutObject,
-            ..*request
-        };
+        let put = AccessRequest { action: Action::PutObject, ..*request };
         let allowed = match self.policy_decision(request, &bucket) {
             Decision::Deny => false,
             Decision::Allow if !restricts(request, &bucket) => true,
@@ -189,14 +172,8 @@ impl Access {
     /// A scoped key cannot use a role to change permissions.
     fn by_role(&self, request: &AccessRequest<'_>, bucket: &BucketAccess) -> bool {
         let in_scope = !request.who.is_restricted()
-            || matches!(
-                request.action.access_level(),
-                AccessLevel::Read | AccessLevel::Write
-            );
-        in_scope
-            && self
-                .role_decision(request, &bucket.owner, None)
-                .is_some_and(|ruling| ruling.allows)
+            || matches!(request.action.access_level(), AccessLevel::Read | AccessLevel::Write);
+        in_scope && self.role_decision(request, &bucket.owner, None).is_some_and(|ruling| ruling.allows)
     }
 
     /// Whether the scope of the caller's key grants access, instead of only limiting it.
@@ -247,9 +224,7 @@ impl Access {
         tags: Option<&TextMap>,
     ) -> Result<Decision, ObjectError> {
         if request.who.rights().is_some_and(|rights| rights.has_denials())
-            && self
-                .try_role_decision(request, &bucket.owner, tags)?
-                .is_some_and(|ruling| !ruling.allows)
+            && self.try_role_decision(request, &bucket.owner, tags)?.is_some_and(|ruling| !ruling.allows)
         {
             return Ok(Decision::Deny);
         }
@@ -286,10 +261,7 @@ impl Access {
         tags: Option<&TextMap>,
         policy: impl FnOnce(Subject<'_>, &str, &dyn Values) -> T,
     ) -> Result<T, ObjectError> {
-        let resource = match request
-            .key
-            .filter(|_| request.action.resource_type() == ResourceType::Object)
-        {
+        let resource = match request.key.filter(|_| request.action.resource_type() == ResourceType::Object) {
             Some(key) => format!("{}/{key}", request.bucket),
             None => request.bucket.to_owned(),
         };
@@ -342,11 +314,9 @@ impl Access {
         request: &AccessRequest<'_>,
         bucket: &BucketAccess,
     ) -> Result<bool, ObjectError> {
-        Ok(
-            (Permission::AccessAllBuckets.allows(request.who) && !is_bound_by_own_acl(request, bucket))
-                || self.by_scope(request)?
-                || self.by_ownership(request, bucket)?,
-        )
+        Ok((Permission::AccessAllBuckets.allows(request.who) && !is_bound_by_own_acl(request, bucket))
+            || self.by_scope(request)?
+            || self.by_ownership(request, bucket)?)
     }
 
     fn may_list(&self, request: &AccessRequest<'_>, bucket: &BucketAccess) -> Result<bool, ObjectError> {
@@ -354,27 +324,16 @@ impl Access {
         if folders.any(|folder| folder.contains(request.bucket, key)) {
             return Ok(true);
         }
-        let said = ActionValues {
-            action: request.action,
-            values: request.values,
-        };
-        let list = AccessRequest {
-            action: Action::ListBucket,
-            key: None,
-            version: None,
-            values: &said,
-            ..*request
-        };
+        let said = ActionValues { action: request.action, values: request.values };
+        let list =
+            AccessRequest { action: Action::ListBucket, key: None, version: None, values: &said, ..*request };
         self.decide(&list, bucket)
     }
 
     /// Whether the scope of the caller's key grants the request.
     fn by_scope(&self, request: &AccessRequest<'_>) -> Result<bool, ObjectError> {
         let who = request.who;
-        let data = matches!(
-            request.action.access_level(),
-            AccessLevel::Read | AccessLevel::Write
-        );
+        let data = matches!(request.action.access_level(), AccessLevel::Read | AccessLevel::Write);
         if !who.is_restricted() || !data {
             return Ok(false);
         }
@@ -474,10 +433,7 @@ fn is_foreign_object(request: &AccessRequest<'_>, bucket: &BucketAccess) -> bool
 }
 
 fn about_policy(action: Action) -> bool {
-    matches!(
-        action,
-        Action::GetBucketPolicy | Action::PutBucketPolicy | Action::DeleteBucketPolicy
-    )
+    matches!(action, Action::GetBucketPolicy | Action::PutBucketPolicy | Action::DeleteBucketPolicy)
 }
 
 /// Fails if the request is outside the scope of the caller's key.
@@ -497,9 +453,5 @@ fn denied(request: &AccessRequest<'_>) -> ObjectError {
         Some(key) => format!("{}/{key}", request.bucket),
         None => request.bucket.to_owned(),
     };
-    ObjectError::Denied {
-        who: request.who.principal.0.clone(),
-        what: request.action.name().to_owned(),
-        on,
-    }
+    ObjectError::Denied { who: request.who.principal.0.clone(), what: request.action.name().to_owned(), on }
 }

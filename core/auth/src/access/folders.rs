@@ -24,11 +24,7 @@ const WRITE: &[&str] = &[
     "s3:AbortMultipartUpload",
     "s3:ListMultipartUploadParts",
 ];
-const VERSIONS: &[&str] = &[
-    "s3:GetObjectVersion",
-    "s3:GetObjectVersionAttributes",
-    "s3:DeleteObjectVersion",
-];
+const VERSIONS: &[&str] = &["s3:GetObjectVersion", "s3:GetObjectVersionAttributes", "s3:DeleteObjectVersion"];
 
 /// A folder that a user may use.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,9 +46,8 @@ impl Folder {
     /// The home of an account. An account that reuses a deleted one's name gets another folder.
     pub fn home(directory: &Directory, account: &Account) -> Result<Self, StateError> {
         let accounts = directory.list::<Account>(&format!("{}/", account.tenant))?;
-        let earlier = accounts
-            .iter()
-            .filter(|other| other.name == account.name && other.number < account.number);
+        let earlier =
+            accounts.iter().filter(|other| other.name == account.name && other.number < account.number);
         Ok(Self::home_at(match earlier.count() {
             0 => format!("{}/", account.name),
             // User names cannot contain a plus sign.
@@ -61,13 +56,7 @@ impl Folder {
     }
 
     fn home_at(prefix: String) -> Self {
-        Self {
-            bucket: HOME_BUCKET.into(),
-            prefix,
-            writable: true,
-            share: None,
-            history_start: 0,
-        }
+        Self { bucket: HOME_BUCKET.into(), prefix, writable: true, share: None, history_start: 0 }
     }
 
     pub(crate) fn shared(share: FolderShare) -> Self {
@@ -87,9 +76,7 @@ impl Folder {
 
     /// The name under which `stead access check` reports the folder's policy.
     pub(super) fn role_name(&self) -> String {
-        self.share
-            .as_ref()
-            .map_or_else(|| MEMBER.to_owned(), |id| format!("share:{id}"))
+        self.share.as_ref().map_or_else(|| MEMBER.to_owned(), |id| format!("share:{id}"))
     }
 
     pub(super) fn policy(&self) -> RolePolicy {
@@ -136,9 +123,7 @@ impl Directory {
 
     /// Whether a tenant has a custom role named `member`.
     pub fn replaces_member(&self, tenant: &stead_event::Tenant) -> Result<bool, StateError> {
-        Ok(self
-            .of_tenant::<crate::directory::Role>(tenant, MEMBER)?
-            .is_some())
+        Ok(self.of_tenant::<crate::directory::Role>(tenant, MEMBER)?.is_some())
     }
 
     /// The recipients that stand for an account: itself and its groups.
@@ -223,10 +208,7 @@ mod tests {
                 let arn = format!("arn:aws:s3:::home/{prefix}file");
                 policy.evaluate(Ok(Action::GetObject), &arn, (&*who, true)).0
             };
-            assert_eq!(
-                (verdict(prefix), verdict(other)),
-                (Decision::Allow, Decision::NotApplicable)
-            );
+            assert_eq!((verdict(prefix), verdict(other)), (Decision::Allow, Decision::NotApplicable));
         }
     }
 }

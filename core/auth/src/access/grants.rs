@@ -38,10 +38,7 @@ impl CannedAcl {
     /// on a bucket, and `log-delivery-write` on an object.
     pub fn grants(self, owner: &str, bucket_owner: &str, of_bucket: bool) -> Vec<Grant> {
         let grant = |to, permission| Grant { to, permission };
-        let mut grants = vec![grant(
-            Grantee::Canonical(owner.to_owned()),
-            Permission::FullControl,
-        )];
+        let mut grants = vec![grant(Grantee::Canonical(owner.to_owned()), Permission::FullControl)];
         let other = !of_bucket && owner != bucket_owner;
         let to_bucket_owner = || Grantee::Canonical(bucket_owner.to_owned());
         match self {
@@ -67,10 +64,7 @@ impl CannedAcl {
 
 /// The placeholder that stores an empty ACL, because an empty stored list means the default ACL.
 fn nobody() -> Grant {
-    Grant {
-        to: Grantee::Canonical(String::new()),
-        permission: Permission::ReadAcp,
-    }
+    Grant { to: Grantee::Canonical(String::new()), permission: Permission::ReadAcp }
 }
 
 /// Converts an ACL to its stored form. The default, full control for the owner, is stored as an empty list.
@@ -92,10 +86,7 @@ pub fn from_stored(kept: &[Grant], owner: &str) -> Vec<Grant> {
 }
 
 fn full(owner: &str) -> Grant {
-    Grant {
-        to: Grantee::Canonical(owner.to_owned()),
-        permission: Permission::FullControl,
-    }
+    Grant { to: Grantee::Canonical(owner.to_owned()), permission: Permission::FullControl }
 }
 
 /// Whether an ACL grants access to a group of all users or all authenticated users.
@@ -159,11 +150,7 @@ mod tests {
             ("bucket-owner-read", false, &[("bo", P::Read)]),
             ("bucket-owner-full-control", false, &[("bo", P::FullControl)]),
             ("bucket-owner-full-control", true, &[]),
-            (
-                "log-delivery-write",
-                true,
-                &[("log-delivery", P::Write), ("log-delivery", P::ReadAcp)],
-            ),
+            ("log-delivery-write", true, &[("log-delivery", P::Write), ("log-delivery", P::ReadAcp)]),
             ("log-delivery-write", false, &[]),
         ] {
             let grants = CannedAcl::parse(name).unwrap().grants("o", "bo", of_bucket);
@@ -192,10 +179,7 @@ mod tests {
     fn what_a_list_permits() {
         use Permission as P;
         let (owner, other, nobody) = (Identity::test("o"), Identity::test("x"), Identity::anonymous());
-        let grant = |to: &str, permission| Grant {
-            to: Grantee::from(to.to_owned()),
-            permission,
-        };
+        let grant = |to: &str, permission| Grant { to: Grantee::from(to.to_owned()), permission };
         let only_x = to_stored(vec![grant("x", P::Read)], "o");
         let none = to_stored(Vec::new(), "o");
         let public = CannedAcl::PublicRead.grants("o", "o", false);
@@ -219,11 +203,7 @@ mod tests {
             (&known, &other, P::Read, true, false),
             (&full, &other, P::WriteAcp, true, true),
         ] {
-            assert_eq!(
-                permits(list, "o", who, wanted, private),
-                expected,
-                "{list:?} {who:?} {wanted:?}"
-            );
+            assert_eq!(permits(list, "o", who, wanted, private), expected, "{list:?} {who:?} {wanted:?}");
         }
     }
 }

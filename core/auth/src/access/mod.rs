@@ -76,12 +76,7 @@ struct Buckets {
 impl Access {
     /// Creates it with empty caches.
     pub fn new(views: Views, clock: Clock) -> Self {
-        Self {
-            views,
-            clock,
-            buckets: RwLock::default(),
-            users: RwLock::default(),
-        }
+        Self { views, clock, buckets: RwLock::default(), users: RwLock::default() }
     }
 
     /// All users. They are reloaded only after the system log, which holds the keys, has advanced.
@@ -117,10 +112,7 @@ impl Access {
         let found = BucketAccess::read(&self.views.names()?, bucket, &users)?.map(Arc::new);
         let mut known = self.buckets.write();
         if known.at != at || known.found.len() >= MAX_CACHED_BUCKETS {
-            *known = Buckets {
-                at,
-                found: HashMap::new(),
-            };
+            *known = Buckets { at, found: HashMap::new() };
         }
         known.found.insert(bucket.to_owned(), found.clone());
         Ok(found)
@@ -128,8 +120,7 @@ impl Access {
 
     /// Like [`Self::bucket`], but a missing bucket is [`ObjectError::NoSuchBucket`].
     pub fn existing(&self, bucket: &str) -> Result<Arc<BucketAccess>, ObjectError> {
-        self.bucket(bucket)?
-            .ok_or_else(|| ObjectError::NoSuchBucket(bucket.to_owned()))
+        self.bucket(bucket)?.ok_or_else(|| ObjectError::NoSuchBucket(bucket.to_owned()))
     }
 
     /// Whether a user sees a bucket in the list of its own: those that it owns, and those that its key is for.

@@ -25,29 +25,17 @@ enum Level {
 impl<'a> Operation<'a> {
     /// An action that changes nothing.
     pub fn read(action: &'a str, resource: &'a str) -> Self {
-        Self {
-            level: Level::Read,
-            action,
-            resource,
-        }
+        Self { level: Level::Read, action, resource }
     }
 
     /// An action that read-only keys may not perform.
     pub fn write(action: &'a str, resource: &'a str) -> Self {
-        Self {
-            level: Level::Write,
-            action,
-            resource,
-        }
+        Self { level: Level::Write, action, resource }
     }
 
     /// An action for the administrator only.
     pub fn administer(action: &'a str, resource: &'a str) -> Self {
-        Self {
-            level: Level::Administer,
-            action,
-            resource,
-        }
+        Self { level: Level::Administer, action, resource }
     }
 
     /// Like [`Self::check`], and also refuses a user's key that has neither a scope nor roles.
@@ -74,9 +62,7 @@ impl<'a> Operation<'a> {
         };
         let by_role = who.is_administrator()
             || (self.action.starts_with("databases:") && Permission::AccessAllDatabases.allows(who))
-            || who
-                .rights()
-                .is_none_or(|rights| rights.allows(who, self.action, self.resource));
+            || who.rights().is_none_or(|rights| rights.allows(who, self.action, self.resource));
         if who.is_anonymous() || !allowed || !by_role {
             return Err(who.denied(self.action, self.resource));
         }
@@ -93,10 +79,7 @@ mod tests {
 
     /// A token for the bucket `orders`, issued by an unscoped key of `user`.
     fn token(user: &str) -> Arc<Identity> {
-        let scope = Scope {
-            read_only: false,
-            buckets: vec!["orders".to_owned()],
-        };
+        let scope = Scope { read_only: false, buckets: vec!["orders".to_owned()] };
         Identity::test(user).narrowed(user, scope)
     }
 

@@ -38,10 +38,7 @@ struct Permit {
 
 impl Permit {
     fn new(request: &AccessRequest<'_>, requirement: Requirement<'_>) -> Self {
-        let prefix = Key {
-            name: "s3:prefix",
-            tag: None,
-        };
+        let prefix = Key { name: "s3:prefix", tag: None };
         let key = match request.action.resource_type() {
             ResourceType::Object => request.key.map(str::to_owned),
             _ if prefix.is_of(request.action) => {

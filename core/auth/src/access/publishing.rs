@@ -30,9 +30,7 @@ impl BucketAccess {
 
     /// Whether the policy can deny someone reading or listing objects. An unreadable policy denies everything.
     pub fn denies_reads(&self) -> bool {
-        self.policy
-            .as_ref()
-            .is_some_and(|policy| policy.as_ref().map_or(true, Policy::denies_reads))
+        self.policy.as_ref().is_some_and(|policy| policy.as_ref().map_or(true, Policy::denies_reads))
     }
 
     /// Whether IPFS publishing may have to omit objects.
@@ -97,11 +95,8 @@ impl PublishRules<'_> {
             };
             policy.may_deny_anonymous(action, resource, subtree, &values, &unknown)
         };
-        !denies(
-            Action::GetObject,
-            &format!("{}/{key}", self.bucket),
-            tags.is_none(),
-        ) && !denies(Action::ListBucket, self.bucket, false)
+        !denies(Action::GetObject, &format!("{}/{key}", self.bucket), tags.is_none())
+            && !denies(Action::ListBucket, self.bucket, false)
     }
 }
 

@@ -55,19 +55,12 @@ impl<'a> AccessRequest<'a> {
 
     /// A request for an action on an object.
     pub fn object(who: &'a Identity, action: Action, bucket: &'a str, key: &'a str) -> Self {
-        Self {
-            key: Some(key),
-            ..Self::bucket(who, action, bucket)
-        }
+        Self { key: Some(key), ..Self::bucket(who, action, bucket) }
     }
 
     /// Sets the version, and switches to the versioned action if there is one.
     pub fn version(self, version: Option<&'a str>) -> Self {
-        Self {
-            action: self.action.of(version),
-            version,
-            ..self
-        }
+        Self { action: self.action.of(version), version, ..self }
     }
 
     /// Sets the values of the condition keys.

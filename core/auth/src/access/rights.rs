@@ -31,11 +31,7 @@ impl Rights {
         if roles.iter().any(|(name, _)| name == "admin") {
             roles.retain(|(name, _)| name == "admin");
         }
-        Self {
-            roles,
-            folders: Vec::new(),
-            clock,
-        }
+        Self { roles, folders: Vec::new(), clock }
     }
 
     pub(crate) fn add_folder(&mut self, folder: Folder) {
@@ -85,16 +81,12 @@ impl Rights {
         std::ptr::eq(self, earlier)
             || self.is_administrator()
             || (earlier.roles.iter().all(|(_, policy)| has(self, policy))
-                && self
-                    .roles
-                    .iter()
-                    .all(|(_, policy)| !policy.has_denials() || has(earlier, policy)))
+                && self.roles.iter().all(|(_, policy)| !policy.has_denials() || has(earlier, policy)))
     }
 
     /// Whether the roles allow an action of a module, such as `databases:Read`, on a resource of that module.
     pub fn allows(&self, who: &Identity, action: &str, resource: &str) -> bool {
-        self.decide(who, action, resource)
-            .is_some_and(|ruling| ruling.allows)
+        self.decide(who, action, resource).is_some_and(|ruling| ruling.allows)
     }
 
     /// The statement that decides an action of a module, if any does.
@@ -120,20 +112,14 @@ impl Rights {
     /// Whether a role may treat the objects below `BUCKET/PREFIX` less favourably than the prefix itself.
     pub(super) fn splits(&self, action: Action, prefix: &str, values: &dyn Values) -> bool {
         let arn = format!("arn:aws:s3:::{prefix}");
-        self.roles
-            .iter()
-            .any(|(_, policy)| policy.splits(action, &arn, values))
+        self.roles.iter().any(|(_, policy)| policy.splits(action, &arn, values))
     }
 
     /// Whether the caller may list some part of a bucket.
     pub(super) fn may_list(&self, who: &Identity, bucket: &str) -> bool {
         let values = CallerValues(who, &self.clock);
-        self.rule(
-            Ok(Action::ListBucket),
-            &format!("arn:aws:s3:::{bucket}"),
-            (&values, false),
-        )
-        .is_some_and(|ruling| ruling.allows)
+        self.rule(Ok(Action::ListBucket), &format!("arn:aws:s3:::{bucket}"), (&values, false))
+            .is_some_and(|ruling| ruling.allows)
     }
 
     fn rule(
@@ -148,11 +134,9 @@ impl Rights {
             .filter(|(role, _)| role != "writer" || !changes_managed_database(action, arn))
             .filter_map(|(role, policy)| match policy.evaluate(action, arn, values) {
                 (Decision::NotApplicable, _) => None,
-                (verdict, statement) => Some(RoleDecision {
-                    allows: verdict == Decision::Allow,
-                    role,
-                    statement,
-                }),
+                (verdict, statement) => {
+                    Some(RoleDecision { allows: verdict == Decision::Allow, role, statement })
+                }
             });
         rulings.min_by_key(|ruling| ruling.allows)
     }
@@ -162,13 +146,11 @@ impl Rights {
 /// The role `writer` has no access to those databases, and a server would replay what it wrote there.
 fn changes_managed_database(action: Result<Action, &str>, arn: &str) -> bool {
     match action {
-        Ok(action) => arn
-            .strip_prefix("arn:aws:s3:::postgres-wal-")
-            .is_some_and(|rest| {
-                let id = rest.split('/').next().unwrap_or_default();
-                let is_archive = id.len() == 8 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
-                is_archive && !matches!(action.access_level(), AccessLevel::Read)
-            }),
+        Ok(action) => arn.strip_prefix("arn:aws:s3:::postgres-wal-").is_some_and(|rest| {
+            let id = rest.split('/').next().unwrap_or_default();
+            let is_archive = id.len() == 8 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+            is_archive && !matches!(action.access_level(), AccessLevel::Read)
+        }),
         Err(action) => action == "volumes:Write" && arn.starts_with("arn:stead:volumes:::PG-"),
     }
 }

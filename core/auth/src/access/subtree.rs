@@ -23,22 +23,17 @@ impl Access {
             return Ok(true);
         }
         let bucket = self.existing(request.bucket)?;
-        self.with_policy_inputs(
-            request,
-            &bucket.owner,
-            Some(&TextMap::new()),
-            |who, prefix, values| {
-                let (values, mut splits) = (TrackedValues(values, Cell::new(false)), false);
-                if let Some(Ok(policy)) = &bucket.policy {
-                    policy.evaluate(who, request.action, prefix, &values);
-                    splits |= policy.splits(request.action, prefix, &values);
-                }
-                if let Some(rights) = request.who.rights() {
-                    rights.decide_s3(request.action, prefix, &values);
-                    splits |= rights.splits(request.action, prefix, &values);
-                }
-                !splits && !values.1.into_inner()
-            },
-        )
+        self.with_policy_inputs(request, &bucket.owner, Some(&TextMap::new()), |who, prefix, values| {
+            let (values, mut splits) = (TrackedValues(values, Cell::new(false)), false);
+            if let Some(Ok(policy)) = &bucket.policy {
+                policy.evaluate(who, request.action, prefix, &values);
+                splits |= policy.splits(request.action, prefix, &values);
+            }
+            if let Some(rights) = request.who.rights() {
+                rights.decide_s3(request.action, prefix, &values);
+                splits |= rights.splits(request.action, prefix, &values);
+            }
+            !splits && !values.1.into_inner()
+        })
     }
 }

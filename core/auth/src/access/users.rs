@@ -39,10 +39,7 @@ impl Users {
             if !key.scope.read_only && key.scope.buckets.is_empty() {
                 users.whole.insert(key.canonical_id.clone());
             }
-            users
-                .by_name
-                .entry(key.name.clone())
-                .or_insert_with(|| key.canonical_id.clone());
+            users.by_name.entry(key.name.clone()).or_insert_with(|| key.canonical_id.clone());
             users.by_id.entry(key.canonical_id).or_insert(key.name);
         }
         users
@@ -51,11 +48,7 @@ impl Users {
     /// The users of the views' tenant. A deleted user keeps its name only until another takes it.
     pub(super) fn read(views: &Views) -> Result<Self, CredentialError> {
         let tenant = views.names()?.tenant().clone();
-        let mut keys = if tenant.as_str() == "main" {
-            views.keys()?.keys()?
-        } else {
-            Vec::new()
-        };
+        let mut keys = if tenant.as_str() == "main" { views.keys()?.keys()? } else { Vec::new() };
         // Only the root user can authenticate while the directory is unreadable.
         let Ok(directory) = Directory::open(views) else {
             return Ok(Self::of(keys));
@@ -63,24 +56,13 @@ impl Users {
         let mut accounts = directory.list::<Account>(&format!("{tenant}/"))?;
         accounts.sort_by_key(|account| (account.deleted, std::cmp::Reverse(account.number)));
         let deleted = HashSet::from_iter(
-            accounts
-                .iter()
-                .filter(|account| account.deleted)
-                .map(|account| account.id.clone()),
+            accounts.iter().filter(|account| account.deleted).map(|account| account.id.clone()),
         );
         keys.retain(|key| !deleted.contains(&key.canonical_id));
-        let mut users = Self {
-            deleted,
-            ..Self::of(keys)
-        };
-        let root = directory
-            .get::<TenantRow>(tenant.as_str())?
-            .filter(|row| row.number > 0);
+        let mut users = Self { deleted, ..Self::of(keys) };
+        let root = directory.get::<TenantRow>(tenant.as_str())?.filter(|row| row.number > 0);
         users.whole.extend(
-            accounts
-                .iter()
-                .filter(|account| account.had_unrestricted_key)
-                .map(|account| account.id.clone()),
+            accounts.iter().filter(|account| account.had_unrestricted_key).map(|account| account.id.clone()),
         );
         let named = root.map(|row| (ADMINISTRATOR.to_owned(), row.owner)).into_iter();
         for (name, id) in named.chain(accounts.into_iter().map(|account| (account.name, account.id))) {

@@ -102,10 +102,7 @@ impl Row for Account {
 
     fn index_keys(&self) -> Vec<String> {
         let Self { tenant, name, .. } = self;
-        let link = self
-            .external
-            .iter()
-            .map(|external| format!("link/{tenant}/{}", external.subject));
+        let link = self.external.iter().map(|external| format!("link/{tenant}/{}", external.subject));
         link.chain([format!("name/{tenant}/{name}"), format!("id/{}", self.id)])
             .filter(|_| !self.deleted)
             .collect()

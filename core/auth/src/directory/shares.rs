@@ -60,17 +60,7 @@ impl FolderShare {
         recipient: Recipient,
         (history_start, created): (Position, Timestamp),
     ) -> Self {
-        Self {
-            id,
-            tenant,
-            owner: None,
-            bucket,
-            prefix,
-            recipient,
-            writable: false,
-            history_start,
-            created,
-        }
+        Self { id, tenant, owner: None, bucket, prefix, recipient, writable: false, history_start, created }
     }
 }
 

@@ -37,10 +37,7 @@ impl From<Rejection> for ObjectError {
             Precondition::Unlocked { bucket, key, .. } => Self::Locked { bucket, key },
             Precondition::KeyAbsent(key) => Self::AccessKeyExists(key),
             Precondition::KeyActive(key) => Self::NoSuchAccessKey(key),
-            Precondition::LockFree(name) => Self::LockTaken {
-                name,
-                owner: "another client".into(),
-            },
+            Precondition::LockFree(name) => Self::LockTaken { name, owner: "another client".into() },
             Precondition::LockHeld { name, token } => Self::LockLost { name, token },
             Precondition::ConfigAt(revision) => Self::ConfigChanged(revision),
             Precondition::Term(term) => Self::Unavailable(format!("term {term} has ended")),

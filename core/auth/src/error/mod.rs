@@ -24,18 +24,10 @@ pub enum ObjectError {
     #[error("bucket {bucket} has no object {key}")]
     NoSuchKey { bucket: String, key: String },
     #[error("{bucket}/{key} has no version {version}")]
-    NoSuchVersion {
-        bucket: String,
-        key: String,
-        version: String,
-    },
+    NoSuchVersion { bucket: String, key: String, version: String },
     /// GC has removed the history at the requested position.
     #[error("{what} at position {at} has expired: GC removed history before {before}")]
-    HistoryExpired {
-        what: String,
-        at: Position,
-        before: Timestamp,
-    },
+    HistoryExpired { what: String, at: Position, before: Timestamp },
     /// The current state (`named == false`) or the named version is a delete marker.
     #[error("{bucket}/{key} is deleted: version {version} is a delete marker")]
     DeleteMarker {
@@ -47,11 +39,7 @@ pub enum ObjectError {
         made: Timestamp,
     },
     #[error("{bucket}/{key} has no open upload {upload}")]
-    NoSuchUpload {
-        bucket: String,
-        key: String,
-        upload: String,
-    },
+    NoSuchUpload { bucket: String, key: String, upload: String },
     #[error("the access key {0} does not exist or was revoked; use the key's id, not its name")]
     NoSuchAccessKey(String),
     #[error("bucket {0} already exists")]
@@ -83,11 +71,7 @@ pub enum ObjectError {
     #[error("the body's SHA-256 is {got}, but x-amz-content-sha256 is {expected}")]
     Sha256 { expected: String, got: String },
     #[error("the {algorithm} checksum is {got}, but the client sent {expected}")]
-    Checksum {
-        algorithm: Algorithm,
-        expected: String,
-        got: String,
-    },
+    Checksum { algorithm: Algorithm, expected: String, got: String },
     #[error("the declared {0} checksum trailer is missing")]
     NoTrailer(Algorithm),
     #[error("{value:?} is not a {algorithm} checksum in base64")]
@@ -303,23 +287,12 @@ mod tests {
 
     #[test]
     fn a_quota_shares_its_code_with_other_limits_but_not_its_type() {
-        let quota = ObjectError::QuotaExceeded {
-            what: "the bucket's size in bytes",
-            size: 2,
-            max: 1,
-        };
-        let tags = ObjectError::TooLarge {
-            what: SizeLimit::Tags,
-            size: 11,
-            max: 10,
-        };
+        let quota = ObjectError::QuotaExceeded { what: "the bucket's size in bytes", size: 2, max: 1 };
+        let tags = ObjectError::TooLarge { what: SizeLimit::Tags, size: 11, max: 10 };
 
         assert_eq!(quota.code(), tags.code());
         assert!(quota.is_quota_exceeded() && !tags.is_quota_exceeded());
-        assert_eq!(
-            quota.to_string(),
-            "quota exceeded: the bucket's size in bytes is too large: 2 (limit 1)"
-        );
+        assert_eq!(quota.to_string(), "quota exceeded: the bucket's size in bytes is too large: 2 (limit 1)");
         assert_eq!(tags.to_string(), "the number of tags is too large: 11 (limit 10)");
     }
 

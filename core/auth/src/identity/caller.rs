@@ -47,14 +47,7 @@ pub fn via(protocol: &str, peer: Peer) -> Via {
 
 /// The client's address, unless it used the control socket.
 pub(crate) fn address(via: &Via) -> Option<IpAddr> {
-    Some(
-        via.remote
-            .as_ref()?
-            .parse::<SocketAddr>()
-            .ok()?
-            .ip()
-            .to_canonical(),
-    )
+    Some(via.remote.as_ref()?.parse::<SocketAddr>().ok()?.ip().to_canonical())
 }
 
 impl Caller {
@@ -91,28 +84,19 @@ impl Caller {
 
     /// A copy with other rights, and therefore without the cached decisions.
     pub(super) fn with_account(&self, change: impl FnOnce(&mut AccountDetails)) -> Self {
-        let Origin {
-            address, conditions, ..
-        } = &self.identity.origin;
+        let Origin { address, conditions, .. } = &self.identity.origin;
         let mut identity = self.identity.with_origin(Origin {
             address: *address,
             conditions: conditions.clone(),
             permits: None,
         });
         change(&mut identity.account);
-        Self {
-            identity: Arc::new(identity),
-            via: self.via.clone(),
-        }
+        Self { identity: Arc::new(identity), via: self.via.clone() }
     }
 
     fn build(identity: &Identity, via: Via, conditions: Conditions, permits: Option<Permits>) -> Self {
         let address = address(&via);
-        let identity = Arc::new(identity.with_origin(Origin {
-            address,
-            conditions,
-            permits,
-        }));
+        let identity = Arc::new(identity.with_origin(Origin { address, conditions, permits }));
         Self { identity, via }
     }
 }

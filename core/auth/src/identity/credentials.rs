@@ -69,31 +69,19 @@ impl Credentials {
     /// Supplies the keys and the time that the credentials of accounts need.
     #[must_use]
     pub fn with_accounts(self, keyring: Keyring, clock: Clock) -> Self {
-        Self {
-            keyring,
-            clock,
-            ..self
-        }
+        Self { keyring, clock, ..self }
     }
 
     /// Issues identities for `tenant` instead of the main tenant.
     #[must_use]
     pub fn for_tenant(self, tenant: Tenant) -> Self {
-        Self {
-            home: tenant.clone(),
-            tenant,
-            cache: Arc::default(),
-            ..self
-        }
+        Self { home: tenant.clone(), tenant, cache: Arc::default(), ..self }
     }
 
     /// Shares the cache, but finds only the keys of another tenant.
     #[must_use]
     pub fn limited_to(&self, tenant: Tenant) -> Self {
-        Self {
-            tenant,
-            ..self.clone()
-        }
+        Self { tenant, ..self.clone() }
     }
 
     /// Verifies an access key of any tenant and its secret. An unknown key and a wrong secret give the same error.
@@ -118,12 +106,8 @@ impl Credentials {
     /// Like [`Self::find`], for a gateway that then serves the request in the identity's tenant.
     pub fn find_in_any_tenant(&self, access_key: &str) -> Result<Arc<Identity>, CredentialError> {
         let read = || self.read(access_key).map(Arc::new);
-        let identity = self.cached(
-            access_key,
-            |cache| &cache.identities,
-            |cache| &mut cache.identities,
-            read,
-        )?;
+        let identity =
+            self.cached(access_key, |cache| &cache.identities, |cache| &mut cache.identities, read)?;
         match identity.expires() {
             Some(expires) if Timestamp::from_micros(self.clock.now_micros()) >= expires => {
                 Err(unknown(access_key))
@@ -135,12 +119,7 @@ impl Credentials {
     /// The row of a tenant, which may have been deleted.
     pub fn tenant(&self, tenant: &Tenant) -> Result<Option<Arc<TenantRow>>, CredentialError> {
         let read = || Ok(Directory::open(&self.views)?.get(tenant.as_str())?.map(Arc::new));
-        self.cached(
-            tenant.as_str(),
-            |cache| &cache.tenants,
-            |cache| &mut cache.tenants,
-            read,
-        )
+        self.cached(tenant.as_str(), |cache| &cache.tenants, |cache| &mut cache.tenants, read)
     }
 
     /// The current root key if `access_key` is one that a rotation has replaced; otherwise `access_key`.
@@ -201,10 +180,8 @@ impl Credentials {
         };
         match directory.of_tenant::<Account>(&share.tenant, id)? {
             Some(owner) if directory.is_active(&owner)? => {
-                let (rights, who) = (
-                    self.own_rights(directory, &owner, None)?,
-                    signed(&owner.tenant, &owner.name, id),
-                );
+                let (rights, who) =
+                    (self.own_rights(directory, &owner, None)?, signed(&owner.tenant, &owner.name, id));
                 Ok(rights.may_share(&who, &share.bucket, &share.prefix, share.writable))
             }
             _ => Ok(false),
@@ -219,10 +196,7 @@ impl Credentials {
         role: Option<&str>,
     ) -> Result<Rights, CredentialError> {
         let mut roles = Vec::new();
-        for name in directory
-            .roles(account)?
-            .into_iter()
-            .filter(|name| role.is_none_or(|only| only == name))
+        for name in directory.roles(account)?.into_iter().filter(|name| role.is_none_or(|only| only == name))
         {
             let policy = match RolePolicy::built_in(&name) {
                 Some(policy) => policy,
@@ -272,10 +246,7 @@ impl Credentials {
         let found = read()?;
         let mut cache = self.cache.write();
         if cache.position != position || table(&cache).len() >= MAX_CACHED_BUCKETS {
-            *cache = Cache {
-                position,
-                ..Cache::default()
-            };
+            *cache = Cache { position, ..Cache::default() };
         }
         table_mut(&mut cache).insert(key.to_owned(), found.clone());
         Ok(found)
@@ -314,9 +285,8 @@ impl Credentials {
 
     fn read_credential(&self, access_key: &str) -> Result<Option<Identity>, CredentialError> {
         let directory = Directory::open(&self.views)?;
-        let Some(credential) = directory
-            .get::<Credential>(access_key)?
-            .filter(|found| found.revoked.is_none())
+        let Some(credential) =
+            directory.get::<Credential>(access_key)?.filter(|found| found.revoked.is_none())
         else {
             return Ok(None);
         };
@@ -324,19 +294,11 @@ impl Credentials {
             Some(account) if directory.is_active(&account)? => account,
             _ => return Ok(None),
         };
-        let secret = account.unseal(
-            (&self.secrets, &self.keyring),
-            access_key,
-            &credential.sealed_secret,
-        );
+        let secret = account.unseal((&self.secrets, &self.keyring), access_key, &credential.sealed_secret);
         let secret = secret.map_err(|_| CredentialError::Sealed(access_key.to_owned()))?;
         let mut identity = self.of_account(&directory, &account, credential.role.as_deref())?;
         identity.account = AccountDetails {
-            rights: identity
-                .account
-                .rights
-                .take()
-                .filter(|_| !credential.ignores_roles),
+            rights: identity.account.rights.take().filter(|_| !credential.ignores_roles),
             kind: Some(credential.kind),
             expires: credential.expires,
             history_start: Some(credential.history_start),
@@ -365,12 +327,6 @@ fn signed(tenant: &Tenant, name: &str, canonical_id: &str) -> Identity {
 
 impl Identity {
     fn with_key(self, access_key: String, secret: String, scope: Scope) -> Self {
-        Self {
-            access_key,
-            secret,
-            key_scope: scope.clone(),
-            scope,
-            ..self
-        }
+        Self { access_key, secret, key_scope: scope.clone(), scope, ..self }
     }
 }

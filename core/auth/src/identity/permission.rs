@@ -21,20 +21,11 @@ pub enum Permission<'a> {
     /// Perform an action on at least some resources. `by_key` is the answer for a key without roles.
     ActionOnAny { action: &'a str, by_key: bool },
     /// Read or restore a resource, by a role for its service or as its owner.
-    UseResource {
-        service: Option<&'a str>,
-        name: &'a str,
-        owner: Option<&'a str>,
-        write: bool,
-    },
+    UseResource { service: Option<&'a str>, name: &'a str, owner: Option<&'a str>, write: bool },
     /// Destroy an entry of the trash.
     PurgeTrash { owner: Option<&'a str> },
     /// Share a file or a whole folder.
-    SharePath {
-        bucket: &'a str,
-        key: &'a str,
-        writable: bool,
-    },
+    SharePath { bucket: &'a str, key: &'a str, writable: bool },
     /// Create shares, and list their possible recipients.
     Share,
     /// Do everything in the caller's tenant. Prefer a narrower permission.
@@ -100,12 +91,7 @@ impl Permission<'_> {
             Self::ActionOnAny { action, by_key } => {
                 admin || who.rights().map_or(by_key, |rights| rights.may_allow(action))
             }
-            Self::UseResource {
-                service,
-                name,
-                owner,
-                write,
-            } => {
+            Self::UseResource { service, name, owner, write } => {
                 let verb = if write { "Write" } else { "Read" };
                 let is_granted = match service {
                     Some(service) if has_roles(who) => who.role_allows(&format!("{service}:{verb}"), name),
@@ -120,11 +106,7 @@ impl Permission<'_> {
                 let is_owner = owner == Some(who.canonical_id.as_str());
                 own_admin || (is_owner && !has_roles(who) && who.may_administer())
             }
-            Self::SharePath {
-                bucket,
-                key,
-                writable,
-            } => match who.rights() {
+            Self::SharePath { bucket, key, writable } => match who.rights() {
                 Some(rights) => !who.is_restricted() && rights.may_share(who, bucket, key, writable),
                 None => admin,
             },
@@ -142,12 +124,7 @@ impl Permission<'_> {
             Self::ReadLog => who.may_oversee(),
             Self::ListAllBuckets => admin || holds("plan:Read"),
             Self::AccessAllBuckets => {
-                let actions = [
-                    "snapshots:Read",
-                    "snapshots:Write",
-                    "schemas:Write",
-                    "files:Write",
-                ];
+                let actions = ["snapshots:Read", "snapshots:Write", "schemas:Write", "files:Write"];
                 admin || actions.into_iter().any(holds)
             }
             Self::AccessAllDatabases | Self::BindSchema => admin || holds("schemas:Write"),

@@ -21,12 +21,7 @@ pub(super) struct Rotation {
 
 impl Rotation {
     pub fn new(views: Views, keyring: Keyring, tenant: Tenant) -> Self {
-        Self {
-            views,
-            keyring,
-            tenant,
-            cache: RwLock::default(),
-        }
+        Self { views, keyring, tenant, cache: RwLock::default() }
     }
 
     /// Omits keys that this node has not received yet. While the views are unreadable, the last list stays.
@@ -42,9 +37,7 @@ impl Rotation {
             return known;
         };
         let ids = row.into_iter().flat_map(|row| row.keys).rev();
-        let keys: Generations = ids
-            .filter_map(|id| Some((id.clone(), self.keyring.secrets(&id)?)))
-            .collect();
+        let keys: Generations = ids.filter_map(|id| Some((id.clone(), self.keyring.secrets(&id)?))).collect();
         *self.cache.write() = (now, keys.clone());
         keys
     }

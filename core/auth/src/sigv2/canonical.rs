@@ -99,11 +99,8 @@ fn single<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 
 /// Every `x-amz-*` header, sorted, repeated ones joined by commas.
 fn amz_headers(text: &mut String, headers: &HeaderMap) -> Option<()> {
-    let mut names: Vec<&str> = headers
-        .keys()
-        .map(http::HeaderName::as_str)
-        .filter(|name| name.starts_with("x-amz-"))
-        .collect();
+    let mut names: Vec<&str> =
+        headers.keys().map(http::HeaderName::as_str).filter(|name| name.starts_with("x-amz-")).collect();
     names.sort_unstable();
     for name in names {
         text.push_str(name);

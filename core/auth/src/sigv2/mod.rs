@@ -115,9 +115,7 @@ pub fn parse(request: &Signable<'_>, now: Timestamp) -> Result<Claim, PresignErr
     let query: Vec<(String, String)> = pairs(request.query).collect();
     check_names(&query)?;
     let value = |name: &str| {
-        let found = query
-            .iter()
-            .find(|(found, value)| found == name && !value.is_empty());
+        let found = query.iter().find(|(found, value)| found == name && !value.is_empty());
         found.map(|(_, value)| value.as_str())
     };
     let (Some(access_key), Some(signature), Some(expires)) =
@@ -126,10 +124,7 @@ pub fn parse(request: &Signable<'_>, now: Timestamp) -> Result<Claim, PresignErr
         return Err(PresignError::Incomplete);
     };
     check_time(expires, now)?;
-    let signature = BASE64
-        .decode(signature)
-        .ok()
-        .and_then(|bytes| bytes.try_into().ok());
+    let signature = BASE64.decode(signature).ok().and_then(|bytes| bytes.try_into().ok());
     Ok(Claim {
         access_key: access_key.to_owned(),
         signature: signature.ok_or(PresignError::Mismatch)?,
@@ -152,11 +147,7 @@ pub fn verify(claim: &Claim, secret: &str) -> Result<(), PresignError> {
 /// Verifies the base64 signature of a POST policy. Fails with [`PresignError::Mismatch`].
 pub fn verify_text(text: &str, signature: &str, secret: &str) -> Result<(), PresignError> {
     let given = BASE64.decode(signature).map_err(|_| PresignError::Mismatch)?;
-    if bool::from(sign(secret, text).as_slice().ct_eq(&given)) {
-        Ok(())
-    } else {
-        Err(PresignError::Mismatch)
-    }
+    if bool::from(sign(secret, text).as_slice().ct_eq(&given)) { Ok(()) } else { Err(PresignError::Mismatch) }
 }
 
 fn sign(secret: &str, text: &str) -> [u8; 20] {

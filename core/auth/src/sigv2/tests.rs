@@ -30,12 +30,7 @@ fn check(
     headers: &HeaderMap,
     now: i64,
 ) -> Result<(), PresignError> {
-    let request = Signable {
-        method,
-        path,
-        query,
-        headers,
-    };
+    let request = Signable { method, path, query, headers };
     let claim = parse(&request, at(now))?;
     assert_eq!(claim.access_key, ACCESS);
     verify(&claim, SECRET)
@@ -62,16 +57,8 @@ fn the_documented_url() {
     assert_eq!(get(PATH, &format!("{QUERY}&acl")), no);
     assert_eq!(get(PATH, &format!("{QUERY}&response-content-type=a%2Fb")), no);
     assert_eq!(check(&Method::DELETE, PATH, QUERY, &HeaderMap::new(), THEN), no);
-    for added in [
-        ("x-amz-acl", "public-read"),
-        ("content-type", "a/b"),
-        ("content-md5", "x"),
-    ] {
-        assert_eq!(
-            check(&Method::GET, PATH, QUERY, &headers(&[added]), THEN),
-            no,
-            "{added:?}"
-        );
+    for added in [("x-amz-acl", "public-read"), ("content-type", "a/b"), ("content-md5", "x")] {
+        assert_eq!(check(&Method::GET, PATH, QUERY, &headers(&[added]), THEN), no, "{added:?}");
     }
     assert_eq!(get(PATH, &format!("{QUERY}&prefix=a&x-id=GetObject")), Ok(()));
 }
@@ -88,10 +75,7 @@ fn the_documented_texts() {
             "PUT\n\nimage/jpeg\nTue, 27 Mar 2007 21:15:45 +0000\n/johnsmith/photos/puppy.jpg",
             "MyyxeRY7whkBe+bq8fHCL/2kKUg=",
         ),
-        (
-            "GET\n\n\nTue, 27 Mar 2007 19:44:46 +0000\n/johnsmith/?acl",
-            "c2WLPFtWHVgbEmeEG93a4cG37dM=",
-        ),
+        ("GET\n\n\nTue, 27 Mar 2007 19:44:46 +0000\n/johnsmith/?acl", "c2WLPFtWHVgbEmeEG93a4cG37dM="),
     ] {
         assert_eq!(BASE64.encode(sign(SECRET, text)), signature, "{text}");
     }
@@ -102,34 +86,17 @@ fn headers_and_sub_resources_are_signed() {
     let text = format!(
         "PUT\nmd5\na/b\n{THEN}\nx-amz-acl:private\nx-amz-meta-a:1,2\n/b1b/k%20%C3%A9?partNumber=1&response-expires=a b&uploadId=x+y&uploads"
     );
-    let query = signed(
-        &text,
-        "uploads=&uploadId=x%2By&response-expires=a+b&partNumber=1&max-keys=7",
-    );
-    let mut sent = headers(&[
-        ("x-amz-meta-a", "1"),
-        ("content-type", "a/b"),
-        ("content-md5", "md5"),
-    ]);
+    let query = signed(&text, "uploads=&uploadId=x%2By&response-expires=a+b&partNumber=1&max-keys=7");
+    let mut sent = headers(&[("x-amz-meta-a", "1"), ("content-type", "a/b"), ("content-md5", "md5")]);
     sent.append("x-amz-meta-a", "2".parse().unwrap());
     sent.insert("x-amz-acl", "private".parse().unwrap());
     sent.insert("x-other", "is not signed".parse().unwrap());
     let put = |query: &str, sent: &HeaderMap| check(&Method::PUT, "/b1b/k%20%C3%A9", query, sent, THEN);
     assert_eq!(put(&query, &sent), Ok(()));
-    assert_eq!(
-        put(&query.replace("x%2By", "x%2Bz"), &sent),
-        Err(PresignError::Mismatch)
-    );
-    assert_eq!(
-        put(&query.replace("uploads=&", ""), &sent),
-        Err(PresignError::Mismatch)
-    );
+    assert_eq!(put(&query.replace("x%2By", "x%2Bz"), &sent), Err(PresignError::Mismatch));
+    assert_eq!(put(&query.replace("uploads=&", ""), &sent), Err(PresignError::Mismatch));
     sent.append("content-type", "c/d".parse().unwrap());
-    assert_eq!(
-        put(&query, &sent),
-        Err(PresignError::Mismatch),
-        "which one is meant?"
-    );
+    assert_eq!(put(&query, &sent), Err(PresignError::Mismatch), "which one is meant?");
 }
 
 #[test]
@@ -140,45 +107,26 @@ fn times() {
     assert_eq!(when(THEN - 7 * 86_400 - 900), Ok(()));
     assert_eq!(when(THEN - 7 * 86_400 - 901), Err(PresignError::TooFarAhead));
     let with = |expires: &str| get(PATH, &QUERY.replace("1175139620", expires));
-    for text in [
-        "soon",
-        "-1",
-        "+1175139620",
-        "1175139620.0",
-        "1e9",
-        "%201175139620",
-    ] {
+    for text in ["soon", "-1", "+1175139620", "1175139620.0", "1e9", "%201175139620"] {
         assert!(matches!(with(text), Err(PresignError::NotATime(_))), "{text}");
     }
     assert_eq!(with("9223372036854775807"), Err(PresignError::TooFarAhead));
     assert_eq!(with("99999999999999999999999"), Err(PresignError::TooFarAhead));
     assert_eq!(with("0"), Err(PresignError::Expired));
-    assert_eq!(
-        with("01175139620"),
-        Err(PresignError::Mismatch),
-        "signed as it was sent"
-    );
+    assert_eq!(with("01175139620"), Err(PresignError::Mismatch), "signed as it was sent");
 }
 
 #[test]
 fn what_is_incomplete_or_ambiguous_is_refused() {
     for name in ["AWSAccessKeyId", "Signature", "Expires"] {
         let left: Vec<&str> = QUERY.split('&').filter(|pair| !pair.starts_with(name)).collect();
-        assert_eq!(
-            get(PATH, &left.join("&")),
-            Err(PresignError::Incomplete),
-            "{name}"
-        );
+        assert_eq!(get(PATH, &left.join("&")), Err(PresignError::Incomplete), "{name}");
         let empty = format!("{}&{name}=", left.join("&"));
         assert_eq!(get(PATH, &empty), Err(PresignError::Incomplete), "{name}");
         let twice = get(PATH, &format!("{QUERY}&{name}=1"));
         assert_eq!(twice, Err(PresignError::Repeated(name.into())));
     }
-    for twice in [
-        "versionId=1&versionId=2",
-        "uploads&uploads",
-        "x-amz-meta-a=1&X-Amz-Meta-A=1",
-    ] {
+    for twice in ["versionId=1&versionId=2", "uploads&uploads", "x-amz-meta-a=1&X-Amz-Meta-A=1"] {
         let found = get(PATH, &format!("{QUERY}&{twice}"));
         assert!(matches!(found, Err(PresignError::Repeated(_))), "{twice}");
     }

@@ -41,10 +41,7 @@ fn for_each_key(
 
 pub(super) fn sweep(backend: &(impl Backend + ?Sized), sweep: &mut Sweep<'_>) -> Result<(), BlockError> {
     for_each_key(backend, |key| {
-        if backend
-            .stored_at(key)?
-            .is_some_and(|time| !sweep.retains(key, time))
-        {
+        if backend.stored_at(key)?.is_some_and(|time| !sweep.retains(key, time)) {
             let size = backend.head(key)?.map_or(0, |info| info.size);
             sweep.delete(key, size, || backend.delete(key).map(drop))?;
         }
@@ -61,10 +58,7 @@ pub(super) fn evict(
 ) -> Result<Evicted, BlockError> {
     let mut count = 0;
     for key in keys {
-        count += u64::from(
-            pins.unless_pinned(key, || backend.delete(key))
-                .unwrap_or(Ok(false))?,
-        );
+        count += u64::from(pins.unless_pinned(key, || backend.delete(key)).unwrap_or(Ok(false))?);
     }
     Ok(Evicted::new(move || Ok(count)))
 }
@@ -94,11 +88,7 @@ pub(super) fn scrub(
             offset: 0,
             why,
         }));
-        progress(ScrubProgress {
-            blocks: report.blocks,
-            bytes: report.bytes,
-            total_bytes,
-        });
+        progress(ScrubProgress { blocks: report.blocks, bytes: report.bytes, total_bytes });
         options.throttle(report.bytes, started.elapsed());
         Ok(!options.shutdown.as_ref().is_some_and(Shutdown::is_set))
     })?;

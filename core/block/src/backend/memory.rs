@@ -29,11 +29,7 @@ struct Entry {
 impl MemoryBackend {
     /// An empty backend that holds at most `capacity` bytes of block data.
     pub fn new(capacity: u64) -> Self {
-        Self {
-            capacity,
-            contents: RwLock::default(),
-            owner: OnceLock::new(),
-        }
+        Self { capacity, contents: RwLock::default(), owner: OnceLock::new() }
     }
 
     fn with_entry<T>(&self, key: &Key, read: impl FnOnce(&Entry) -> T) -> Option<T> {
@@ -48,10 +44,8 @@ impl Backend for MemoryBackend {
 
     fn put(&self, blocks: &[(Key, &Bytes)], stored_at: u64) -> Result<(), BlockError> {
         // Copy, because a slice would keep the caller's whole buffer alive.
-        let blocks: BTreeMap<_, _> = blocks
-            .iter()
-            .map(|(key, bytes)| (*key, Bytes::copy_from_slice(bytes)))
-            .collect();
+        let blocks: BTreeMap<_, _> =
+            blocks.iter().map(|(key, bytes)| (*key, Bytes::copy_from_slice(bytes))).collect();
         let mut contents = self.contents.write();
         let added: usize = blocks.values().map(Bytes::len).sum();
         let existing = blocks.keys().filter_map(|key| contents.blocks.get(key));
@@ -62,26 +56,18 @@ impl Backend for MemoryBackend {
         }
         contents.bytes = total;
         for (key, bytes) in blocks {
-            let stored_at = contents
-                .blocks
-                .get(&key)
-                .map_or(0, |old| old.stored_at)
-                .max(stored_at);
+            let stored_at = contents.blocks.get(&key).map_or(0, |old| old.stored_at).max(stored_at);
             contents.blocks.insert(key, Entry { bytes, stored_at });
         }
         Ok(())
     }
 
     fn get(&self, key: &Key) -> Result<Bytes, BlockError> {
-        self.with_entry(key, |entry| entry.bytes.clone())
-            .ok_or_else(|| BlockError::NotFound(key.cid()))
+        self.with_entry(key, |entry| entry.bytes.clone()).ok_or_else(|| BlockError::NotFound(key.cid()))
     }
 
     fn head(&self, key: &Key) -> Result<Option<BlockInfo>, BlockError> {
-        Ok(self.with_entry(key, |entry| BlockInfo {
-            size: entry.bytes.len() as u64,
-            at_risk: false,
-        }))
+        Ok(self.with_entry(key, |entry| BlockInfo { size: entry.bytes.len() as u64, at_risk: false }))
     }
 
     fn stored_at(&self, key: &Key) -> Result<Option<u64>, BlockError> {
@@ -90,9 +76,7 @@ impl Backend for MemoryBackend {
 
     fn list(&self, after: Option<Key>, max: usize) -> Result<Vec<Key>, BlockError> {
         let contents = self.contents.read();
-        let entries = contents
-            .blocks
-            .range((after.map_or(Unbounded, Excluded), Unbounded));
+        let entries = contents.blocks.range((after.map_or(Unbounded, Excluded), Unbounded));
         Ok(entries.take(max).map(|(key, _)| *key).collect())
     }
 

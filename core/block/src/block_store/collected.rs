@@ -36,17 +36,13 @@ impl Collected {
         if runs.len() >= RUNS {
             runs.pop_front();
         }
-        runs.push_back(Run {
-            unused_since,
-            blocks: BTreeSet::new(),
-        });
+        runs.push_back(Run { unused_since, blocks: BTreeSet::new() });
     }
 
     /// Forgets the blocks that are reachable again.
     pub fn forget(&self, reached: &mut Marks) {
         for run in self.0.lock().iter_mut() {
-            run.blocks
-                .retain(|block| !reached.has_prefix(*block).unwrap_or(true));
+            run.blocks.retain(|block| !reached.has_prefix(*block).unwrap_or(true));
         }
     }
 

@@ -38,12 +38,7 @@ impl BlockStore {
         let cutoff = self.now_seconds().saturating_sub(age.as_secs());
         let mut old = Vec::new();
         for cid in cids {
-            if self
-                .0
-                .backend
-                .stored_at(&Key::of(cid)?)?
-                .is_some_and(|time| time <= cutoff)
-            {
+            if self.0.backend.stored_at(&Key::of(cid)?)?.is_some_and(|time| time <= cutoff) {
                 old.push(*cid);
             }
         }

@@ -36,8 +36,7 @@ impl BlockStore {
 
     /// The size of a block that is in an external store.
     pub fn external_size(&self, cid: &Cid) -> Result<Option<u64>, BlockError> {
-        self.external_for(cid)
-            .map_or(Ok(None), |(external, key)| external.size_of(&key))
+        self.external_for(cid).map_or(Ok(None), |(external, key)| external.size_of(&key))
     }
 
     /// The size of a block on this node or in an external store. An error counts as absence.

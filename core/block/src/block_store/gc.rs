@@ -32,12 +32,7 @@ pub struct CollectOptions {
 
 impl Default for CollectOptions {
     fn default() -> Self {
-        Self {
-            grace: Duration::from_secs(3600),
-            dry_run: false,
-            absent: HashSet::new(),
-            compact_percent: 50,
-        }
+        Self { grace: Duration::from_secs(3600), dry_run: false, absent: HashSet::new(), compact_percent: 50 }
     }
 }
 
@@ -85,17 +80,12 @@ impl BlockStore {
         options: CollectOptions,
     ) -> Result<CollectReport, BlockError> {
         self.0.collected.forget(&mut reachable);
-        let report = CollectReport {
-            unreadable,
-            ..CollectReport::default()
-        };
+        let report = CollectReport { unreadable, ..CollectReport::default() };
         if !options.dry_run && unreadable > 0 {
             return Ok(report);
         }
         if !options.dry_run && released.is_none() {
-            self.0
-                .collected
-                .begin(started.saturating_sub(options.grace.as_secs()));
+            self.0.collected.begin(started.saturating_sub(options.grace.as_secs()));
         }
         let mut sweep = Sweep {
             options: &options,
@@ -143,10 +133,7 @@ impl Sweep<'_> {
     /// Whether a block is reachable or within the grace period. If so, it is counted in the report.
     pub fn retains(&mut self, key: &Key, stored_at: u64) -> bool {
         let grace = self.options.grace.as_secs();
-        let marked = self
-            .reachable
-            .as_mut()
-            .map_or(Ok(true), |marks| marks.retains(key));
+        let marked = self.reachable.as_mut().map_or(Ok(true), |marks| marks.retains(key));
         let reachable = marked.unwrap_or_else(|error| {
             self.failure = Some(error);
             true
@@ -154,10 +141,7 @@ impl Sweep<'_> {
         let recent = !reachable
             && grace > 0
             && self.started < stored_at.saturating_add(grace)
-            && !self
-                .released
-                .as_mut()
-                .is_some_and(|released| released.retains(key).unwrap_or(false));
+            && !self.released.as_mut().is_some_and(|released| released.retains(key).unwrap_or(false));
         self.report.reachable += u64::from(reachable);
         self.report.protected += u64::from(recent);
         reachable || recent

@@ -63,9 +63,7 @@ impl BlockStore {
         let options = CollectOptions::default();
         let mut marker = Marker::new(self, &|_, _| Ok(false), &options);
         marker.missing = Missing::Skip;
-        roots
-            .iter()
-            .try_for_each(|root| marker.mark_tree(*root, RequiredCopy::Local))?;
+        roots.iter().try_for_each(|root| marker.mark_tree(*root, RequiredCopy::Local))?;
         marker.marks.finish()
     }
 
@@ -105,10 +103,7 @@ impl BlockStore {
 
     /// A block that cannot be read here may be an extent node, so it counts as one.
     fn is_file_node(&self, cid: &Cid) -> bool {
-        let is_other = || {
-            self.read_local(cid)
-                .is_ok_and(|bytes| !extents::is_node(cid, &bytes))
-        };
+        let is_other = || self.read_local(cid).is_ok_and(|bytes| !extents::is_node(cid, &bytes));
         cid.codec() == cids::DAG_PB || extents::is_tree(cid) && !is_other()
     }
 
@@ -120,9 +115,7 @@ impl BlockStore {
 
 impl<'a> Marker<'a> {
     fn new(store: &'a BlockStore, holds: StoreContains<'a>, options: &'a CollectOptions) -> Self {
-        let directory = store
-            .packs()
-            .map_or_else(std::env::temp_dir, |packs| packs.index_directory());
+        let directory = store.packs().map_or_else(std::env::temp_dir, |packs| packs.index_directory());
         Self {
             store,
             options,

@@ -66,10 +66,7 @@ impl Pages {
         let bytes: Vec<u8> = marks.iter().flat_map(|mark| mark.to_ne_bytes()).collect();
         file.write_all_at(&bytes, offset)?;
         self.end = self.end.max(offset + PAGE_BYTES as u64);
-        Ok(Page::File {
-            offset,
-            marks: marks.len(),
-        })
+        Ok(Page::File { offset, marks: marks.len() })
     }
 
     fn load(&self, page: &Page, into: &mut Vec<u64>) -> Result<(), BlockError> {
@@ -104,13 +101,7 @@ pub(super) struct MarkWriter {
 impl MarkWriter {
     pub fn new(directory: PathBuf) -> Self {
         Self {
-            pages: Pages {
-                directory,
-                file: None,
-                end: 0,
-                memory_left: MEMORY_PAGES,
-                free: Vec::new(),
-            },
+            pages: Pages { directory, file: None, end: 0, memory_left: MEMORY_PAGES, free: Vec::new() },
             partitions: (0..256).map(|_| Default::default()).collect(),
         }
     }
@@ -151,11 +142,7 @@ impl MarkWriter {
                 sorted.push((marks[0], self.pages.store(marks)));
             }
         }
-        Ok(Marks {
-            pages: self.pages,
-            sorted,
-            cached: (None, Vec::new()),
-        })
+        Ok(Marks { pages: self.pages, sorted, cached: (None, Vec::new()) })
     }
 }
 
@@ -199,11 +186,9 @@ mod tests {
     fn marks_agree_in_memory_on_disk_and_without_a_usable_disk() {
         let directory = tempfile::tempdir().unwrap();
         let missing = directory.path().join("missing");
-        for (path, memory_pages, spills) in [
-            (directory.path(), MEMORY_PAGES, false),
-            (directory.path(), 3, true),
-            (&missing, 3, false),
-        ] {
+        for (path, memory_pages, spills) in
+            [(directory.path(), MEMORY_PAGES, false), (directory.path(), 3, true), (&missing, 3, false)]
+        {
             let rng = Rng::seeded(1);
             let mut keys: Vec<_> = (0..20_000).map(|_| Key(rng.bytes())).collect();
             keys.iter_mut().for_each(|key| key.0[2] %= 3);

@@ -54,9 +54,7 @@ struct Shared {
 
 impl std::fmt::Debug for BlockStore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("BlockStore")
-            .field(&self.0.properties.name)
-            .finish()
+        f.debug_tuple("BlockStore").field(&self.0.properties.name).finish()
     }
 }
 
@@ -81,10 +79,7 @@ impl BlockStore {
     /// Opens a store on the default backend. See [`PackStore::open`].
     pub fn open(packs: &Path, state: &Path, options: LocalOptions, space: Space) -> Result<Self, BlockError> {
         let clock = options.clock.clone();
-        Ok(Self::new(
-            Arc::new(PackStore::open(packs, state, options, space)?),
-            clock,
-        ))
+        Ok(Self::new(Arc::new(PackStore::open(packs, state, options, space)?), clock))
     }
 
     /// The backend's properties.

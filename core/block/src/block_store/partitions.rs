@@ -59,10 +59,8 @@ mod tests {
 
     #[test]
     fn a_listing_by_partition_equals_a_filtered_listing() {
-        let (store, rng) = (
-            BlockStore::new(Arc::new(MemoryBackend::new(1)), Clock::system()),
-            Rng::seeded(1),
-        );
+        let (store, rng) =
+            (BlockStore::new(Arc::new(MemoryBackend::new(1)), Clock::system()), Rng::seeded(1));
         let codecs = [cids::RAW, cids::DAG_PB, cids::DAG_CBOR];
         let blocks = (0..9000).map(|n| (cids::from_digest(codecs[n % 3], rng.bytes()), Bytes::new()));
         drop(store.append_unsynced(&blocks.collect::<Vec<_>>()).unwrap());

@@ -63,11 +63,7 @@ impl std::fmt::Debug for WriteGuard {
 
 impl Pins {
     pub(super) fn pin(self: &Arc<Self>, keys: impl Iterator<Item = Key>) -> Pin {
-        let mut pin = Pin {
-            keys: Vec::new(),
-            pins: self.clone(),
-            upload: None,
-        };
+        let mut pin = Pin { keys: Vec::new(), pins: self.clone(), upload: None };
         pin.extend(keys);
         pin
     }
@@ -78,10 +74,7 @@ impl Pins {
         table.last += 1;
         let number = table.last;
         table.released.insert(number, HashSet::new());
-        WriteGuard {
-            pins: self.clone(),
-            number,
-        }
+        WriteGuard { pins: self.clone(), number }
     }
 
     /// For how long the oldest upload has been going on whose blocks other nodes are sent.

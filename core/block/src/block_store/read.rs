@@ -15,10 +15,7 @@ impl BlockStore {
     /// The content of a UnixFS file, leaf by leaf. Blocking.
     pub fn file_blocks(&self, root: Cid, size: u64) -> impl Iterator<Item = std::io::Result<Bytes>> {
         let leaves = crate::unixfs::Leaves::new(|cid: &Cid| self.read(cid), root, size, None);
-        leaves.map(|leaf| {
-            leaf.and_then(|leaf| self.read(&leaf.cid))
-                .map_err(std::io::Error::other)
-        })
+        leaves.map(|leaf| leaf.and_then(|leaf| self.read(&leaf.cid)).map_err(std::io::Error::other))
     }
 
     /// Reads a block. A missing or damaged block is read from an external store, or fetched from a peer and stored if
@@ -58,9 +55,7 @@ impl BlockStore {
             return result;
         }
         let (store, cid) = (self.clone(), *cid);
-        FETCHING
-            .run(move || store.or_peers(&cid, store.read_local(&cid).or(result)))
-            .await
+        FETCHING.run(move || store.or_peers(&cid, store.read_local(&cid).or(result))).await
     }
 
     /// Reads a block from this node's backend only. Blocking.
@@ -83,9 +78,7 @@ impl BlockStore {
     /// [`Self::has_local`] for a batch of blocks, in order.
     pub fn has_each(&self, cids: &[Cid]) -> Result<Vec<bool>, BlockError> {
         // Compaction can move a block during a lookup; the second lookup finds the new location.
-        cids.iter()
-            .map(|cid| Ok(self.has_local(cid)? || self.has_local(cid)?))
-            .collect()
+        cids.iter().map(|cid| Ok(self.has_local(cid)? || self.has_local(cid)?)).collect()
     }
 
     /// Like [`Self::has_local`], but an error counts as `false`.
@@ -101,9 +94,7 @@ impl BlockStore {
     fn local_size(&self, cid: &Cid) -> Result<Option<u64>, BlockError> {
         let info = self.0.backend.head(&Key::of(cid)?)?;
         // A block at risk is readable, but a cluster must not count it as a replica.
-        Ok(info
-            .filter(|info| !info.at_risk || self.0.replicator.get().is_none())
-            .map(|info| info.size))
+        Ok(info.filter(|info| !info.at_risk || self.0.replicator.get().is_none()).map(|info| info.size))
     }
 
     /// The blocking form of [`crate::Store::list`].

@@ -43,10 +43,7 @@ impl BlockStore {
     /// This node's guards and pins.
     pub fn in_use(&self) -> InUse {
         let guards: Vec<_> = self.0.readers.0.lock().iter().filter_map(Weak::upgrade).collect();
-        InUse {
-            trees: guards.concat(),
-            blocks: self.0.pins.prefixes(),
-        }
+        InUse { trees: guards.concat(), blocks: self.0.pins.prefixes() }
     }
 
     /// Like [`Self::collect`], but also deletes data blocks that all their roots keep in external stores. The grace
@@ -73,9 +70,7 @@ impl BlockStore {
 
         let (roots, in_use) = roots();
         let marked = self.mark_with(roots, &in_use, holds, &options)?;
-        let released = (!released.is_empty())
-            .then(|| self.mark_local(released))
-            .transpose()?;
+        let released = (!released.is_empty()).then(|| self.mark_local(released)).transpose()?;
 
         self.sweep(marked, released, started, options)
     }
@@ -90,10 +85,8 @@ mod tests {
     use stead_runtime::Clock;
 
     fn tree(store: &BlockStore, leaves: &[&'static str]) -> Cid {
-        let mut blocks: Vec<_> = leaves
-            .iter()
-            .map(|leaf| (cids::raw(leaf.as_bytes()), Bytes::from(*leaf)))
-            .collect();
+        let mut blocks: Vec<_> =
+            leaves.iter().map(|leaf| (cids::raw(leaf.as_bytes()), Bytes::from(*leaf))).collect();
         let node = serde_ipld_dagcbor::to_vec(&Vec::from_iter(blocks.iter().map(|(cid, _)| *cid))).unwrap();
         let root = cids::dag_cbor(&node);
         blocks.push((root, node.into()));
@@ -105,22 +98,13 @@ mod tests {
     fn only_released_blocks_that_nobody_uses_lose_the_grace_period() {
         let [store, peer] =
             [(); 2].map(|()| BlockStore::new(Arc::new(MemoryBackend::new(1 << 20)), Clock::system()));
-        let (old, read) = (
-            tree(&store, &["shared", "old", "rewritten"]),
-            tree(&store, &["read"]),
-        );
+        let (old, read) = (tree(&store, &["shared", "old", "rewritten"]), tree(&store, &["read"]));
         let (current, missing) = (tree(&store, &["shared"]), cids::dag_cbor(b"missing"));
         tree(&store, &["uncommitted"]);
         let remaining = || {
             let roots = || ([Ok((current, RequiredCopy::Local))], peer.in_use());
             store
-                .reclaim(
-                    None,
-                    &[missing, old, read],
-                    roots,
-                    &|_, _| Ok(false),
-                    CollectOptions::default(),
-                )
+                .reclaim(None, &[missing, old, read], roots, &|_, _| Ok(false), CollectOptions::default())
                 .unwrap();
             let all = ["shared", "old", "rewritten", "read", "uncommitted"].into_iter();
             Vec::from_iter(all.filter(|leaf| store.contains(&cids::raw(leaf.as_bytes()))))
@@ -133,10 +117,7 @@ mod tests {
     }
 
     fn without_grace() -> CollectOptions {
-        CollectOptions {
-            grace: std::time::Duration::ZERO,
-            ..CollectOptions::default()
-        }
+        CollectOptions { grace: std::time::Duration::ZERO, ..CollectOptions::default() }
     }
 
     #[test]

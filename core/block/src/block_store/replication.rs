@@ -56,11 +56,7 @@ impl Pipeline {
     /// Starts replicating the queued blocks.
     pub fn send(&mut self, store: &BlockStore) {
         self.batch_bytes = 0;
-        let next = Batch {
-            copies: self.batch.copies,
-            quorum: self.batch.quorum,
-            ..Batch::default()
-        };
+        let next = Batch { copies: self.batch.copies, quorum: self.batch.quorum, ..Batch::default() };
         let batch = std::mem::replace(&mut self.batch, next);
         if !batch.is_empty() {
             self.in_flight.push_back(match self.uses_reserve {

@@ -50,15 +50,13 @@ impl BlockStore {
     fn can_restore(&self, list: Cid, mut missing: HashSet<u64>) -> Result<bool, BlockError> {
         let mut unknown = None;
         let listed = stripe::each(list, &mut |cid| self.read_local(cid), &mut |_, stripe| {
-            let here = stripe
-                .pieces()
-                .filter(|(_, piece)| match found(self.has_local(piece)) {
-                    Ok(has) => has == Some(true),
-                    Err(error) => {
-                        unknown = Some(error);
-                        false
-                    }
-                });
+            let here = stripe.pieces().filter(|(_, piece)| match found(self.has_local(piece)) {
+                Ok(has) => has == Some(true),
+                Err(error) => {
+                    unknown = Some(error);
+                    false
+                }
+            });
             if here.count() < stripe.needed() {
                 return;
             }

@@ -70,11 +70,9 @@ impl BlockWriter {
                 .filter(|_| needs_redundancy)
                 .map(|peers| Pipeline::new(peers, durability)),
             coding: match durability.redundancy {
-                Some(Redundancy::Erasure(scheme)) if needs_redundancy => Some(Coding {
-                    scheme,
-                    leaves: Vec::new(),
-                    stripes: Vec::new(),
-                }),
+                Some(Redundancy::Erasure(scheme)) if needs_redundancy => {
+                    Some(Coding { scheme, leaves: Vec::new(), stripes: Vec::new() })
+                }
                 _ => None,
             },
             age: Duration::ZERO,
@@ -244,8 +242,6 @@ impl BlockWriter {
 
 impl std::fmt::Debug for BlockWriter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("BlockWriter")
-            .field("pin", &self.pin)
-            .finish_non_exhaustive()
+        f.debug_struct("BlockWriter").field("pin", &self.pin).finish_non_exhaustive()
     }
 }

@@ -19,14 +19,7 @@ pub async fn backend_conformance(backend: Arc<dyn Backend>) {
     let store = BlockStore::new(backend, clock);
     store_conformance(&store).await;
     blocking(move || {
-        for case in [
-            unsynced_writes,
-            timestamps,
-            reachability,
-            concurrent_writes,
-            eviction,
-            many_blocks,
-        ] {
+        for case in [unsynced_writes, timestamps, reachability, concurrent_writes, eviction, many_blocks] {
             collect(&store, &[], Duration::ZERO);
             assert_eq!((store.stat().blocks, store.stat().bytes), (0, 0));
             case(&store);
@@ -47,21 +40,14 @@ fn write(store: &BlockStore, blocks: &[Block], age: Duration) {
 }
 
 fn collect(store: &BlockStore, roots: &[Cid], grace: Duration) -> CollectReport {
-    let options = CollectOptions {
-        grace,
-        ..CollectOptions::default()
-    };
-    store
-        .collect(|| roots.iter().copied().map(Ok), options)
-        .expect("collect")
+    let options = CollectOptions { grace, ..CollectOptions::default() };
+    store.collect(|| roots.iter().copied().map(Ok), options).expect("collect")
 }
 
 /// Replication and erasure coding read blocks back before they are durable.
 fn unsynced_writes(store: &BlockStore) {
     let (small, large) = (block(1, 10), block(2, 100_000));
-    let _pin = store
-        .append_unsynced(&[(small.cid, small.bytes.clone())])
-        .expect("put");
+    let _pin = store.append_unsynced(&[(small.cid, small.bytes.clone())]).expect("put");
     let mut writer = store.writer();
     writer.write_blocking(&large).expect("write");
     for block in [small, large] {
@@ -96,21 +82,11 @@ fn reachability(store: &BlockStore) {
     assert_eq!((report.unreadable, report.deleted), (1, 0));
 
     write(store, &file.blocks, HOUR);
-    let dry_run = CollectOptions {
-        dry_run: true,
-        ..CollectOptions::default()
-    };
+    let dry_run = CollectOptions { dry_run: true, ..CollectOptions::default() };
     assert_eq!(store.collect(Vec::new, dry_run).expect("dry run").deleted, 4);
-    assert!(
-        store
-            .collect(|| [Err(BlockError::Full)], CollectOptions::default())
-            .is_err()
-    );
+    assert!(store.collect(|| [Err(BlockError::Full)], CollectOptions::default()).is_err());
     let report = collect(store, &[file.root], Duration::ZERO);
-    assert_eq!(
-        (report.reachable, report.deleted, report.deleted_bytes),
-        (3, 1, 77)
-    );
+    assert_eq!((report.reachable, report.deleted, report.deleted_bytes), (3, 1, 77));
     let _pin = store.pin(&[file.root]);
     assert_eq!(collect(store, &[], Duration::ZERO).deleted, 0);
     assert!(store.has_file(file.root, 20, None).expect("has_file"));
@@ -125,10 +101,7 @@ fn concurrent_writes(store: &BlockStore) {
         []
     };
     store.collect(roots, CollectOptions::default()).expect("collect");
-    assert_eq!(
-        blocks.map(|block| store.contains(&block.cid)),
-        [false, true, true]
-    );
+    assert_eq!(blocks.map(|block| store.contains(&block.cid)), [false, true, true]);
 }
 
 fn eviction(store: &BlockStore) {
@@ -143,15 +116,11 @@ fn eviction(store: &BlockStore) {
 
 /// Listing, scrub and GC over several pages of keys.
 fn many_blocks(store: &BlockStore) {
-    let blocks: Vec<_> = (0..2500u32)
-        .map(|n| Block::raw(n.to_le_bytes().to_vec().into()))
-        .collect();
+    let blocks: Vec<_> = (0..2500u32).map(|n| Block::raw(n.to_le_bytes().to_vec().into())).collect();
     write(store, &blocks, HOUR);
     let listed = store.names(None, 3000).expect("list");
     assert!(listed.is_sorted_by_key(|cid| Key::of(cid).ok()));
-    let report = store
-        .scrub_blocking(ScrubOptions::default(), drop)
-        .expect("scrub");
+    let report = store.scrub_blocking(ScrubOptions::default(), drop).expect("scrub");
     assert!(report.complete && report.damaged.is_empty());
     assert_eq!((report.blocks, report.bytes), (2500, 10_000));
     assert_eq!(collect(store, &listed[..100], Duration::ZERO).deleted, 2400);

@@ -19,15 +19,10 @@ const MAX_EXTENTS: usize = 12;
 pub fn build(extents: impl IntoIterator<Item = Extent>) -> Result<(Cid, Vec<Block>), BlockError> {
     let mut merged: Vec<Extent> = extents.into_iter().collect();
     merged.dedup_by(|next, previous| previous.merge(next));
-    let mut builder = Builder {
-        size: merged.last().map_or(0, Extent::end),
-        nodes: Vec::new(),
-    };
+    let mut builder = Builder { size: merged.last().map_or(0, Extent::end), nodes: Vec::new() };
     let mut span = LEAF_BYTES as u64;
     while span < builder.size {
-        span = span
-            .checked_mul(FAN_OUT)
-            .ok_or(BlockError::TooLarge(builder.size))?;
+        span = span.checked_mul(FAN_OUT).ok_or(BlockError::TooLarge(builder.size))?;
     }
     let top = builder.cell(&merged, 0, span)?;
     let root = top.node().unwrap_or_else(|| builder.store(&[top]));
@@ -51,9 +46,7 @@ impl Builder {
             false => {
                 let span = span / FAN_OUT;
                 let starts = range.clone().step_by(span as usize);
-                starts
-                    .map(|start| self.cell(inside, start, span))
-                    .collect::<Result<_, _>>()?
+                starts.map(|start| self.cell(inside, start, span)).collect::<Result<_, _>>()?
             }
         };
         let len = range.end - start;

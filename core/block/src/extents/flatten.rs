@@ -58,10 +58,7 @@ pub fn flatten<E: From<BlockError>>(
         total_size += node.bytes.len() as u64;
         out(node)?;
     }
-    Ok(Link {
-        cid: finished.root,
-        total_size,
-    })
+    Ok(Link { cid: finished.root, total_size })
 }
 
 fn assemble(

@@ -77,11 +77,7 @@ fn digest(cid: &Cid) -> Result<[u8; 32], BlockError> {
 impl Extent {
     /// Zeros that take no space.
     pub fn hole(range: Range<u64>) -> Self {
-        Self {
-            start: range.start,
-            len: range.end - range.start,
-            target: Target::Hole,
-        }
+        Self { start: range.start, len: range.end - range.start, target: Target::Hole }
     }
 
     /// A whole raw block.
@@ -92,24 +88,13 @@ impl Extent {
             skip: 0,
             key: None,
         };
-        Ok(Self {
-            start,
-            len,
-            target: Target::Data(slice),
-        })
+        Ok(Self { start, len, target: Target::Data(slice) })
     }
 
     /// A whole extent tree.
     pub fn tree(root: &Cid, len: u64) -> Result<Self, BlockError> {
-        let target = Target::Node {
-            digest: digest(root)?,
-            is_plain: false,
-        };
-        Ok(Self {
-            start: 0,
-            len,
-            target,
-        })
+        let target = Target::Node { digest: digest(root)?, is_plain: false };
+        Ok(Self { start: 0, len, target })
     }
 
     /// Sets the key stream of the extent's block.
@@ -192,10 +177,7 @@ impl Extent {
             Some(slice) if block.len() == slice.size as usize => {
                 Ok(block.slice(slice.skip as usize..slice.skip as usize + self.len as usize))
             }
-            _ => Err(invalid(
-                cids::raw(block),
-                "its size differs from that of its extent",
-            )),
+            _ => Err(invalid(cids::raw(block), "its size differs from that of its extent")),
         }
     }
 

@@ -29,10 +29,7 @@ pub(super) fn encode(extents: &[Extent]) -> Block {
         match extent.target {
             Target::Hole => {}
             Target::Node { digest, is_plain } => {
-                fields.extend([
-                    Ipld::Link(cids::from_digest(cids::DAG_CBOR, digest)),
-                    is_plain.into(),
-                ]);
+                fields.extend([Ipld::Link(cids::from_digest(cids::DAG_CBOR, digest)), is_plain.into()]);
             }
             Target::Data(slice) => {
                 fields.extend([Ipld::Link(slice.cid()), slice.size.into(), slice.skip.into()]);
@@ -45,10 +42,7 @@ pub(super) fn encode(extents: &[Extent]) -> Block {
     };
     let node = Ipld::Map([(FIELD.to_owned(), Ipld::List(extents.iter().map(entry).collect()))].into());
     let bytes = ipld::encode(cids::DAG_CBOR, &node).expect("integers, bytes and links always encode");
-    Block {
-        cid: cids::dag_cbor(&bytes),
-        bytes,
-    }
+    Block { cid: cids::dag_cbor(&bytes), bytes }
 }
 
 impl Extent {
@@ -92,10 +86,9 @@ fn decode(mut start: u64, cid: &Cid, bytes: &[u8]) -> Option<Vec<Extent>> {
 fn target(len: u64, fields: &[Ipld]) -> Option<Target> {
     match fields {
         [] => Some(Target::Hole),
-        [Ipld::Link(node), Ipld::Bool(is_plain)] if is_tree(node) => Some(Target::Node {
-            digest: cids::digest(node)?,
-            is_plain: *is_plain,
-        }),
+        [Ipld::Link(node), Ipld::Bool(is_plain)] if is_tree(node) => {
+            Some(Target::Node { digest: cids::digest(node)?, is_plain: *is_plain })
+        }
         [Ipld::Link(block), size, skip, key @ ..] if block.codec() == cids::RAW => {
             let (size, skip) = (number(size)?, number(skip)?);
             let key = match key {
@@ -106,12 +99,7 @@ fn target(len: u64, fields: &[Ipld]) -> Option<Target> {
                 }
                 _ => return None,
             };
-            let slice = Slice {
-                digest: cids::digest(block)?,
-                size: size as u32,
-                skip: skip as u32,
-                key,
-            };
+            let slice = Slice { digest: cids::digest(block)?, size: size as u32, skip: skip as u32, key };
             (size <= MAX_BLOCK_BYTES as u64 && skip.checked_add(len)? <= size).then_some(Target::Data(slice))
         }
         _ => None,

@@ -87,8 +87,7 @@ impl<R: FnMut(&Cid) -> Result<Bytes, BlockError>> Walk<R> {
             return Err(invalid(node, "the tree is too deep"));
         }
         let children = extent.children(&(self.read)(&node)?)?;
-        self.ahead
-            .extend(children.into_iter().rev().map(|child| (child, depth + 1)));
+        self.ahead.extend(children.into_iter().rev().map(|child| (child, depth + 1)));
         Ok(())
     }
 }

@@ -63,12 +63,7 @@ fn a_tree_has_the_bytes_of_its_extents_and_flattens_to_their_unixfs_root() {
         for leaf in content.chunks(LEAF_BYTES) {
             unixfs.push(cids::raw(leaf), leaf.len() as u64);
         }
-        let flat = flatten(
-            |cid: &Cid| read(&blocks, cid),
-            root,
-            size,
-            |_| Ok::<_, BlockError>(()),
-        );
+        let flat = flatten(|cid: &Cid| read(&blocks, cid), root, size, |_| Ok::<_, BlockError>(()));
         assert_eq!(flat.unwrap().cid, unixfs.finish().root);
     }
 }

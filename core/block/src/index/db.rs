@@ -64,9 +64,7 @@ pub(crate) fn open_db_on(
     storage: impl StorageBackend,
     cache_bytes: usize,
 ) -> Result<(Db, Totals, BTreeMap<u32, Covered>), redb::Error> {
-    let database = Database::builder()
-        .set_cache_size(cache_bytes)
-        .create_with_backend(storage)?;
+    let database = Database::builder().set_cache_size(cache_bytes).create_with_backend(storage)?;
     let (totals, covered) = match describe(&database)? {
         Some(described) => described,
         None => {
@@ -111,40 +109,23 @@ fn describe(database: &Database) -> Result<Option<Metadata>, redb::Error> {
         Err(redb::TableError::TableDoesNotExist(_)) => return Ok(None),
         opened => opened?,
     };
-    let number = |name: &str| {
-        numbers
-            .get(name)
-            .map(|found| found.map_or(0, |found| found.value()))
-    };
+    let number = |name: &str| numbers.get(name).map(|found| found.map_or(0, |found| found.value()));
     if ![FORMAT, FORMAT_STAGED].contains(&number("format")?) {
         return Err(redb::Error::Corrupted("unsupported index format".into()));
     }
-    let totals = Totals {
-        blocks: number("blocks")?,
-        bytes: number("bytes")?,
-    };
+    let totals = Totals { blocks: number("blocks")?, bytes: number("bytes")? };
     let mut covered = BTreeMap::new();
     for row in tx.open_table(PACKS)?.iter()? {
         let (pack, bytes) = row?;
         let (pack_bytes, dead_bytes) = bytes.value();
-        covered.insert(
-            pack.value(),
-            Covered {
-                pack: pack_bytes,
-                dead: dead_bytes,
-            },
-        );
+        covered.insert(pack.value(), Covered { pack: pack_bytes, dead: dead_bytes });
     }
     Ok(Some((totals, covered)))
 }
 
 impl Db {
     pub fn get(&self, key: &Key) -> Result<Option<Loc>, redb::Error> {
-        Ok(self
-            .blocks
-            .read()
-            .get(&key.0)?
-            .map(|loc| Loc::decode(loc.value())))
+        Ok(self.blocks.read().get(&key.0)?.map(|loc| Loc::decode(loc.value())))
     }
 
     /// Applies changes and replaces the coverage. After a crash, all of it or none of it is stored. Until this
@@ -237,9 +218,7 @@ impl Db {
         each: &mut dyn FnMut(Key, Loc) -> bool,
     ) -> Result<(), redb::Error> {
         let table = self.database.begin_read()?.open_table(BLOCKS)?;
-        let from = after
-            .as_ref()
-            .map_or(Bound::Unbounded, |key| Bound::Excluded(&key.0));
+        let from = after.as_ref().map_or(Bound::Unbounded, |key| Bound::Excluded(&key.0));
         for row in table.range::<&[u8; KEY_BYTES]>((from, Bound::Unbounded))? {
             let (key, loc) = row?;
             if !each(Key(*key.value()), Loc::decode(loc.value())) {
@@ -258,13 +237,7 @@ mod tests {
 
     fn changes(numbers: std::ops::Range<u32>, is_stored: bool) -> Changes {
         let change = |offset: u32| {
-            let loc = Loc {
-                pack: 1,
-                offset,
-                len: 1,
-                seconds: 0,
-                bad: false,
-            };
+            let loc = Loc { pack: 1, offset, len: 1, seconds: 0, bad: false };
             let key = Key::of(&cids::raw(&offset.to_be_bytes())).unwrap();
             (key, is_stored.then_some(loc))
         };
@@ -278,12 +251,8 @@ mod tests {
             let path = dir.path().join("index");
             let (db, ..) = open_db(&path, 1 << 20).unwrap();
             let covered = BTreeMap::from([(1, Covered { pack: 7, dead: 8 })]);
-            let totals = Totals {
-                blocks: 90,
-                bytes: 90,
-            };
-            db.write(&changes(0..50, true), Totals::default(), &BTreeMap::new())
-                .unwrap();
+            let totals = Totals { blocks: 90, bytes: 90 };
+            db.write(&changes(0..50, true), Totals::default(), &BTreeMap::new()).unwrap();
             let mut next = changes(50..110, true);
             next.extend(changes(0..20, false));
             db.commit(&next, true, totals, &covered).unwrap();
@@ -297,8 +266,7 @@ mod tests {
             assert_eq!((found_totals, found_covered), (totals, covered));
             assert_eq!(format(&db.database).unwrap(), Some(FORMAT));
             let mut found = Changes::new();
-            db.walk(None, &mut |key, loc| found.insert(key, Some(loc)).is_none())
-                .unwrap();
+            db.walk(None, &mut |key, loc| found.insert(key, Some(loc)).is_none()).unwrap();
             assert_eq!(found, changes(20..110, true));
         }
     }
@@ -310,12 +278,7 @@ mod tests {
         let path = dir.path().join("index");
         let (db, ..) = open_db(&path, 1 << 20).unwrap();
         for first in (0..10 * BATCH).step_by(BATCH as usize) {
-            db.write(
-                &changes(first..first + BATCH, true),
-                Totals::default(),
-                &BTreeMap::new(),
-            )
-            .unwrap();
+            db.write(&changes(first..first + BATCH, true), Totals::default(), &BTreeMap::new()).unwrap();
         }
         let per_block = path.metadata().unwrap().blocks() * 512 / u64::from(10 * BATCH);
         assert!(per_block < 110, "{per_block} bytes per block");

@@ -38,10 +38,7 @@ impl Loc {
     fn encode(self) -> [u8; LOC_BYTES] {
         let mut bytes = [0; LOC_BYTES];
         let len = self.len | if self.bad { BAD } else { 0 };
-        for (chunk, word) in bytes
-            .chunks_exact_mut(4)
-            .zip([self.pack, self.offset, len, self.seconds])
-        {
+        for (chunk, word) in bytes.chunks_exact_mut(4).zip([self.pack, self.offset, len, self.seconds]) {
             chunk.copy_from_slice(&word.to_le_bytes());
         }
         bytes
@@ -124,10 +121,7 @@ pub(crate) struct Index {
 impl Index {
     pub fn new(db: Db, totals: Totals) -> Self {
         Self {
-            memory: RwLock::new(Memory {
-                totals,
-                ..Memory::default()
-            }),
+            memory: RwLock::new(Memory { totals, ..Memory::default() }),
             db: RwLock::new(Some(Arc::new(db))),
             cache: Cache::default(),
             epoch: AtomicU64::new(0),
@@ -195,9 +189,7 @@ impl Index {
     }
 
     pub fn versions(&self) -> impl Iterator<Item = u64> {
-        self.versions
-            .iter()
-            .map(|version| version.load(Ordering::Acquire))
+        self.versions.iter().map(|version| version.load(Ordering::Acquire))
     }
 
     pub fn damage_count(&self) -> u64 {
@@ -232,20 +224,12 @@ impl Index {
         }
         let changes = Arc::new(std::mem::take(&mut memory.active));
         memory.frozen = Some(changes.clone());
-        Some(Frozen {
-            changes,
-            totals: memory.totals,
-            covered,
-        })
+        Some(Frozen { changes, totals: memory.totals, covered })
     }
 
     /// Durably writes a frozen set. After an error, its changes are pending again.
     pub fn write(&self, frozen: Frozen) -> Result<(), BlockError> {
-        let Frozen {
-            changes,
-            totals,
-            covered,
-        } = frozen;
+        let Frozen { changes, totals, covered } = frozen;
         let written = self.on_db(|db| db.write(&changes, totals, &covered));
         match written {
             Ok(()) => self.memory.write().frozen = None,
@@ -276,10 +260,8 @@ impl Index {
         for (key, change) in &memory.active {
             let old = db.get(key).map_err(|_| BlockError::IndexRebuilding)?;
             totals.change(old, *change);
-            replaced.extend(
-                old.filter(|old| change.is_some_and(|new| !new.is_at(old)))
-                    .map(|old| (*key, old)),
-            );
+            replaced
+                .extend(old.filter(|old| change.is_some_and(|new| !new.is_at(old))).map(|old| (*key, old)));
         }
         memory.totals = totals;
         *self.db.write() = Some(Arc::new(db));

@@ -73,12 +73,7 @@ impl KeyLocks {
     fn lock_all<'a>(&self, keys: impl Iterator<Item = &'a Key>) -> Vec<MutexGuard<'_, ()>> {
         let mut wanted = [false; KEY_LOCKS];
         keys.for_each(|key| wanted[key.bucket(KEY_LOCKS)] = true);
-        wanted
-            .iter()
-            .zip(&self.0)
-            .filter(|(wanted, _)| **wanted)
-            .map(|(_, shard)| shard.lock())
-            .collect()
+        wanted.iter().zip(&self.0).filter(|(wanted, _)| **wanted).map(|(_, shard)| shard.lock()).collect()
     }
 }
 
@@ -112,13 +107,7 @@ impl Inner {
             let (key, bytes) = (*key, bytes.as_ref());
             if seen.insert(key) {
                 let data_crc = crc_fast::crc32_iscsi(bytes);
-                incoming.push(Incoming {
-                    key,
-                    bytes,
-                    data_crc,
-                    seconds,
-                    old: None,
-                });
+                incoming.push(Incoming { key, bytes, data_crc, seconds, old: None });
             }
         }
         // Verify the stored copy, so that undetected corruption cannot replace a good write. Small blocks are exempt,
@@ -198,11 +187,7 @@ impl Inner {
         bytes: u64,
     ) -> Result<(), BlockError> {
         let lane = &mut *self.lanes[lane].lock();
-        if lane
-            .active
-            .as_ref()
-            .is_none_or(|(pack, end)| !self.can_append(pack, end + bytes))
-        {
+        if lane.active.as_ref().is_none_or(|(pack, end)| !self.can_append(pack, end + bytes)) {
             lane.active = None;
             lane.active = Some(self.next_pack(at, bytes)?);
             lane.begun = lane.active.as_ref().map_or(0, |(_, end)| *end);
@@ -214,33 +199,14 @@ impl Inner {
         for block in blocks {
             let cid = block.key.cid();
             let len = block.bytes.len() as u32;
-            let record = Record {
-                cid,
-                len,
-                seconds: block.seconds,
-                data_crc: block.data_crc,
-                synced,
-            };
-            headers.push(
-                record
-                    .encode(&pack.header, offset)
-                    .ok_or(BlockError::Unsupported(cid))?,
-            );
+            let record = Record { cid, len, seconds: block.seconds, data_crc: block.data_crc, synced };
+            headers.push(record.encode(&pack.header, offset).ok_or(BlockError::Unsupported(cid))?);
             let place = u32::try_from(offset).expect("a pack is at most 2 GiB");
-            locs.push(Loc {
-                pack: pack.number(),
-                offset: place,
-                len,
-                seconds: block.seconds,
-                bad: false,
-            });
+            locs.push(Loc { pack: pack.number(), offset: place, len, seconds: block.seconds, bad: false });
             offset += record.bytes();
         }
-        let parts: Vec<&[u8]> = headers
-            .iter()
-            .zip(blocks)
-            .flat_map(|(h, b)| [h.as_slice(), b.bytes])
-            .collect();
+        let parts: Vec<&[u8]> =
+            headers.iter().zip(blocks).flat_map(|(h, b)| [h.as_slice(), b.bytes]).collect();
         pack.write(*end, &parts)?;
         *end = offset;
         for (block, loc) in blocks.iter().zip(locs) {

@@ -13,10 +13,7 @@ const WRITEBACK_BYTES: usize = 4 * 1024 * 1024;
 
 impl Backend for PackStore {
     fn properties(&self) -> Properties {
-        Properties {
-            verifies_reads: true,
-            ..Properties::new("packs")
-        }
+        Properties { verifies_reads: true, ..Properties::new("packs") }
     }
 
     fn put(&self, blocks: &[(Key, &Bytes)], stored_at: u64) -> Result<(), BlockError> {

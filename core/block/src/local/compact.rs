@@ -43,13 +43,7 @@ pub(super) struct Compaction<'a> {
 
 impl<'a> Compaction<'a> {
     pub fn new(inner: &'a Inner, options: &'a CollectOptions, report: &'a mut CollectReport) -> Self {
-        Self {
-            inner,
-            options,
-            report,
-            retired: Vec::new(),
-            retired_bytes: 0,
-        }
+        Self { inner, options, report, retired: Vec::new(), retired_bytes: 0 }
     }
 
     /// Compacts packs, given their lengths and live bytes by pack number.
@@ -69,9 +63,7 @@ impl<'a> Compaction<'a> {
         for candidate in &candidates {
             self.inner.close_pack(candidate.pack.number());
         }
-        self.inner
-            .has_compacted
-            .fetch_or(!candidates.is_empty(), Ordering::Relaxed);
+        self.inner.has_compacted.fetch_or(!candidates.is_empty(), Ordering::Relaxed);
         let batch_bytes = (ends.values().sum::<u64>() / BATCHES).clamp(MIN_BATCH_BYTES, MAX_BATCH_BYTES);
         let mut out_of_space = false;
         for candidate in candidates {
@@ -136,8 +128,6 @@ impl<'a> Compaction<'a> {
         }
         self.inner.flush()?;
         self.retired_bytes = 0;
-        self.retired
-            .drain(..)
-            .try_for_each(|(dir, number)| remove_retired(&dir, number))
+        self.retired.drain(..).try_for_each(|(dir, number)| remove_retired(&dir, number))
     }
 }

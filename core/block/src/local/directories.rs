@@ -27,14 +27,7 @@ impl PackStore {
             // Measure before reading the state, because this call may detect a stall.
             let free = dir.free();
             let total = dir.total();
-            Directory {
-                path: dir.path.clone(),
-                state: dir.reported_state(),
-                packs,
-                bytes,
-                free,
-                total,
-            }
+            Directory { path: dir.path.clone(), state: dir.reported_state(), packs, bytes, free, total }
         });
         let away = inner.dirs.away.iter().map(|away| Directory::away(&away.path));
         there.chain(away).collect()
@@ -89,10 +82,7 @@ impl PackStore {
     ) -> Result<DrainReport, BlockError> {
         let inner = &self.0;
         let _one = inner.maintenance.lock();
-        let refused = |why: &str| BlockError::Directory {
-            path: path.to_owned(),
-            why: why.to_owned(),
-        };
+        let refused = |why: &str| BlockError::Directory { path: path.to_owned(), why: why.to_owned() };
         let at = inner.dirs.all.iter().position(|dir| dir.path == path);
         let is_offline = match at {
             Some(at) => inner.dirs.all[at].reported_state() == DirectoryState::Failed,
@@ -103,9 +93,7 @@ impl PackStore {
         }
         let at = at.ok_or_else(|| refused("it is not a block directory of this node"))?;
         if at == 0 {
-            return Err(refused(
-                "it is the primary block directory, which cannot be emptied",
-            ));
+            return Err(refused("it is the primary block directory, which cannot be emptied"));
         }
         let dir = &inner.dirs.all[at];
         dir.set_draining(true);
@@ -121,10 +109,8 @@ impl PackStore {
 impl Inner {
     fn empty(&self, at: usize, progress: &mut dyn FnMut(u64, u64)) -> Result<DrainReport, BlockError> {
         let all: Vec<Arc<Pack>> = self.packs.read().values().cloned().collect();
-        let mut packs: Vec<_> = all
-            .into_iter()
-            .filter(|pack| self.extra_directory(pack) == Some(at))
-            .collect();
+        let mut packs: Vec<_> =
+            all.into_iter().filter(|pack| self.extra_directory(pack) == Some(at)).collect();
         packs.sort_unstable_by_key(|pack| pack.number());
         let mut emptied = DrainReport::default();
         for (done, pack) in packs.iter().enumerate() {
@@ -163,9 +149,7 @@ impl Inner {
     /// The index of a pack's directory, unless that is the primary one.
     pub(super) fn extra_directory(&self, pack: &Pack) -> Option<usize> {
         let all = self.dirs.all.iter();
-        all.skip(1)
-            .position(|dir| dir.path == pack.dir())
-            .map(|at| at + 1)
+        all.skip(1).position(|dir| dir.path == pack.dir()).map(|at| at + 1)
     }
 
     /// Runs a call on a pack through [`Dir::query`]. Fails only if the pack's directory is stalled.
@@ -242,10 +226,7 @@ mod tests {
     #[test]
     fn a_stalled_directory_gets_no_blocks_and_loses_none() {
         let root = tempfile::tempdir().unwrap();
-        let options = LocalOptions {
-            more: vec![root.path().join("extra")],
-            ..LocalOptions::default()
-        };
+        let options = LocalOptions { more: vec![root.path().join("extra")], ..LocalOptions::default() };
         let packs = root.path().join("blocks");
         let state = root.path().join("state");
         let mut store = PackStore::open(&packs, &state, options, Space::new(root.path(), 0)).unwrap();
@@ -298,9 +279,7 @@ mod tests {
             ((0..100).map(block).collect(), (100..200).map(block).collect());
         let put = |store: &BlockStore, blocks: &[Block]| {
             let mut writer = store.writer();
-            blocks
-                .iter()
-                .for_each(|block| writer.write_blocking(block).unwrap());
+            blocks.iter().for_each(|block| writer.write_blocking(block).unwrap());
             writer
         };
         drop(put(&store, &first).finish_blocking().unwrap());

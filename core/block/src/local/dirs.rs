@@ -60,14 +60,7 @@ pub struct Directory {
 
 impl Directory {
     pub(crate) fn away(path: &Path) -> Self {
-        Self {
-            path: path.to_owned(),
-            state: DirectoryState::Offline,
-            packs: 0,
-            bytes: 0,
-            free: 0,
-            total: 0,
-        }
+        Self { path: path.to_owned(), state: DirectoryState::Offline, packs: 0, bytes: 0, free: 0, total: 0 }
     }
 }
 
@@ -93,10 +86,7 @@ pub(super) struct Measurements {
 
 impl std::fmt::Debug for Dir {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Dir")
-            .field(&self.path)
-            .field(&self.state())
-            .finish()
+        f.debug_tuple("Dir").field(&self.path).field(&self.state()).finish()
     }
 }
 
@@ -108,10 +98,7 @@ pub(super) struct Dirs {
 }
 
 fn refused(path: &Path, why: impl Into<String>) -> BlockError {
-    BlockError::Directory {
-        path: path.to_owned(),
-        why: why.into(),
-    }
+    BlockError::Directory { path: path.to_owned(), why: why.into() }
 }
 
 fn io_at(doing: &str, path: &Path) -> impl FnOnce(io::Error) -> BlockError {
@@ -139,10 +126,7 @@ impl Dir {
     }
 
     pub fn state(&self) -> DirectoryState {
-        match (
-            self.failed.load(Ordering::Acquire),
-            self.leaving.load(Ordering::Acquire),
-        ) {
+        match (self.failed.load(Ordering::Acquire), self.leaving.load(Ordering::Acquire)) {
             (true, _) => DirectoryState::Failed,
             (false, true) => DirectoryState::Draining,
             (false, false) => DirectoryState::InUse,
@@ -221,15 +205,8 @@ impl Dirs {
     pub fn open(own: &Path, options: &LocalOptions) -> Result<Self, BlockError> {
         let more = &options.more;
         let read_only = options.read_only;
-        let mut this = Self {
-            all: vec![Dir::new(own, 0)?],
-            away: Vec::new(),
-        };
-        if let Some(twice) = more
-            .iter()
-            .enumerate()
-            .find(|(n, path)| more[..*n].contains(path))
-        {
+        let mut this = Self { all: vec![Dir::new(own, 0)?], away: Vec::new() };
+        if let Some(twice) = more.iter().enumerate().find(|(n, path)| more[..*n].contains(path)) {
             return Err(refused(twice.1, "it is listed twice"));
         }
         let path = own.join(REGISTER);
@@ -273,10 +250,7 @@ impl Dirs {
         };
         let dir = Dir::new(path, slot)?;
         if self.all.iter().any(|other| other.slot == slot) || same_place(&self.all, path) {
-            return Err(refused(
-                path,
-                "it is listed twice, or is a copy of another block directory",
-            ));
+            return Err(refused(path, "it is listed twice, or is a copy of another block directory"));
         }
         register.set(slot, path);
         self.all.push(dir);
@@ -293,25 +267,15 @@ impl Dirs {
             _ => {}
         }
         if same_place(&self.all, path) {
-            return Err(refused(
-                path,
-                "it is listed twice, or is the primary block directory",
-            ));
+            return Err(refused(path, "it is listed twice, or is the primary block directory"));
         }
         if !numbers(path, "pack")?.is_empty() {
             return Err(refused(path, "it contains packs that do not belong to this node"));
         }
         let slot = register.next_slot().ok_or_else(|| {
-            refused(
-                path,
-                "a node can register at most 255 block directories, including removed ones",
-            )
+            refused(path, "a node can register at most 255 block directories, including removed ones")
         })?;
-        Marker {
-            store: register.store.clone(),
-            slot,
-        }
-        .write(&path.join(MARKER))?;
+        Marker { store: register.store.clone(), slot }.write(&path.join(MARKER))?;
         path.parent().map_or(Ok(()), sync_dir)?;
         tracing::info!(path = %path.display(), slot, "added a block directory");
         Ok(slot)
@@ -319,9 +283,7 @@ impl Dirs {
 
     /// Whether the directory in which a pack was created is offline.
     pub fn is_offline(&self, pack: u32) -> bool {
-        self.away
-            .iter()
-            .any(|away| u32::from(away.slot) == pack >> SLOT_SHIFT)
+        self.away.iter().any(|away| u32::from(away.slot) == pack >> SLOT_SHIFT)
     }
 
     /// The files with that extension, by number, each with its directory.
@@ -350,11 +312,7 @@ impl Dirs {
         }
         let usable = |dir: &Dir| dir.state() == DirectoryState::InUse;
         let room = |dir: &Dir| u128::from(dir.estimated_free(space).saturating_sub(space.reserve()));
-        let rooms: Vec<u128> = self
-            .all
-            .iter()
-            .map(|dir| if usable(dir) { room(dir) } else { 0 })
-            .collect();
+        let rooms: Vec<u128> = self.all.iter().map(|dir| if usable(dir) { room(dir) } else { 0 }).collect();
         let point = (u128::from(key.prefix()) * rooms.iter().sum::<u128>()) >> 64;
         let mut passed = 0;
         let hit = rooms.iter().position(|room| {
@@ -386,10 +344,7 @@ pub(super) fn capacity(own: &Path, more: &[PathBuf]) -> u64 {
     let dirs = std::iter::once(own).chain(more.iter().map(PathBuf::as_path));
     let places = dirs.filter(|path| !away(path)).filter_map(place);
     let known = places.map(|place| (std::fs::metadata(&place).map(|found| found.dev()).ok(), place));
-    one_per_device(known)
-        .iter()
-        .filter_map(|place| total_bytes(place).ok())
-        .sum()
+    one_per_device(known).iter().filter_map(|place| total_bytes(place).ok()).sum()
 }
 
 /// One of the directories in each file system.

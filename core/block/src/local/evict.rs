@@ -17,10 +17,7 @@ impl Inner {
             let Some(loc) = self.index.lookup(key)? else {
                 continue;
             };
-            if pins
-                .unless_pinned(key, || self.index.set(*key, Some(loc), None))
-                .is_some()
-            {
+            if pins.unless_pinned(key, || self.index.set(*key, Some(loc), None)).is_some() {
                 by_pack.entry(loc.pack).or_default().push((loc.offset, key.cid()));
             }
         }

@@ -45,10 +45,7 @@ impl PackStore {
 
     /// Paths of open packs whose files were deleted, moved or replaced.
     pub fn unlinked_packs(&self) -> Vec<PathBuf> {
-        self.unlinked()
-            .iter()
-            .map(|pack| pack.path().to_owned())
-            .collect()
+        self.unlinked().iter().map(|pack| pack.path().to_owned()).collect()
     }
 
     /// Copies the blocks of unlinked packs into new packs. Returns the paths of the packs that were recovered.

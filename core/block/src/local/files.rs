@@ -55,10 +55,7 @@ impl Inner {
         let dir = &self.dirs.all[at];
         if dir.state() == DirectoryState::Draining {
             let error = std::io::Error::other("the directory no longer accepts writes");
-            return Err(BlockError::io(
-                format!("creating a pack in {}", dir.path.display()),
-                error,
-            ));
+            return Err(BlockError::io(format!("creating a pack in {}", dir.path.display()), error));
         }
         // A pack in a bare mount point would be hidden when the disk returns.
         if at != 0 {
@@ -87,11 +84,7 @@ impl Inner {
         }
         for lane in &self.lanes {
             let mut lane = lane.lock();
-            if lane
-                .active
-                .as_ref()
-                .is_some_and(|(pack, _)| pack.number() == number)
-            {
+            if lane.active.as_ref().is_some_and(|(pack, _)| pack.number() == number) {
                 lane.active = None;
             }
         }

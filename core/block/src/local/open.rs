@@ -33,11 +33,7 @@ pub(super) fn open(
     mut options: LocalOptions,
     space: Space,
 ) -> Result<Inner, BlockError> {
-    let made = if options.read_only {
-        [].as_slice()
-    } else {
-        &[packs_dir, state_dir]
-    };
+    let made = if options.read_only { [].as_slice() } else { &[packs_dir, state_dir] };
     for dir in made {
         let made = std::fs::create_dir_all(dir);
         made.map_err(|e| BlockError::io(format!("creating {}", dir.display()), e))?;
@@ -53,25 +49,16 @@ pub(super) fn open(
     let index_path = state_dir.join(INDEX);
     let (index, covered) = open_index(&dirs, &index_path, &packs, &options)?;
     let supplies = supplies(&dirs)?;
-    let away = covered
-        .iter()
-        .filter(|(number, _)| !packs.contains_key(number) && dirs.is_offline(**number));
+    let away = covered.iter().filter(|(number, _)| !packs.contains_key(number) && dirs.is_offline(**number));
     let offline_covered = away.map(|(number, end)| (*number, *end)).collect();
     let inner = Inner {
-        lanes: (0..=dirs.all.len())
-            .map(|_| Mutex::new(Lane::default()))
-            .collect(),
+        lanes: (0..=dirs.all.len()).map(|_| Mutex::new(Lane::default())).collect(),
         dirs,
         index_path,
         options,
         index_space: space.clone(),
         space,
-        packs: RwLock::new(
-            packs
-                .iter()
-                .map(|(number, pack)| (*number, pack.clone()))
-                .collect(),
-        ),
+        packs: RwLock::new(packs.iter().map(|(number, pack)| (*number, pack.clone())).collect()),
         supply: supplies.into_iter().map(Mutex::new).collect(),
         key_locks: KeyLocks::default(),
         index,
@@ -98,10 +85,7 @@ fn supplies(dirs: &Dirs) -> Result<Vec<Supply>, BlockError> {
     for extension in ["pack", "gone", "dead"] {
         used.extend(dirs.numbers(extension)?.into_iter().map(|(number, _)| number));
     }
-    let next = (0..dirs.all.len()).map(|at| Supply {
-        spare: Vec::new(),
-        next: dirs.first_number(at, &used),
-    });
+    let next = (0..dirs.all.len()).map(|at| Supply { spare: Vec::new(), next: dirs.first_number(at, &used) });
     Ok(next.collect())
 }
 
@@ -114,11 +98,7 @@ fn open_packs(dirs: &Dirs, read_only: bool) -> Result<BTreeMap<u32, Arc<Pack>>, 
         }
         if let Some((pack, bad_copies)) = Pack::open(dir, number, read_only)? {
             if bad_copies > 0 {
-                tracing::warn!(
-                    pack = number,
-                    bad_copies,
-                    "copies of the pack's header are damaged"
-                );
+                tracing::warn!(pack = number, bad_copies, "copies of the pack's header are damaged");
             }
             packs.insert(number, Arc::new(pack));
         }
@@ -158,15 +138,9 @@ fn open_index(
         }
         Err(e) => tracing::warn!(error = %e, "the block index is damaged; rebuilding it from the packs"),
     }
-    let ends = packs.iter().map(|(number, pack)| {
-        Ok((
-            *number,
-            Covered {
-                pack: pack.len()?,
-                dead: pack.dead_len()?,
-            },
-        ))
-    });
+    let ends = packs
+        .iter()
+        .map(|(number, pack)| Ok((*number, Covered { pack: pack.len()?, dead: pack.dead_len()? })));
     let mut ends = ends.collect::<Result<BTreeMap<_, _>, BlockError>>()?;
     let path = (!options.read_only).then_some(path);
     let (db, totals) = rebuild(path, packs, &mut ends, options.cache_bytes, true)?;
@@ -208,9 +182,7 @@ impl Inner {
             // All that lived in them was copied, durably, before they were retired; the index on disk must
             // say so too before they go.
             self.flush()?;
-            retired
-                .into_iter()
-                .try_for_each(|(number, dir)| remove_retired(dir, number))?;
+            retired.into_iter().try_for_each(|(number, dir)| remove_retired(dir, number))?;
         }
         let with_room = ends.into_iter().filter(|(_, end)| *end < self.options.pack_bytes);
         for (pack, end) in with_room {
@@ -245,8 +217,7 @@ impl Inner {
                 true
             })?;
         }
-        keys.iter()
-            .try_for_each(|(key, offset)| self.forget(pack, key, *offset))?;
+        keys.iter().try_for_each(|(key, offset)| self.forget(pack, key, *offset))?;
         Ok(entries.into_iter().collect())
     }
 
@@ -269,22 +240,12 @@ impl Inner {
         let mut suspect = SuspectRanges::default();
         for found in Scan::new(pack, from, end).strict() {
             match found? {
-                Found::Record {
-                    offset,
-                    record,
-                    whole,
-                } => {
+                Found::Record { offset, record, whole } => {
                     suspect.synced = suspect.synced.max(record.synced);
                     let Ok(key) = Key::of(&record.cid) else { continue };
                     let (offset, len, seconds) = (offset as u32, record.len, record.seconds);
                     if dead.get(&offset) != Some(&key.prefix()) {
-                        let new = Loc {
-                            pack: pack.number(),
-                            offset,
-                            len,
-                            seconds,
-                            bad: !whole,
-                        };
+                        let new = Loc { pack: pack.number(), offset, len, seconds, bad: !whole };
                         if whole {
                             copies.extend(self.index_record(&key, new)?.map(|old| (key, old)));
                         } else {

@@ -25,10 +25,7 @@ impl Inner {
         let pack = self.pack(loc.pack).filter(|_| !loc.bad)?;
         let condition = pack.condition();
         let readable = !condition.overwritten && self.reaches(&pack, loc.end());
-        readable.then_some(BlockInfo {
-            size: loc.len.into(),
-            at_risk: condition.unlinked,
-        })
+        readable.then_some(BlockInfo { size: loc.len.into(), at_risk: condition.unlinked })
     }
 
     /// Whether a pack's file has at least `end` bytes.
@@ -82,9 +79,7 @@ impl Inner {
         if loc.bad {
             return Err(damaged("checksum mismatch"));
         }
-        let pack = self
-            .pack(loc.pack)
-            .ok_or_else(|| damaged("the pack is missing or not readable"))?;
+        let pack = self.pack(loc.pack).ok_or_else(|| damaged("the pack is missing or not readable"))?;
         let pooled = loc.len >= POOLED_FROM;
         let (mut large, mut small) = (pooled.then(|| self.buffers.take()), Vec::new());
         let buffer = large.as_deref_mut().unwrap_or(&mut small);

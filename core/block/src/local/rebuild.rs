@@ -56,9 +56,7 @@ pub(super) fn rebuild(
         let Some(end) = ends.get_mut(number) else { continue };
         end.pack = build.add_pack(pack, *end)?;
     }
-    let Build {
-        db, batch, totals, ..
-    } = build;
+    let Build { db, batch, totals, .. } = build;
     for pack in packs.values().filter(|_| path.is_some()) {
         pack.set_dirty();
         pack.sync()?;
@@ -79,11 +77,7 @@ impl Build<'_> {
         let mut scan = Scan::new(pack, PACK_HEADER_BYTES, end.pack);
         while let Some(found) = scan.next() {
             let (offset, record, whole) = match found? {
-                Found::Record {
-                    offset,
-                    record,
-                    whole,
-                } => (offset as u32, record, whole),
+                Found::Record { offset, record, whole } => (offset as u32, record, whole),
                 Found::Gap { from, torn: true, .. } => return Ok(from),
                 // The error may be transient, and GC would later remove the records that the index lacks.
                 Found::Gap { from, to, .. } if !scan.was_readable(from, to) => {
@@ -109,21 +103,10 @@ impl Build<'_> {
                 continue;
             }
             let (len, seconds) = (record.len, record.seconds);
-            self.add(
-                key,
-                Loc {
-                    pack: pack.number(),
-                    offset,
-                    len,
-                    seconds,
-                    bad: !whole,
-                },
-            )?;
+            self.add(key, Loc { pack: pack.number(), offset, len, seconds, bad: !whole })?;
             if self.batch.len() >= BATCH {
                 let batch = std::mem::take(&mut self.batch);
-                self.db
-                    .write(&batch, self.totals, &BTreeMap::new())
-                    .map_err(failed)?;
+                self.db.write(&batch, self.totals, &BTreeMap::new()).map_err(failed)?;
             }
         }
         Ok(end.pack)
@@ -140,11 +123,8 @@ impl Build<'_> {
             return Ok(());
         };
         // Two copies: one lives on, the other is marked dead, so that a later deletion means both.
-        let (kept, lost) = if self.is_whole(&key, new)? || !self.is_whole(&key, old)? {
-            (new, old)
-        } else {
-            (old, new)
-        };
+        let (kept, lost) =
+            if self.is_whole(&key, new)? || !self.is_whole(&key, old)? { (new, old) } else { (old, new) };
         self.batch.insert(key, Some(kept));
         match self.packs.get(&lost.pack) {
             Some(pack) if self.mark_copies => pack.mark_dead(&[(lost.offset, key.cid())]),
@@ -166,12 +146,7 @@ impl Inner {
     /// and override the result.
     pub(super) fn rebuild_running(&self) -> Result<(), BlockError> {
         let mut ends = self.covered()?;
-        let packs = self
-            .packs
-            .read()
-            .iter()
-            .map(|(number, pack)| (*number, pack.clone()))
-            .collect();
+        let packs = self.packs.read().iter().map(|(number, pack)| (*number, pack.clone())).collect();
         let path = (!self.options.read_only).then_some(self.index_path.as_path());
         let (db, totals) = rebuild(path, &packs, &mut ends, self.options.cache_bytes, false)?;
         // The new index does not cover offline packs.

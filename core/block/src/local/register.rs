@@ -58,11 +58,7 @@ impl Register {
         Self {
             directories: Vec::new(),
             left: Vec::new(),
-            store: rng
-                .bytes::<16>()
-                .iter()
-                .map(|byte| format!("{byte:02x}"))
-                .collect(),
+            store: rng.bytes::<16>().iter().map(|byte| format!("{byte:02x}")).collect(),
         }
     }
 
@@ -83,10 +79,7 @@ impl Register {
     pub fn set(&mut self, slot: u8, path: &Path) {
         match self.directories.iter_mut().find(|known| known.slot == slot) {
             Some(known) => known.path = path.to_owned(),
-            None => self.directories.push(Registered {
-                path: path.to_owned(),
-                slot,
-            }),
+            None => self.directories.push(Registered { path: path.to_owned(), slot }),
         }
     }
 
@@ -113,9 +106,7 @@ fn read<T: for<'a> Deserialize<'a>>(path: &Path) -> Result<Option<T>, BlockError
     let mut bytes = Vec::new();
     file.take(FILE_BYTES).read_to_end(&mut bytes).map_err(failed)?;
     let parsed = serde_ipld_dagjson::from_slice(&bytes);
-    parsed
-        .map(Some)
-        .map_err(|e| failed(io::Error::new(io::ErrorKind::InvalidData, e.to_string())))
+    parsed.map(Some).map_err(|e| failed(io::Error::new(io::ErrorKind::InvalidData, e.to_string())))
 }
 
 /// Replaces the file atomically.

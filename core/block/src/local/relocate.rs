@@ -46,12 +46,7 @@ impl Inner {
         let dead: HashMap<u32, u64> = retired.read_dead(0)?.0.into_iter().collect();
         let mut scan = Scan::new(retired, PACK_HEADER_BYTES, retired.len()?);
         while let Some(Ok(found)) = scan.next() {
-            let Found::Record {
-                offset,
-                record,
-                whole: true,
-            } = found
-            else {
+            let Found::Record { offset, record, whole: true } = found else {
                 continue;
             };
             let Ok(key) = Key::of(&record.cid) else { continue };
@@ -73,12 +68,7 @@ impl Inner {
         let losses = self.losses.load(Ordering::Acquire);
         let mut scan = Scan::new(pack, from, pack.len()?);
         while let Some(found) = scan.next() {
-            let Found::Record {
-                offset,
-                record,
-                whole,
-            } = found?
-            else {
+            let Found::Record { offset, record, whole } = found? else {
                 damaged = true;
                 continue;
             };
@@ -94,13 +84,7 @@ impl Inner {
                 return Ok(None);
             }
             let (bytes, seconds) = (scan.data(&record), loc.seconds);
-            let incoming = Incoming {
-                key,
-                bytes,
-                data_crc: record.data_crc,
-                seconds,
-                old: Some(loc),
-            };
+            let incoming = Incoming { key, bytes, data_crc: record.data_crc, seconds, old: Some(loc) };
             self.append_claimed(to, &[incoming])?;
             copied += record.bytes();
         }
@@ -116,10 +100,7 @@ impl Inner {
                 !left
             })?;
             if left {
-                tracing::error!(
-                    pack = pack.number(),
-                    "keeping a pack that contains a damaged block"
-                );
+                tracing::error!(pack = pack.number(), "keeping a pack that contains a damaged block");
                 return Ok(None);
             }
         }

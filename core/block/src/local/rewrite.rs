@@ -54,11 +54,7 @@ impl Inner {
     /// Drops the index entries of records that are no longer in the file. Nothing repairs garbage or surplus replicas.
     fn forget_destroyed_blocks(&self, pack: &Pack) -> Result<(), BlockError> {
         self.flush()?;
-        let len = if pack.condition().overwritten {
-            0
-        } else {
-            pack.len()?
-        };
+        let len = if pack.condition().overwritten { 0 } else { pack.len()? };
         let mut destroyed = Vec::new();
         self.index.walk(None, &mut |key, loc| {
             if loc.pack == pack.number() && loc.bad && loc.end() > len {

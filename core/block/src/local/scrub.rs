@@ -66,11 +66,7 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
     /// Returns `false` if it was stopped.
     fn pack(&mut self, pack: &Pack) -> Result<bool, BlockError> {
         self.inner.inspect(pack, true);
-        let end = self
-            .inner
-            .covered()?
-            .get(&pack.number())
-            .map_or(0, |covered| covered.pack);
+        let end = self.inner.covered()?.get(&pack.number()).map_or(0, |covered| covered.pack);
         let mut head = Vec::new();
         // A sector that the disk does not give back must not keep the packs behind this one from being read.
         let read = pack.read_into(&mut head, 0, PACK_HEADER_BYTES as usize);
@@ -94,11 +90,7 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
                     self.throttle(to - from);
                     gaps.push((from, to));
                 }
-                Found::Record {
-                    offset,
-                    record,
-                    whole,
-                } => {
+                Found::Record { offset, record, whole } => {
                     at = offset + record.bytes();
                     self.throttle(record.bytes());
                     let Ok(key) = Key::of(&record.cid) else { continue };
@@ -137,12 +129,7 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
 
     fn damage(&mut self, cid: Option<Cid>, pack: &Pack, offset: u64, why: &'static str) {
         tracing::error!(?cid, pack = pack.number(), offset, why, "damage found");
-        self.report.damaged.push(Damage {
-            cid,
-            pack: pack.number(),
-            offset,
-            why,
-        });
+        self.report.damaged.push(Damage { cid, pack: pack.number(), offset, why });
     }
 
     /// Checks a live block, even one that is marked as damaged. Without `data`, a second read finds the cause.
@@ -201,19 +188,13 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
             // The fault was transient, or the pack was restored: serve the block again.
             let _claim = self.inner.key_locks.lock(key);
             if self.inner.index.lookup(key)? == Some(loc) {
-                self.inner
-                    .index
-                    .set(*key, Some(loc), Some(Loc { bad: false, ..loc }));
+                self.inner.index.set(*key, Some(loc), Some(Loc { bad: false, ..loc }));
             }
         }
         self.report.blocks += 1;
         self.report.bytes += u64::from(loc.len);
         let ScrubReport { blocks, bytes, .. } = self.report;
-        (self.progress)(ScrubProgress {
-            blocks,
-            bytes,
-            total_bytes: self.total_bytes,
-        });
+        (self.progress)(ScrubProgress { blocks, bytes, total_bytes: self.total_bytes });
         Ok(())
     }
 
@@ -227,11 +208,8 @@ impl<P: FnMut(ScrubProgress)> Scrubber<'_, P> {
             return Ok(());
         }
         self.inner.flush()?;
-        let within = |offset: u32| {
-            gaps.iter()
-                .find(|(from, to)| (*from..*to).contains(&u64::from(offset)))
-                .copied()
-        };
+        let within =
+            |offset: u32| gaps.iter().find(|(from, to)| (*from..*to).contains(&u64::from(offset))).copied();
         let mut lost = Vec::new();
         self.inner.index.walk(None, &mut |key, loc| {
             if loc.pack == pack.number() {

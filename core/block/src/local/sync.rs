@@ -50,11 +50,7 @@ impl Syncer {
 
     /// Fails if an earlier sync has failed.
     pub fn check(&self) -> Result<(), BlockError> {
-        if self.rounds.lock().failed {
-            Err(Self::failure())
-        } else {
-            Ok(())
-        }
+        if self.rounds.lock().failed { Err(Self::failure()) } else { Ok(()) }
     }
 
     /// Returns when a round of `work` that began after this call has ended.
@@ -92,10 +88,7 @@ impl Syncer {
 fn measure(packs: &[Arc<Pack>]) -> Result<BTreeMap<u32, Covered>, BlockError> {
     let mut lengths = BTreeMap::new();
     for pack in packs {
-        let covered = Covered {
-            pack: pack.len()?,
-            dead: pack.dead_len()?,
-        };
+        let covered = Covered { pack: pack.len()?, dead: pack.dead_len()? };
         lengths.insert(pack.number(), covered);
     }
     Ok(lengths)
@@ -184,16 +177,9 @@ impl Inner {
         let frozen = self.covering(|mut covered| {
             // Keep a truncated pack's old length. Otherwise the next start would append over its lost records.
             for (number, end) in &mut covered {
-                end.pack = end
-                    .pack
-                    .max(self.pack(*number).map_or(0, |pack| pack.expected_len()));
+                end.pack = end.pack.max(self.pack(*number).map_or(0, |pack| pack.expected_len()));
             }
-            covered.extend(
-                self.offline_covered
-                    .lock()
-                    .iter()
-                    .map(|(number, end)| (*number, *end)),
-            );
+            covered.extend(self.offline_covered.lock().iter().map(|(number, end)| (*number, *end)));
             self.index.freeze(covered)
         })?;
         // The index must never list a record that is not durable.
@@ -234,13 +220,10 @@ impl Inner {
             return;
         }
         let inner = self.clone();
-        let started = self
-            .options
-            .tasks
-            .thread(TaskKind::Background, "block index", move || {
-                inner.report(inner.flush());
-                inner.flush_requested.store(false, Ordering::Release);
-            });
+        let started = self.options.tasks.thread(TaskKind::Background, "block index", move || {
+            inner.report(inner.flush());
+            inner.flush_requested.store(false, Ordering::Release);
+        });
         if let Err(e) = started {
             self.flush_requested.store(false, Ordering::Release);
             tracing::warn!(error = %e, "cannot start a thread to write the block index; will retry");

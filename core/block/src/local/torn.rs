@@ -38,12 +38,7 @@ impl Inner {
             if head > synced && is_lost(pack, from, head)? {
                 lost.push((from, to));
             } else {
-                tracing::warn!(
-                    pack = pack.number(),
-                    from,
-                    to,
-                    "skipping bytes that are not a valid record"
-                );
+                tracing::warn!(pack = pack.number(), from, to, "skipping bytes that are not a valid record");
             }
         }
         let mut dead = Vec::new();

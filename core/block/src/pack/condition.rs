@@ -27,11 +27,7 @@ pub(super) struct Tracking {
 
 impl Tracking {
     pub fn new(len: u64) -> Self {
-        Self {
-            expected_len: len.into(),
-            condition: Mutex::default(),
-            had_fault: false.into(),
-        }
+        Self { expected_len: len.into(), condition: Mutex::default(), had_fault: false.into() }
     }
 }
 

@@ -53,11 +53,7 @@ pub(crate) fn numbers(dir: &Path, extension: &str) -> Result<Vec<u32>, BlockErro
     for entry in entries {
         let path = entry.map_err(listing)?.path();
         if path.extension().is_some_and(|e| e == extension) {
-            found.extend(
-                path.file_stem()
-                    .and_then(|s| s.to_str())
-                    .and_then(|s| s.parse::<u32>().ok()),
-            );
+            found.extend(path.file_stem().and_then(|s| s.to_str()).and_then(|s| s.parse::<u32>().ok()));
         }
     }
     found.sort_unstable();
@@ -75,16 +71,9 @@ impl Pack {
     pub fn create(dir: &Path, number: u32, salt: u64) -> Result<Self, BlockError> {
         let path = pack_path(dir, number);
         let failed = |e| BlockError::io(format!("creating {}", path.display()), e);
-        let file = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .create_new(true)
-            .open(&path)
-            .map_err(failed)?;
+        let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path).map_err(failed)?;
         let header = PackHeader { number, salt };
-        let written = file
-            .write_all_at(&header.encode(), 0)
-            .and_then(|()| file.sync_all());
+        let written = file.write_all_at(&header.encode(), 0).and_then(|()| file.sync_all());
         if let Err(e) = written {
             let _ = std::fs::remove_file(&path); // best effort: an empty pack is removed at the next start
             return Err(failed(e));
@@ -118,11 +107,7 @@ impl Pack {
 
     fn open_at(path: PathBuf, number: u32, read_only: bool) -> Result<Option<(Self, usize)>, BlockError> {
         let failed = |e| BlockError::io(format!("opening {}", path.display()), e);
-        let file = OpenOptions::new()
-            .read(true)
-            .write(!read_only)
-            .open(&path)
-            .map_err(failed)?;
+        let file = OpenOptions::new().read(true).write(!read_only).open(&path).map_err(failed)?;
         let metadata = file.metadata().map_err(failed)?;
         let len = metadata.len();
         let mut head = vec![0; len.min(PACK_HEADER_BYTES) as usize];
@@ -142,10 +127,9 @@ impl Pack {
                 };
                 Ok(Some((pack, bad)))
             }
-            Err(RecordError::TooNew) => Err(failed(io::Error::new(
-                io::ErrorKind::Unsupported,
-                "it was written by a newer release",
-            ))),
+            Err(RecordError::TooNew) => {
+                Err(failed(io::Error::new(io::ErrorKind::Unsupported, "it was written by a newer release")))
+            }
             _ if len <= PACK_HEADER_BYTES => {
                 if !read_only {
                     std::fs::remove_file(&path).map_err(failed)?;
@@ -169,11 +153,7 @@ impl Pack {
 
     /// Bytes in the file.
     pub fn len(&self) -> Result<u64, BlockError> {
-        Ok(self
-            .file
-            .metadata()
-            .map_err(|e| self.failed("measuring", e))?
-            .len())
+        Ok(self.file.metadata().map_err(|e| self.failed("measuring", e))?.len())
     }
 
     /// Cuts what was left behind by a write that never completed.
@@ -235,9 +215,7 @@ impl Pack {
             let _ = self.file.set_len(offset); // best effort: the caller's offset has not moved either
         } else {
             let bytes: usize = parts.iter().map(|part| part.len()).sum();
-            self.tracking
-                .expected_len
-                .store(offset + bytes as u64, Ordering::Release);
+            self.tracking.expected_len.store(offset + bytes as u64, Ordering::Release);
         }
         // Not before: a sync that began meanwhile would take the mark and leave the bytes.
         self.set_dirty();
@@ -300,9 +278,7 @@ impl Pack {
         let mut dead = self.dead.lock();
         match &mut *dead {
             Some(list) if list.dirty => {
-                list.file
-                    .sync_data()
-                    .map_err(|e| self.failed("syncing the dead list of", e))?;
+                list.file.sync_data().map_err(|e| self.failed("syncing the dead list of", e))?;
                 list.dirty = false;
             }
             _ => {}
@@ -313,26 +289,14 @@ impl Pack {
     fn open_dead<'a>(&self, dead: &'a mut Option<Dead>) -> Result<&'a mut Dead, BlockError> {
         if dead.is_none() {
             let path = self.path.with_extension("dead");
-            let opened = OpenOptions::new()
-                .read(true)
-                .write(true)
-                .create(true)
-                .truncate(false)
-                .open(&path);
+            let opened = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&path);
             let file = opened.map_err(|e| self.failed("opening the dead list of", e))?;
-            let len = file
-                .metadata()
-                .map_err(|e| self.failed("measuring the dead list of", e))?
-                .len();
+            let len = file.metadata().map_err(|e| self.failed("measuring the dead list of", e))?.len();
             if len == 0 {
                 self.path.parent().map_or(Ok(()), sync_dir)?;
             }
             // An entry that was cut short is written over.
-            *dead = Some(Dead {
-                file,
-                len: len - len % DEAD_BYTES as u64,
-                dirty: false,
-            });
+            *dead = Some(Dead { file, len: len - len % DEAD_BYTES as u64, dirty: false });
         }
         Ok(dead.as_mut().expect("it was opened just now"))
     }
@@ -347,9 +311,7 @@ impl Pack {
             .filter(|(offset, _)| u64::from(*offset) < self.shrunk_to())
             .filter_map(|(offset, cid)| self.header.encode_dead(*offset, cid));
         let bytes: Vec<u8> = entries.flatten().collect();
-        list.file
-            .write_all_at(&bytes, list.len)
-            .map_err(|e| self.failed("writing the dead list of", e))?;
+        list.file.write_all_at(&bytes, list.len).map_err(|e| self.failed("writing the dead list of", e))?;
         list.len += bytes.len() as u64;
         list.dirty = true;
         Ok(())
@@ -373,18 +335,12 @@ impl Pack {
             read => read.map_err(failed)?,
         };
         for entry in bytes.chunks_exact_mut(DEAD_BYTES) {
-            if self
-                .header
-                .parse_dead(entry)
-                .is_ok_and(|(offset, _)| u64::from(offset) >= len)
-            {
+            if self.header.parse_dead(entry).is_ok_and(|(offset, _)| u64::from(offset) >= len) {
                 entry.fill(0);
             }
         }
         let file = &self.open_dead(&mut dead)?.file;
-        file.write_all_at(&bytes, 0)
-            .and_then(|()| file.sync_data())
-            .map_err(failed)
+        file.write_all_at(&bytes, 0).and_then(|()| file.sync_data()).map_err(failed)
     }
 
     /// Reads the dead list from byte `from`. Returns offsets with digest prefixes, and the list's end. It skips
@@ -398,10 +354,7 @@ impl Pack {
         };
         let whole = bytes.len() - bytes.len() % DEAD_BYTES;
         let fresh = bytes[..whole].get(from as usize..).unwrap_or_default();
-        let entries = fresh
-            .chunks_exact(DEAD_BYTES)
-            .filter_map(|e| self.header.parse_dead(e).ok())
-            .collect();
+        let entries = fresh.chunks_exact(DEAD_BYTES).filter_map(|e| self.header.parse_dead(e).ok()).collect();
         Ok((entries, whole as u64))
     }
 

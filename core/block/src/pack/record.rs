@@ -117,9 +117,7 @@ impl PackHeader {
 
     /// The header, and how many of its copies are damaged.
     pub fn parse(bytes: &[u8]) -> Result<(Self, usize), RecordError> {
-        let all = bytes
-            .get(..PACK_HEADER_BYTES as usize)
-            .ok_or(RecordError::Short)?;
+        let all = bytes.get(..PACK_HEADER_BYTES as usize).ok_or(RecordError::Short)?;
         let good =
             |copy: &&[u8]| &copy[..8] == PACK_MAGIC && u32_at(copy, 60) == crc_fast::crc32_iscsi(&copy[..60]);
         let copies: Vec<&[u8]> = all.chunks_exact(64).filter(good).collect();
@@ -127,13 +125,7 @@ impl PackHeader {
         if u32_at(copy, 8) > PACK_VERSION {
             return Err(RecordError::TooNew);
         }
-        Ok((
-            Self {
-                number: u32_at(copy, 12),
-                salt: u64_at(copy, 16),
-            },
-            3 - copies.len(),
-        ))
+        Ok((Self { number: u32_at(copy, 12), salt: u64_at(copy, 16) }, 3 - copies.len()))
     }
 
     /// The checksum that the header of a record at `offset` carries.
@@ -192,9 +184,7 @@ impl Record {
         if u16::from_le_bytes([header[4], header[5]]) > RECORD_VERSION {
             return Err(RecordError::TooNew);
         }
-        let cid = header[21..60]
-            .get(..usize::from(header[20]))
-            .and_then(|cid| Cid::try_from(cid).ok());
+        let cid = header[21..60].get(..usize::from(header[20])).and_then(|cid| Cid::try_from(cid).ok());
         let len = u32_at(header, 8);
         match cid {
             Some(cid) if len as usize <= MAX_BLOCK_BYTES => Ok(Self {
@@ -215,9 +205,7 @@ impl Record {
         bytes: &'a [u8],
     ) -> Result<(Self, &'a [u8]), RecordError> {
         let record = Self::parse(pack, offset, bytes)?;
-        let data = bytes[RECORD_HEADER_BYTES..]
-            .get(..record.len as usize)
-            .ok_or(RecordError::Short)?;
+        let data = bytes[RECORD_HEADER_BYTES..].get(..record.len as usize).ok_or(RecordError::Short)?;
         if crc_fast::crc32_iscsi(data) != record.data_crc {
             return Err(RecordError::Data);
         }
@@ -272,10 +260,7 @@ mod tests {
     use super::*;
     use stead_event::cids;
 
-    const PACK: PackHeader = PackHeader {
-        number: 7,
-        salt: 0x1234_5678_9abc_def0,
-    };
+    const PACK: PackHeader = PackHeader { number: 7, salt: 0x1234_5678_9abc_def0 };
 
     fn record(data: &[u8]) -> Record {
         Record {
@@ -289,18 +274,10 @@ mod tests {
 
     #[test]
     fn a_record_says_up_to_where_everything_was_synced_and_never_more() {
-        let offsets = [
-            (192, 192),
-            (1 << 20, 192),
-            (1 << 20, 1 << 19),
-            ((2 << 30) - 1, 193),
-            (70_000, 69_999),
-        ];
+        let offsets =
+            [(192, 192), (1 << 20, 192), (1 << 20, 1 << 19), ((2 << 30) - 1, 193), (70_000, 69_999)];
         for (offset, synced) in offsets {
-            let whole = Record {
-                synced,
-                ..record(b"x")
-            };
+            let whole = Record { synced, ..record(b"x") };
             let read = Record::parse(&PACK, offset, &whole.encode(&PACK, offset).unwrap()).unwrap();
             assert!(
                 read.synced <= synced && synced - read.synced < SYNCED_UNIT,
@@ -312,16 +289,7 @@ mod tests {
     #[test]
     fn any_stretch_that_records_were_in_can_be_filled() {
         let most = MAX_BLOCK_BYTES as u64 + 64;
-        for room in [
-            64,
-            65,
-            most - 1,
-            most,
-            most + 1,
-            most + 63,
-            most + 64,
-            5 * most + 7,
-        ] {
+        for room in [64, 65, most - 1, most, most + 1, most + 63, most + 64, 5 * most + 7] {
             let mut at = 0;
             while at < room {
                 let (header, bytes) = filler(&PACK, at, room - at).expect("has room");
@@ -340,10 +308,7 @@ mod tests {
         let data = b"some bytes";
         let mut whole = record(data).encode(&PACK, 192).unwrap().to_vec();
         whole.extend_from_slice(data);
-        assert_eq!(
-            Record::parse_whole(&PACK, 192, &whole).unwrap(),
-            (record(data), data.as_slice())
-        );
+        assert_eq!(Record::parse_whole(&PACK, 192, &whole).unwrap(), (record(data), data.as_slice()));
         for bit in 0..whole.len() * 8 {
             whole[bit / 8] ^= 1 << (bit % 8);
             assert!(Record::parse_whole(&PACK, 192, &whole).is_err(), "bit {bit}");
@@ -356,10 +321,7 @@ mod tests {
         let header = record(b"x").encode(&PACK, 192).unwrap();
         assert!(Record::parse(&PACK, 192, &header).is_ok());
         assert_eq!(Record::parse(&PACK, 193, &header), Err(RecordError::Header));
-        assert_eq!(
-            Record::parse(&PackHeader { salt: 1, ..PACK }, 192, &header),
-            Err(RecordError::Header)
-        );
+        assert_eq!(Record::parse(&PackHeader { salt: 1, ..PACK }, 192, &header), Err(RecordError::Header));
     }
 
     #[test]

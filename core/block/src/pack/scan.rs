@@ -153,11 +153,7 @@ impl<'a> Scan<'a> {
                 }
             }
             self.at = next;
-            return Ok(Some(Found::Record {
-                offset: at,
-                record,
-                whole,
-            }));
+            return Ok(Some(Found::Record { offset: at, record, whole }));
         }
         let (to, zeros) = self.resync()?;
         let torn = to == self.end && (zeros || to - at < RECORD_HEADER_BYTES as u64);
@@ -194,10 +190,7 @@ impl<'a> Scan<'a> {
                 return Ok((at, zeros));
             }
             // The next place where a magic number may begin.
-            let skip = chunk[1..]
-                .iter()
-                .position(|b| *b == RECORD_MAGIC[0])
-                .map_or(chunk.len(), |n| n + 1);
+            let skip = chunk[1..].iter().position(|b| *b == RECORD_MAGIC[0]).map_or(chunk.len(), |n| n + 1);
             zeros &= chunk[..skip].iter().all(|b| *b == 0);
             at += skip as u64;
         }

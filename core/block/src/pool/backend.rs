@@ -37,14 +37,11 @@ impl Backend for Pool {
             return self.system.packs.head(key);
         };
         let block = layout.find(key)?;
-        Ok(block
-            .is_restorable(|_, state| state.is_readable())
-            .then(|| BlockInfo {
-                size: block.size,
-                at_risk: !block.is_restorable(|piece, state| {
-                    state.is_durable() && layout.disks[piece.disk].is_healthy()
-                }),
-            }))
+        Ok(block.is_restorable(|_, state| state.is_readable()).then(|| BlockInfo {
+            size: block.size,
+            at_risk: !block
+                .is_restorable(|piece, state| state.is_durable() && layout.disks[piece.disk].is_healthy()),
+        }))
     }
 
     fn stored_at(&self, key: &Key) -> Result<Option<u64>, BlockError> {

@@ -45,11 +45,7 @@ impl Key {
 
     /// The key of the block that a stored record belongs to.
     pub(super) fn of_block(self) -> Self {
-        if self.is_shard() {
-            self.with_codec(RAW)
-        } else {
-            self
-        }
+        if self.is_shard() { self.with_codec(RAW) } else { self }
     }
 }
 
@@ -111,12 +107,8 @@ impl Code {
     pub fn decode(self, shards: &BTreeMap<usize, Bytes>, out: &mut Vec<u8>) -> Result<(), BlockError> {
         let size = self.shard_bytes();
         let count = usize::from(self.data);
-        let data = shards
-            .range(..count)
-            .map(|(index, shard)| (*index, &shard[..size]));
-        let parity = shards
-            .range(count..)
-            .map(|(index, shard)| (index - count, &shard[..size]));
+        let data = shards.range(..count).map(|(index, shard)| (*index, &shard[..size]));
+        let parity = shards.range(count..).map(|(index, shard)| (index - count, &shard[..size]));
         let restored = match data.clone().count() == count {
             true => Default::default(),
             false => reed_solomon_simd::decode(count, self.parity.into(), data, parity).map_err(failed)?,
@@ -124,9 +116,7 @@ impl Code {
         out.reserve_exact(count * size);
         for index in 0..count {
             out.extend_from_slice(
-                shards
-                    .get(&index)
-                    .map_or_else(|| &restored[&index][..], |shard| &shard[..size]),
+                shards.get(&index).map_or_else(|| &restored[&index][..], |shard| &shard[..size]),
             );
         }
         out.truncate(LEAF_BYTES);

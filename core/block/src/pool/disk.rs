@@ -65,8 +65,7 @@ impl Disk {
 
     pub(super) fn record_write(&self, bytes: u64) {
         // A disk whose free space is unknown gets no new blocks.
-        self.free
-            .store(self.packs.own_space().free().unwrap_or(0), Ordering::Relaxed);
+        self.free.store(self.packs.own_space().free().unwrap_or(0), Ordering::Relaxed);
         if self.written.fetch_add(bytes, Ordering::Relaxed) % WRITEBACK_BYTES + bytes >= WRITEBACK_BYTES {
             self.packs.begin_writeback();
         }
@@ -156,8 +155,6 @@ impl Disk {
 
 impl<T> Running<T> {
     pub fn wait(self) -> Result<T, BlockError> {
-        self.1
-            .wait()
-            .map_err(|error| BlockError::io(self.0.path.display().to_string(), error))?
+        self.1.wait().map_err(|error| BlockError::io(self.0.path.display().to_string(), error))?
     }
 }

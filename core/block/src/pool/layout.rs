@@ -30,11 +30,7 @@ pub struct Layout {
 impl Layout {
     /// Whether a disk is missing, failed or stalled, and is not being removed.
     pub fn is_degraded(&self) -> bool {
-        !self.missing.is_empty()
-            || self
-                .disks
-                .iter()
-                .any(|disk| !disk.is_healthy() && !disk.is_draining())
+        !self.missing.is_empty() || self.disks.iter().any(|disk| !disk.is_healthy() && !disk.is_draining())
     }
 
     /// The number of physical disks in use.
@@ -62,21 +58,12 @@ impl Layout {
             is_in_use: disk.is_in_use(),
             room: room(disk),
         });
-        Planner {
-            sites: sites.collect(),
-            parity: self.parity,
-            is_degraded: self.is_degraded(),
-        }
+        Planner { sites: sites.collect(), parity: self.parity, is_degraded: self.is_degraded() }
     }
 
     /// Finds the pieces of a block on the disks that respond.
     pub(super) fn find(&self, block: &Key) -> Result<Stored, BlockError> {
-        let mut stored = Stored {
-            key: *block,
-            size: 0,
-            stored_at: 0,
-            pieces: Vec::new(),
-        };
+        let mut stored = Stored { key: *block, size: 0, stored_at: 0, pieces: Vec::new() };
         for (position, disk) in self.disks.iter().enumerate() {
             if disk.owner.is_stalled() || block.is_shard() && !disk.is_system {
                 continue;
@@ -97,15 +84,7 @@ impl Layout {
                 };
                 stored.size = size;
                 stored.stored_at = stored.stored_at.max(loc.seconds.into());
-                stored.pieces.push((
-                    Piece {
-                        disk: position,
-                        key,
-                        code,
-                        index,
-                    },
-                    state,
-                ));
+                stored.pieces.push((Piece { disk: position, key, code, index }, state));
             }
         }
         Ok(stored)

@@ -63,10 +63,8 @@ impl Stored {
     /// Whether the accepted pieces restore the block.
     pub fn is_restorable(&self, accept: impl Fn(&Piece, RecordState) -> bool) -> bool {
         self.codes().into_iter().any(|code| {
-            let pieces = self
-                .pieces
-                .iter()
-                .filter(|(piece, state)| piece.code == code && accept(piece, *state));
+            let pieces =
+                self.pieces.iter().filter(|(piece, state)| piece.code == code && accept(piece, *state));
             let indexes = pieces.fold(0u8, |indexes, (piece, _)| indexes | 1 << piece.index);
             indexes.count_ones() >= code.data.into()
         })
@@ -80,10 +78,7 @@ impl Stored {
         };
         match code {
             Code::COPIES => Some(self.key).filter(is_free),
-            _ => SLOTS
-                .into_iter()
-                .map(|slot| self.key.with_codec(slot))
-                .find(is_free),
+            _ => SLOTS.into_iter().map(|slot| self.key.with_codec(slot)).find(is_free),
         }
     }
 }
@@ -92,9 +87,8 @@ impl Planner {
     /// The usable disks with room for `bytes`, one for each domain that is not `taken`, emptiest first. The system disk
     /// is not among them.
     pub fn candidates(&self, bytes: u64, taken: &[usize]) -> Vec<usize> {
-        let mut disks: Vec<_> = (SYSTEM + 1..self.sites.len())
-            .filter(|disk| self.accepts(*disk, bytes))
-            .collect();
+        let mut disks: Vec<_> =
+            (SYSTEM + 1..self.sites.len()).filter(|disk| self.accepts(*disk, bytes)).collect();
         disks.sort_by_key(|disk| Reverse(self.sites[*disk].room));
         let mut domains: BTreeSet<_> = taken.iter().map(|disk| self.sites[*disk].domain).collect();
         disks.retain(|disk| domains.insert(self.sites[*disk].domain));
@@ -121,12 +115,7 @@ impl Planner {
 
     /// The stored pieces that protect the block best.
     pub fn current(&self, block: &Stored) -> Vec<Piece> {
-        self.best(
-            block
-                .codes()
-                .into_iter()
-                .map(|code| self.place(block, code, false)),
-        )
+        self.best(block.codes().into_iter().map(|code| self.place(block, code, false)))
     }
 
     /// The pieces that the block should have. It keeps stored pieces where it can, and is never worse than they are.
@@ -144,14 +133,9 @@ impl Planner {
         if self.is_degraded && spare(&kept).is_some() {
             return self.best([kept, self.current(block)].into_iter());
         }
-        let data = (self.candidates(block.size, &[]).len() as u8)
-            .saturating_sub(self.parity)
-            .min(MAX_DATA);
+        let data = (self.candidates(block.size, &[]).len() as u8).saturating_sub(self.parity).min(MAX_DATA);
         let is_leaf = block.key.codec() == RAW && block.size == LEAF_BYTES as u64;
-        let widest = (is_leaf && self.parity > 0 && data > 1).then_some(Code {
-            data,
-            parity: self.parity,
-        });
+        let widest = (is_leaf && self.parity > 0 && data > 1).then_some(Code { data, parity: self.parity });
         let codes = widest.into_iter().chain([Code::COPIES]).chain(others);
         self.best([kept].into_iter().chain(codes.map(place)))
     }
@@ -171,12 +155,7 @@ impl Planner {
             piece.code == code && *state == RecordState::Intact && self.sites[piece.disk].is_in_use
         };
         // The options in order of preference. Stored pieces come first.
-        let mut options: Vec<Piece> = block
-            .pieces
-            .iter()
-            .filter(counts)
-            .map(|(piece, _)| *piece)
-            .collect();
+        let mut options: Vec<Piece> = block.pieces.iter().filter(counts).map(|(piece, _)| *piece).collect();
         if may_write {
             let system = Some(SYSTEM).filter(|_| is_copy && self.accepts(SYSTEM, block.size));
             for disk in system.into_iter().chain(self.candidates(block.size, &[])) {
@@ -186,12 +165,7 @@ impl Planner {
                 // Rotating the indexes spreads parity, which is rarely read, over all disks.
                 let rotated = |step: u8| (block.key.bucket(width.into()) as u8 + step) % width;
                 let indexes = (0..width).map(|step| if is_copy { 0 } else { rotated(step) });
-                options.extend(indexes.map(|index| Piece {
-                    disk,
-                    key,
-                    code,
-                    index,
-                }));
+                options.extend(indexes.map(|index| Piece { disk, key, code, index }));
             }
         }
         if block.size > SMALL_BYTES {
@@ -216,17 +190,12 @@ impl Planner {
         let mut usable = 0;
         loop {
             let mut disks = self.candidates(0, &[]);
-            let is_apart = disks
-                .iter()
-                .all(|disk| self.sites[*disk].domain != self.sites[SYSTEM].domain);
+            let is_apart = disks.iter().all(|disk| self.sites[*disk].domain != self.sites[SYSTEM].domain);
             if disks.len() <= self.parity.into() && is_apart && self.accepts(SYSTEM, 0) {
                 disks.push(SYSTEM);
             }
-            let Some(step) = disks
-                .iter()
-                .map(|disk| self.sites[*disk].room)
-                .min()
-                .filter(|_| disks.len() > spare)
+            let Some(step) =
+                disks.iter().map(|disk| self.sites[*disk].room).min().filter(|_| disks.len() > spare)
             else {
                 return usable;
             };
@@ -234,11 +203,7 @@ impl Planner {
             let data = width.saturating_sub(self.parity.into()).max(1);
             usable += step * disks.len() as u64 / width * data;
             let domains: Vec<_> = disks.iter().map(|disk| self.sites[*disk].domain).collect();
-            for site in self
-                .sites
-                .iter_mut()
-                .filter(|site| domains.contains(&site.domain))
-            {
+            for site in self.sites.iter_mut().filter(|site| domains.contains(&site.domain)) {
                 site.room = site.room.saturating_sub(step);
             }
         }

@@ -37,27 +37,16 @@ impl Pool {
 
 /// Reads just enough pieces of one code, in parallel, and returns them by index.
 fn read_pieces(layout: &Layout, block: &Stored, code: Code) -> Option<BTreeMap<usize, Bytes>> {
-    let readable = block
-        .pieces
-        .iter()
-        .filter(|(piece, state)| piece.code == code && state.is_readable());
+    let readable = block.pieces.iter().filter(|(piece, state)| piece.code == code && state.is_readable());
     let mut options: Vec<Piece> = readable.map(|(piece, _)| *piece).collect();
     // Data shards need no decoding, but a failed disk is the last resort.
     options.sort_by_cached_key(|piece| (!layout.disks[piece.disk].is_healthy(), piece.index));
     let mut options = options.into_iter();
     let mut found = BTreeMap::new();
     while found.len() < code.data.into() {
-        let start = |piece: Piece| {
-            (
-                piece,
-                layout.disks[piece.disk].start(move |disk| disk.packs.get(&piece.key)),
-            )
-        };
-        let reads: Vec<_> = options
-            .by_ref()
-            .take(usize::from(code.data) - found.len())
-            .map(start)
-            .collect();
+        let start =
+            |piece: Piece| (piece, layout.disks[piece.disk].start(move |disk| disk.packs.get(&piece.key)));
+        let reads: Vec<_> = options.by_ref().take(usize::from(code.data) - found.len()).map(start).collect();
         if reads.is_empty() {
             return None;
         }

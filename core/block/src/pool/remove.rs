@@ -19,10 +19,7 @@ pub(super) struct Removals {
 
 impl Removals {
     pub fn new(layout: Arc<Layout>) -> Self {
-        Self {
-            layout,
-            by_disk: BTreeMap::new(),
-        }
+        Self { layout, by_disk: BTreeMap::new() }
     }
 
     /// Skips a failed disk. Its pieces are collected after it returns.
@@ -47,9 +44,7 @@ impl Removals {
     pub fn settle(self) -> Result<(), BlockError> {
         for (disk, records) in self.by_disk {
             let disk = &self.layout.disks[disk];
-            let result = disk
-                .start_write(move |disk| disk.packs.record_removals(&records))
-                .wait();
+            let result = disk.start_write(move |disk| disk.packs.record_removals(&records)).wait();
             if disk.is_healthy() {
                 result?;
             }
@@ -67,10 +62,8 @@ impl Pool {
             let mut removals = Removals::new(layout.clone());
             for key in &page {
                 let block = layout.find(key)?;
-                let is_removable = block
-                    .pieces
-                    .iter()
-                    .any(|(piece, _)| layout.disks[piece.disk].is_healthy());
+                let is_removable =
+                    block.pieces.iter().any(|(piece, _)| layout.disks[piece.disk].is_healthy());
                 if is_removable && !sweep.retains(key, block.stored_at) {
                     sweep.delete(key, block.size, || removals.remove_block(key).map(drop))?;
                 }

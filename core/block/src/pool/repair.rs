@@ -78,10 +78,7 @@ impl Pool {
             previous.survives = previous.survives.min(weakest);
         }
         let total = self.stat().blocks;
-        let mut pass = Pass {
-            survives: self.layout().map_or(0, |layout| layout.parity),
-            ..Pass::default()
-        };
+        let mut pass = Pass { survives: self.layout().map_or(0, |layout| layout.parity), ..Pass::default() };
         let mut page = self.list(None, PAGE_KEYS)?;
         while let Some(&last) = page.last() {
             for keys in page.chunks(BATCH_KEYS) {
@@ -111,12 +108,8 @@ impl Pool {
             let _lock = self.key_locks.lock(key);
             let block = layout.find(key)?;
             // A block that is only on a stalled disk is listed, but not found.
-            pass.stranded += u64::from(
-                layout
-                    .disks
-                    .iter()
-                    .any(|disk| disk.is_draining() && disk.owner.is_stalled()),
-            );
+            pass.stranded +=
+                u64::from(layout.disks.iter().any(|disk| disk.is_draining() && disk.owner.is_stalled()));
             pass.pieces += block.pieces.len() as u64;
             match self.rewrite(&layout, &block, mode) {
                 Ok(Some(plan)) => written.push((block, plan)),
@@ -183,10 +176,7 @@ impl Pool {
         }
         let is_stored = plan.iter().all(|piece| block.has_intact(piece));
         // Writing verifies the stored pieces, which must happen before a disk with another piece leaves.
-        let is_leaving = block
-            .pieces
-            .iter()
-            .any(|(piece, _)| layout.disks[piece.disk].is_draining());
+        let is_leaving = block.pieces.iter().any(|(piece, _)| layout.disks[piece.disk].is_draining());
         if spare(&plan).is_none() || is_stored && !is_leaving && layout.surplus(block, &plan).is_empty() {
             return Ok(None);
         }
@@ -212,14 +202,10 @@ impl Layout {
     fn surplus(&self, block: &Stored, plan: &[Piece]) -> Vec<Piece> {
         let is_complete = spare(plan) >= Some(self.parity);
         // A copy in `storage.blocks` has to go before the system disk can take one.
-        let removable = block
-            .pieces
-            .iter()
-            .filter(|(_, state)| is_complete || *state == RecordState::Unplaced);
+        let removable =
+            block.pieces.iter().filter(|(_, state)| is_complete || *state == RecordState::Unplaced);
         let pieces = removable.map(|(piece, _)| *piece);
-        pieces
-            .filter(|piece| self.disks[piece.disk].is_in_use() && !plan.contains(piece))
-            .collect()
+        pieces.filter(|piece| self.disks[piece.disk].is_in_use() && !plan.contains(piece)).collect()
     }
 
     /// The fullest disk of a placement, if it has less than a fifth free and another disk has twice as much.
@@ -231,10 +217,7 @@ impl Layout {
         };
         let holders: Vec<_> = plan.iter().map(|piece| piece.disk).collect();
         let emptiest = *planner.candidates(0, &holders).first()?;
-        let fullest = holders
-            .into_iter()
-            .filter(|disk| *disk != SYSTEM)
-            .min_by_key(|disk| free(*disk))?;
+        let fullest = holders.into_iter().filter(|disk| *disk != SYSTEM).min_by_key(|disk| free(*disk))?;
         let limit = (self.disks[fullest].measured().total / 5).min(planner.sites[emptiest].room / 2);
         (free(fullest) < limit).then_some(fullest)
     }
@@ -253,11 +236,7 @@ impl Pass {
         let is_needed = |(piece, state): &(Piece, RecordState)| {
             let disk = &layout.disks[piece.disk];
             // A failed disk adds no protection, so it may go as soon as the others can restore the block.
-            let helps = if disk.is_healthy() {
-                is_unprotected
-            } else {
-                spare.is_none()
-            };
+            let helps = if disk.is_healthy() { is_unprotected } else { spare.is_none() };
             *state == RecordState::Unplaced || disk.is_draining() && helps
         };
         self.stranded += u64::from(block.pieces.iter().any(is_needed));

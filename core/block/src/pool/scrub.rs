@@ -65,8 +65,7 @@ impl Pool {
                 self.repair_blocks(&damaged_blocks, Repair::Rebuild, &mut pass)?;
                 // The node rewrites the packs of the system disk itself.
                 if !disk.is_system {
-                    disk.packs
-                        .rewrite_damaged_packs(&damaged_packs, pass.unreadable == 0);
+                    disk.packs.rewrite_damaged_packs(&damaged_packs, pass.unreadable == 0);
                 }
             }
             sum.blocks += report.blocks;
@@ -86,18 +85,11 @@ impl Layout {
     /// The file of a pack that a scrub has reported, if it is on an added disk.
     pub fn pack_path(&self, number: u32) -> Option<std::path::PathBuf> {
         let position = (1..self.disks.len()).rfind(|disk| first_pack(*disk) <= number)?;
-        Some(pack_path(
-            self.disks[position].packs.own_directory(),
-            number - first_pack(position),
-        ))
+        Some(pack_path(self.disks[position].packs.own_directory(), number - first_pack(position)))
     }
 
     /// Whether a piece of the block is damaged and has not been replaced.
     pub(crate) fn is_damaged(&self, key: &Key) -> Result<bool, BlockError> {
-        Ok(self
-            .find(key)?
-            .pieces
-            .iter()
-            .any(|(_, state)| !state.is_readable()))
+        Ok(self.find(key)?.pieces.iter().any(|(_, state)| !state.is_readable()))
     }
 }

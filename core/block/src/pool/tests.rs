@@ -27,12 +27,8 @@ struct Machine {
 impl Machine {
     fn start(root: &Path) -> Self {
         let space = Space::new(root, 0);
-        let packs = PackStore::open(
-            &root.join("0/blocks"),
-            &root.join("0/state"),
-            LocalOptions::default(),
-            space,
-        );
+        let packs =
+            PackStore::open(&root.join("0/blocks"), &root.join("0/state"), LocalOptions::default(), space);
         let pool = Pool::new(packs.unwrap());
         Self {
             root: root.into(),
@@ -48,9 +44,7 @@ impl Machine {
             self.open.entry(*number).or_insert_with(|| {
                 let path = self.root.join(number.to_string());
                 std::fs::create_dir_all(&path).unwrap();
-                self.pool
-                    .open_disk(&number.to_string(), &path, &path, Owner::new(self.stall_limit))
-                    .unwrap()
+                self.pool.open_disk(&number.to_string(), &path, &path, Owner::new(self.stall_limit)).unwrap()
             });
         }
         let domains = [&[0], disks].concat();
@@ -71,24 +65,15 @@ impl Machine {
     /// Stores a block of each kind.
     fn write(&self, seed: u64) -> Vec<Block> {
         let blocks = [100, 0, 200_000, LEAF_BYTES].map(|size| block(seed, size));
-        drop(
-            self.store
-                .append_unsynced(&[(blocks[0].cid, blocks[0].bytes.clone())])
-                .unwrap(),
-        );
+        drop(self.store.append_unsynced(&[(blocks[0].cid, blocks[0].bytes.clone())]).unwrap());
         let mut writer = self.store.writer();
-        blocks[1..]
-            .iter()
-            .for_each(|block| writer.write_blocking(block).unwrap());
+        blocks[1..].iter().for_each(|block| writer.write_blocking(block).unwrap());
         writer.finish_blocking().unwrap();
         blocks.into()
     }
 
     fn repair(&self) -> Pass {
-        self.pool
-            .repair(Repair::Rebuild, &mut |_, _| true)
-            .unwrap()
-            .unwrap()
+        self.pool.repair(Repair::Rebuild, &mut |_, _| true).unwrap().unwrap()
     }
 
     fn assert_has(&self, blocks: &[Block]) {
@@ -99,14 +84,8 @@ impl Machine {
     }
 
     fn collect(&self, roots: &[Block]) -> u64 {
-        let options = CollectOptions {
-            grace: Duration::ZERO,
-            ..CollectOptions::default()
-        };
-        self.store
-            .collect(|| roots.iter().map(|block| Ok(block.cid)), options)
-            .unwrap()
-            .deleted
+        let options = CollectOptions { grace: Duration::ZERO, ..CollectOptions::default() };
+        self.store.collect(|| roots.iter().map(|block| Ok(block.cid)), options).unwrap().deleted
     }
 }
 
@@ -131,13 +110,7 @@ fn every_code_restores_a_leaf_and_is_known_by_its_length() {
         let shards = code.encode(&leaf).unwrap();
         for (index, shard) in shards.iter().enumerate() {
             assert_eq!(Code::of_shard(shard.len()), Some((code, index as u8)));
-            let rest = shards
-                .iter()
-                .cloned()
-                .enumerate()
-                .cycle()
-                .skip(index)
-                .take(data.into());
+            let rest = shards.iter().cloned().enumerate().cycle().skip(index).take(data.into());
             let mut restored = Vec::new();
             code.decode(&rest.collect(), &mut restored).unwrap();
             assert!(restored == leaf);
@@ -157,24 +130,13 @@ fn unequal_disks_fill_completely_and_never_share_a_domain() {
     let part = 60 * LEAF_BYTES as u64;
     let sites = [(0, 0), (1, 1), (2, 1), (3, 2), (4, 4), (4, 4)];
     let mut planner = Planner {
-        sites: sites
-            .map(|(domain, parts)| Site {
-                domain,
-                is_in_use: true,
-                room: parts * part,
-            })
-            .into(),
+        sites: sites.map(|(domain, parts)| Site { domain, is_in_use: true, room: parts * part }).into(),
         parity: 1,
         is_degraded: false,
     };
     assert_eq!(planner.clone().usable_bytes(), 4 * part);
     let key = Key::of(&block(1, 1).cid).unwrap();
-    let leaf = Stored {
-        key,
-        size: LEAF_BYTES as u64,
-        stored_at: 0,
-        pieces: Vec::new(),
-    };
+    let leaf = Stored { key, size: LEAF_BYTES as u64, stored_at: 0, pieces: Vec::new() };
     let mut stored = 0;
     while let plan = planner.plan(&leaf)
         && spare(&plan) == Some(1)
@@ -207,11 +169,7 @@ fn seeded_histories_of_failures_lose_nothing() {
                 machine.attach(&disks, 0, parity);
             }
             let pass = machine.repair();
-            assert_eq!(
-                (pass.survives, pass.unprotected),
-                (parity, 0),
-                "seed {seed}, step {step}"
-            );
+            assert_eq!((pass.survives, pass.unprotected), (parity, 0), "seed {seed}, step {step}");
             assert_eq!(machine.repair().rewritten, 0, "seed {seed}, step {step}");
             match pick(6) {
                 0 => disks.push(shelved.pop().unwrap_or(step)),
@@ -255,10 +213,7 @@ fn copies_become_shards_and_a_drain_narrows_them() {
         }
         machine.attach(disks, 0, 1);
         assert_eq!(machine.repair().survives, 1);
-        assert_eq!(
-            (machine.pool.stat().bytes - 2 * 200_100) * 100 / LEAF_BYTES as u64,
-            leaf_percent
-        );
+        assert_eq!((machine.pool.stat().bytes - 2 * 200_100) * 100 / LEAF_BYTES as u64, leaf_percent);
         machine.assert_has(&blocks);
     }
     assert_eq!(machine.collect(&[]), 4);
@@ -277,13 +232,7 @@ fn a_drain_that_met_a_stall_is_incomplete() {
     machine.attach(&[1], 0, 0);
     machine.open[&1].set_draining(true);
     let (_release, released) = std::sync::mpsc::channel::<()>();
-    assert!(
-        machine.open[&1]
-            .owner
-            .submit(move || released.recv())
-            .wait()
-            .is_err()
-    );
+    assert!(machine.open[&1].owner.submit(move || released.recv()).wait().is_err());
     assert!(machine.repair().stranded > 0);
 }
 
@@ -293,31 +242,15 @@ fn scrub_rebuilds_a_damaged_shard() {
     let mut machine = Machine::start(root.path());
     machine.attach(&[1, 2, 3], 0, 1);
     let blocks = machine.write(1);
-    let files = std::fs::read_dir(root.path().join("2"))
-        .unwrap()
-        .map(|entry| entry.unwrap().path());
-    let (length, pack) = files
-        .map(|path| (path.metadata().unwrap().len(), path))
-        .max()
-        .unwrap();
-    std::fs::File::options()
-        .write(true)
-        .open(pack)
-        .unwrap()
-        .write_all_at(b"rot", length - 1000)
-        .unwrap();
+    let files = std::fs::read_dir(root.path().join("2")).unwrap().map(|entry| entry.unwrap().path());
+    let (length, pack) = files.map(|path| (path.metadata().unwrap().len(), path)).max().unwrap();
+    std::fs::File::options().write(true).open(pack).unwrap().write_all_at(b"rot", length - 1000).unwrap();
     let mut damaged = Vec::new();
     let mut single_pack_from = Some(0);
     while single_pack_from.is_some() {
         let report = machine
             .store
-            .scrub_blocking(
-                ScrubOptions {
-                    single_pack_from,
-                    ..Default::default()
-                },
-                |_| {},
-            )
+            .scrub_blocking(ScrubOptions { single_pack_from, ..Default::default() }, |_| {})
             .unwrap();
         damaged.extend(report.damaged.iter().map(|damage| damage.cid));
         single_pack_from = report.next;
@@ -342,13 +275,7 @@ fn an_upload_survives_one_stalled_disk_and_reports_a_second_failure() {
         writer
     });
     let (_release, released) = std::sync::mpsc::channel::<()>();
-    assert!(
-        machine.open[&3]
-            .owner
-            .submit(move || released.recv())
-            .wait()
-            .is_err()
-    );
+    assert!(machine.open[&3].owner.submit(move || released.recv()).wait().is_err());
     first.finish_blocking().unwrap();
     machine.assert_has(&leaves);
     machine.open[&2].fail(&"test");

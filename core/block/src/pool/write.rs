@@ -31,10 +31,7 @@ impl Layout {
             });
             writes.push((disk, write));
         }
-        Ok(writes
-            .into_iter()
-            .filter_map(|(disk, write)| Some((disk, write.wait().err()?)))
-            .collect())
+        Ok(writes.into_iter().filter_map(|(disk, write)| Some((disk, write.wait().err()?))).collect())
     }
 }
 
@@ -46,9 +43,7 @@ impl Pool {
     /// Copies blocks that the system disk already has. The log has acknowledged them, so this cannot refuse them.
     pub(super) fn copy_batch(&self, layout: &Layout, blocks: &[(Key, &Bytes)], stored_at: u64) {
         let supported = blocks.iter().filter(|(key, _)| !key.is_shard());
-        let batch: Arc<[(Key, Bytes)]> = supported
-            .map(|(key, bytes)| (*key, Bytes::clone(bytes)))
-            .collect();
+        let batch: Arc<[(Key, Bytes)]> = supported.map(|(key, bytes)| (*key, Bytes::clone(bytes))).collect();
         let size = batch.iter().map(|(_, bytes)| bytes.len() as u64).sum();
         let is_copied = |disk: &usize| {
             let batch = batch.clone();
@@ -70,13 +65,9 @@ impl Pool {
             Ok(())
         };
         let others = layout.disks[SYSTEM + 1..].iter();
-        let others: Vec<_> = others
-            .map(|disk| disk.is_healthy().then(|| disk.start_write(sync)))
-            .collect();
+        let others: Vec<_> = others.map(|disk| disk.is_healthy().then(|| disk.start_write(sync))).collect();
         sync(&self.system)?;
-        let synced = others
-            .into_iter()
-            .map(|sync| sync.is_some_and(|sync| sync.wait().is_ok()));
+        let synced = others.into_iter().map(|sync| sync.is_some_and(|sync| sync.wait().is_ok()));
         Ok([true].into_iter().chain(synced).collect())
     }
 }
@@ -110,19 +101,11 @@ impl Upload for PoolUpload {
         let mut failed: Vec<(usize, BlockError)> = Vec::new();
         loop {
             let mut planner = layout.planner(self.uses_reserve);
-            let required = if self.uses_reserve {
-                0
-            } else {
-                planner.required_spare()
-            };
+            let required = if self.uses_reserve { 0 } else { planner.required_spare() };
             for (disk, _) in &failed {
                 planner.sites[*disk].is_in_use = false;
             }
-            let block = Stored {
-                size: bytes.len() as u64,
-                stored_at,
-                ..layout.find(&key)?
-            };
+            let block = Stored { size: bytes.len() as u64, stored_at, ..layout.find(&key)? };
             let plan = planner.plan(&block);
             if spare(&plan) < Some(required) {
                 return Err(failed.pop().map_or(BlockError::Full, |(_, error)| error));

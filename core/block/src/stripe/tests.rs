@@ -5,11 +5,8 @@ use proptest::prelude::*;
 use std::collections::HashMap;
 
 fn data(sizes: &[usize]) -> Vec<Block> {
-    let bytes = |seed: usize, size: usize| {
-        (0..size)
-            .map(|at| (at * 31 + seed * 7) as u8)
-            .collect::<Vec<u8>>()
-    };
+    let bytes =
+        |seed: usize, size: usize| (0..size).map(|at| (at * 31 + seed * 7) as u8).collect::<Vec<u8>>();
     let block = |(seed, size): (usize, &usize)| Block::raw(bytes(seed, *size).into());
     sizes.iter().enumerate().map(block).collect()
 }
@@ -82,10 +79,7 @@ fn a_piece_that_is_not_what_it_is_called_gives_nothing_back() {
     let mut changed = parity[0].bytes.to_vec();
     changed[0] ^= 1;
     let pieces = [(0, blocks[0].bytes.clone()), (2, Bytes::from(changed))];
-    assert!(matches!(
-        stripe.restore(&blocks[1].cid, &pieces),
-        Err(BlockError::Mismatch(_))
-    ));
+    assert!(matches!(stripe.restore(&blocks[1].cid, &pieces), Err(BlockError::Mismatch(_))));
 }
 
 #[test]
@@ -94,33 +88,18 @@ fn long_lists_are_lists_of_lists() {
     let mut blocks = HashMap::new();
     let mut stripes = Vec::new();
     for number in 0..3u8 {
-        let pieces = [
-            Block::raw(vec![number; 9].into()),
-            Block::raw(vec![number, 1].into()),
-        ];
-        let stripe = Stripe::encode(scheme, &pieces)
-            .expect("coded")
-            .0
-            .block()
-            .expect("a block");
+        let pieces = [Block::raw(vec![number; 9].into()), Block::raw(vec![number, 1].into())];
+        let stripe = Stripe::encode(scheme, &pieces).expect("coded").0.block().expect("a block");
         stripes.push(stripe.cid);
         blocks.insert(stripe.cid, stripe.bytes);
     }
-    let many: Vec<Cid> = stripes
-        .iter()
-        .cycle()
-        .take(MAX_LIST_LINKS * 2 + 5)
-        .copied()
-        .collect();
+    let many: Vec<Cid> = stripes.iter().cycle().take(MAX_LIST_LINKS * 2 + 5).copied().collect();
     let listed = list(scheme, many.clone()).expect("listed");
     assert_eq!(listed.len(), 4);
     let root = listed.last().expect("a root").cid;
     blocks.extend(listed.into_iter().map(|block| (block.cid, block.bytes)));
     let mut found = Vec::new();
-    each(root, &mut |cid| Ok(blocks[cid].clone()), &mut |cid, _| {
-        found.push(cid)
-    })
-    .expect("read");
+    each(root, &mut |cid| Ok(blocks[cid].clone()), &mut |cid, _| found.push(cid)).expect("read");
     assert_eq!(found, many);
     assert!(list(scheme, Vec::new()).expect("nothing").is_empty());
 }

@@ -38,28 +38,14 @@ impl DagBuilder {
 
     /// Another width; at least 2.
     pub fn with_links(links: usize) -> Self {
-        Self {
-            links: links.max(2),
-            levels: vec![Vec::new()],
-            size: 0,
-        }
+        Self { links: links.max(2), levels: vec![Vec::new()], size: 0 }
     }
 
     /// Adds a leaf. Returns the inner nodes that are now full.
     pub fn push(&mut self, leaf: Cid, size: u64) -> Vec<Block> {
         self.size += size;
         let mut blocks = Vec::new();
-        self.add(
-            0,
-            (
-                Link {
-                    cid: leaf,
-                    total_size: size,
-                },
-                size,
-            ),
-            &mut blocks,
-        );
+        self.add(0, (Link { cid: leaf, total_size: size }, size), &mut blocks);
         blocks
     }
 
@@ -72,18 +58,10 @@ impl DagBuilder {
             match self.levels[height].as_slice() {
                 [] if top => {
                     let empty = Block::raw(Bytes::new());
-                    return BuiltFile {
-                        root: empty.cid,
-                        size: 0,
-                        blocks: vec![empty],
-                    };
+                    return BuiltFile { root: empty.cid, size: 0, blocks: vec![empty] };
                 }
                 [(root, _)] if top => {
-                    return BuiltFile {
-                        root: root.cid,
-                        size: self.size,
-                        blocks,
-                    };
+                    return BuiltFile { root: root.cid, size: self.size, blocks };
                 }
                 [] => {}
                 _ => self.wrap(height, &mut blocks),
@@ -107,16 +85,9 @@ impl DagBuilder {
         let children = std::mem::take(&mut self.levels[height]);
         let node = Block::dag_pb(encode_file(&children).into());
         let below: u64 = children.iter().map(|(link, _)| link.total_size).sum();
-        let link = Link {
-            cid: node.cid,
-            total_size: below + node.bytes.len() as u64,
-        };
+        let link = Link { cid: node.cid, total_size: below + node.bytes.len() as u64 };
         blocks.push(node);
-        self.add(
-            height + 1,
-            (link, children.iter().map(|(_, size)| size).sum()),
-            blocks,
-        );
+        self.add(height + 1, (link, children.iter().map(|(_, size)| size).sum()), blocks);
     }
 }
 

@@ -110,13 +110,7 @@ impl Directory {
             }
         }
         let (cid, total_size) = root.encode(out)?;
-        Ok(Self {
-            cid,
-            total_size,
-            entries: count,
-            basic_bytes: bytes.max(BASIC_MAX + 1),
-            left_out,
-        })
+        Ok(Self { cid, total_size, entries: count, basic_bytes: bytes.max(BASIC_MAX + 1), left_out })
     }
 
     /// Applies the changes, and passes the new blocks to `out`.
@@ -168,17 +162,10 @@ fn basic(entries: BTreeMap<String, Entry>, out: Out<'_>) -> Result<Directory, Di
     put_number(&mut data, 1, Kind::Directory.code());
     let links: Vec<NamedLink> = entries
         .into_values()
-        .map(|entry| NamedLink {
-            name: entry.name,
-            cid: entry.cid,
-            total_size: entry.total_size,
-        })
+        .map(|entry| NamedLink { name: entry.name, cid: entry.cid, total_size: entry.total_size })
         .collect();
     let below: u64 = links.iter().map(|link| link.total_size).sum();
-    let node = PbNode {
-        links,
-        data: Some(data.into()),
-    };
+    let node = PbNode { links, data: Some(data.into()) };
     let bytes: Bytes = node.encode().into();
     let directory = Directory {
         cid: cids::dag_pb(&bytes),
@@ -187,10 +174,7 @@ fn basic(entries: BTreeMap<String, Entry>, out: Out<'_>) -> Result<Directory, Di
         basic_bytes: bytes.len() as u64,
         left_out: 0,
     };
-    out(Block {
-        cid: directory.cid,
-        bytes,
-    })?;
+    out(Block { cid: directory.cid, bytes })?;
     Ok(directory)
 }
 
@@ -202,11 +186,7 @@ fn entries_of_block(cid: &Cid, bytes: &Bytes) -> Result<BTreeMap<String, Entry>,
         return Err(not("it is not a UnixFS directory"));
     }
     let entries = node.links.into_iter().map(|link| {
-        let entry = Entry {
-            name: link.name.clone(),
-            cid: link.cid,
-            total_size: link.total_size,
-        };
+        let entry = Entry { name: link.name.clone(), cid: link.cid, total_size: link.total_size };
         (link.name, entry)
     });
     Ok(entries.collect())
@@ -237,17 +217,12 @@ mod tests {
         }
 
         fn change(&self, of: Directory, changes: Vec<Change>) -> Directory {
-            of.change(&|cid| self.read(cid), changes, &mut |block| self.keep(block))
-                .unwrap()
+            of.change(&|cid| self.read(cid), changes, &mut |block| self.keep(block)).unwrap()
         }
     }
 
     fn entry(n: u64) -> Entry {
-        Entry {
-            name: format!("file-{n:06}.txt"),
-            cid: cids::raw(&n.to_be_bytes()),
-            total_size: n,
-        }
+        Entry { name: format!("file-{n:06}.txt"), cid: cids::raw(&n.to_be_bytes()), total_size: n }
     }
 
     fn entries(of: impl Iterator<Item = u64>) -> BTreeMap<String, Entry> {
@@ -257,10 +232,7 @@ mod tests {
     #[test]
     fn the_empty_directory_has_the_cid_that_everybody_knows() {
         let empty = Blocks::default().build(BTreeMap::new());
-        assert_eq!(
-            empty.cid.to_string(),
-            "bafybeiczsscdsbs7ffqz55asqdf3smv6klcw3gofszvwlyarci47bgf354"
-        );
+        assert_eq!(empty.cid.to_string(), "bafybeiczsscdsbs7ffqz55asqdf3smv6klcw3gofszvwlyarci47bgf354");
         assert_eq!(empty.basic_bytes, EMPTY_BYTES);
     }
 
@@ -295,10 +267,7 @@ mod tests {
         last.name = "z".repeat(last.name.len() + (BASIC_MAX - with_one) as usize - 2);
         all.insert(last.name.clone(), last.clone());
         let most = blocks.build(all.clone());
-        assert!(
-            fill > 0 && most.basic_bytes <= BASIC_MAX && !most.is_sharded(),
-            "{most:?}"
-        );
+        assert!(fill > 0 && most.basic_bytes <= BASIC_MAX && !most.is_sharded(), "{most:?}");
         all.remove(&last.name);
         last.name.push_str("zzzzzzzz");
         all.insert(last.name.clone(), last);
@@ -311,10 +280,7 @@ mod tests {
         let directory = blocks.build(entries(0..20_000));
         let read = |cid: &Cid| blocks.read(cid);
         for n in [0, 7, 19_999] {
-            assert_eq!(
-                Shard::find(&read, &directory.cid, &entry(n).name).unwrap(),
-                Some(entry(n))
-            );
+            assert_eq!(Shard::find(&read, &directory.cid, &entry(n).name).unwrap(), Some(entry(n)));
         }
         assert_eq!(Shard::find(&read, &directory.cid, "absent").unwrap(), None);
         let changed = blocks.change(directory, vec![Change::Set(entry(20_000))]);

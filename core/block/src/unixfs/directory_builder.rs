@@ -29,13 +29,7 @@ pub struct DirectoryBuilder<'a> {
 impl<'a> DirectoryBuilder<'a> {
     /// An empty directory, which spills into the directory `temporary`.
     pub fn new(temporary: &'a Path) -> Self {
-        Self {
-            entries: BTreeMap::new(),
-            temporary,
-            file: None,
-            file_bytes: 0,
-            runs: BTreeMap::new(),
-        }
+        Self { entries: BTreeMap::new(), temporary, file: None, file_bytes: 0, runs: BTreeMap::new() }
     }
 
     /// Adds an entry, or replaces the one with its name.
@@ -59,10 +53,7 @@ impl<'a> DirectoryBuilder<'a> {
         for (slot, entries) in (0..=u8::MAX).zip(slots) {
             let bytes = serde_ipld_dagcbor::to_vec(&entries).map_err(io::Error::other)?;
             file.write_all(&bytes)?;
-            self.runs
-                .entry(slot)
-                .or_default()
-                .push((self.file_bytes, bytes.len()));
+            self.runs.entry(slot).or_default().push((self.file_bytes, bytes.len()));
             self.file_bytes += bytes.len() as u64;
         }
         Ok(())
@@ -89,13 +80,7 @@ impl<'a> DirectoryBuilder<'a> {
             root.store_children(out)?;
         }
         let (cid, total_size) = root.encode(out)?;
-        Ok(Directory {
-            cid,
-            total_size,
-            entries,
-            basic_bytes: basic_bytes.max(BASIC_MAX + 1),
-            left_out,
-        })
+        Ok(Directory { cid, total_size, entries, basic_bytes: basic_bytes.max(BASIC_MAX + 1), left_out })
     }
 }
 
@@ -106,16 +91,9 @@ fn load(file: &File, runs: &[(u64, usize)]) -> io::Result<BTreeMap<String, Entry
         file.read_exact_at(&mut bytes, offset)?;
         let run: Vec<(String, Cid, u64)> =
             serde_ipld_dagcbor::from_slice(&bytes).map_err(io::Error::other)?;
-        entries.extend(run.into_iter().map(|(name, cid, total_size)| {
-            (
-                name.clone(),
-                Entry {
-                    name,
-                    cid,
-                    total_size,
-                },
-            )
-        }));
+        entries.extend(
+            run.into_iter().map(|(name, cid, total_size)| (name.clone(), Entry { name, cid, total_size })),
+        );
     }
     Ok(entries)
 }

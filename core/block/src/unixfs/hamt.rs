@@ -62,11 +62,7 @@ impl Shard {
             let slot = if name.is_empty() {
                 Slot::Stored(link.cid, link.total_size)
             } else {
-                Slot::Entry(Entry {
-                    name: name.to_owned(),
-                    cid: link.cid,
-                    total_size: link.total_size,
-                })
+                Slot::Entry(Entry { name: name.to_owned(), cid: link.cid, total_size: link.total_size })
             };
             slots.insert(index, slot);
         }
@@ -231,11 +227,7 @@ impl Shard {
                     (format!("{index:02X}"), cid, size)
                 }
             };
-            links.push(NamedLink {
-                name,
-                cid,
-                total_size,
-            });
+            links.push(NamedLink { name, cid, total_size });
         }
         let first = bits.iter().position(|byte| *byte != 0).unwrap_or(32);
         let mut data = Vec::with_capacity(48);
@@ -244,10 +236,7 @@ impl Shard {
         put_number(&mut data, 5, MURMUR3);
         put_number(&mut data, 6, FANOUT);
         let below: u64 = links.iter().map(|link| link.total_size).sum();
-        let node = PbNode {
-            links,
-            data: Some(data.into()),
-        };
+        let node = PbNode { links, data: Some(data.into()) };
         let bytes: Bytes = node.encode().into();
         let (cid, size) = (cids::dag_pb(&bytes), bytes.len() as u64);
         out(Block { cid, bytes })?;

@@ -18,9 +18,6 @@ mod tests {
         assert_eq!(murmur3_x64_64(b""), 0);
         assert_eq!(murmur3_x64_64(b"hello"), 0xcbd8_a7b3_41bd_9b02);
         assert_eq!(murmur3_x64_64(b"hello, world"), 0x342f_ac62_3a5e_bc8e);
-        assert_eq!(
-            murmur3_x64_64(b"The quick brown fox jumps over the lazy dog."),
-            0xcd99_481f_9ee9_02c9
-        );
+        assert_eq!(murmur3_x64_64(b"The quick brown fox jumps over the lazy dog."), 0xcd99_481f_9ee9_02c9);
     }
 }

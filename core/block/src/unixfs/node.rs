@@ -126,11 +126,7 @@ fn link_of(bytes: &[u8]) -> Option<NamedLink> {
             _ => {}
         }
     }
-    Some(NamedLink {
-        name,
-        cid: cid?,
-        total_size,
-    })
+    Some(NamedLink { name, cid: cid?, total_size })
 }
 
 impl UnixFs {
@@ -172,10 +168,8 @@ impl UnixFs {
 
     /// The size of the file. `None` if the declared sizes are inconsistent.
     pub fn file_size(&self) -> Option<u64> {
-        let sum = self
-            .block_sizes
-            .iter()
-            .try_fold(self.data.len() as u64, |sum, size| sum.checked_add(*size))?;
+        let sum =
+            self.block_sizes.iter().try_fold(self.data.len() as u64, |sum, size| sum.checked_add(*size))?;
         (self.size.is_none() || self.size == Some(sum)).then_some(sum)
     }
 }

@@ -70,9 +70,7 @@ pub fn encode_file(children: &[(Link, u64)]) -> Vec<u8> {
     let mut file = Vec::with_capacity(16 + children.len() * 5);
     put_number(&mut file, 1, FILE);
     put_number(&mut file, 3, children.iter().map(|(_, size)| size).sum());
-    children
-        .iter()
-        .for_each(|(_, size)| put_number(&mut file, 4, *size));
+    children.iter().for_each(|(_, size)| put_number(&mut file, 4, *size));
     let mut node = Vec::with_capacity(children.len() * 50 + file.len() + 8);
     let mut message = Vec::with_capacity(64);
     for (link, _) in children {
@@ -149,10 +147,7 @@ fn decode_link(bytes: &[u8]) -> Option<Link> {
             _ => {}
         }
     }
-    Some(Link {
-        cid: cid?,
-        total_size,
-    })
+    Some(Link { cid: cid?, total_size })
 }
 
 /// Decodes a node. Returns `None` if it is malformed.
@@ -191,10 +186,7 @@ pub fn decode_file(bytes: &[u8]) -> Option<FileNode> {
             return None;
         }
     }
-    let below = file
-        .block_sizes
-        .iter()
-        .try_fold(file.inline as u64, |sum, size| sum.checked_add(*size))?;
+    let below = file.block_sizes.iter().try_fold(file.inline as u64, |sum, size| sum.checked_add(*size))?;
     file.size = size.unwrap_or(below);
     (matches!(kind, Some(RAW | FILE)) && file.size == below).then_some(file)
 }
@@ -206,53 +198,23 @@ mod tests {
 
     #[test]
     fn what_is_encoded_is_decoded() {
-        let child = |n: u8, size| {
-            (
-                Link {
-                    cid: cids::raw(&[n]),
-                    total_size: size + 7,
-                },
-                size,
-            )
-        };
-        let children = [
-            child(1, 1),
-            child(2, 127),
-            child(3, 128),
-            child(4, 1 << 20),
-            child(5, u64::MAX >> 8),
-        ];
+        let child = |n: u8, size| (Link { cid: cids::raw(&[n]), total_size: size + 7 }, size);
+        let children =
+            [child(1, 1), child(2, 127), child(3, 128), child(4, 1 << 20), child(5, u64::MAX >> 8)];
         let node = decode_node(&encode_file(&children)).unwrap();
-        assert_eq!(
-            node.links,
-            children.iter().map(|(link, _)| link.clone()).collect::<Vec<_>>()
-        );
+        assert_eq!(node.links, children.iter().map(|(link, _)| link.clone()).collect::<Vec<_>>());
         let file = decode_file(&node.data.unwrap()).unwrap();
-        assert_eq!(
-            file.block_sizes,
-            children.iter().map(|(_, size)| *size).collect::<Vec<_>>()
-        );
+        assert_eq!(file.block_sizes, children.iter().map(|(_, size)| *size).collect::<Vec<_>>());
         assert_eq!(file.size, file.block_sizes.iter().sum::<u64>());
     }
 
     #[test]
     fn what_is_no_message_is_refused() {
-        for bad in [
-            &[0xff][..],
-            &[0x12, 5, 1],
-            &[0x0a],
-            &[0x0b],
-            &[0x12, 0],
-            &[0xff; 12],
-        ] {
+        for bad in [&[0xff][..], &[0x12, 5, 1], &[0x0a], &[0x0b], &[0x12, 0], &[0xff; 12]] {
             assert_eq!(decode_node(bad), None, "{bad:?}");
         }
         assert_eq!(decode_file(&[8, 1]), None, "a directory");
-        assert_eq!(
-            decode_file(&[8, 2, 0x18, 5, 0x20, 4]),
-            None,
-            "sizes that do not add up"
-        );
+        assert_eq!(decode_file(&[8, 2, 0x18, 5, 0x20, 4]), None, "sizes that do not add up");
         assert_eq!(decode_node(&[]), Some(Node::default()));
     }
 }

@@ -35,11 +35,7 @@ impl<R: FnMut(&Cid) -> Result<Bytes, BlockError>> Leaves<R> {
     /// The leaves that overlap `range`, or all of them for `None`. `size` is the file's size.
     pub fn new(read: R, root: Cid, size: u64, range: Option<Range<u64>>) -> Self {
         let range = range.unwrap_or(0..size);
-        Self {
-            read,
-            range: range.start..range.end.min(size),
-            ahead: vec![(root, size, 0, 0)],
-        }
+        Self { read, range: range.start..range.end.min(size), ahead: vec![(root, size, 0, 0)] }
     }
 
     /// Pushes the children of an inner node.
@@ -66,11 +62,7 @@ impl<R: FnMut(&Cid) -> Result<Bytes, BlockError>> Leaves<R> {
 fn parse(cid: &Cid, bytes: &[u8]) -> Result<(Node, FileNode), BlockError> {
     let not = |why| BlockError::NotAFile { cid: *cid, why };
     let node = decode_node(bytes).ok_or_else(|| not("it is not a dag-pb node"))?;
-    let file = node
-        .data
-        .as_deref()
-        .and_then(decode_file)
-        .ok_or_else(|| not("it is not a UnixFS file"))?;
+    let file = node.data.as_deref().and_then(decode_file).ok_or_else(|| not("it is not a UnixFS file"))?;
     if file.inline > 0 {
         return Err(not("its leaves are not raw blocks"));
     }
@@ -90,12 +82,7 @@ impl<R: FnMut(&Cid) -> Result<Bytes, BlockError>> Iterator for Leaves<R> {
                     let from = self.range.start.max(offset).min(offset + size) - offset;
                     let to = self.range.end.clamp(offset, offset + size) - offset;
                     if from < to {
-                        return Some(Ok(Leaf {
-                            cid,
-                            size,
-                            offset,
-                            slice: from..to,
-                        }));
+                        return Some(Ok(Leaf { cid, size, offset, slice: from..to }));
                     }
                 }
                 cids::DAG_PB => {
@@ -106,10 +93,7 @@ impl<R: FnMut(&Cid) -> Result<Bytes, BlockError>> Iterator for Leaves<R> {
                 }
                 _ => {
                     self.ahead.clear();
-                    return Some(Err(BlockError::NotAFile {
-                        cid,
-                        why: "it is neither raw nor dag-pb",
-                    }));
+                    return Some(Err(BlockError::NotAFile { cid, why: "it is neither raw nor dag-pb" }));
                 }
             }
         }
@@ -122,10 +106,8 @@ pub fn links(cid: &Cid, bytes: &[u8]) -> Result<Vec<Cid>, BlockError> {
     if cid.codec() != cids::DAG_PB {
         return Ok(Vec::new());
     }
-    let node = decode_node(bytes).ok_or(BlockError::NotAFile {
-        cid: *cid,
-        why: "it is not a dag-pb node",
-    })?;
+    let node =
+        decode_node(bytes).ok_or(BlockError::NotAFile { cid: *cid, why: "it is not a dag-pb node" })?;
     Ok(node.links.into_iter().map(|link| link.cid).collect())
 }
 

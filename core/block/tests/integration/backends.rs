@@ -68,11 +68,7 @@ impl Backend for Remote {
         self.blocks.space()
     }
     fn check(&self) -> Result<(), BlockError> {
-        if self.sync_fails {
-            Err(BlockError::Full)
-        } else {
-            Ok(())
-        }
+        if self.sync_fails { Err(BlockError::Full) } else { Ok(()) }
     }
 }
 
@@ -121,22 +117,16 @@ async fn a_redundant_backend_conforms() {
 #[test]
 fn only_backends_without_redundancy_get_replicas_and_shards() {
     // Stored blocks, replicated blocks and stripes. 2+1 adds two parity blocks, two descriptors and their list.
-    for (redundant, policy, expected) in [
-        (false, "3", (4, 4, 0)),
-        (false, "2+1", (9, 3, 2)),
-        (true, "3", (4, 0, 0)),
-        (true, "2+1", (4, 0, 0)),
-    ] {
+    for (redundant, policy, expected) in
+        [(false, "3", (4, 4, 0)), (false, "2+1", (9, 3, 2)), (true, "3", (4, 0, 0)), (true, "2+1", (4, 0, 0))]
+    {
         let (store, peers) = (store_on(remote(redundant)), Arc::new(Peers::default()));
         store.set_replicator(peers.clone());
         let mut writer = store.writer_for(policy.parse::<Redundancy>().unwrap().into());
         (0..4).for_each(|seed| writer.write_blocking(&block(seed, 1000)).unwrap());
         let written = writer.finish_blocking().unwrap();
         let sent = peers.batches.lock().pop().unwrap_or_default();
-        assert_eq!(
-            (store.stat().blocks, sent.names.len(), sent.stripes.len()),
-            expected
-        );
+        assert_eq!((store.stat().blocks, sent.names.len(), sent.stripes.len()), expected);
         assert_eq!(written.stripes.is_some(), expected.2 > 0);
     }
 }
@@ -144,19 +134,10 @@ fn only_backends_without_redundancy_get_replicas_and_shards() {
 #[test]
 fn wrong_bytes_are_never_served_and_scrub_repairs_them() {
     let (store, good) = (store_on(remote(false)), block(1, 100));
-    put(
-        &store,
-        &[Block {
-            cid: good.cid,
-            ..block(2, 100)
-        }],
-    );
+    put(&store, &[Block { cid: good.cid, ..block(2, 100) }]);
     assert!(matches!(store.read(&good.cid), Err(BlockError::Damaged { .. })));
     assert!(store.is_damaged(&good.cid).unwrap());
-    store.set_replicator(Arc::new(Peers {
-        replica: Some(good.clone()),
-        ..Peers::default()
-    }));
+    store.set_replicator(Arc::new(Peers { replica: Some(good.clone()), ..Peers::default() }));
     let report = store.scrub_blocking(ScrubOptions::default(), drop).unwrap();
     assert_eq!(report.damaged[0].cid, Some(good.cid));
     assert_eq!(store.read_local(&good.cid).unwrap(), good.bytes);
@@ -164,10 +145,7 @@ fn wrong_bytes_are_never_served_and_scrub_repairs_them() {
 
 #[test]
 fn a_slow_deletion_delays_only_writes_of_the_same_block() {
-    let backend = Arc::new(Remote {
-        delete_barrier: Barrier::new(2),
-        ..remote(false)
-    });
+    let backend = Arc::new(Remote { delete_barrier: Barrier::new(2), ..remote(false) });
     let (store, blocks) = (BlockStore::new(backend.clone(), Clock::system()), [block(1, 100)]);
     put(&store, &blocks);
     std::thread::scope(|scope| {
@@ -183,11 +161,7 @@ fn a_slow_deletion_delays_only_writes_of_the_same_block() {
 
 #[test]
 fn a_failed_sync_fails_the_upload() {
-    let mut writer = store_on(Remote {
-        sync_fails: true,
-        ..remote(true)
-    })
-    .writer();
+    let mut writer = store_on(Remote { sync_fails: true, ..remote(true) }).writer();
     writer.write_blocking(&block(1, 100)).unwrap();
     assert!(writer.finish_blocking().is_err());
 }

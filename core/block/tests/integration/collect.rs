@@ -11,10 +11,7 @@ use stead_block::{Block, BlockError, BlockStore, CollectOptions};
 use stead_event::Cid;
 
 fn now() -> CollectOptions {
-    CollectOptions {
-        grace: Duration::ZERO,
-        ..CollectOptions::default()
-    }
+    CollectOptions { grace: Duration::ZERO, ..CollectOptions::default() }
 }
 
 fn roots(cids: &[Cid]) -> Vec<Result<Cid, BlockError>> {
@@ -40,31 +37,15 @@ fn what_others_hold_is_given_up_unless_it_is_pinned() {
     let dirs = Dirs::new(30_000);
     let store = dirs.open();
     let (root, blocks) = file(&store, 1, 40);
-    let names: Vec<Cid> = blocks
-        .iter()
-        .map(|block| block.cid)
-        .filter(|cid| *cid != root)
-        .collect();
-    assert!(
-        store
-            .older_than(&names, Duration::from_secs(60))
-            .unwrap()
-            .is_empty()
-    );
+    let names: Vec<Cid> = blocks.iter().map(|block| block.cid).filter(|cid| *cid != root).collect();
+    assert!(store.older_than(&names, Duration::from_secs(60)).unwrap().is_empty());
     assert_eq!(store.older_than(&names, Duration::ZERO).unwrap(), names);
     let (pinned, given) = (names[0], &names[1..]);
     let pin = store.pin(&[pinned]);
     let gone = store.evict(&names).unwrap();
-    assert!(
-        given.iter().all(|cid| !store.contains(cid)),
-        "from now on, whatever the disk has heard"
-    );
+    assert!(given.iter().all(|cid| !store.contains(cid)), "from now on, whatever the disk has heard");
     assert_eq!(gone.settle().unwrap(), given.len() as u64);
-    assert_eq!(
-        store.evict(&names).unwrap().settle().unwrap(),
-        0,
-        "what is not here cannot be given up"
-    );
+    assert_eq!(store.evict(&names).unwrap().settle().unwrap(), 0, "what is not here cannot be given up");
     drop(pin);
     drop(store);
     // For good: neither a start nor a new index brings it back.
@@ -73,10 +54,7 @@ fn what_others_hold_is_given_up_unless_it_is_pinned() {
     assert!(store.contains(&root) && store.contains(&pinned));
     assert!(given.iter().all(|cid| !store.contains(cid)));
     put(&store, &blocks);
-    assert!(
-        names.iter().all(|cid| store.read(cid).is_ok()),
-        "and it can come back"
-    );
+    assert!(names.iter().all(|cid| store.read(cid).is_ok()), "and it can come back");
 }
 
 #[test]
@@ -86,10 +64,7 @@ fn what_is_asked_for_again_is_young_again() {
     let (_, blocks) = file(&store, 1, 4);
     let names: Vec<Cid> = blocks.iter().map(|block| block.cid).collect();
     dirs.time.advance(Duration::from_secs(7200));
-    let options = || CollectOptions {
-        grace: Duration::from_secs(3600),
-        ..CollectOptions::default()
-    };
+    let options = || CollectOptions { grace: Duration::from_secs(3600), ..CollectOptions::default() };
     put(&store, &blocks[..2]);
     let report = store.collect(|| roots(&[]), options()).unwrap();
     assert_eq!((report.deleted, report.protected), (names.len() as u64 - 2, 2));
@@ -108,10 +83,7 @@ fn what_was_collected_is_known_until_somebody_uses_it_again() {
     }
     let old = Duration::from_secs(90_000);
     assert!(!names.iter().any(|cid| one.has_collected(cid, old)));
-    let options = || CollectOptions {
-        grace: Duration::from_secs(3600),
-        ..CollectOptions::default()
-    };
+    let options = || CollectOptions { grace: Duration::from_secs(3600), ..CollectOptions::default() };
     one.collect(|| roots(&[]), options()).unwrap();
     for dirs in [&here, &there] {
         dirs.time.advance(Duration::from_secs(600));
@@ -133,9 +105,7 @@ fn what_was_collected_and_is_named_again_is_no_garbage_elsewhere() {
     assert_eq!(store.collect(|| roots(&[]), now()).unwrap().deleted, 2);
     let had = || {
         let old = Duration::from_secs(90_000);
-        blocks
-            .each_ref()
-            .map(|block| store.has_collected(&block.cid, old))
+        blocks.each_ref().map(|block| store.has_collected(&block.cid, old))
     };
     assert_eq!(had(), [true, true]);
     // Another node had it still when somebody named it.
@@ -150,26 +120,14 @@ fn what_roots_reach_stays_and_the_rest_gives_its_room_back() {
     let (kept, kept_blocks) = file(&store, 1, 100);
     let (_, gone_blocks) = file(&store, 2, 300);
     let before = store.stat();
-    let dry = store
-        .collect(
-            || roots(&[kept]),
-            CollectOptions {
-                dry_run: true,
-                ..now()
-            },
-        )
-        .unwrap();
+    let dry = store.collect(|| roots(&[kept]), CollectOptions { dry_run: true, ..now() }).unwrap();
     assert_eq!(dry.deleted, gone_blocks.len() as u64);
     assert_eq!(store.stat(), before);
     let report = store.collect(|| roots(&[kept]), now()).unwrap();
     assert_eq!(report.reachable, kept_blocks.len() as u64);
     assert_eq!(report.deleted, gone_blocks.len() as u64);
     assert!(report.packs_removed > 0);
-    assert!(
-        store.stat().disk_bytes < before.disk_bytes / 2,
-        "{:?}",
-        store.stat()
-    );
+    assert!(store.stat().disk_bytes < before.disk_bytes / 2, "{:?}", store.stat());
     for lose_index in [false, true] {
         let copied = dirs.copy();
         if lose_index {
@@ -202,10 +160,7 @@ fn a_copy_that_the_disk_lost_comes_back_from_the_pack_that_it_was_made_of() {
     crate::common::flip(new, at * 8);
     dirs.remove_index();
     let store = dirs.open();
-    assert!(
-        kept.iter()
-            .all(|block| store.read(&block.cid).unwrap() == block.bytes)
-    );
+    assert!(kept.iter().all(|block| store.read(&block.cid).unwrap() == block.bytes));
     assert!(!old.with_extension("gone").exists());
     // GC removes the blocks that were deleted in the meantime.
     store.collect(|| roots(&named), now()).unwrap();
@@ -221,10 +176,7 @@ fn grace_and_pins_protect() {
     dirs.time.advance(Duration::from_secs(100));
     put(&store, std::slice::from_ref(&young));
     let pin = store.pin(&[pinned.cid]);
-    let options = CollectOptions {
-        grace: Duration::from_secs(50),
-        ..CollectOptions::default()
-    };
+    let options = CollectOptions { grace: Duration::from_secs(50), ..CollectOptions::default() };
     let report = store.collect(|| roots(&[]), options).unwrap();
     assert_eq!((report.deleted, report.protected), (1, 2));
     assert!(!store.contains(&old.cid) && store.contains(&pinned.cid) && store.contains(&young.cid));
@@ -277,9 +229,7 @@ fn puts_reads_and_collections_at_once_lose_nothing() {
                     for n in 0..300u64 {
                         // The same blocks come and go.
                         let block = block((n * 7 + thread) % 60, 800);
-                        let pin = store
-                            .append_unsynced(&[(block.cid, block.bytes.clone())])
-                            .unwrap();
+                        let pin = store.append_unsynced(&[(block.cid, block.bytes.clone())]).unwrap();
                         referred.lock().unwrap().insert(block.cid, block.bytes.clone());
                         drop(pin);
                         assert_eq!(store.read(&block.cid).unwrap(), block.bytes);
@@ -295,32 +245,15 @@ fn puts_reads_and_collections_at_once_lose_nothing() {
             })
             .collect();
         while workers.iter().any(|worker| !worker.is_finished()) {
-            let named = || {
-                referred
-                    .lock()
-                    .unwrap()
-                    .keys()
-                    .map(|cid| Ok(*cid))
-                    .collect::<Vec<_>>()
-            };
-            store
-                .collect(
-                    named,
-                    CollectOptions {
-                        compact_percent: 20,
-                        ..now()
-                    },
-                )
-                .unwrap();
+            let named = || referred.lock().unwrap().keys().map(|cid| Ok(*cid)).collect::<Vec<_>>();
+            store.collect(named, CollectOptions { compact_percent: 20, ..now() }).unwrap();
         }
     });
     let referred = referred.into_inner().unwrap();
     for (cid, bytes) in &referred {
         assert_eq!(store.read(cid).unwrap(), bytes);
     }
-    store
-        .collect(|| referred.keys().map(|cid| Ok(*cid)).collect::<Vec<_>>(), now())
-        .unwrap();
+    store.collect(|| referred.keys().map(|cid| Ok(*cid)).collect::<Vec<_>>(), now()).unwrap();
     assert_eq!(store.stat().blocks, referred.len() as u64);
 }
 

@@ -47,23 +47,14 @@ fn a_flipped_bit_is_found_named_and_healed() {
         let report = store.scrub_blocking(ScrubOptions::default(), |_| {}).unwrap();
         assert!(report.complete);
         assert_eq!(report.damaged.len(), 1, "round {round}: {:?}", report.damaged);
-        let number = pack
-            .file_stem()
-            .unwrap()
-            .to_str()
-            .unwrap()
-            .parse::<u32>()
-            .unwrap();
+        let number = pack.file_stem().unwrap().to_str().unwrap().parse::<u32>().unwrap();
         assert_eq!(report.damaged[0].pack, number);
         let lost = lost(&store, &blocks);
         assert!(lost.len() <= 1);
         if let (Some(lost), Some(named)) = (lost.first(), report.damaged[0].cid) {
             assert_eq!(lost.cid, named);
         }
-        assert!(
-            index_lost || lost.is_empty() || report.damaged[0].cid.is_some(),
-            "the index knows the name"
-        );
+        assert!(index_lost || lost.is_empty() || report.damaged[0].cid.is_some(), "the index knows the name");
         // A put of the lost block stores it again, durably.
         put(&store, &lost);
         store.close().unwrap();
@@ -82,18 +73,12 @@ fn damage_met_while_running_is_not_served_and_not_built_upon() {
     assert_eq!(store.read(&blocks[7].cid).unwrap(), blocks[7].bytes);
     let pack = &dirs.pack_files()[0];
     let bytes = std::fs::read(pack).unwrap();
-    let at = bytes
-        .windows(32)
-        .position(|w| w == &blocks[7].bytes[..32])
-        .unwrap();
+    let at = bytes.windows(32).position(|w| w == &blocks[7].bytes[..32]).unwrap();
     // In place, so that the open file sees it.
     use std::os::unix::fs::FileExt;
     let file = std::fs::OpenOptions::new().write(true).open(pack).unwrap();
     file.write_all_at(&[bytes[at] ^ 0x10], at as u64).unwrap();
-    assert!(matches!(
-        store.read(&blocks[7].cid),
-        Err(BlockError::Damaged { .. })
-    ));
+    assert!(matches!(store.read(&blocks[7].cid), Err(BlockError::Damaged { .. })));
     assert!(!store.contains(&blocks[7].cid));
     assert_eq!(lost(&store, &blocks).len(), 1);
     put(&store, &blocks[7..8]);
@@ -148,10 +133,7 @@ fn scrub_stops_when_told_and_says_so() {
     let tasks = stead_runtime::Tasks::new();
     let shutdown = tasks.shutdown_signal();
     let mut seen = BTreeSet::new();
-    let options = ScrubOptions {
-        shutdown: Some(shutdown),
-        ..ScrubOptions::default()
-    };
+    let options = ScrubOptions { shutdown: Some(shutdown), ..ScrubOptions::default() };
     let report = store.scrub_blocking(options, |progress| {
         seen.insert(progress.blocks);
         if progress.blocks == 5 {
@@ -172,10 +154,7 @@ fn a_scrub_pack_by_pack_reads_everything_once() {
     blocks.chunks(5).for_each(|some| put(&store, some));
     let (mut next, mut parts, mut read) = (Some(0), 0, 0);
     while let Some(from) = next {
-        let options = ScrubOptions {
-            single_pack_from: Some(from),
-            ..ScrubOptions::default()
-        };
+        let options = ScrubOptions { single_pack_from: Some(from), ..ScrubOptions::default() };
         let report = store.scrub_blocking(options, |_| {}).unwrap();
         assert_eq!(report.complete, report.next.is_none());
         assert!(report.next.is_none_or(|next| next > from));

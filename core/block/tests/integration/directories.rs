@@ -12,24 +12,13 @@ fn blocks(from: u64) -> Vec<Block> {
 
 fn put(store: &BlockStore, blocks: &[Block]) {
     let mut writer = store.writer();
-    blocks
-        .iter()
-        .for_each(|block| writer.write_blocking(block).unwrap());
+    blocks.iter().for_each(|block| writer.write_blocking(block).unwrap());
     drop(writer.finish_blocking().unwrap());
 }
 
 fn packs_in(dir: &Path) -> usize {
     let entries = std::fs::read_dir(dir).unwrap();
-    entries
-        .filter(|entry| {
-            entry
-                .as_ref()
-                .unwrap()
-                .path()
-                .extension()
-                .is_some_and(|e| e == "pack")
-        })
-        .count()
+    entries.filter(|entry| entry.as_ref().unwrap().path().extension().is_some_and(|e| e == "pack")).count()
 }
 
 fn readable(store: &BlockStore, blocks: &[Block]) -> usize {
@@ -62,10 +51,7 @@ fn large_blocks_go_to_all_directories_and_small_ones_stay() {
     assert_eq!(readable(&store, &blocks), blocks.len());
     assert_eq!(states(&store), [DirectoryState::InUse; 3]);
     let before = more.clone().map(|dir| packs_in(&dir));
-    let small: Vec<_> = (1000..1100)
-        .map(|n| block(n, 2_000))
-        .map(|block| (block.cid, block.bytes))
-        .collect();
+    let small: Vec<_> = (1000..1100).map(|n| block(n, 2_000)).map(|block| (block.cid, block.bytes)).collect();
     let _pin = store.append_unsynced(&small).unwrap();
     assert_eq!(more.clone().map(|dir| packs_in(&dir)), before);
     let (_, total) = store.space();
@@ -87,21 +73,11 @@ fn a_directory_that_is_away_is_missed_and_comes_back_with_all_that_was_in_it() {
     std::fs::rename(&more[0], &aside).unwrap();
     std::fs::create_dir(&more[0]).unwrap(); // a mount point without its disk
     let store = dirs.open_with(dirs.root.path(), &more).unwrap();
-    assert_eq!(
-        states(&store),
-        [
-            DirectoryState::InUse,
-            DirectoryState::InUse,
-            DirectoryState::Offline
-        ]
-    );
+    assert_eq!(states(&store), [DirectoryState::InUse, DirectoryState::InUse, DirectoryState::Offline]);
     let left = readable(&store, &blocks);
     assert!(left > 0 && left < blocks.len());
     let missing = blocks.iter().find(|block| !store.contains(&block.cid)).unwrap();
-    assert!(matches!(
-        store.read(&missing.cid),
-        Err(BlockError::Damaged { .. })
-    ));
+    assert!(matches!(store.read(&missing.cid), Err(BlockError::Damaged { .. })));
     // A put restores a missing block. New packs do not reuse the numbers of offline packs.
     put(&store, std::slice::from_ref(missing));
     let later: Vec<Block> = (5000..5100).map(|n| block(n, 2_000)).collect();
@@ -148,11 +124,8 @@ fn what_cannot_be_a_directory_of_packs_is_refused_and_left_as_it_is() {
     assert!(refused(&dirs, &["relative".into()]).contains("absolute"));
     let strange = dirs.root.path().join("strange");
     std::fs::create_dir(&strange).unwrap();
-    std::fs::copy(
-        crate::common::pack_files(dirs.root.path()).remove(0),
-        strange.join("000001.pack"),
-    )
-    .unwrap();
+    std::fs::copy(crate::common::pack_files(dirs.root.path()).remove(0), strange.join("000001.pack"))
+        .unwrap();
     assert!(refused(&dirs, std::slice::from_ref(&strange)).contains("contains packs"));
     assert_eq!(std::fs::read_dir(&strange).unwrap().count(), 1);
 }
@@ -162,9 +135,7 @@ fn a_directory_is_emptied_and_can_be_taken_away() {
     let (dirs, more, blocks) = three();
     let store = dirs.open_with(dirs.root.path(), &more).unwrap();
     let mut steps = Vec::new();
-    let emptied = store
-        .empty_directory(&more[0], |done, all| steps.push((done, all)))
-        .unwrap();
+    let emptied = store.empty_directory(&more[0], |done, all| steps.push((done, all))).unwrap();
     assert!(emptied.moved > 0 && emptied.stuck == 0);
     assert_eq!(steps.last(), Some(&(emptied.moved, emptied.moved)));
     assert_eq!(std::fs::read_dir(&more[0]).unwrap().count(), 0);
@@ -196,20 +167,11 @@ fn the_collector_compacts_packs_in_the_directory_that_they_are_in() {
     let report = store.collect(|| roots, CollectOptions::default()).unwrap();
     assert_eq!(report.deleted, (blocks.len() - kept.len()) as u64);
     assert!(report.packs_removed > 5);
-    assert!(
-        kept.iter()
-            .all(|block| store.read(&block.cid).unwrap() == block.bytes)
-    );
+    assert!(kept.iter().all(|block| store.read(&block.cid).unwrap() == block.bytes));
     for dir in more.iter().chain([&dirs.packs()]) {
         let left = std::fs::read_dir(dir).unwrap();
-        let gone = left.filter(|entry| {
-            entry
-                .as_ref()
-                .unwrap()
-                .path()
-                .extension()
-                .is_some_and(|e| e == "gone")
-        });
+        let gone =
+            left.filter(|entry| entry.as_ref().unwrap().path().extension().is_some_and(|e| e == "gone"));
         assert_eq!(gone.count(), 0);
     }
 }

@@ -71,15 +71,10 @@ fn threads_put_and_read_the_same_blocks_at_once() {
             });
         }
     });
-    let expected: BTreeMap<Cid, usize> = (0..200u64)
-        .map(|n| block(n / 2, (n as usize * 37) % 5000))
-        .map(|b| (b.cid, b.bytes.len()))
-        .collect();
+    let expected: BTreeMap<Cid, usize> =
+        (0..200u64).map(|n| block(n / 2, (n as usize * 37) % 5000)).map(|b| (b.cid, b.bytes.len())).collect();
     assert_eq!(store.stat().blocks, expected.len() as u64);
-    assert_eq!(
-        store.stat().bytes,
-        expected.values().map(|len| *len as u64).sum::<u64>()
-    );
+    assert_eq!(store.stat().bytes, expected.values().map(|len| *len as u64).sum::<u64>());
     store.close().unwrap();
     drop(store);
     dirs.remove_index();
@@ -130,8 +125,7 @@ fn an_index_found_damaged_while_running_is_rebuilt_under_new_writes() {
     let file = std::fs::OpenOptions::new().write(true).open(&index).unwrap();
     for page in 8..bytes.len() / 4096 {
         use std::os::unix::fs::FileExt;
-        file.write_all_at(&[bytes[page * 4096 + 100] ^ 1], (page * 4096 + 100) as u64)
-            .unwrap();
+        file.write_all_at(&[bytes[page * 4096 + 100] ^ 1], (page * 4096 + 100) as u64).unwrap();
     }
     let fresh = block(1_000_000, 50);
     put(&store, std::slice::from_ref(&fresh));
@@ -193,10 +187,7 @@ fn compare(store: &BlockStore, model: &Model) {
         assert_eq!(store.read(&block.cid).unwrap(), block.bytes);
     }
     assert_eq!(store.stat().blocks, model.len() as u64);
-    assert_eq!(
-        store.stat().bytes,
-        model.values().map(|b| b.bytes.len() as u64).sum::<u64>()
-    );
+    assert_eq!(store.stat().bytes, model.values().map(|b| b.bytes.len() as u64).sum::<u64>());
 }
 
 fn torn(dirs: &Dirs, model: &Model, cut: u64) {

@@ -21,12 +21,7 @@ const FAULTS: [fn(&Path); 6] = [
 ];
 
 fn truncate(pack: &Path, len: u64) {
-    fs::File::options()
-        .write(true)
-        .open(pack)
-        .unwrap()
-        .set_len(len)
-        .unwrap();
+    fs::File::options().write(true).open(pack).unwrap().set_len(len).unwrap();
 }
 
 fn filled() -> (Dirs, BlockStore, Vec<Block>) {
@@ -50,11 +45,7 @@ fn assert_readable(store: &BlockStore, blocks: &[Block]) {
 }
 
 fn damage(store: &BlockStore) -> usize {
-    store
-        .scrub_blocking(ScrubOptions::default(), |_| {})
-        .unwrap()
-        .damaged
-        .len()
+    store.scrub_blocking(ScrubOptions::default(), |_| {}).unwrap().damaged.len()
 }
 
 #[test]
@@ -105,13 +96,7 @@ fn a_truncated_pack_is_rewritten_only_when_nothing_is_lost() {
         truncate(&packs[0], len);
         put(&store, &[block(9, 1000)]);
         assert_eq!(damage(&store), 2);
-        assert!(
-            store
-                .packs()
-                .unwrap()
-                .rewrite_damaged_packs(&[1], false)
-                .is_empty()
-        );
+        assert!(store.packs().unwrap().rewrite_damaged_packs(&[1], false).is_empty());
         assert_eq!(store.packs().unwrap().rewrite_damaged_packs(&[], true), packs);
         let store = restart(&dirs, store);
         assert_eq!(damage(&store), 0);
@@ -138,9 +123,7 @@ fn writes_avoid_the_mount_point_of_a_detached_disk() {
     let blocks: Vec<_> = (0..40).map(|seed| block(seed, 1000)).collect();
     let upload = |blocks: &[Block]| {
         let mut writer = store.writer();
-        blocks
-            .iter()
-            .for_each(|block| writer.write_blocking(block).unwrap());
+        blocks.iter().for_each(|block| writer.write_blocking(block).unwrap());
         drop(writer.finish_blocking().unwrap());
     };
     upload(&blocks[..20]);

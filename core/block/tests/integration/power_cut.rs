@@ -12,9 +12,7 @@ const PAGE: u64 = 4096;
 const RECORD_HEADER_BYTES: usize = 64;
 
 fn blocks(seed: u64) -> Vec<Block> {
-    (0..30)
-        .map(|n| block(seed * 100 + n, (n as usize * 997) % 9000))
-        .collect()
+    (0..30).map(|n| block(seed * 100 + n, (n as usize * 997) % 9000)).collect()
 }
 
 /// Loses bytes of a file from `from` on, in the page that this is in.
@@ -72,11 +70,7 @@ fn what_was_never_synced_is_no_damage_whatever_of_it_got_through() {
         let store = dirs.open_in(cut.path());
         assert_eq!(damage(&store), [], "round {round}, started again");
         let roots = kept.iter().map(|block| Ok(block.cid));
-        let all = CollectOptions {
-            grace: Duration::ZERO,
-            compact_percent: 0,
-            ..CollectOptions::default()
-        };
+        let all = CollectOptions { grace: Duration::ZERO, compact_percent: 0, ..CollectOptions::default() };
         assert_eq!(store.collect(|| roots, all).unwrap().packs_removed, 1);
         let live: u64 = kept.iter().map(|block| 64 + block.bytes.len() as u64).sum();
         assert_eq!(store.stat().disk_bytes, 192 + live, "round {round}");
@@ -97,10 +91,7 @@ fn a_stretch_that_was_synced_is_named_when_it_is_gone() {
     lose(pack, 192);
     let store = dirs.open_in(cut.path());
     assert!(store.read(&first[0].cid).is_err());
-    assert!(
-        !damage(&store).is_empty(),
-        "an acknowledged block is gone, and nobody says so"
-    );
+    assert!(!damage(&store).is_empty(), "an acknowledged block is gone, and nobody says so");
 }
 
 #[test]
@@ -164,9 +155,7 @@ fn an_incomplete_record_hides_nothing_when_the_index_is_lost_twice() {
     put(&store, &[block(1, 100), block(2, 50_000)]);
     store.close().unwrap();
     drop(store);
-    let pack = std::fs::OpenOptions::new()
-        .write(true)
-        .open(&dirs.pack_files()[0]);
+    let pack = std::fs::OpenOptions::new().write(true).open(&dirs.pack_files()[0]);
     pack.unwrap().set_len(PAGE).unwrap();
 
     dirs.remove_index();
@@ -202,9 +191,7 @@ fn records_behind_an_incomplete_one_are_found() {
         put(&store, &blocks(3));
         store.close().unwrap();
         drop(store);
-        let pack = std::fs::OpenOptions::new()
-            .write(true)
-            .open(&dirs.pack_files()[0]);
+        let pack = std::fs::OpenOptions::new().write(true).open(&dirs.pack_files()[0]);
         let head = &incomplete[start as usize..][..1000];
         pack.unwrap().write_all_at(head, start).unwrap();
 

@@ -15,10 +15,7 @@ struct Peers(Handle, Block);
 impl Replicator for Peers {
     fn fetch(&self, _cid: &Cid) -> Option<Fetched> {
         let bytes = self.1.bytes.clone();
-        Some(Fetched {
-            bytes: self.0.block_on(stead_runtime::blocking(|| bytes)),
-            keep: false,
-        })
+        Some(Fetched { bytes: self.0.block_on(stead_runtime::blocking(|| bytes)), keep: false })
     }
 
     fn replicate(&self, _store: &BlockStore, _batch: Batch) -> PendingReplication {

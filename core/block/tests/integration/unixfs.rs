@@ -27,12 +27,7 @@ fn build(bytes: &[u8], leaves: impl Iterator<Item = usize>, width: usize) -> (Ci
         rest = later;
         let cid = cids::raw(leaf);
         blocks.insert(cid, Bytes::copy_from_slice(leaf));
-        blocks.extend(
-            builder
-                .push(cid, leaf.len() as u64)
-                .into_iter()
-                .map(|b| (b.cid, b.bytes)),
-        );
+        blocks.extend(builder.push(cid, leaf.len() as u64).into_iter().map(|b| (b.cid, b.bytes)));
     }
     assert!(rest.is_empty());
     let finished = builder.finish();
@@ -43,11 +38,7 @@ fn build(bytes: &[u8], leaves: impl Iterator<Item = usize>, width: usize) -> (Ci
 }
 
 fn even(bytes: &[u8], leaf: usize, width: usize) -> (Cid, Blocks) {
-    build(
-        bytes,
-        std::iter::repeat_n(leaf, bytes.len().div_ceil(leaf)),
-        width,
-    )
+    build(bytes, std::iter::repeat_n(leaf, bytes.len().div_ceil(leaf)), width)
 }
 
 fn read(blocks: &Blocks, root: Cid, size: u64, range: Option<Range<u64>>) -> Result<Vec<u8>, BlockError> {
@@ -68,120 +59,25 @@ fn read(blocks: &Blocks, root: Cid, size: u64, range: Option<Range<u64>>) -> Res
 /// Made with `node xtask/js/unixfs-cids.mjs --pattern SIZE --chunk LEAF --links WIDTH`, which uses the npm
 /// package ipfs-unixfs-importer 17.1.1 with profile unixfs-v1-2025: byte i of the file is (i * 31 + 7) % 251.
 const GOLDEN: &[(usize, usize, usize, &str)] = &[
-    (
-        0,
-        LEAF_BYTES,
-        NODE_LINKS,
-        "bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku",
-    ),
-    (
-        1,
-        LEAF_BYTES,
-        NODE_LINKS,
-        "bafkreigkgwdvr5wspzwpiutssn4xpj2i7wedshnwphhnu7ohx4pqaxxipe",
-    ),
-    (
-        1_048_575,
-        LEAF_BYTES,
-        NODE_LINKS,
-        "bafkreiauirw5jfdr3utdyr4krpksb7zmja4lvf5rlnfvhkxmme2w6j5qha",
-    ),
-    (
-        1_048_576,
-        LEAF_BYTES,
-        NODE_LINKS,
-        "bafkreia4lg4goabhhbaug6a2rkf76lz3is6yqggq6u5rhmdeyi3vugx6ha",
-    ),
-    (
-        1_048_577,
-        LEAF_BYTES,
-        NODE_LINKS,
-        "bafybeiaqfhzf4fft5arkdimw7quirxuglvotfah44yawdjg6zujvn6lidu",
-    ),
-    (
-        5_242_880,
-        LEAF_BYTES,
-        NODE_LINKS,
-        "bafybeig4magrp3m4ttubgzzn473nwrc3t2dtpcdtuzdnkftgppe2ehif3u",
-    ),
-    (
-        1023,
-        1,
-        1024,
-        "bafybeiaiiqfnjkv3gtwqkq4puxz42rsc66ywytnq6hs3dipul6e4ypb27m",
-    ),
-    (
-        1024,
-        1,
-        1024,
-        "bafybeibv4j2xecfpjvpgnmpfq3zxnzcjkwibjxey4ocwx7psxv4akfztw4",
-    ),
-    (
-        1025,
-        1,
-        1024,
-        "bafybeic62kqwbo7udott7jrnm5tmbqmgbtlcfdrkbjwxydwp4pefoam7na",
-    ),
-    (
-        10_250,
-        10,
-        1024,
-        "bafybeibq7j33n37axqerk66pw5fd6m2ic7h3oh3jjmzsxx3h4f2j2fveum",
-    ),
-    (
-        10_249,
-        10,
-        1024,
-        "bafybeifwxkbllgq3tc5l5px6wykaabfiqog54k4cpobupqcp5uv4o2eoai",
-    ),
-    (
-        16,
-        1,
-        4,
-        "bafybeifw72uauzf2h35ni44vkbunfd7b5g46rtgu22s26ewgc22mjmlqfm",
-    ),
-    (
-        17,
-        1,
-        4,
-        "bafybeicrc6z4oqskzkzz3syaordxeriaeh54qwbhbibdc5ygb2za35hv3i",
-    ),
-    (
-        64,
-        1,
-        4,
-        "bafybeifsvk7kv7lqrreqet7r5b7movib57h726qdwsygbwqnlan7erzzxy",
-    ),
-    (
-        65,
-        1,
-        4,
-        "bafybeiatpdyntp56zso2gno2ksuk6npa52asi5nrepj4mdrwta3bbfoh3a",
-    ),
-    (
-        100,
-        3,
-        2,
-        "bafybeiczdm5uarvanuvk3y4iwhs3knbesiqpg7m73aaifnanyaugnzzgci",
-    ),
-    (
-        3,
-        1,
-        2,
-        "bafybeiditjg3lnrvyt6wvendhf2tljram67vts7sdozxmvz4x3jknpotza",
-    ),
-    (
-        5,
-        1,
-        2,
-        "bafybeiganeqpnqcygevbln2psticbc7eszgxxn3ysbaubgoolzj2kqv3ba",
-    ),
-    (
-        1_048_577,
-        64,
-        16,
-        "bafybeigt3dpivnisfqocn5aaujfosu6aoqmobjfztxcx36razkpyxdcgra",
-    ),
+    (0, LEAF_BYTES, NODE_LINKS, "bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku"),
+    (1, LEAF_BYTES, NODE_LINKS, "bafkreigkgwdvr5wspzwpiutssn4xpj2i7wedshnwphhnu7ohx4pqaxxipe"),
+    (1_048_575, LEAF_BYTES, NODE_LINKS, "bafkreiauirw5jfdr3utdyr4krpksb7zmja4lvf5rlnfvhkxmme2w6j5qha"),
+    (1_048_576, LEAF_BYTES, NODE_LINKS, "bafkreia4lg4goabhhbaug6a2rkf76lz3is6yqggq6u5rhmdeyi3vugx6ha"),
+    (1_048_577, LEAF_BYTES, NODE_LINKS, "bafybeiaqfhzf4fft5arkdimw7quirxuglvotfah44yawdjg6zujvn6lidu"),
+    (5_242_880, LEAF_BYTES, NODE_LINKS, "bafybeig4magrp3m4ttubgzzn473nwrc3t2dtpcdtuzdnkftgppe2ehif3u"),
+    (1023, 1, 1024, "bafybeiaiiqfnjkv3gtwqkq4puxz42rsc66ywytnq6hs3dipul6e4ypb27m"),
+    (1024, 1, 1024, "bafybeibv4j2xecfpjvpgnmpfq3zxnzcjkwibjxey4ocwx7psxv4akfztw4"),
+    (1025, 1, 1024, "bafybeic62kqwbo7udott7jrnm5tmbqmgbtlcfdrkbjwxydwp4pefoam7na"),
+    (10_250, 10, 1024, "bafybeibq7j33n37axqerk66pw5fd6m2ic7h3oh3jjmzsxx3h4f2j2fveum"),
+    (10_249, 10, 1024, "bafybeifwxkbllgq3tc5l5px6wykaabfiqog54k4cpobupqcp5uv4o2eoai"),
+    (16, 1, 4, "bafybeifw72uauzf2h35ni44vkbunfd7b5g46rtgu22s26ewgc22mjmlqfm"),
+    (17, 1, 4, "bafybeicrc6z4oqskzkzz3syaordxeriaeh54qwbhbibdc5ygb2za35hv3i"),
+    (64, 1, 4, "bafybeifsvk7kv7lqrreqet7r5b7movib57h726qdwsygbwqnlan7erzzxy"),
+    (65, 1, 4, "bafybeiatpdyntp56zso2gno2ksuk6npa52asi5nrepj4mdrwta3bbfoh3a"),
+    (100, 3, 2, "bafybeiczdm5uarvanuvk3y4iwhs3knbesiqpg7m73aaifnanyaugnzzgci"),
+    (3, 1, 2, "bafybeiditjg3lnrvyt6wvendhf2tljram67vts7sdozxmvz4x3jknpotza"),
+    (5, 1, 2, "bafybeiganeqpnqcygevbln2psticbc7eszgxxn3ysbaubgoolzj2kqv3ba"),
+    (1_048_577, 64, 16, "bafybeigt3dpivnisfqocn5aaujfosu6aoqmobjfztxcx36razkpyxdcgra"),
 ];
 
 #[test]
@@ -189,11 +85,7 @@ fn an_independent_implementation_gives_the_same_cids() {
     for (size, leaf, width, expected) in GOLDEN {
         let bytes = pattern(*size);
         let (root, blocks) = even(&bytes, *leaf, *width);
-        assert_eq!(
-            root.to_string(),
-            *expected,
-            "{size} bytes, leaves of {leaf}, width {width}"
-        );
+        assert_eq!(root.to_string(), *expected, "{size} bytes, leaves of {leaf}, width {width}");
         assert_eq!(read(&blocks, root, *size as u64, None).unwrap(), bytes);
     }
 }
@@ -205,17 +97,11 @@ fn a_tree_of_1025_leaves_has_a_second_inner_node() {
     let children = links(&root, &blocks[&root]).unwrap();
     assert_eq!(children.len(), 2);
     assert_eq!(links(&children[0], &blocks[&children[0]]).unwrap().len(), 1024);
-    assert_eq!(
-        links(&children[1], &blocks[&children[1]]).unwrap(),
-        [cids::raw(&bytes[1024 * 16..])]
-    );
+    assert_eq!(links(&children[1], &blocks[&children[1]]).unwrap(), [cids::raw(&bytes[1024 * 16..])]);
     assert_eq!(file_size(&root, &blocks[&root]).unwrap(), 1025 * 16);
     let across = 1023 * 16 + 5..1024 * 16 + 3;
     let slice = &bytes[across.start as usize..across.end as usize];
-    assert_eq!(
-        read(&blocks, root, bytes.len() as u64, Some(across)).unwrap(),
-        slice
-    );
+    assert_eq!(read(&blocks, root, bytes.len() as u64, Some(across)).unwrap(), slice);
 }
 
 /// The published vectors of IPIP-0499 for files under unixfs-v1-2025: the small one.
@@ -262,10 +148,7 @@ fn trees_that_do_not_add_up_are_refused() {
     blocks.insert(child, gone.slice(..gone.len() - 1));
     assert!(matches!(read(&blocks, root, 100, None), Err(BlockError::NotAFile { cid, .. }) if cid == child));
     let json = cids::dag_json(b"{}");
-    assert!(matches!(
-        read(&blocks, json, 2, None),
-        Err(BlockError::NotAFile { .. })
-    ));
+    assert!(matches!(read(&blocks, json, 2, None), Err(BlockError::NotAFile { .. })));
 }
 
 proptest! {

@@ -31,10 +31,7 @@ fn a_file_is_whole_with_every_leaf_and_every_node() {
     let (root, nodes) = file(&leaves);
     let size = 2 * LEAF as u64 + 10;
     put(&store, &leaves);
-    assert!(
-        !store.has_file(root, size, None).unwrap(),
-        "nobody knows its leaves"
-    );
+    assert!(!store.has_file(root, size, None).unwrap(), "nobody knows its leaves");
     put(&store, &nodes);
     assert!(store.has_file(root, size, None).unwrap());
     lose(&store, &leaves[1]);

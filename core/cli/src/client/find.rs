@@ -59,10 +59,10 @@ fn find_boxed(global: &Global, needs: Needs) -> BoxFuture<'_, Result<Client, Fai
 pub fn given_directory(global: &Global) -> Result<Option<PathBuf>, Failure> {
     match target(global)? {
         Target::Directory(path) => Ok(path),
-        Target::Context(name) => Err(Failure::usage(format!(
-            "this command does not work with the remote context {name}"
-        ))
-        .next("run it on the node's machine, with --data DIR or --context local")),
+        Target::Context(name) => {
+            Err(Failure::usage(format!("this command does not work with the remote context {name}"))
+                .next("run it on the node's machine, with --data DIR or --context local"))
+        }
         Target::Server => Err(Failure::usage("this command does not work with --server")
             .next("run it on the node's machine, with --data DIR")),
     }
@@ -82,27 +82,17 @@ fn target(global: &Global) -> Result<Target, Failure> {
     };
     let is_option = |variable, value: &OsStr| std::env::var_os(variable).is_none_or(|set| set != value);
     let given = [
-        global.data.as_ref().map(|path| {
-            (
-                is_option("STEAD_DATA", path.as_ref()),
-                Target::Directory(Some(path.clone())),
-            )
-        }),
         global
-            .server
+            .data
             .as_ref()
-            .map(|url| (is_option("STEAD_SERVER", url.as_ref()), Target::Server)),
-        global
-            .context
-            .as_ref()
-            .map(|name| (is_option("STEAD_CONTEXT", name.as_ref()), named(name.clone()))),
+            .map(|path| (is_option("STEAD_DATA", path.as_ref()), Target::Directory(Some(path.clone())))),
+        global.server.as_ref().map(|url| (is_option("STEAD_SERVER", url.as_ref()), Target::Server)),
+        global.context.as_ref().map(|name| (is_option("STEAD_CONTEXT", name.as_ref()), named(name.clone()))),
     ];
     let (options, variables): (Vec<_>, Vec<_>) =
         given.into_iter().flatten().partition(|(is_option, _)| *is_option);
     if options.len() > 1 {
-        return Err(Failure::usage(
-            "specify only one of --data, --server and --context",
-        ));
+        return Err(Failure::usage("specify only one of --data, --server and --context"));
     }
     match options.into_iter().chain(variables).next() {
         Some((_, target)) => Ok(target),
@@ -113,10 +103,7 @@ fn target(global: &Global) -> Result<Target, Failure> {
 impl Context {
     /// The connection that `--server`, `--ca-cert` and the key options describe.
     pub fn from_options(global: &Global) -> Result<Self, Failure> {
-        let url = global
-            .server
-            .as_ref()
-            .ok_or_else(|| Failure::usage("--server URL is required"))?;
+        let url = global.server.as_ref().ok_or_else(|| Failure::usage("--server URL is required"))?;
         let (Some(access_key), Some(secret_key)) = (&global.access_key, &global.secret_key) else {
             return Err(Failure::usage("--server requires an access key and its secret")
                 .next("pass --access-key and --secret-key, or set STEAD_ACCESS_KEY and STEAD_SECRET_KEY"));
@@ -134,21 +121,12 @@ impl Context {
             Some(_) => format!("https://{server}"),
             None => format!("http://{server}"),
         };
-        Self {
-            server,
-            access_key: access_key.into(),
-            secret_key: secret_key.into(),
-            ca_cert,
-            session: true,
-        }
+        Self { server, access_key: access_key.into(), secret_key: secret_key.into(), ca_cert, session: true }
     }
 
     /// Connects to the server.
     pub async fn connect(&self) -> Result<Client, Failure> {
-        let (url, key) = (
-            self.server.trim_end_matches('/'),
-            Key::new(&self.access_key, &self.secret_key),
-        );
+        let (url, key) = (self.server.trim_end_matches('/'), Key::new(&self.access_key, &self.secret_key));
         let client = stead_client::Client::at_url(url, key, self.ca_cert.as_deref()).await;
         let client = client.map_err(|error| match error.kind() {
             ErrorKind::InvalidInput => Failure::usage(format!("invalid --server URL: {error}")),
@@ -158,19 +136,11 @@ impl Context {
             }
             _ => unreachable(url, &error),
         })?;
-        Ok(Client::new(
-            client,
-            url.split_once("://")
-                .map_or(url, |(_, authority)| authority)
-                .to_owned(),
-        ))
+        Ok(Client::new(client, url.split_once("://").map_or(url, |(_, authority)| authority).to_owned()))
     }
 }
 
 /// The error for a failed connection.
 pub fn unreachable(address: &str, error: &std::io::Error) -> Failure {
-    Failure::new(
-        codes::NOT_RUNNING,
-        format!("cannot connect to the node at {address}: {error}"),
-    )
+    Failure::new(codes::NOT_RUNNING, format!("cannot connect to the node at {address}: {error}"))
 }

@@ -40,10 +40,7 @@ impl Client {
         if let Ok(actor) = HeaderValue::from_str(&actor) {
             headers.insert(HeaderName::from_static(ACTOR_HEADER), actor);
         }
-        Self {
-            client: client.with_headers(headers),
-            identity,
-        }
+        Self { client: client.with_headers(headers), identity }
     }
 
     /// Sends a request. An error response becomes a [`Failure`].

@@ -72,10 +72,9 @@ pub fn review_losses(global: &Global, mode: Mode, losses: Result<Vec<Loss>, Fail
     let description = match &losses {
         Ok(losses) if losses.is_empty() && mode == Mode::DryRun => Some(NO_LOSSES.to_owned()),
         Ok(losses) => describe_losses(losses),
-        Err(failure) => Some(format!(
-            "warning: cannot tell what this makes unrecoverable: {}",
-            failure.message
-        )),
+        Err(failure) => {
+            Some(format!("warning: cannot tell what this makes unrecoverable: {}", failure.message))
+        }
     };
     match description {
         Some(description) if mode == Mode::Ask => confirm(&description)?,

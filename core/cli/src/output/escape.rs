@@ -35,10 +35,7 @@ mod tests {
 
     #[test]
     fn controls_are_escaped_and_ordinary_text_is_kept() {
-        assert_eq!(
-            escape("ü\x1b[2J\r\u{9b}\u{202e}\t猫\n"),
-            "ü\\u001b[2J\\u000d\\u009b\\u202e\t猫\n"
-        );
+        assert_eq!(escape("ü\x1b[2J\r\u{9b}\u{202e}\t猫\n"), "ü\\u001b[2J\\u000d\\u009b\\u202e\t猫\n");
         assert_eq!(escape_line("a\nb"), "a\\u000ab");
     }
 

@@ -100,13 +100,7 @@ pub struct AffectedObject {
 impl fmt::Display for AffectedObject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let slash = if self.bucket.is_empty() { "" } else { "/" };
-        write!(
-            f,
-            "{} {}{slash}{}",
-            self.kind,
-            self.bucket,
-            self.key.escape_debug()
-        )?;
+        write!(f, "{} {}{slash}{}", self.kind, self.bucket, self.key.escape_debug())?;
         match (&self.id, self.position) {
             (Some(id), _) => write!(f, " ({id})"),
             (None, Some(position)) if self.kind != "object" => write!(f, " (position {position})"),

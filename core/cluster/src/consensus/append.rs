@@ -46,9 +46,7 @@ impl Consensus {
     /// Queues an append on the leader and waits for the result.
     pub(crate) async fn propose(&self, encoded: Encoded) -> Answer {
         let room = tokio::time::timeout(QUEUE_WAIT, self.queue.reserve()).await;
-        let room = room
-            .map_err(|_| LogError::Busy)?
-            .map_err(|_| self.unavailable())?;
+        let room = room.map_err(|_| LogError::Busy)?.map_err(|_| self.unavailable())?;
         let (answer, answered) = oneshot::channel();
         room.send(Proposal { encoded, answer });
         let answered = async { answered.await.unwrap_or_else(|_| Err(self.unavailable().into())) };

@@ -126,9 +126,7 @@ impl Consensus {
         self.machine.checkpoint().await?;
         self.checkpoints.written.store(written, Ordering::Relaxed);
         let taken_over = self.link.has_snapshot_receivers();
-        self.checkpoints
-            .purge_pending
-            .store(taken_over, Ordering::Relaxed);
+        self.checkpoints.purge_pending.store(taken_over, Ordering::Relaxed);
         if taken_over && self.can_retain_wal() {
             return Ok(());
         }
@@ -150,9 +148,7 @@ impl Consensus {
         for attempt in 0..ERASE_ATTEMPTS {
             if let Some(purged) = self.wal.bounds().0.filter(|purged| purged.index >= end) {
                 let wal = self.wal.clone();
-                return stead_runtime::blocking(move || wal.purge(purged))
-                    .await
-                    .map(|()| true);
+                return stead_runtime::blocking(move || wal.purge(purged)).await.map(|()| true);
             }
             self.make_checkpoint().await.map_err(std::io::Error::other)?;
             tokio::time::sleep(Duration::from_millis(10 << attempt)).await;
@@ -170,8 +166,7 @@ impl Consensus {
             matches!(asked, Ok(Reply::Copies(copies)) if copies.installing_snapshot).then_some(node)
         });
         let receivers = futures::future::join_all(asking).await;
-        self.link
-            .set_snapshot_receivers(receivers.into_iter().flatten().collect());
+        self.link.set_snapshot_receivers(receivers.into_iter().flatten().collect());
     }
 }
 

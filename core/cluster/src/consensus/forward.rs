@@ -88,9 +88,7 @@ impl Consensus {
         let (answer, answered) = oneshot::channel();
         let proposal = ForwardedProposal { leader, cbor, answer };
         let taken = tokio::time::timeout(QUEUE_WAIT, self.forward_queue.send(proposal)).await;
-        taken
-            .map_err(|_| LogError::Busy)?
-            .map_err(|_| self.unavailable())?;
+        taken.map_err(|_| LogError::Busy)?.map_err(|_| self.unavailable())?;
         // Allow for an earlier batch in flight.
         let proposed = tokio::time::timeout(PROPOSE * 2, answered).await;
         match proposed.map_err(|_| unavailable("the leader is not responding"))? {

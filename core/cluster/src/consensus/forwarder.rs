@@ -46,13 +46,10 @@ pub(crate) async fn run(consensus: Weak<Consensus>, mut queue: mpsc::Receiver<Fo
         let leader = first.leader;
         let proposals;
         (proposals, next) = gather(first, &mut queue);
-        consensus
-            .tasks
-            .clone()
-            .spawn(TaskKind::Core, "appends-out", async move {
-                consensus.forward_batch(leader, proposals).await;
-                drop(permit);
-            });
+        consensus.tasks.clone().spawn(TaskKind::Core, "appends-out", async move {
+            consensus.forward_batch(leader, proposals).await;
+            drop(permit);
+        });
     }
 }
 
@@ -163,11 +160,7 @@ mod tests {
             assert!(send.try_send(proposal(leader, bytes)).is_ok());
         }
         let (together, other) = gather(proposal(1, 10), &mut queue);
-        assert_eq!(
-            (together.len(), other.is_none()),
-            (3, true),
-            "closed when it is full"
-        );
+        assert_eq!((together.len(), other.is_none()), (3, true), "closed when it is full");
         let (together, other) = gather(proposal(1, 10), &mut queue);
         assert_eq!((together.len(), other.map(|other| other.leader)), (2, Some(2)));
         assert_eq!(gather(proposal(1, 10), &mut queue).0.len(), 2);

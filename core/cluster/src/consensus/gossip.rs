@@ -66,8 +66,7 @@ impl Consensus {
                     mesh.hear(node, addresses.iter().copied());
                 }
             }
-            self.gossip
-                .note(at, members.into_iter().map(|(node, _)| node).collect());
+            self.gossip.note(at, members.into_iter().map(|(node, _)| node).collect());
         }
     }
 
@@ -153,21 +152,14 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn who_was_let_in_while_this_node_was_away_is_answered_and_a_stranger_is_not() {
         let dir = tempfile::tempdir().expect("a directory");
-        let log = start(
-            options_of_several(dir.path(), false),
-            Box::new(Fake::default()),
-            None,
-        )
-        .await
-        .expect("starts");
+        let log = start(options_of_several(dir.path(), false), Box::new(Fake::default()), None)
+            .await
+            .expect("starts");
         log.open_mesh().await.expect("has a port");
         let (knows, new, stranger) = (mesh(2).await, mesh(3).await, mesh(4).await);
         knows.serve(Arc::new(InformedMember(new.own().clone())));
-        let member = Member {
-            name: knows.own().0.clone(),
-            addresses: knows.addresses(),
-            ..Member::default()
-        };
+        let member =
+            Member { name: knows.own().0.clone(), addresses: knows.addresses(), ..Member::default() };
         let one = log.membership.change_lock.lock().await;
         let known = ChangeMembers::AddNodes(BTreeMap::from([(7, member)]));
         log.membership.change(known).await.expect("is decided");

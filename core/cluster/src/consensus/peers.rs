@@ -48,10 +48,7 @@ impl Consensus {
     /// The other members. Uses the join grant until the log has a membership.
     pub(crate) fn others(&self) -> Vec<NodeId> {
         if self.awaits_log() {
-            let known = self
-                .peer_options
-                .iter()
-                .flat_map(|peer_options| &peer_options.known);
+            let known = self.peer_options.iter().flat_map(|peer_options| &peer_options.known);
             let others = known.map(|(node, _)| node).filter(|node| **node != self.node);
             return others.cloned().collect();
         }
@@ -131,24 +128,10 @@ impl Consensus {
         let last = metrics.last_log_index;
         let of = |number: &u64| {
             if *number == self.number {
-                return NodeHealth {
-                    number: *number,
-                    silent_ms: Some(0),
-                    matched: last,
-                };
+                return NodeHealth { number: *number, silent_ms: Some(0), matched: last };
             }
-            let heard = metrics
-                .heartbeat
-                .as_ref()
-                .and_then(|all| all.get(number))
-                .copied()
-                .flatten();
-            let matched = metrics
-                .replication
-                .as_ref()
-                .and_then(|all| all.get(number))
-                .copied()
-                .flatten();
+            let heard = metrics.heartbeat.as_ref().and_then(|all| all.get(number)).copied().flatten();
+            let matched = metrics.replication.as_ref().and_then(|all| all.get(number)).copied().flatten();
             NodeHealth {
                 number: *number,
                 silent_ms: heard
@@ -164,14 +147,10 @@ impl Consensus {
     pub(crate) fn is_cut_off(&self) -> bool {
         if !self.is_leader() {
             let leader = self.leader_name();
-            return leader
-                .and_then(|leader| self.link.get()?.process(&leader))
-                .is_none();
+            return leader.and_then(|leader| self.link.get()?.process(&leader)).is_none();
         }
         let (voters, health) = (self.voters(), self.health());
-        let up = health
-            .iter()
-            .filter(|one| voters.contains(&one.number) && is_up(one));
+        let up = health.iter().filter(|one| voters.contains(&one.number) && is_up(one));
         up.count() <= voters.len() / 2
     }
 
@@ -216,11 +195,7 @@ impl Consensus {
             }
             mesh.hear(&hint.node, hint.addresses.iter().copied());
         }
-        self.tasks.spawn(
-            TaskKind::Core,
-            "integrity",
-            super::verify::monitor(Arc::downgrade(self)),
-        );
+        self.tasks.spawn(TaskKind::Core, "integrity", super::verify::monitor(Arc::downgrade(self)));
         Ok(mesh)
     }
 }

@@ -21,8 +21,7 @@ impl Consensus {
     }
 
     pub(crate) fn ensure_not_quarantined(&self) -> Result<(), LogError> {
-        self.quarantine()
-            .map_or(Ok(()), |reason| Err(LogError::Unavailable(reason)))
+        self.quarantine().map_or(Ok(()), |reason| Err(LogError::Unavailable(reason)))
     }
 
     /// Refuses all requests from now on, writes the marker and ends the process.

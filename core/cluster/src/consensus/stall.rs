@@ -66,10 +66,7 @@ impl Consensus {
     async fn can_be_replaced(&self) -> bool {
         let replies = self.request_all(&Request::HasRoom, PROBE_TIMEOUT).await;
         self.voter_sets().iter().all(|numbers| {
-            let voters: Vec<_> = numbers
-                .iter()
-                .filter_map(|number| self.name_of(*number))
-                .collect();
+            let voters: Vec<_> = numbers.iter().filter_map(|number| self.name_of(*number)).collect();
             let mut fit: usize = 0;
             let mut unfit: usize = 0;
             for (_, reply) in replies.iter().filter(|(node, _)| voters.contains(node)) {

@@ -76,10 +76,7 @@ pub(crate) async fn open(
             "the write-ahead log starts after entry {}, but the state machine has only {}: log/ or state/ \
              is older than raft/. Restore a matching set of these directories",
             purged.map_or(0, |id| id.index),
-            durable.map_or_else(
-                || "nothing".into(),
-                |(id, _)| format!("entries up to {}", id.index)
-            ),
+            durable.map_or_else(|| "nothing".into(), |(id, _)| format!("entries up to {}", id.index)),
         )));
     }
     if let Err(error) = recover::recover(options, &wal).await {
@@ -104,18 +101,9 @@ pub(crate) async fn begin(
 ) -> Result<Arc<Consensus>, ClusterError> {
     let link = Link::default();
     // This replays the committed entries.
-    let begun = Raft::new(
-        options.number,
-        config()?,
-        link.clone(),
-        LogStore(wal.clone()),
-        machine.clone(),
-    );
+    let begun = Raft::new(options.number, config()?, link.clone(), LogStore(wal.clone()), machine.clone());
     let raft = unless_full(wal, machine, begun).await?.map_err(raft_error)?;
-    let member = options
-        .peers
-        .as_ref()
-        .is_some_and(|peer_options| peer_options.member);
+    let member = options.peers.as_ref().is_some_and(|peer_options| peer_options.member);
     let tasks = TaskScope::new(options.tasks.clone());
     let no_vote_until = member.then(|| delay_elections(&raft, &tasks));
     let (queue, proposals) = mpsc::channel(QUEUE);
@@ -123,11 +111,7 @@ pub(crate) async fn begin(
         let (wal, machine) = (wal.metrics.clone(), machine.stalled.clone());
         move || wal.stalled.load(Ordering::SeqCst) || machine.load(Ordering::SeqCst)
     };
-    let proposer = Proposer {
-        raft: raft.clone(),
-        queue: proposals,
-        stalled: Box::new(stalled),
-    };
+    let proposer = Proposer { raft: raft.clone(), queue: proposals, stalled: Box::new(stalled) };
     tasks.spawn(TaskKind::Core, "proposer", proposer.run());
     let (forward_queue, to_forward) = mpsc::channel(forwarder::QUEUE);
     let consensus = Arc::new(Consensus {
@@ -185,21 +169,14 @@ pub(crate) async fn open_wal(
     durable: Option<crate::types::LogId>,
 ) -> Result<Wal, ClusterError> {
     let (smallest, largest) = SEGMENT_BYTES;
-    let room = options
-        .dir
-        .parent()
-        .and_then(|parent| free_bytes(parent).ok())
-        .unwrap_or(u64::MAX);
+    let room = options.dir.parent().and_then(|parent| free_bytes(parent).ok()).unwrap_or(u64::MAX);
     let wal = WalOptions {
         dir: options.dir.clone(),
         mirror: options.mirror.clone(),
         segment_bytes: (room / 64).next_multiple_of(4096).clamp(smallest, largest),
         recent_bytes: RECENT_BYTES,
         durable,
-        member: options
-            .peers
-            .as_ref()
-            .is_some_and(|peer_options| peer_options.member),
+        member: options.peers.as_ref().is_some_and(|peer_options| peer_options.member),
         tasks: options.tasks.clone(),
         clock: options.clock.clone(),
     };
@@ -241,17 +218,12 @@ async fn elect(raft: &Raft<TypeConfig, MachineThread>, options: &ClusterOptions)
     if raft.is_initialized().await.map_err(raft_error)? {
         raft.trigger().elect(false).await.map_err(raft_error)?;
     } else {
-        raft.initialize(BTreeMap::from([(FOUNDER, options.member())]))
-            .await
-            .map_err(raft_error)?;
+        raft.initialize(BTreeMap::from([(FOUNDER, options.member())])).await.map_err(raft_error)?;
     }
     let wait = raft.wait(Some(START_WAIT));
-    wait.metrics(
-        |m| m.current_leader == Some(options.number),
-        "this node is the leader",
-    )
-    .await
-    .map_err(raft_error)?;
+    wait.metrics(|m| m.current_leader == Some(options.number), "this node is the leader")
+        .await
+        .map_err(raft_error)?;
     if let Err(late) = raft.wait_for_recovery(Some(START_WAIT)).await {
         let broken = raft.metrics().borrow_watched().running_state.clone();
         broken.map_err(raft_error)?;

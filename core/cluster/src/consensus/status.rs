@@ -61,9 +61,7 @@ impl Consensus {
             .zip(progress.applied)
             .filter(|((term, _), applied)| *term == crate::types::term(applied))
             .map(|((_, index), applied)| index.min(applied.index));
-        in_log
-            .max(progress.durable.as_ref().map(|(id, _)| id.index))
-            .unwrap_or(0)
+        in_log.max(progress.durable.as_ref().map(|(id, _)| id.index)).unwrap_or(0)
     }
 
     pub(crate) fn failed(&self) -> Option<String> {

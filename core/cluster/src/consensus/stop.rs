@@ -64,9 +64,7 @@ impl Consensus {
         if !self.needs_checkpoint() {
             return Ok(());
         }
-        let result = tokio::time::timeout(STOP_WAIT, self.make_checkpoint())
-            .await
-            .map_err(timed_out)?;
+        let result = tokio::time::timeout(STOP_WAIT, self.make_checkpoint()).await.map_err(timed_out)?;
         result.map_err(|error| ClusterError::Raft(format!("the shutdown checkpoint failed: {error}")))
     }
 

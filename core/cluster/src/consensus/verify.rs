@@ -55,22 +55,13 @@ impl Consensus {
             let verified = self.verify(peer, false).await;
             verified.map_err(|error| mesh.outdated(peer).map_or(error, io::Error::other))?;
         }
-        integrity
-            .refusal(peer)
-            .map_or(Ok(()), |reason| Err(io::Error::other(reason)))
+        integrity.refusal(peer).map_or(Ok(()), |reason| Err(io::Error::other(reason)))
     }
 
     /// Exchanges final states with the peers. A quarantined node waits longer, because its peers raise the alarm.
     pub(crate) async fn verify_before_stop(&self) {
-        let timeout = if self.quarantine().is_some() {
-            TIMEOUT * 2
-        } else {
-            INTERVAL
-        };
-        if tokio::time::timeout(timeout, self.verify_peers(true))
-            .await
-            .is_err()
-        {
+        let timeout = if self.quarantine().is_some() { TIMEOUT * 2 } else { INTERVAL };
+        if tokio::time::timeout(timeout, self.verify_peers(true)).await.is_err() {
             self.save_peers().await;
         }
     }
@@ -81,11 +72,7 @@ impl Consensus {
         let Some(mesh) = self.link.get().filter(|_| !members.is_empty()) else {
             return;
         };
-        self.link
-            .integrity
-            .peers
-            .lock()
-            .retain(|node| self.has_member(node));
+        self.link.integrity.peers.lock().retain(|node| self.has_member(node));
         self.record_acknowledgements();
         let peers = members
             .into_iter()
@@ -115,16 +102,8 @@ impl Consensus {
         mesh.probe_release(peer, session.process).await;
 
         let observed = self.observation_of(peer);
-        let request = Request::Verify(VerifyRequest {
-            observed,
-            log: self.log_summary(),
-            stopping,
-        });
-        let reply = match mesh
-            .request(peer, &request, TIMEOUT)
-            .await
-            .map_err(io::Error::other)?
-        {
+        let request = Request::Verify(VerifyRequest { observed, log: self.log_summary(), stopping });
+        let reply = match mesh.request(peer, &request, TIMEOUT).await.map_err(io::Error::other)? {
             Reply::Verify(reply) if reply.state.run == session.process.run_id => reply,
             Reply::Verify(_) => return Err(io::Error::other("the peer restarted during verification")),
             other => return Err(other.unexpected()),
@@ -160,10 +139,7 @@ impl Consensus {
         }
         let voter_sets = self.voter_sets();
         let outvoted = voter_sets.iter().all(|numbers| {
-            let voters: Vec<_> = numbers
-                .iter()
-                .filter_map(|number| self.name_of(*number))
-                .collect();
+            let voters: Vec<_> = numbers.iter().filter_map(|number| self.name_of(*number)).collect();
             peers.lock().outvoted(&voters)
         });
         if outvoted && !voter_sets.is_empty() {
@@ -201,14 +177,8 @@ impl Consensus {
     /// Whether this directory lacks a state that a peer observed.
     fn lacks(&self, observed: Option<Observation>) -> bool {
         let last_index = self.last_index();
-        observed.is_some_and(|seen| {
-            !self
-                .link
-                .integrity
-                .history
-                .lock()
-                .contains(&seen, self.number, last_index)
-        })
+        observed
+            .is_some_and(|seen| !self.link.integrity.history.lock().contains(&seen, self.number, last_index))
     }
 
     fn observation_of(&self, peer: &NodeId) -> Option<Observation> {

@@ -40,11 +40,7 @@ impl Consensus {
 
     /// A member's display name, or its short id if the name is unknown.
     pub(crate) fn display_name(&self, node: &NodeId) -> String {
-        match self
-            .members()
-            .into_iter()
-            .find(|(_, member)| member.name == node.0)
-        {
+        match self.members().into_iter().find(|(_, member)| member.name == node.0) {
             Some((_, member)) if !member.label.is_empty() => member.label.escape_debug().to_string(),
             _ => node.short().to_owned(),
         }
@@ -72,9 +68,7 @@ impl Consensus {
     ) -> C {
         let config = self.stored_membership();
         let members = config.membership().nodes();
-        members
-            .filter_map(|(number, member)| select(*number, member))
-            .collect()
+        members.filter_map(|(number, member)| select(*number, member)).collect()
     }
 
     pub(crate) fn voters(&self) -> BTreeSet<u64> {
@@ -111,9 +105,7 @@ impl Consensus {
             return false;
         }
         let members = self.members();
-        let refuse = members
-            .iter()
-            .filter(|(_, member)| refusers.contains(&NodeId(member.name.clone())));
+        let refuse = members.iter().filter(|(_, member)| refusers.contains(&NodeId(member.name.clone())));
         let refuse: BTreeSet<u64> = refuse.map(|(number, _)| *number).collect();
         // One refusal may come from a lagging member, so require a quorum unless this node is the sole voter.
         let is_sure = |voters: &BTreeSet<u64>| {
@@ -132,9 +124,7 @@ impl Consensus {
     pub(crate) fn sleepers(&self) -> BTreeMap<NodeId, Vec<String>> {
         self.select_members(|_, member| {
             let cards = &member.facts.start.cards;
-            member
-                .asleep
-                .then(|| (NodeId(member.name.clone()), cards.clone()))
+            member.asleep.then(|| (NodeId(member.name.clone()), cards.clone()))
         })
     }
 

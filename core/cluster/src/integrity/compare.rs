@@ -14,10 +14,7 @@ impl LogSummary {
             if let (Some(own), Some(theirs)) = (hash_at(tail, tenant, head.seq), head.cid)
                 && own != theirs
             {
-                return Some(format!(
-                    "the hashes of log {tenant} differ at position {}",
-                    head.seq
-                ));
+                return Some(format!("the hashes of log {tenant} differ at position {}", head.seq));
             }
         }
         let (own, theirs) = (self.applied?, peer.applied?);
@@ -65,10 +62,8 @@ mod tests {
     fn lag_is_not_a_conflict_but_a_fork_without_events_is() {
         let dir = tempfile::tempdir().unwrap();
         let tail = Tail::open(dir.path()).unwrap();
-        let at = |term, index, events| LogSummary {
-            applied: Some(((term, index), events)),
-            heads: Vec::new(),
-        };
+        let at =
+            |term, index, events| LogSummary { applied: Some(((term, index), events)), heads: Vec::new() };
         let own = at(3, 20, 15);
         for (peer, conflict) in [
             (LogSummary::default(), false),
@@ -88,22 +83,12 @@ mod tests {
     fn only_a_different_readable_hash_is_a_conflict() {
         let dir = tempfile::tempdir().unwrap();
         let tail = Tail::open(dir.path()).unwrap();
-        let head = |seq, line: &str| ChainHead {
-            seq,
-            cid: Some(cids::raw(line.as_bytes())),
-        };
+        let head = |seq, line: &str| ChainHead { seq, cid: Some(cids::raw(line.as_bytes())) };
         tail.publish(&Tenant::main(), head(5, "a"));
         // Position 4 has no segment file, so it is unreadable.
         for (seq, line, conflict) in [(5, "a", false), (5, "b", true), (6, "b", false), (4, "b", false)] {
-            let peer = LogSummary {
-                applied: None,
-                heads: vec![(Tenant::main(), head(seq, line))],
-            };
-            assert_eq!(
-                LogSummary::default().conflict_with(&peer, &tail).is_some(),
-                conflict,
-                "{seq} {line}"
-            );
+            let peer = LogSummary { applied: None, heads: vec![(Tenant::main(), head(seq, line))] };
+            assert_eq!(LogSummary::default().conflict_with(&peer, &tail).is_some(), conflict, "{seq} {line}");
         }
     }
 }

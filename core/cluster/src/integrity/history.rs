@@ -29,19 +29,12 @@ pub(crate) struct History {
 impl History {
     /// Replaces a corrupt history.
     pub fn lost() -> Self {
-        Self {
-            truncated: true,
-            ..Self::default()
-        }
+        Self { truncated: true, ..Self::default() }
     }
 
     pub fn begin_run(&mut self, start: u64, id: u64, last_index: u64) {
         let initial_index = last_index.max(self.high_water_mark);
-        self.runs.push(Run {
-            start,
-            id,
-            initial_index,
-        });
+        self.runs.push(Run { start, id, initial_index });
         if self.runs.len() > MAX_RUNS {
             self.runs.remove(0);
             self.truncated = true;
@@ -68,13 +61,7 @@ impl History {
 mod tests {
     use super::*;
 
-    const SEEN: Observation = Observation {
-        member: 2,
-        start: 1,
-        run: 77,
-        index: 50,
-        acknowledged: 0,
-    };
+    const SEEN: Observation = Observation { member: 2, start: 1, run: 77, index: 50, acknowledged: 0 };
 
     /// A history with these runs, each an id and an initial index.
     fn history(runs: impl IntoIterator<Item = (u64, u64)>) -> History {
@@ -88,19 +75,11 @@ mod tests {
     #[test]
     fn restarts_neither_hide_a_rollback_nor_look_like_one() {
         for restarts in [1, 5, 2 * MAX_RUNS as u64] {
-            let restarted_at = |index| {
-                history(
-                    [(77, 10)]
-                        .into_iter()
-                        .chain((0..restarts).map(|n| (100 + n, index))),
-                )
-            };
+            let restarted_at =
+                |index| history([(77, 10)].into_iter().chain((0..restarts).map(|n| (100 + n, index))));
             assert!(restarted_at(50).contains(&SEEN, 2, 50));
             assert!(!restarted_at(49).contains(&SEEN, 2, 49));
-            assert!(
-                !restarted_at(49).contains(&SEEN, 2, 900),
-                "a sole voter can write on its own"
-            );
+            assert!(!restarted_at(49).contains(&SEEN, 2, 900), "a sole voter can write on its own");
         }
     }
 
@@ -114,14 +93,7 @@ mod tests {
         let resumed = history([(77, 10)]);
         assert!(resumed.contains(&SEEN, 2, 50));
         assert!(!resumed.contains(&SEEN, 2, 49));
-        assert!(!resumed.contains(
-            &Observation {
-                acknowledged: 51,
-                ..SEEN
-            },
-            2,
-            50
-        ));
+        assert!(!resumed.contains(&Observation { acknowledged: 51, ..SEEN }, 2, 50));
     }
 
     #[test]

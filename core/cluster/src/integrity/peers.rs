@@ -44,10 +44,7 @@ impl Peers {
         if peer.fault.is_some_and(|(run, _)| run == state.run) {
             return;
         }
-        if let Some(previous) = peer
-            .observation
-            .filter(|previous| previous.member == state.member)
-        {
+        if let Some(previous) = peer.observation.filter(|previous| previous.member == state.member) {
             state.index = state.index.max(previous.index);
             state.acknowledged = previous.acknowledged;
         }
@@ -114,20 +111,11 @@ mod tests {
     #[test]
     fn only_another_run_clears_a_fault() {
         let (mut peers, node) = (Peers::default(), NodeId("a".into()));
-        let state = |run| Observation {
-            run,
-            ..Observation::default()
-        };
+        let state = |run| Observation { run, ..Observation::default() };
         peers.reject(&node, 1, RolledBack);
         peers.accept(&node, state(1));
-        assert_eq!(
-            (peers.fault(&node), peers.observation(&node)),
-            (Some(RolledBack), None)
-        );
+        assert_eq!((peers.fault(&node), peers.observation(&node)), (Some(RolledBack), None));
         peers.accept(&node, state(2));
-        assert_eq!(
-            (peers.fault(&node), peers.observation(&node)),
-            (None, Some(state(2)))
-        );
+        assert_eq!((peers.fault(&node), peers.observation(&node)), (None, Some(state(2))));
     }
 }

@@ -10,10 +10,8 @@ use stead_runtime::Mirror;
 use stead_runtime::durable::sync_dir;
 
 /// Marker files in the Raft directory. The name holds the kind, so an empty file on a full disk still counts.
-const MARKERS: [(QuarantineKind, &str); 2] = [
-    (QuarantineKind::RolledBack, "rolled-back"),
-    (QuarantineKind::Diverged, "diverged"),
-];
+const MARKERS: [(QuarantineKind, &str); 2] =
+    [(QuarantineKind::RolledBack, "rolled-back"), (QuarantineKind::Diverged, "diverged")];
 
 /// The reason why this node stopped serving.
 #[derive(Clone, Debug, PartialEq, Eq)]

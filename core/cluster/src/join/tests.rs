@@ -26,14 +26,9 @@ fn knock(joins: &Joins, who: &NodeId, drawn: &Nonce) -> Result<(), Reply> {
 fn a_joining_that_is_said_again_has_another_code_or_none() {
     let (joins, rng, drawn) = (Joins::default(), Rng::seeded(1), [7; 32]);
     let (cellar, thief) = (node("a"), node("b"));
-    assert!(matches!(
-        joins.meet(&cellar, &commitment(&drawn), &rng),
-        Reply::Met(_)
-    ));
+    assert!(matches!(joins.meet(&cellar, &commitment(&drawn), &rng), Reply::Met(_)));
     assert!(knock(&joins, &cellar, &drawn).is_ok());
-    let [(_, _, code)] = &joins.waiting()[..] else {
-        panic!("one waits")
-    };
+    let [(_, _, code)] = &joins.waiting()[..] else { panic!("one waits") };
 
     // By somebody else, who has never committed to anything, or to this.
     assert!(matches!(knock(&joins, &thief, &drawn), Err(Reply::Unmet)));
@@ -49,16 +44,10 @@ fn a_joining_that_is_said_again_has_another_code_or_none() {
     // Replay the whole handshake. The member picks a new nonce, so the earlier approval does not apply.
     joins.meet(&cellar, &commitment(&drawn), &rng);
     assert!(knock(&joins, &cellar, &drawn).is_ok());
-    assert!(
-        joins.find(code).expect("no two have it").is_none(),
-        "the old code is of no use"
-    );
+    assert!(joins.find(code).expect("no two have it").is_none(), "the old code is of no use");
 
     // A restarted member has no record of the handshake.
-    assert!(matches!(
-        knock(&Joins::default(), &cellar, &drawn),
-        Err(Reply::Unmet)
-    ));
+    assert!(matches!(knock(&Joins::default(), &cellar, &drawn), Err(Reply::Unmet)));
 }
 
 #[test]

@@ -59,10 +59,7 @@ impl LineSource for Source {
 /// it, and what was taken.
 async fn take_over(refuses: Option<&'static str>, lines: u64) -> (Option<io::Result<()>>, Option<Marker>) {
     let taken = Arc::<Mutex<Option<Marker>>>::default();
-    let taker = SnapshotReceiver {
-        refuses,
-        taken: taken.clone(),
-    };
+    let taker = SnapshotReceiver { refuses, taken: taken.clone() };
     let machine =
         MachineThread::start(Box::new(taker), Default::default(), None, &Tasks::new()).expect("starts");
     let silent = Notify::new();
@@ -95,8 +92,6 @@ async fn a_takeover_that_is_given_up_within_leaves_nothing_taken() {
 #[tokio::test(flavor = "multi_thread")]
 async fn why_nothing_is_taken_over_is_said() {
     let (adopted, _) = take_over(Some("these lines do not follow"), 10).await;
-    let Some(Err(why)) = adopted else {
-        panic!("it was refused")
-    };
+    let Some(Err(why)) = adopted else { panic!("it was refused") };
     assert!(why.to_string().contains("do not follow"), "{why}");
 }

@@ -69,14 +69,7 @@ impl MachineThread {
             last_log_id: progress.applied,
             last_membership: progress.membership,
         };
-        Ok(Snapshot {
-            meta,
-            snapshot: SnapshotContent {
-                from: None,
-                heads,
-                views,
-            },
-        })
+        Ok(Snapshot { meta, snapshot: SnapshotContent { from: None, heads, views } })
     }
 
     /// Fetches the views of the snapshot that `from` is offering.

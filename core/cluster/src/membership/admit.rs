@@ -36,9 +36,7 @@ impl Membership {
         node: &NodeId,
         request: &JoinRequest,
     ) -> Result<Grant, ClusterError> {
-        self.consensus
-            .retry_during_election(|| self.try_admit(node, request))
-            .await
+        self.consensus.retry_during_election(|| self.try_admit(node, request)).await
     }
 
     async fn try_admit(&self, node: &NodeId, request: &JoinRequest) -> Result<Grant, ClusterError> {
@@ -46,11 +44,7 @@ impl Membership {
             return self.handle_admit(node, request).await;
         }
         let request = Request::Admit(node.clone(), request.clone());
-        match self
-            .consensus
-            .request_leader(&request, "add a node", CHANGE_TIMEOUT * 2)
-            .await?
-        {
+        match self.consensus.request_leader(&request, "add a node", CHANGE_TIMEOUT * 2).await? {
             Reply::Grant(grant) => Ok(grant),
             other => Err(ClusterError::Mesh(other.unexpected().to_string())),
         }
@@ -63,21 +57,12 @@ impl Membership {
         request: &JoinRequest,
     ) -> Result<Grant, ClusterError> {
         let _guard = self.change_lock.lock().await;
-        let shared = self
-            .shared
-            .get()
-            .ok_or_else(|| "this node is still starting; try again".to_owned());
-        let shared = shared
-            .and_then(|shared| shared(request.witness))
-            .map_err(ClusterError::Refused)?;
+        let shared = self.shared.get().ok_or_else(|| "this node is still starting; try again".to_owned());
+        let shared = shared.and_then(|shared| shared(request.witness)).map_err(ClusterError::Refused)?;
         self.features.check(request)?;
         self.describe_self().await?;
         self.record_own_features().await?;
-        let known = self
-            .consensus
-            .members()
-            .into_iter()
-            .find(|(_, member)| member.name == node.0);
+        let known = self.consensus.members().into_iter().find(|(_, member)| member.name == node.0);
         let number = match known {
             Some((number, member)) if self.relies_on(number) => {
                 return Err(ClusterError::Refused(format!(
@@ -91,15 +76,7 @@ impl Membership {
             // The node was admitted earlier but missed the grant.
             Some((number, _)) => number,
             // Every admission has its own entry, so ids are never reused.
-            None => {
-                self.consensus
-                    .raft
-                    .metrics()
-                    .borrow_watched()
-                    .last_log_index
-                    .unwrap_or(0)
-                    + 2
-            }
+            None => self.consensus.raft.metrics().borrow_watched().last_log_index.unwrap_or(0) + 2,
         };
         // New members start from a snapshot, which requires a checkpoint.
         let made = self.consensus.make_checkpoint().await;
@@ -117,9 +94,7 @@ impl Membership {
             features: request.features.clone().into(),
             ..Member::default()
         };
-        self.consensus
-            .mesh()?
-            .relearn(node, request.addresses.iter().copied());
+        self.consensus.mesh()?.relearn(node, request.addresses.iter().copied());
         let nodes = BTreeMap::from([(number, member)]);
         self.change(ChangeMembers::Batch(vec![
             ChangeMembers::AddNodes(nodes.clone()),
@@ -129,9 +104,7 @@ impl Membership {
         let members = self.consensus.members().into_iter();
         Ok(Grant {
             number,
-            members: members
-                .map(|(_, member)| (NodeId(member.name), member.addresses))
-                .collect(),
+            members: members.map(|(_, member)| (NodeId(member.name), member.addresses)).collect(),
             secrets: shared,
         })
     }
@@ -143,19 +116,14 @@ impl Membership {
     }
 
     pub(crate) async fn change(&self, change: ChangeMembers<u64, Member>) -> Result<(), ClusterError> {
-        let changed = tokio::time::timeout(
-            CHANGE_TIMEOUT,
-            self.consensus.raft.change_membership(change, true),
-        )
-        .await;
+        let changed =
+            tokio::time::timeout(CHANGE_TIMEOUT, self.consensus.raft.change_membership(change, true)).await;
         let late = |_| ClusterError::NoLeader(TOO_FEW.into());
         let entry = Some(changed.map_err(late)?.map_err(unchanged)?.log_id);
         // Raft can respond before it updates its metrics, from which the next change reads the membership.
         let wait = self.consensus.raft.wait(Some(CHANGE_TIMEOUT));
-        let visible = wait.metrics(
-            |metrics| *metrics.membership_config.log_id() >= entry,
-            "the membership is visible",
-        );
+        let visible =
+            wait.metrics(|metrics| *metrics.membership_config.log_id() >= entry, "the membership is visible");
         visible.await.map(drop).map_err(raft_error)
     }
 
@@ -202,10 +170,7 @@ impl Membership {
                 Some(judged) => Request::RemoveAt(node.clone(), judged),
                 None => Request::Remove(node.clone()),
             };
-            let reply = self
-                .consensus
-                .request_leader(&request, "remove a node", CHANGE_TIMEOUT * 3)
-                .await?;
+            let reply = self.consensus.request_leader(&request, "remove a node", CHANGE_TIMEOUT * 3).await?;
             Ok(!matches!(reply, Reply::Changed))
         }))
     }
@@ -238,8 +203,7 @@ impl Membership {
             let voters = votes::without(&voters, *number, self.consensus.number, &self.spare(&left));
             self.change(ChangeMembers::ReplaceAllVoters(voters)).await?;
         }
-        self.change(ChangeMembers::RemoveNodes(BTreeSet::from([*number])))
-            .await?;
+        self.change(ChangeMembers::RemoveNodes(BTreeSet::from([*number]))).await?;
         Ok(true)
     }
 }
@@ -254,10 +218,7 @@ mod tests {
     #[test]
     fn without_a_quorum_it_is_said_in_words_why_nobody_comes_or_goes() {
         let said = |leader_id| {
-            let to = ForwardToLeader {
-                leader_id,
-                ..ForwardToLeader::empty()
-            };
+            let to = ForwardToLeader { leader_id, ..ForwardToLeader::empty() };
             unchanged(RaftError::APIError(ClientWriteError::ForwardToLeader(to))).to_string()
         };
         assert_eq!(said(None), format!("no leader: {TOO_FEW}"));
@@ -268,9 +229,7 @@ mod tests {
     async fn the_first_entry_stays_purged_after_a_restart() {
         let (dir, machine) = (tempfile::tempdir().expect("a directory"), Fake::default());
         for restarted in [false, true] {
-            let log = start(options(dir.path()), Box::new(machine.clone()), None)
-                .await
-                .expect("starts");
+            let log = start(options(dir.path()), Box::new(machine.clone()), None).await.expect("starts");
             assert_eq!(log.status().purged.is_some(), restarted);
             log.stop().await.expect("stops");
         }
@@ -279,13 +238,8 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn of_two_that_may_each_go_alone_only_one_goes() {
         let dir = tempfile::tempdir().expect("a directory");
-        let log = start(options(dir.path()), Box::new(Fake::default()), None)
-            .await
-            .expect("starts");
-        let named = |name: &str| Member {
-            name: name.into(),
-            ..Member::default()
-        };
+        let log = start(options(dir.path()), Box::new(Fake::default()), None).await.expect("starts");
+        let named = |name: &str| Member { name: name.into(), ..Member::default() };
         let others = BTreeMap::from([(7, named("a")), (8, named("b"))]);
         let added = log.membership.change(ChangeMembers::AddNodes(others)).await;
         added.expect("is decided");

@@ -39,11 +39,7 @@ impl Membership {
                 return Ok(node);
             }
             let mut silent = None;
-            for (_, reply) in self
-                .consensus
-                .request_all(&Request::Approve(code.to_owned()), ADMIT)
-                .await
-            {
+            for (_, reply) in self.consensus.request_all(&Request::Approve(code.to_owned()), ADMIT).await {
                 match reply {
                     Ok(Reply::Approved(Some(node))) => return Ok(node),
                     Err(MeshError::Refused { why, .. }) => return Err(ClusterError::answered(why)),

@@ -101,9 +101,7 @@ impl Membership {
         if self.consensus.stop.requested.load(Ordering::SeqCst) {
             return Err(ClusterError::Stopped);
         }
-        self.consensus
-            .failed()
-            .map_or(Ok(()), |why| Err(ClusterError::Raft(why)))
+        self.consensus.failed().map_or(Ok(()), |why| Err(ClusterError::Raft(why)))
     }
 
     /// Logs snapshot progress. Returns whether an install is running.

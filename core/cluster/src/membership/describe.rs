@@ -21,11 +21,8 @@ impl Membership {
     pub(crate) fn describe(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
         Box::pin(async move {
             let about = self.about();
-            let own = self
-                .consensus
-                .members()
-                .into_iter()
-                .find(|(number, _)| *number == self.consensus.number);
+            let own =
+                self.consensus.members().into_iter().find(|(number, _)| *number == self.consensus.number);
             if own.is_none_or(|(_, member)| says(&member, &about)) {
                 return Ok(());
             }
@@ -36,12 +33,7 @@ impl Membership {
             let Some(leader) = self.consensus.leader_name() else {
                 return Ok(());
             };
-            match self
-                .consensus
-                .mesh()?
-                .request(&leader, &Request::Describe(about), DESCRIBE)
-                .await
-            {
+            match self.consensus.mesh()?.request(&leader, &Request::Describe(about), DESCRIBE).await {
                 Ok(Reply::Done | Reply::NotLeader) => Ok(()),
                 Ok(other) => Err(ClusterError::Mesh(other.unexpected().to_string())),
                 Err(error) => Err(ClusterError::Mesh(error.to_string())),
@@ -90,8 +82,7 @@ impl Membership {
             return Ok(());
         }
         change(&mut member);
-        self.change(ChangeMembers::SetNodes(BTreeMap::from([(number, member)])))
-            .await
+        self.change(ChangeMembers::SetNodes(BTreeMap::from([(number, member)]))).await
     }
 
     fn about(&self) -> Description {
@@ -103,11 +94,7 @@ impl Membership {
         let mut addresses = mesh.map(|mesh| mesh.addresses()).unwrap_or_default();
         // Sorted for comparison.
         addresses.sort();
-        Description {
-            label,
-            addresses,
-            facts,
-        }
+        Description { label, addresses, facts }
     }
 }
 
@@ -121,29 +108,15 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn a_node_that_is_alone_says_what_it_is_now() {
         let dir = tempfile::tempdir().expect("a directory");
-        let log = start(
-            options_of_several(dir.path(), false),
-            Box::new(Fake::default()),
-            None,
-        )
-        .await
-        .expect("starts");
+        let log = start(options_of_several(dir.path(), false), Box::new(Fake::default()), None)
+            .await
+            .expect("starts");
         let mut facts = Facts::default();
         facts.domains.circuit = Some("hall".into());
-        log.consensus
-            .peer_options
-            .as_ref()
-            .expect("is given")
-            .facts
-            .set(facts.clone());
+        log.consensus.peer_options.as_ref().expect("is given").facts.set(facts.clone());
         for _ in 0..600 {
             log.describe().await.expect("is told");
-            if log
-                .consensus
-                .members()
-                .iter()
-                .all(|(_, member)| member.facts == facts)
-            {
+            if log.consensus.members().iter().all(|(_, member)| member.facts == facts) {
                 return log.stop().await.expect("stops");
             }
             tokio::time::sleep(Duration::from_millis(50)).await;

@@ -25,10 +25,7 @@ impl Membership {
                 return self.handle_drain(node, drain).await;
             }
             let request = Request::Drain(node.clone(), drain);
-            self.consensus
-                .request_leader(&request, "drain a node", CHANGE_TIMEOUT)
-                .await
-                .map(drop)
+            self.consensus.request_leader(&request, "drain a node", CHANGE_TIMEOUT).await.map(drop)
         }))
     }
 
@@ -38,23 +35,16 @@ impl Membership {
             !member.witness && !member.draining && !member.out && member.name != node.0
         };
         if drain && !self.consensus.members().iter().any(holds) {
-            return Err(ClusterError::Refused(
-                "no other node can store the data; add a node first".into(),
-            ));
+            return Err(ClusterError::Refused("no other node can store the data; add a node first".into()));
         }
         let differs = |member: &Member| member.draining != drain;
-        self.set_member(node, differs, |member| member.draining = drain)
-            .await
+        self.set_member(node, differs, |member| member.draining = drain).await
     }
 
     /// Marks members that were offline for `after` as out, and clears the flag when they return.
     pub(super) async fn update_out_flags(&self, after: Duration, led_for: Duration) {
-        let health: BTreeMap<u64, NodeHealth> = self
-            .consensus
-            .health()
-            .into_iter()
-            .map(|h| (h.number, h))
-            .collect();
+        let health: BTreeMap<u64, NodeHealth> =
+            self.consensus.health().into_iter().map(|h| (h.number, h)).collect();
         for (number, member) in self.consensus.members() {
             let Some(health) = health.get(&number).filter(|_| !member.witness && !member.asleep) else {
                 continue;

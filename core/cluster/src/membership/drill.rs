@@ -23,9 +23,7 @@ impl Membership {
         Box::pin(async move {
             let mesh = self.consensus.mesh()?;
             for node in nodes {
-                let asked = mesh
-                    .request(node, &Request::Drill(seconds.clamp(1, LONGEST)), BEGIN)
-                    .await;
+                let asked = mesh.request(node, &Request::Drill(seconds.clamp(1, LONGEST)), BEGIN).await;
                 let failed = match asked {
                     Ok(Reply::Done) => continue,
                     Ok(other) => other.unexpected().to_string(),

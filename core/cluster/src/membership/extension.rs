@@ -25,10 +25,7 @@ impl Membership {
         Box::pin(async move {
             let own = async {
                 let done = self.handle_extension(payload.clone()).await;
-                (
-                    self.consensus.node.clone(),
-                    done.map_err(|error| error.to_string()),
-                )
+                (self.consensus.node.clone(), done.map_err(|error| error.to_string()))
             };
             let request = Request::Extension(payload.clone());
             let (own, others) = tokio::join!(own, self.consensus.request_all(&request, limit));
@@ -64,10 +61,7 @@ impl Membership {
     ) -> BoxFuture<'a, Result<Bytes, ClusterError>> {
         Box::pin(async move {
             if !self.consensus.others().contains(peer) {
-                return Err(ClusterError::Refused(format!(
-                    "node {} is not a member",
-                    peer.short()
-                )));
+                return Err(ClusterError::Refused(format!("node {} is not a member", peer.short())));
             }
             let (mesh, request) = (self.consensus.mesh()?, Request::Extension(payload));
             match mesh.request(peer, &request, timeout).await {
@@ -85,10 +79,7 @@ impl Membership {
         request: Bytes,
     ) -> BoxFuture<'a, Vec<(NodeId, Bytes)>> {
         Box::pin(async move {
-            let replies = self
-                .consensus
-                .request_each(peers, &Request::Extension(request))
-                .await;
+            let replies = self.consensus.request_each(peers, &Request::Extension(request)).await;
             let payload = |(peer, reply)| match reply {
                 Reply::Extension(bytes) => Some((peer, bytes)),
                 _ => None,

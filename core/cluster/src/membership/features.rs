@@ -37,10 +37,7 @@ impl Features {
         }
 
         let required = self.required.get().map(|required| required()).unwrap_or_default();
-        let missing: Vec<_> = required
-            .difference(&request.features)
-            .map(String::as_str)
-            .collect();
+        let missing: Vec<_> = required.difference(&request.features).map(String::as_str).collect();
         if missing.is_empty() {
             return Ok(());
         }
@@ -99,9 +96,7 @@ impl Membership {
         {
             let request =
                 Request::Features(BTreeSet::clone(&own), membership_entry(config.log_id().as_ref()));
-            self.consensus
-                .request_leader(&request, "record features", REPORT_TIMEOUT)
-                .await?;
+            self.consensus.request_leader(&request, "record features", REPORT_TIMEOUT).await?;
         }
         Ok(())
     }
@@ -131,7 +126,6 @@ impl Membership {
         // entry restores them.
         let stale =
             |member: &Member| *member.features != features || seen == self.replication.epoch().membership;
-        self.set_member(node, stale, |member| member.features = features.clone().into())
-            .await
+        self.set_member(node, stale, |member| member.features = features.clone().into()).await
     }
 }

@@ -57,11 +57,7 @@ impl Membership {
     pub(crate) fn votes(&self) -> BoxFuture<'_, Vec<(usize, usize)>> {
         Box::pin(async move {
             let answering: BTreeSet<u64> = match self.health_of_all().await {
-                Some(health) => health
-                    .iter()
-                    .filter(|one| is_up(one))
-                    .map(|one| one.number)
-                    .collect(),
+                Some(health) => health.iter().filter(|one| is_up(one)).map(|one| one.number).collect(),
                 None => {
                     let seen = self.reachable_peers().await;
                     let answers = |number: u64, name: &str| {
@@ -81,20 +77,13 @@ impl Membership {
 
     pub(crate) fn nodes(&self) -> BoxFuture<'_, Vec<NodeStatus>> {
         Box::pin(async move {
-            let (members, voters, leader) = (
-                self.consensus.members(),
-                self.consensus.voters(),
-                self.consensus.leader(),
-            );
+            let (members, voters, leader) =
+                (self.consensus.members(), self.consensus.voters(), self.consensus.leader());
             let health = self.health_of_all().await;
             let epoch = self.replication.epoch();
-            let last = health
-                .as_ref()
-                .and_then(|all| all.iter().filter_map(|h| h.matched).max());
+            let last = health.as_ref().and_then(|all| all.iter().filter_map(|h| h.matched).max());
             let of = |(number, member): (u64, Member)| {
-                let own = health
-                    .as_ref()
-                    .and_then(|all| all.iter().find(|h| h.number == number));
+                let own = health.as_ref().and_then(|all| all.iter().find(|h| h.number == number));
                 NodeStatus {
                     number,
                     node: NodeId(member.name),

@@ -28,10 +28,8 @@ pub(super) async fn run(weak: Weak<Membership>) {
             // A refusal may come from a lagging member, so keep trying all of them.
             let silent = membership.consensus.leader().is_none() || membership.consensus.is_removed();
             if own != told || silent {
-                let handshake = membership
-                    .consensus
-                    .request_all(&Request::Hello(own.clone()), PEER_TIMEOUT)
-                    .await;
+                let handshake =
+                    membership.consensus.request_all(&Request::Hello(own.clone()), PEER_TIMEOUT).await;
                 if handshake.iter().all(|(_, reply)| reply.is_ok()) {
                     told = own;
                 }

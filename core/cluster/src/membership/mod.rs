@@ -79,9 +79,7 @@ impl Membership {
     pub(crate) fn start(self: &Arc<Self>, options: &PeerOptions) {
         let voters = voters::maintain(Arc::downgrade(self), options.repair.clone());
         self.consensus.tasks.spawn(TaskKind::Core, "voters", voters);
-        self.consensus
-            .tasks
-            .spawn(TaskKind::Core, "hello", heartbeat::run(Arc::downgrade(self)));
+        self.consensus.tasks.spawn(TaskKind::Core, "hello", heartbeat::run(Arc::downgrade(self)));
     }
 
     /// Ends the mDNS announcement.

@@ -38,20 +38,15 @@ impl Membership {
     /// The cluster's id, which is its first member. `None` until this node is a member.
     pub(super) fn cluster(&self) -> Option<NodeId> {
         let members = self.consensus.members();
-        let is_own = members
-            .iter()
-            .any(|(_, member)| member.name == self.consensus.node.0);
+        let is_own = members.iter().any(|(_, member)| member.name == self.consensus.node.0);
         let first = members.into_iter().next().filter(|_| is_own)?;
         Some(NodeId(first.1.name))
     }
 
     /// Announces this node and browses for peers by mDNS, if enabled.
     pub(super) fn announce_at(self: &Arc<Self>, cluster: &NodeId, addresses: &[SocketAddr]) {
-        let Some(peer_options) = self
-            .consensus
-            .peer_options
-            .as_ref()
-            .filter(|peer_options| peer_options.announce)
+        let Some(peer_options) =
+            self.consensus.peer_options.as_ref().filter(|peer_options| peer_options.announce)
         else {
             return;
         };
@@ -67,9 +62,7 @@ impl Membership {
                     Ok(neighbours) => {
                         let stop = self.consensus.tasks.parent().shutdown_signal();
                         let listening = listen(Arc::downgrade(self), neighbours, stop);
-                        self.consensus
-                            .tasks
-                            .spawn(TaskKind::Background, "nearby", listening);
+                        self.consensus.tasks.spawn(TaskKind::Background, "nearby", listening);
                     }
                     Err(error) => tracing::warn!(%error, "cannot discover members whose address changes"),
                 }
@@ -92,19 +85,13 @@ impl Membership {
         let membership = Arc::downgrade(self);
         let own = move || membership.upgrade()?.introduction();
         let saying = introduction::say(listener, own, self.consensus.tasks.parent().shutdown_signal());
-        self.consensus
-            .tasks
-            .spawn(TaskKind::Listener, "introduction", saying);
+        self.consensus.tasks.spawn(TaskKind::Listener, "introduction", saying);
     }
 
     /// The identity line; `None` until this node is a member.
     fn introduction(&self) -> Option<String> {
         let (cluster, peer_options) = (self.cluster()?, self.consensus.peer_options.as_ref()?);
-        Some(introduction::line(
-            &self.consensus.node,
-            &peer_options.label,
-            &cluster,
-        ))
+        Some(introduction::line(&self.consensus.node, &peer_options.label, &cluster))
     }
 
     pub(crate) fn locate_member<'a>(
@@ -117,10 +104,7 @@ impl Membership {
             mesh.find_at(node, addresses).await.map_err(|why| {
                 ClusterError::Refused(format!("no node with that key responds at the address ({why})"))
             })?;
-            match mesh
-                .request(node, &Request::Hello(mesh.addresses()), PEER_TIMEOUT * 2)
-                .await
-            {
+            match mesh.request(node, &Request::Hello(mesh.addresses()), PEER_TIMEOUT * 2).await {
                 Ok(_) => Ok(()),
                 Err(error) => Err(ClusterError::Refused(format!(
                     "the node is reachable but rejected the request: {error}"

@@ -57,8 +57,7 @@ impl Membership {
             }
             self.sleep.sleeping.store(true, Ordering::SeqCst);
             let request = || {
-                self.consensus
-                    .request_leader(&Request::Sleep(true), "put a node to sleep", COMMIT_TIMEOUT)
+                self.consensus.request_leader(&Request::Sleep(true), "put a node to sleep", COMMIT_TIMEOUT)
             };
             let asked = self.consensus.retry_during_election(request).await;
             let allowed = asked.and_then(|_| self.replication.ensure_handoff_done());
@@ -88,8 +87,7 @@ impl Membership {
 
     pub(crate) async fn handle_wake(&self, node: &NodeId) -> Result<(), ClusterError> {
         let _guard = self.change_lock.lock().await;
-        self.set_member(node, |member| member.asleep, |member| member.asleep = false)
-            .await
+        self.set_member(node, |member| member.asleep, |member| member.asleep = false).await
     }
 
     /// Handles a sleep request on the leader.
@@ -99,8 +97,7 @@ impl Membership {
         if voters != self.consensus.voters() {
             self.change(ChangeMembers::ReplaceAllVoters(voters)).await?;
         }
-        self.set_member(node, |member| !member.asleep, |member| member.asleep = true)
-            .await
+        self.set_member(node, |member| !member.asleep, |member| member.asleep = true).await
     }
 
     /// The voters to use while `node` sleeps. Fails if it may not sleep.
@@ -120,9 +117,7 @@ impl Membership {
                 .filter(|wanted| !wanted.contains(&own))
                 .ok_or_else(|| refused("it is a voter and no other member can replace it"))?,
         };
-        self.check_sleep(node, &others, (&nodes, &copies))
-            .await
-            .map_err(refused)?;
+        self.check_sleep(node, &others, (&nodes, &copies)).await.map_err(refused)?;
         Ok(others)
     }
 
@@ -146,10 +141,7 @@ impl Membership {
             return Err("replication is still in progress");
         }
         let sleeps = |member: &Member| member.asleep || member.name == node.0;
-        match self
-            .is_enough_without(&self.consensus.members(), voters, sleeps)
-            .await
-        {
+        match self.is_enough_without(&self.consensus.members(), voters, sleeps).await {
             true => Ok(()),
             false => Err("fault tolerance would be reduced"),
         }
@@ -164,9 +156,7 @@ impl Membership {
             return safe;
         }
         let sleeps = |member: &Member| member.asleep;
-        let safe = self
-            .is_enough_without(members, &self.consensus.voters(), sleeps)
-            .await;
+        let safe = self.is_enough_without(members, &self.consensus.voters(), sleeps).await;
         *self.sleep.safe.lock() = Some((Instant::now(), safe));
         safe
     }
@@ -197,12 +187,8 @@ impl Membership {
     /// Wakes sleeping members if they are needed. A member that does not wake within `timeout` counts as offline.
     pub(super) async fn wake_if_needed(&self, led_for: Duration, timeout: Duration) {
         let sleepers = self.consensus.sleepers();
-        let health: BTreeMap<u64, bool> = self
-            .consensus
-            .health()
-            .iter()
-            .map(|h| (h.number, is_up(h)))
-            .collect();
+        let health: BTreeMap<u64, bool> =
+            self.consensus.health().iter().map(|h| (h.number, is_up(h))).collect();
         let is_up = |number: &u64| health.get(number).copied().unwrap_or(false);
         let is_needed = |(number, member): &(u64, Member)| {
             member.draining || !member.asleep && !member.out && !is_up(number)
@@ -222,21 +208,13 @@ impl Membership {
         }
         *self.sleep.called.lock() = Some((since, now));
         tracing::info!(nodes = sleepers.len(), "waking sleeping nodes that are needed");
-        self.replication
-            .call(sleepers.into_values().flatten().collect())
-            .await;
+        self.replication.call(sleepers.into_values().flatten().collect()).await;
         if now.duration_since(since) < timeout {
             return;
         }
-        for (number, member) in members
-            .into_iter()
-            .filter(|(number, member)| member.asleep && !is_up(number))
+        for (number, member) in members.into_iter().filter(|(number, member)| member.asleep && !is_up(number))
         {
-            tracing::warn!(
-                number,
-                node = member.label,
-                "the node did not wake up; marking it offline"
-            );
+            tracing::warn!(number, node = member.label, "the node did not wake up; marking it offline");
             if let Err(error) = self.handle_wake(&NodeId(member.name)).await {
                 tracing::warn!(%error, "cannot mark the node offline");
             }

@@ -15,15 +15,9 @@ impl Membership {
         let number_of = |node: &NodeId| {
             let members = self.consensus.members().into_iter();
             let mut voting = members.filter(|(number, _)| voters.contains(number));
-            voting
-                .find(|(_, member)| member.name == node.0)
-                .map(|(number, _)| number)
+            voting.find(|(_, member)| member.name == node.0).map(|(number, _)| number)
         };
-        let answers = self
-            .consensus
-            .request_all(&Request::HasRoom, PEER_TIMEOUT)
-            .await
-            .into_iter();
+        let answers = self.consensus.request_all(&Request::HasRoom, PEER_TIMEOUT).await.into_iter();
         let roomy = answers.filter(|(_, reply)| matches!(reply, Ok(Reply::Done)));
         let Some(next) = roomy.filter_map(|(node, _)| number_of(&node)).next() else {
             return false;

@@ -69,11 +69,7 @@ impl Membership {
                 votes: voters.iter().map(votes).collect(),
                 spare_votes,
                 spare_copies,
-                behind: nodes
-                    .iter()
-                    .filter(behind)
-                    .map(|node| node.node.clone())
-                    .collect(),
+                behind: nodes.iter().filter(behind).map(|node| node.node.clone()).collect(),
             }
         })
     }
@@ -100,20 +96,13 @@ impl Membership {
     /// The replica sets of the current epoch.
     pub(super) async fn copy_sets(&self) -> Arc<CopySets> {
         let epoch = self.replication.epoch();
-        let policy = self
-            .consensus
-            .peer_options
-            .as_ref()
-            .and_then(|peer_options| peer_options.policy.clone());
+        let policy =
+            self.consensus.peer_options.as_ref().and_then(|peer_options| peer_options.policy.clone());
         let known = self.sets.lock().clone();
         let made = blocking(move || {
             let mut kept = policy.map(|policy| policy.kept()).unwrap_or_default();
             // Blocks outside a stripe are replicated, even in an erasure-coded bucket.
-            kept.extend(
-                kept.clone()
-                    .into_iter()
-                    .map(|keep| Redundancy::Replicas(keep.copies())),
-            );
+            kept.extend(kept.clone().into_iter().map(|keep| Redundancy::Replicas(keep.copies())));
             kept.insert(Redundancy::Replicas(DEFAULT_REPLICAS));
             if let Some((number, of, sets)) = known
                 && number == epoch.number

@@ -89,25 +89,14 @@ impl Membership {
             let next = self.successor().map(|successor| successor.number);
             let next = next
                 .ok_or_else(|| ClusterError::Refused("no other voter is online to become leader".into()))?;
-            self.consensus
-                .raft
-                .trigger()
-                .transfer_leader(next)
-                .await
-                .map_err(raft_error)?;
+            self.consensus.raft.trigger().transfer_leader(next).await.map_err(raft_error)?;
             for _ in 0..100 {
-                if self
-                    .consensus
-                    .leader()
-                    .is_some_and(|leader| leader != self.consensus.number)
-                {
+                if self.consensus.leader().is_some_and(|leader| leader != self.consensus.number) {
                     return Ok(());
                 }
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
-            Err(ClusterError::NoLeader(
-                "the leadership transfer did not complete".into(),
-            ))
+            Err(ClusterError::NoLeader("the leadership transfer did not complete".into()))
         })
     }
 
@@ -141,50 +130,25 @@ impl Membership {
     }
 
     fn is_witness(&self, number: u64) -> bool {
-        self.consensus
-            .members()
-            .iter()
-            .any(|(own, member)| *own == number && member.witness)
+        self.consensus.members().iter().any(|(own, member)| *own == number && member.witness)
     }
 
     /// Learners that are eligible for promotion.
     pub(super) fn spare(&self, voters: &BTreeSet<u64>) -> Vec<u64> {
         let draining = self.consensus.draining();
-        let last = self
-            .consensus
-            .raft
-            .metrics()
-            .borrow_watched()
-            .last_log_index
-            .unwrap_or(0);
+        let last = self.consensus.raft.metrics().borrow_watched().last_log_index.unwrap_or(0);
         let fit = |h: &&NodeHealth| {
             !voters.contains(&h.number)
                 && votes::is_eligible(is_up(h), draining.contains(&h.number), h.matched, last)
         };
-        self.consensus
-            .health()
-            .iter()
-            .filter(fit)
-            .map(|h| h.number)
-            .collect()
+        self.consensus.health().iter().filter(fit).map(|h| h.number).collect()
     }
 
     /// The peers that respond to this node.
     pub(crate) async fn reachable_peers(&self) -> Vec<NodeId> {
-        let own = self
-            .consensus
-            .mesh()
-            .map(|mesh| mesh.addresses())
-            .unwrap_or_default();
-        let asked = self
-            .consensus
-            .request_all(&Request::Hello(own), PROBE_TIMEOUT)
-            .await;
-        asked
-            .into_iter()
-            .filter(|(_, reply)| reply.is_ok())
-            .map(|(node, _)| node)
-            .collect()
+        let own = self.consensus.mesh().map(|mesh| mesh.addresses()).unwrap_or_default();
+        let asked = self.consensus.request_all(&Request::Hello(own), PROBE_TIMEOUT).await;
+        asked.into_iter().filter(|(_, reply)| reply.is_ok()).map(|(node, _)| node).collect()
     }
 
     /// Transfers leadership to a voter that reaches more voters during a partial partition. Returns whether it tried.
@@ -205,10 +169,8 @@ impl Membership {
         let voting = |seen: &[NodeId]| 1 + seen.iter().filter(|other| names.contains_key(*other)).count();
         // Probe as the peers do: a member that installs a snapshot replies to probes but not to Raft.
         let request = Request::Sees;
-        let (own, asked) = tokio::join!(
-            self.reachable_peers(),
-            self.consensus.request_all(&request, PROBE_TIMEOUT * 2)
-        );
+        let (own, asked) =
+            tokio::join!(self.reachable_peers(), self.consensus.request_all(&request, PROBE_TIMEOUT * 2));
         let own = voting(&own);
         for (node, reply) in asked {
             let (Ok(Reply::Sees(seen)), Some(number)) = (reply, names.get(&node)) else {

@@ -87,14 +87,7 @@ impl AddressBook {
     pub fn of(&self, node: &NodeId) -> BTreeSet<SocketAddr> {
         let book = self.0.lock();
         let entry = book.get(node);
-        let all = entry.map(|entry| {
-            entry
-                .said
-                .iter()
-                .chain(&entry.heard)
-                .chain(&entry.proven)
-                .copied()
-        });
+        let all = entry.map(|entry| entry.said.iter().chain(&entry.heard).chain(&entry.proven).copied());
         all.into_iter().flatten().collect()
     }
 }

@@ -54,8 +54,7 @@ impl Controller for Capped {
         lost_bytes: u64,
         largest_lost: u64,
     ) {
-        self.cubic
-            .on_congestion_event(now, sent, is_persistent, is_ecn, lost_bytes, largest_lost);
+        self.cubic.on_congestion_event(now, sent, is_persistent, is_ecn, lost_bytes, largest_lost);
     }
 
     fn on_spurious_congestion_event(&mut self) {

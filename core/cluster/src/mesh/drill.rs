@@ -40,10 +40,7 @@ impl Mesh {
                 () = tokio::time::sleep(time) => {}
                 () = stop.wait() => {}
             }
-            let ended = mesh
-                .drill
-                .on
-                .compare_exchange(number, 0, Ordering::AcqRel, Ordering::Acquire);
+            let ended = mesh.drill.on.compare_exchange(number, 0, Ordering::AcqRel, Ordering::Acquire);
             if ended.is_ok() {
                 tracing::info!("drill finished");
             }

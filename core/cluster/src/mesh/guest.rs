@@ -124,10 +124,7 @@ impl Guest {
             .transport_config(transport());
         if let Some(relay) = relay {
             builder = relay.with(builder);
-        } else if addresses
-            .iter()
-            .all(|address| address.is_ipv4() && address.ip().is_loopback())
-        {
+        } else if addresses.iter().all(|address| address.is_ipv4() && address.ip().is_loopback()) {
             let loopback = builder.clear_ip_transports().bind_addr((Ipv4Addr::LOCALHOST, 0));
             builder = loopback.map_err(io::Error::other)?;
         }
@@ -136,12 +133,7 @@ impl Guest {
         let address = EndpointAddr::from_parts(key, paths.chain(relay.map(Relay::address)));
         let error = match timeout(CONNECT_TIMEOUT, endpoint.connect(address, ALPN)).await {
             Ok(Ok(connection)) => {
-                return Ok(Arc::new(Self {
-                    runtime: Handle::current(),
-                    endpoint,
-                    connection,
-                    tasks,
-                }));
+                return Ok(Arc::new(Self { runtime: Handle::current(), endpoint, connection, tasks }));
             }
             Ok(Err(error)) => io::Error::other(error),
             Err(_) => io::Error::new(io::ErrorKind::TimedOut, "the connection timed out"),

@@ -57,20 +57,12 @@ impl Incarnation {
         };
         let start = before + 1;
         durable::replace(mirror, &path, durable::DEFAULT, format!("{start}\n").as_bytes())?;
-        Ok(Self {
-            start,
-            run_id,
-            version: PROTOCOL_VERSION,
-        })
+        Ok(Self { start, run_id, version: PROTOCOL_VERSION })
     }
 
     /// The identity of a joining process, which has no stored state yet.
     pub fn new(run_id: u64) -> Self {
-        Self {
-            start: 0,
-            run_id,
-            version: PROTOCOL_VERSION,
-        }
+        Self { start: 0, run_id, version: PROTOCOL_VERSION }
     }
 }
 
@@ -130,10 +122,7 @@ impl Mesh {
     ) -> Result<(), String> {
         let known = self.sessions.0.lock().get(node).cloned();
         let previous = known.filter(|(known, ..)| *known != process);
-        let verified = self
-            .service
-            .get()
-            .and_then(|service| service.last_verified_run(node));
+        let verified = self.service.get().and_then(|service| service.last_verified_run(node));
         // An unverified copy must not lock out the verified process.
         if verified.is_none_or(|(_, run)| run != process.run_id) {
             // A process that has just joined has no start count, so verification cannot detect its rollback.
@@ -146,10 +135,8 @@ impl Mesh {
                 ));
             }
             if let Some((known, old, _)) = &previous
-                && tokio::join!(
-                    self.answers(old, *known),
-                    self.links.responds(node, self.incarnation)
-                ) != (false, false)
+                && tokio::join!(self.answers(old, *known), self.links.responds(node, self.incarnation))
+                    != (false, false)
             {
                 return Err("another process is running with a copy of this node's data directory".into());
             }
@@ -173,14 +160,10 @@ impl Mesh {
     async fn send_handshake(&self, connection: &Connection) -> Result<Reply, String> {
         let (mut send, mut receive) = connection.open_bi().await.map_err(|e| e.to_string())?;
         let request = Request::Handshake(self.incarnation);
-        frame::write(&mut send, &request)
-            .await
-            .map_err(|e| e.to_string())?;
+        frame::write(&mut send, &request).await.map_err(|e| e.to_string())?;
         // The peer may have closed the stream already.
         let _ = send.finish();
-        frame::read(&mut receive, frame::STRANGERS_MAX)
-            .await
-            .map_err(|e| e.to_string())
+        frame::read(&mut receive, frame::STRANGERS_MAX).await.map_err(|e| e.to_string())
     }
 
     /// Performs the handshake on a new connection.

@@ -196,11 +196,7 @@ impl Mesh {
                  one subnet share one link; add the [patch.crates-io] entries of docs/reference/library.md"
             );
         }
-        let bound = endpoint
-            .bound_sockets()
-            .first()
-            .copied()
-            .unwrap_or(options.listen);
+        let bound = endpoint.bound_sockets().first().copied().unwrap_or(options.listen);
         Ok(Arc::new(Self {
             endpoint: Opaque::new(endpoint),
             own,
@@ -234,12 +230,8 @@ impl Mesh {
                 self.serve_outgoing(node, connection, process);
             }
         }
-        let serving = serve::accept(
-            self.clone(),
-            Endpoint::clone(&self.endpoint),
-            self.tasks.clone(),
-            service,
-        );
+        let serving =
+            serve::accept(self.clone(), Endpoint::clone(&self.endpoint), self.tasks.clone(), service);
         self.tasks.spawn(TaskKind::Core, "mesh", serving);
     }
 
@@ -306,10 +298,7 @@ impl Mesh {
         request: &Request,
         limit: Duration,
     ) -> Option<Reply> {
-        tokio::time::timeout(limit, self.request(node, request, limit))
-            .await
-            .ok()?
-            .ok()
+        tokio::time::timeout(limit, self.request(node, request, limit)).await.ok()?.ok()
     }
 
     /// Sends a request. `limit` starts once the peer is connected; connecting has its own timeout.
@@ -341,17 +330,11 @@ impl Mesh {
             // A new handshake shows whether it was upgraded.
             self.reach(node).await?;
             if let Some(why) = self.outdated(node) {
-                return Err(MeshError::Unreachable {
-                    node: self.name(node),
-                    why,
-                });
+                return Err(MeshError::Unreachable { node: self.name(node), why });
             }
         }
 
-        let lost = |why: String| MeshError::Lost {
-            node: self.name(node),
-            why,
-        };
+        let lost = |why: String| MeshError::Lost { node: self.name(node), why };
         let timed_out = |_| lost(format!("timed out after {limit:?}"));
         let (reply, connection) = match self.links.request(node, request) {
             Some(reply) => {
@@ -369,10 +352,7 @@ impl Mesh {
                 if why == NO_MEMBER {
                     self.refusers.lock().insert(node.clone());
                 }
-                Err(MeshError::Refused {
-                    node: self.name(node),
-                    why,
-                })
+                Err(MeshError::Refused { node: self.name(node), why })
             }
             Reply::Superseded(why) => {
                 // A new handshake determines which process is the member.
@@ -380,10 +360,7 @@ impl Mesh {
                 if let Some(connection) = connection {
                     self.drop_connection(node, &connection);
                 }
-                Err(MeshError::Unreachable {
-                    node: self.name(node),
-                    why,
-                })
+                Err(MeshError::Unreachable { node: self.name(node), why })
             }
             reply => {
                 self.refusers.lock().remove(node);
@@ -399,16 +376,10 @@ impl Mesh {
         node: &NodeId,
         request: &Request,
     ) -> Result<Reply, MeshError> {
-        let lost = |error: FrameError| MeshError::Lost {
-            node: self.name(node),
-            why: error.to_string(),
-        };
+        let lost = |error: FrameError| MeshError::Lost { node: self.name(node), why: error.to_string() };
         let (mut send, mut receive) = connection.open_bi().await.map_err(|error| {
             self.drop_connection(node, connection);
-            MeshError::Unreachable {
-                node: self.name(node),
-                why: error.to_string(),
-            }
+            MeshError::Unreachable { node: self.name(node), why: error.to_string() }
         })?;
         frame::write(&mut send, request).await.map_err(lost)?;
         // This fails if the peer has already read the request and closed the stream.
@@ -457,10 +428,7 @@ impl Mesh {
 
     fn drop_connection(&self, node: &NodeId, connection: &Connection) {
         let mut connections = self.connections.lock();
-        if connections
-            .get(node)
-            .is_some_and(|known| known.stable_id() == connection.stable_id())
-        {
+        if connections.get(node).is_some_and(|known| known.stable_id() == connection.stable_id()) {
             connections.remove(node);
         }
     }
@@ -476,10 +444,7 @@ impl Mesh {
             return Ok(open);
         }
         let making = self.making.lock().entry(node.clone()).or_default().clone();
-        let unreachable = |why: String| MeshError::Unreachable {
-            node: self.name(node),
-            why,
-        };
+        let unreachable = |why: String| MeshError::Unreachable { node: self.name(node), why };
         let requested = Instant::now();
         let was_away = self.is_offline(node);
         let mut last = match making.clone().try_lock_owned() {
@@ -504,9 +469,7 @@ impl Mesh {
             drop(last);
             let _ = done.send(made);
         });
-        made.await
-            .unwrap_or_else(|_| Err("this node is stopping".into()))
-            .map_err(unreachable)
+        made.await.unwrap_or_else(|_| Err("this node is stopping".into())).map_err(unreachable)
     }
 
     /// Connects to a node, and serves its requests on that connection.
@@ -568,9 +531,7 @@ impl Mesh {
     pub fn close_in_background(self: &Arc<Self>) {
         if !self.endpoint.is_closed() && tokio::runtime::Handle::try_current().is_ok() {
             let mesh = self.clone();
-            self.tasks
-                .parent()
-                .spawn(TaskKind::Core, "mesh-close", async move { mesh.close().await });
+            self.tasks.parent().spawn(TaskKind::Core, "mesh-close", async move { mesh.close().await });
         }
     }
 

@@ -72,13 +72,9 @@ impl Relay {
     /// An endpoint that is reached through it as well.
     pub(super) fn with(&self, builder: Builder) -> Builder {
         // The library would ask public name servers where the machine's own do not answer.
-        let names = DnsResolver::builder()
-            .with_system_defaults()
-            .with_fallback_mode(FallbackMode::Never)
-            .build();
-        builder
-            .relay_mode(RelayMode::custom([self.0.clone()]))
-            .dns_resolver(names)
+        let names =
+            DnsResolver::builder().with_system_defaults().with_fallback_mode(FallbackMode::Never).build();
+        builder.relay_mode(RelayMode::custom([self.0.clone()])).dns_resolver(names)
     }
 }
 

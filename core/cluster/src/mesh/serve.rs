@@ -83,14 +83,7 @@ async fn connection(
         };
         Some(permit)
     };
-    serve_requests(
-        connection,
-        from,
-        (mesh.clone(), service),
-        Handshake::default(),
-        stranger,
-    )
-    .await;
+    serve_requests(connection, from, (mesh.clone(), service), Handshake::default(), stranger).await;
 }
 
 /// The peer's process on a connection, once the handshake is complete.
@@ -106,8 +99,7 @@ impl Handshake {
     /// Whether the peer is the member's current process.
     fn is_current(&self, mesh: &Mesh, from: &NodeId) -> bool {
         let process = *self.0.lock();
-        mesh.session(from)
-            .is_some_and(|session| Some(session.process) == process)
+        mesh.session(from).is_some_and(|session| Some(session.process) == process)
     }
 }
 
@@ -137,11 +129,7 @@ async fn serve_request(
     (mesh, service, handshake): (&Arc<Mesh>, Arc<dyn Service>, Handshake),
     from: NodeId,
 ) {
-    let max = if service.is_member(&from) {
-        frame::MAX
-    } else {
-        frame::STRANGERS_MAX
-    };
+    let max = if service.is_member(&from) { frame::MAX } else { frame::STRANGERS_MAX };
     let request = match tokio::time::timeout(REQUEST_TIMEOUT, frame::read::<Request>(&mut receive, max)).await
     {
         Ok(Ok(request)) => request,

@@ -71,31 +71,19 @@ async fn a_stranger_may_knock_and_nothing_else() {
     stranger.learn(member.own(), member.addresses());
     let to = member.own().clone();
 
-    assert!(matches!(
-        stranger.request(&to, &knock("ABCDEF"), LIMIT).await,
-        Ok(Reply::Done)
-    ));
+    assert!(matches!(stranger.request(&to, &knock("ABCDEF"), LIMIT).await, Ok(Reply::Done)));
     let refused = stranger.request(&to, &Request::ReadIndex, LIMIT).await;
     assert!(matches!(refused, Err(MeshError::Refused { .. })), "{refused:?}");
     assert!(stranger.refusers().contains(&to), "it does not notice why");
     let long = stranger.request(&to, &knock(&"A".repeat(100_000)), LIMIT).await;
-    assert!(
-        !matches!(long, Ok(Reply::Done)),
-        "a stranger's message is short: {long:?}"
-    );
+    assert!(!matches!(long, Ok(Reply::Done)), "a stranger's message is short: {long:?}");
 
     answers.0.store(true, Ordering::SeqCst);
-    assert!(matches!(
-        stranger.request(&to, &Request::ReadIndex, LIMIT).await,
-        Ok(Reply::Done)
-    ));
+    assert!(matches!(stranger.request(&to, &Request::ReadIndex, LIMIT).await, Ok(Reply::Done)));
     assert!(stranger.refusers().is_empty(), "it was let in since");
     let block = Bytes::from(vec![7; 1 << 20]);
     let blocks = Request::Put(vec![(cids::raw(&block), block)]);
-    assert!(matches!(
-        stranger.request(&to, &blocks, LIMIT).await,
-        Ok(Reply::Done)
-    ));
+    assert!(matches!(stranger.request(&to, &blocks, LIMIT).await, Ok(Reply::Done)));
 }
 
 /// See [`super::transport`].
@@ -128,19 +116,11 @@ async fn waiting_requests_share_a_connection_attempt() {
     let requests = futures::future::join_all((0..100).map(|_| client.reach(peer.own())));
     // One attempt for each request would take five minutes.
     let results = tokio::time::timeout(super::CONNECT * 20, requests).await;
-    assert!(
-        results
-            .expect("the attempts are shared")
-            .iter()
-            .all(Result::is_err)
-    );
+    assert!(results.expect("the attempts are shared").iter().all(Result::is_err));
 
     peer.serve(Arc::new(RpcHandler(AtomicBool::new(true))));
     client.relearn(peer.own(), peer.addresses());
-    client
-        .reach(peer.own())
-        .await
-        .expect("a later request tries again");
+    client.reach(peer.own()).await.expect("a later request tries again");
 }
 
 #[tokio::test(flavor = "multi_thread")]

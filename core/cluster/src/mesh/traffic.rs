@@ -40,10 +40,7 @@ impl Mesh {
         let connection = self.open(node)?;
         let paths = connection.paths();
         let selected = paths.iter().find(|path| path.is_selected());
-        let mut traffic = Traffic {
-            round_trip: selected.map(|path| path.rtt()),
-            ..Traffic::default()
-        };
+        let mut traffic = Traffic { round_trip: selected.map(|path| path.rtt()), ..Traffic::default() };
         traffic.add(&connection);
         Some(traffic)
     }

@@ -73,10 +73,7 @@ impl Mesh {
             return Err(self.refusal_of(node));
         }
 
-        self.releases
-            .0
-            .lock()
-            .retain(|peer, (known, _)| peer != node || *known == process);
+        self.releases.0.lock().retain(|peer, (known, _)| peer != node || *known == process);
         Ok(())
     }
 

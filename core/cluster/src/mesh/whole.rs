@@ -172,10 +172,7 @@ mod tests {
         };
         assert_eq!(read, blocks);
         let is_shared = |(_, bytes): &(_, Bytes)| frame.as_ptr_range().contains(&bytes.as_ptr());
-        assert_eq!(
-            read.iter().map(is_shared).collect::<Vec<_>>(),
-            [true, false, true]
-        );
+        assert_eq!(read.iter().map(is_shared).collect::<Vec<_>>(), [true, false, true]);
         assert!(FRAME.take().is_none() && FIELD.take().is_none());
     }
 }

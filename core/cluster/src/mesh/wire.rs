@@ -128,9 +128,7 @@ pub(crate) struct Grant {
 
 impl std::fmt::Debug for Grant {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Grant")
-            .field("number", &self.number)
-            .finish_non_exhaustive()
+        f.debug_struct("Grant").field("number", &self.number).finish_non_exhaustive()
     }
 }
 

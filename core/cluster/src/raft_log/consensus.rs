@@ -44,11 +44,7 @@ impl RaftLog {
 
     /// The links to all peers that share at least two networks with this node.
     pub fn links(&self) -> Vec<LinkStatus> {
-        self.consensus
-            .link
-            .get()
-            .map(|mesh| mesh.link_status())
-            .unwrap_or_default()
+        self.consensus.link.get().map(|mesh| mesh.link_status()).unwrap_or_default()
     }
 
     /// The state of Raft and the WAL.

@@ -73,23 +73,14 @@ async fn a_stopped_node_releases_everything_and_restarts_on_its_port() {
         log.on_wake(Box::new(move |_| unreachable!("{}", b.served())));
         log.on_peer_request(Box::new(move |_| unreachable!("{}", c.served())));
         log.require_features(Box::new(move || unreachable!("{}", d.served())));
-        let (consensus, tasks) = (
-            Arc::downgrade(&log.consensus),
-            log.consensus.tasks.parent().clone(),
-        );
+        let (consensus, tasks) = (Arc::downgrade(&log.consensus), log.consensus.tasks.parent().clone());
         log.stop().await.unwrap();
         drop(log);
         assert_eq!(consensus.strong_count(), 0);
-        eventually("tasks and files", || {
-            tasks.list().is_empty() && !has_open_files(dir.path())
-        })
-        .await;
+        eventually("tasks and files", || tasks.list().is_empty() && !has_open_files(dir.path())).await;
     }
     let runtime = tokio::runtime::Handle::current().metrics();
-    eventually("the port and library tasks", || {
-        is_free(port) && runtime.num_alive_tasks() == 0
-    })
-    .await;
+    eventually("the port and library tasks", || is_free(port) && runtime.num_alive_tasks() == 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -100,16 +91,9 @@ async fn a_cancelled_start_releases_everything() {
         let options = options_of_several(dir.path(), true);
         let tasks = options.tasks.clone();
         let starting = start(options, Box::new(Fake::default()), None);
-        assert!(
-            tokio::time::timeout(Duration::from_millis(delay_ms), starting)
-                .await
-                .is_err()
-        );
+        assert!(tokio::time::timeout(Duration::from_millis(delay_ms), starting).await.is_err());
         let runtime = tokio::runtime::Handle::current().metrics();
-        eventually("tasks", || {
-            tasks.list().is_empty() && runtime.num_alive_tasks() == 0
-        })
-        .await;
+        eventually("tasks", || tasks.list().is_empty() && runtime.num_alive_tasks() == 0).await;
         eventually("files", || !has_open_files(dir.path())).await;
     }
 }
@@ -125,10 +109,7 @@ async fn a_cancelled_join_releases_its_port() {
         () = eventually("the request", || !joins.waiting().is_empty()) => {}
     }
     let (_, request) = joins.find(&joins.waiting()[0].2).unwrap().unwrap();
-    eventually("the port", || {
-        is_free(request.addresses[0].port()) && tasks.list().is_empty()
-    })
-    .await;
+    eventually("the port", || is_free(request.addresses[0].port()) && tasks.list().is_empty()).await;
     log.stop().await.unwrap();
 }
 
@@ -159,20 +140,14 @@ async fn features_gate_joins_and_survive_a_restart() {
         log.membership.record_features(&node, kv(), seen).await.unwrap();
         assert_eq!(log.consensus.membership_id().1, seen.1 + 1);
     }
-    let old = Member {
-        name: "old".into(),
-        ..Member::default()
-    };
+    let old = Member { name: "old".into(), ..Member::default() };
     log.consensus.raft.add_learner(99, old, false).await.unwrap();
     log.stop().await.unwrap();
     drop(log);
     eventually("files", || !has_open_files(dir.path())).await;
 
     let log = founder(dir.path(), &machine, 0).await;
-    assert_eq!(
-        log.members_lacking("kv.1"),
-        [(NodeId("old".into()), String::new())]
-    );
+    assert_eq!(log.members_lacking("kv.1"), [(NodeId("old".into()), String::new())]);
     assert_eq!(log.members_lacking("kv.2").len(), 3);
     log.stop().await.unwrap();
 }

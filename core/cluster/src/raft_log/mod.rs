@@ -38,20 +38,13 @@ impl RaftLog {
     fn new(consensus: Arc<Consensus>) -> Arc<Self> {
         let replication = Replication::new(consensus.clone());
         let membership = Membership::new(consensus.clone(), replication.clone());
-        Arc::new(Self {
-            consensus,
-            replication,
-            membership,
-        })
+        Arc::new(Self { consensus, replication, membership })
     }
 
     /// Opens the mesh if necessary, and returns a join ticket with this node's key and addresses.
     pub async fn ticket(self: &Arc<Self>) -> Result<Ticket, ClusterError> {
         self.open_mesh().await?;
-        Ok(Ticket {
-            node: self.consensus.node.clone(),
-            addresses: self.consensus.mesh()?.addresses(),
-        })
+        Ok(Ticket { node: self.consensus.node.clone(), addresses: self.consensus.mesh()?.addresses() })
     }
 
     /// Opens the mesh if necessary and accepts guests on it. Returns what a guest needs to connect.
@@ -87,11 +80,7 @@ impl RaftLog {
                 return Ok(());
             }
             self.membership.withdraw();
-            let saved = if checkpoint {
-                self.consensus.final_checkpoint().await
-            } else {
-                Ok(())
-            };
+            let saved = if checkpoint { self.consensus.final_checkpoint().await } else { Ok(()) };
             let stopped = self.consensus.shut_down().await;
             self.membership.release();
             self.replication.release();
@@ -107,13 +96,10 @@ impl Log for RaftLog {
     }
 
     async fn checkpoint(&self) -> Result<(), LogError> {
-        self.consensus
-            .make_checkpoint()
-            .await
-            .map_err(|error| match error {
-                MachineError::Full => LogError::Full,
-                other => LogError::Unavailable(other.to_string()),
-            })
+        self.consensus.make_checkpoint().await.map_err(|error| match error {
+            MachineError::Full => LogError::Full,
+            other => LogError::Unavailable(other.to_string()),
+        })
     }
 
     fn is_leader(&self) -> bool {

@@ -15,19 +15,10 @@ use tokio::time::Instant;
 
 /// A log whose newest entry makes node 2 a voter too, as a crash leaves it.
 async fn of_two_voters(dir: &std::path::Path, machine: &Fake) {
-    let log = start(options(dir), Box::new(machine.clone()), None)
-        .await
-        .expect("starts");
+    let log = start(options(dir), Box::new(machine.clone()), None).await.expect("starts");
     log.append(append(0, 0)).await.expect("is accepted");
-    let other = Member {
-        name: "02".repeat(32),
-        ..Member::default()
-    };
-    log.consensus
-        .raft
-        .add_learner(2, other, false)
-        .await
-        .expect("is added");
+    let other = Member { name: "02".repeat(32), ..Member::default() };
+    log.consensus.raft.add_learner(2, other, false).await.expect("is added");
     // Decided by both, and the other does not exist.
     let voters = log.consensus.raft.change_membership([1, 2], false);
     let decided = tokio::time::timeout(Duration::from_millis(300), voters).await;
@@ -44,13 +35,8 @@ async fn a_voter_that_was_restarted_does_not_vote_until_its_promises_have_run_ou
     of_two_voters(dir.path(), &machine).await;
     let options = options_of_several(dir.path(), true);
     let wal = open_wal(&options, None).await.expect("opens");
-    let thread = MachineThread::start(
-        Box::new(Fake::default()),
-        Default::default(),
-        None,
-        &options.tasks,
-    )
-    .expect("starts");
+    let thread = MachineThread::start(Box::new(Fake::default()), Default::default(), None, &options.tasks)
+        .expect("starts");
     let began = Instant::now();
     let log = RaftLog::new(begin(&options, &wal, &thread).await.expect("begins"));
     let answers = RpcHandler::new(Arc::downgrade(&log.membership));
@@ -66,19 +52,13 @@ async fn a_voter_that_was_restarted_does_not_vote_until_its_promises_have_run_ou
     let refused = answers.answer(from.clone(), request(false)).await;
     assert!(matches!(refused, Reply::Refused(_)), "{refused:?}");
     let known = log.consensus.raft.wait(Some(Duration::from_secs(1)));
-    known
-        .metrics(|metrics| metrics.current_term > 0, "it has a term")
-        .await
-        .expect("soon");
+    known.metrics(|metrics| metrics.current_term > 0, "it has a term").await.expect("soon");
     let term = log.status().term;
     tokio::time::sleep_until(began + Duration::from_millis(ELECTION_MS.1 - 100)).await;
     assert_eq!(log.status().term, term, "it does not stand for election either");
     tokio::time::sleep_until(began + Duration::from_millis(ELECTION_MS.1 + 100)).await;
     let granted = answers.answer(from, request(false)).await;
-    assert!(
-        matches!(&granted, Reply::Vote(vote) if vote.granted),
-        "{granted:?}"
-    );
+    assert!(matches!(&granted, Reply::Vote(vote) if vote.granted), "{granted:?}");
     let _ = log.consensus.raft.shutdown().await;
     wal.stop().await;
     thread.stop().await;
@@ -90,13 +70,8 @@ async fn a_node_that_is_told_to_stop_while_it_starts_ends_its_start_and_later_it
     of_two_voters(dir.path(), &Fake::default()).await;
     let options = options_of_several(dir.path(), true);
     let wal = open_wal(&options, None).await.expect("opens");
-    let thread = MachineThread::start(
-        Box::new(Fake::default()),
-        Default::default(),
-        None,
-        &options.tasks,
-    )
-    .expect("starts");
+    let thread = MachineThread::start(Box::new(Fake::default()), Default::default(), None, &options.tasks)
+        .expect("starts");
     let log = RaftLog::new(begin(&options, &wal, &thread).await.expect("begins"));
     log.consensus.request_stop();
     let waited = log.membership.catch_up(START_WAIT).await;
@@ -106,11 +81,7 @@ async fn a_node_that_is_told_to_stop_while_it_starts_ends_its_start_and_later_it
     log.on_cluster_stop(Box::new(move || {
         count.fetch_add(1, Ordering::SeqCst);
     }));
-    assert_eq!(
-        ended.load(Ordering::SeqCst),
-        1,
-        "it was told before anybody said how"
-    );
+    assert_eq!(ended.load(Ordering::SeqCst), 1, "it was told before anybody said how");
     log.consensus.request_stop();
     assert_eq!(ended.load(Ordering::SeqCst), 2);
     let _ = log.consensus.raft.shutdown().await;

@@ -31,11 +31,7 @@ async fn founder(dir: &Path, key: u8, version: u16) -> Arc<RaftLog> {
         listen: ([127, 0, 0, 1], 0).into(),
         relay: None,
         tasks: options.tasks.clone(),
-        incarnation: Incarnation {
-            start: 1,
-            run_id: key.into(),
-            version,
-        },
+        incarnation: Incarnation { start: 1, run_id: key.into(), version },
     });
     options.peers.as_mut().unwrap().endpoint = Some(Endpoint::new(mesh.await.unwrap()));
 
@@ -88,21 +84,13 @@ async fn add_peer(log: &RaftLog, version: u16, probe_reply: Reply) -> Arc<Mesh> 
         listen: ([127, 0, 0, 1], 0).into(),
         relay: None,
         tasks: Tasks::new(),
-        incarnation: Incarnation {
-            start: 1,
-            run_id: 9,
-            version,
-        },
+        incarnation: Incarnation { start: 1, run_id: 9, version },
     });
     let mesh = mesh.await.unwrap();
     mesh.serve(Arc::new(Peer(probe_reply)));
     mesh.learn(&log.consensus.node, log.consensus.mesh().unwrap().addresses());
 
-    let member = Member {
-        name: mesh.own().0.clone(),
-        addresses: mesh.addresses(),
-        ..Member::default()
-    };
+    let member = Member { name: mesh.own().0.clone(), addresses: mesh.addresses(), ..Member::default() };
     log.consensus.raft.add_learner(9, member, false).await.unwrap();
     eventually("the membership", || log.consensus.has_member(mesh.own())).await;
     mesh
@@ -125,19 +113,11 @@ async fn a_member_is_judged_by_its_process_and_not_by_its_stored_report() {
         let peer = add_peer(&log, version, probe_reply).await;
 
         let reply = peer.request(&log.consensus.node, &Request::Health, TIMEOUT).await;
-        assert_eq!(
-            format!("{reply:?}").contains(UPGRADE_STEP),
-            is_outdated,
-            "{version}: {reply:?}"
-        );
+        assert_eq!(format!("{reply:?}").contains(UPGRADE_STEP), is_outdated, "{version}: {reply:?}");
         assert_eq!(!log.outdated_peers().is_empty(), is_outdated);
 
         let reply = log.request_peer(peer.own(), Bytes::new(), TIMEOUT).await;
-        assert_eq!(
-            format!("{reply:?}").contains(UPGRADE_STEP),
-            is_outdated,
-            "{version}: {reply:?}"
-        );
+        assert_eq!(format!("{reply:?}").contains(UPGRADE_STEP), is_outdated, "{version}: {reply:?}");
         log.stop().await.unwrap();
     }
 }
@@ -173,13 +153,7 @@ async fn an_outdated_node_cannot_join() {
     let of_3c48d1b = BTreeSet::new();
     let of_2bb81c58 = BTreeSet::from(["module-events".to_owned(), "tls/changed".to_owned()]);
     for features in [of_3c48d1b, of_2bb81c58] {
-        let joined = join(
-            &ticket,
-            joiner(features),
-            &|_| panic!("got a code"),
-            (&rng, &tasks),
-        )
-        .await;
+        let joined = join(&ticket, joiner(features), &|_| panic!("got a code"), (&rng, &tasks)).await;
         let refusal = joined.err().unwrap().to_string();
         assert!(refusal.contains(UPGRADE_STEP), "{refusal}");
     }
@@ -194,13 +168,7 @@ async fn a_join_of_a_cluster_with_an_outdated_protocol_fails_before_approval() {
     let rng = Rng::system();
     let tasks = Tasks::new();
 
-    let joined = join(
-        &ticket,
-        joiner(no_modules()),
-        &|_| panic!("got a code"),
-        (&rng, &tasks),
-    )
-    .await;
+    let joined = join(&ticket, joiner(no_modules()), &|_| panic!("got a code"), (&rng, &tasks)).await;
 
     assert!(matches!(joined, Err(ClusterError::Outdated(reason)) if reason.contains(UPGRADE_STEP)));
     old.stop().await.unwrap();
@@ -211,12 +179,7 @@ async fn admitted(log: &Arc<RaftLog>, dir: &Path) -> ClusterOptions {
     let mut options = node_options(dir, 2, true);
     let ticket = log.ticket().await.unwrap();
 
-    let joining = join(
-        &ticket,
-        joiner(no_modules()),
-        &|_| (),
-        (&options.rng, &options.tasks),
-    );
+    let joining = join(&ticket, joiner(no_modules()), &|_| (), (&options.rng, &options.tasks));
     let approving = async {
         eventually("the request", || !log.membership.joins.waiting().is_empty()).await;
         log.approve(&log.pending_joins().await[0].code).await.unwrap();
@@ -241,10 +204,7 @@ async fn a_node_that_has_joined_an_outdated_cluster_leaves_it() {
     let started = start(options, Box::new(Fake::default()), None).await;
 
     let refusal = started.err().unwrap().to_string();
-    assert!(
-        refusal.contains(UPGRADE_STEP) && refusal.contains("has left"),
-        "{refusal}"
-    );
+    assert!(refusal.contains(UPGRADE_STEP) && refusal.contains("has left"), "{refusal}");
     assert_eq!(old.peer_ids(), []);
     old.stop().await.unwrap();
 }

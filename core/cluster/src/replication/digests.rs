@@ -37,12 +37,7 @@ struct Sums {
 
 impl Summary {
     fn new(epoch: Arc<PlacementEpoch>) -> Self {
-        Self {
-            epoch,
-            versions: None,
-            peers: HashMap::new(),
-            surplus: vec![false; PARTITIONS],
-        }
+        Self { epoch, versions: None, peers: HashMap::new(), surplus: vec![false; PARTITIONS] }
     }
 
     fn sums(&self, peer: &NodeId, pick: fn(&Sums) -> u64) -> Vec<u64> {
@@ -68,9 +63,7 @@ impl Summary {
     fn rescan(&mut self, store: &BlockStore, own: &NodeId, partitions: &[u16]) -> Result<(), BlockError> {
         for index in partitions.iter().copied().map(usize::from) {
             self.surplus[index] = false;
-            self.peers
-                .values_mut()
-                .for_each(|sums| sums[index] = Sums::default());
+            self.peers.values_mut().for_each(|sums| sums[index] = Sums::default());
         }
         let mut after = None;
         loop {
@@ -90,10 +83,7 @@ impl Summary {
         let (hash, is_owner) = (fingerprint(cid), owners.contains(own));
         self.surplus[index] |= !is_owner;
         for peer in owners.into_iter().filter(|owner| intact && owner != own) {
-            let sums = self
-                .peers
-                .entry(peer)
-                .or_insert_with(|| vec![Sums::default(); PARTITIONS]);
+            let sums = self.peers.entry(peer).or_insert_with(|| vec![Sums::default(); PARTITIONS]);
             sums[index].offered = sums[index].offered.wrapping_add(hash);
             sums[index].shared = sums[index].shared.wrapping_add(if is_owner { hash } else { 0 });
         }
@@ -131,9 +121,7 @@ impl Replication {
 
 /// The partitions that satisfy a condition, in order.
 pub(super) fn select(wanted: impl Fn(usize) -> bool) -> Vec<u16> {
-    (0..PARTITIONS as u16)
-        .filter(|index| wanted(usize::from(*index)))
-        .collect()
+    (0..PARTITIONS as u16).filter(|index| wanted(usize::from(*index))).collect()
 }
 
 /// One digest over all partitions.

@@ -43,11 +43,7 @@ impl Replication {
 
     fn current(&self, state: &mut State) -> Arc<PlacementEpoch> {
         let membership = self.consensus.membership_id();
-        if let Some(epoch) = state
-            .current
-            .as_ref()
-            .filter(|epoch| epoch.membership == membership)
-        {
+        if let Some(epoch) = state.current.as_ref().filter(|epoch| epoch.membership == membership) {
             return epoch.clone();
         }
         state.count += 1;

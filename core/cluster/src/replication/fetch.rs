@@ -67,13 +67,7 @@ pub(crate) async fn fetch_all(
             missing.retain(|cid| cid.codec() != cids::RAW);
             // Listings are ordered by codec.
             let last_data = cids::from_digest(cids::RAW, [u8::MAX; 32]);
-            after = after.map(|after| {
-                if after.codec() == cids::RAW {
-                    last_data
-                } else {
-                    after
-                }
-            });
+            after = after.map(|after| if after.codec() == cids::RAW { last_data } else { after });
         }
         let ages = skip_garbage(replication, store, from, &mut missing).await;
         if missing.is_empty() && after.is_none() {
@@ -102,11 +96,7 @@ async fn differing(
     let mesh = replication.consensus.mesh().map_err(io::Error::other)?;
     // An offline peer is retried every few seconds, which must not cost a scan.
     mesh.reach(from).await.map_err(io::Error::other)?;
-    let expected = replication
-        .summary(store)
-        .await
-        .map_err(io::Error::other)?
-        .expected(from);
+    let expected = replication.summary(store).await.map_err(io::Error::other)?.expected(from);
     let request = Request::Digests(digests::root(&expected), membership);
     // The peer's scan continues after a timeout, and a retry gets the result.
     match mesh.request(from, &request, REQUEST_TIMEOUT).await {
@@ -160,9 +150,7 @@ async fn skip_garbage(
     };
     for names in names.chunks(NAMES) {
         // If the peer is too old or times out, treat its blocks as new.
-        let Ok(Reply::Ages(of)) = mesh
-            .request(from, &Request::Ages(names.to_vec()), REQUEST_TIMEOUT)
-            .await
+        let Ok(Reply::Ages(of)) = mesh.request(from, &Request::Ages(names.to_vec()), REQUEST_TIMEOUT).await
         else {
             break;
         };
@@ -288,9 +276,7 @@ impl Fetching<'_> {
                 self.missing.lock().extend(left);
             }
             let size: u64 = blocks.iter().map(|(_, bytes)| bytes.len() as u64).sum();
-            *most = fitting(size, blocks.len())
-                .unwrap_or(REQUEST_BLOCKS)
-                .min(*most * 2);
+            *most = fitting(size, blocks.len()).unwrap_or(REQUEST_BLOCKS).min(*most * 2);
             batch.extend(blocks);
             (batch_asked, batch_size) = (batch_asked + asked as u64, batch_size + size);
             tokio::time::sleep_until(self.pace(size)).await;
@@ -334,11 +320,7 @@ impl Fetching<'_> {
 /// The next batch size, based on the last reply; `None` if that was empty.
 fn fitting(size: u64, blocks: usize) -> Option<usize> {
     let fits = (REQUEST_BYTES * blocks as u64).checked_div(size)?;
-    Some(
-        usize::try_from(fits)
-            .unwrap_or(REQUEST_BLOCKS)
-            .clamp(1, REQUEST_BLOCKS),
-    )
+    Some(usize::try_from(fits).unwrap_or(REQUEST_BLOCKS).clamp(1, REQUEST_BLOCKS))
 }
 
 #[cfg(test)]

@@ -29,10 +29,7 @@ impl HintedHandoff {
         let hints = &mut state.to;
         let total: usize = hints.values().map(BTreeSet::len).sum();
         let room = MAX_HINTS.saturating_sub(total);
-        hints
-            .entry(node.clone())
-            .or_default()
-            .extend(names.iter().take(room));
+        hints.entry(node.clone()).or_default().extend(names.iter().take(room));
     }
 
     /// Whether all hints are delivered, except those for `but`.
@@ -109,11 +106,7 @@ mod tests {
         hints.note(&node, &[cids::raw(b"a block")]);
         let taken = hints.take();
         assert_eq!(taken.len(), 1);
-        assert_eq!(
-            hints.targets(),
-            BTreeSet::from([node.clone()]),
-            "its copies are on their way"
-        );
+        assert_eq!(hints.targets(), BTreeSet::from([node.clone()]), "its copies are on their way");
         assert!(!hints.is_settled(&BTreeSet::from([node])));
         hints.settled();
         assert!(hints.targets().is_empty());

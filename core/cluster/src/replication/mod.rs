@@ -99,9 +99,7 @@ impl Replication {
         others.extend(self.consensus.out());
         match self.queues.are_idle() && self.hints.is_settled(&others) {
             true => Ok(()),
-            false => Err(ClusterError::Refused(
-                "some replicas have not reached their peers yet".into(),
-            )),
+            false => Err(ClusterError::Refused("some replicas have not reached their peers yet".into())),
         }
     }
 }

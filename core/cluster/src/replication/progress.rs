@@ -14,10 +14,7 @@ impl Progress {
     pub fn now(&self) -> RepairProgress {
         let state = self.0.lock();
         let busy = state.1.map_or(0, |since| since.elapsed().as_millis());
-        RepairProgress {
-            busy_ms: u64::try_from(busy).unwrap_or(u64::MAX),
-            ..state.0.clone()
-        }
+        RepairProgress { busy_ms: u64::try_from(busy).unwrap_or(u64::MAX), ..state.0.clone() }
     }
 
     /// Adds missing blocks.
@@ -89,10 +86,7 @@ mod tests {
         let progress = Progress::default();
         progress.found(30);
         progress.asked(10, 9, 900);
-        let now = RepairProgress {
-            busy_ms: 4_500,
-            ..progress.now()
-        };
+        let now = RepairProgress { busy_ms: 4_500, ..progress.now() };
         assert_eq!((now.missing, now.fetched, now.fetched_bytes), (20, 9, 900));
         assert_eq!(now.remaining_seconds(), Some(10));
         progress.ended(Some((1, 7)));
@@ -100,10 +94,6 @@ mod tests {
         assert_eq!(progress.now().in_sync_at, Some((1, 7)));
         progress.mark_unverified();
         progress.ended(None);
-        assert_eq!(
-            progress.now().in_sync_at,
-            None,
-            "a round that failed says nothing"
-        );
+        assert_eq!(progress.now().in_sync_at, None, "a round that failed says nothing");
     }
 }

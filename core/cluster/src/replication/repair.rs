@@ -148,9 +148,7 @@ impl Repair {
         // Skip sleeping members: all nodes were in sync before they slept. Draining ones are still compared, because
         // they may have the last intact replica.
         let asleep = replication.consensus.sleeping();
-        let others = others(replication)
-            .into_iter()
-            .filter(|node| !asleep.contains(node));
+        let others = others(replication).into_iter().filter(|node| !asleep.contains(node));
         let others: BTreeSet<NodeId> = others.collect();
         let in_doubt = self.doubts(replication, &epoch, &others);
         if in_doubt {
@@ -164,14 +162,8 @@ impl Repair {
         self.compared.retain(|node| others.contains(node));
         let before = self.compared.len();
         for node in others.difference(&self.compared.clone()) {
-            match fetch_all(
-                replication,
-                (&self.store, &self.options),
-                node,
-                Some(epoch.membership),
-                false,
-            )
-            .await
+            match fetch_all(replication, (&self.store, &self.options), node, Some(epoch.membership), false)
+                .await
             {
                 Ok(fetched) => {
                     if fetched > 0 {
@@ -193,12 +185,7 @@ impl Repair {
         self.missed &= !with_all;
         // Offline peers can be skipped if this node was in sync, because newer writes have other replicas.
         let is_there = |node: &&NodeId| {
-            self.missed
-                || replication
-                    .consensus
-                    .link
-                    .get()
-                    .is_some_and(|mesh| mesh.process(node).is_some())
+            self.missed || replication.consensus.link.get().is_some_and(|mesh| mesh.process(node).is_some())
         };
         let level = self.cut_off.is_none()
             && rules::is_in_sync(others.iter().filter(is_there), &self.compared, &out)
@@ -241,8 +228,7 @@ impl Repair {
     fn is_trim_due(&self, epoch: u64) -> bool {
         let options = self.options.get();
         let after = options.surplus_after.min(options.every);
-        self.trimmed
-            .is_none_or(|(under, at)| under != epoch || at.elapsed() >= after)
+        self.trimmed.is_none_or(|(under, at)| under != epoch || at.elapsed() >= after)
     }
 
     async fn trim(&mut self, replication: &Arc<Replication>) {

@@ -37,10 +37,8 @@ impl MeshReplicator {
 
     fn start(&self, store: &BlockStore, batch: Batch, use_reserve: bool) -> PendingReplication {
         let (answer, copying) = oneshot::channel();
-        let Some(replication) = self
-            .replication
-            .upgrade()
-            .filter(|replication| !replication.consensus.alone())
+        let Some(replication) =
+            self.replication.upgrade().filter(|replication| !replication.consensus.alone())
         else {
             let _ = answer.send(Ok(()));
             return copying;
@@ -63,14 +61,9 @@ impl MeshReplicator {
         let epoch = replication.epoch();
         let owners = epoch.owners(&cid);
         let asleep = replication.consensus.sleepers();
-        let mut ranked: Vec<NodeId> = owners
-            .iter()
-            .filter(|node| **node != replication.consensus.node)
-            .cloned()
-            .collect();
-        let rest = others(replication)
-            .into_iter()
-            .filter(|node| !owners.contains(node));
+        let mut ranked: Vec<NodeId> =
+            owners.iter().filter(|node| **node != replication.consensus.node).cloned().collect();
+        let rest = others(replication).into_iter().filter(|node| !owners.contains(node));
         ranked.extend(rest.collect::<Vec<_>>());
         ranked.retain(|node| !asleep.contains_key(node));
         // Prefer the local site, then owners.
@@ -114,10 +107,8 @@ async fn from_sleepers(
 ) -> Option<Bytes> {
     let mesh = replication.consensus.link.get()?;
     let cards = asleep.values().flatten().cloned().collect();
-    let mut left: BTreeSet<NodeId> = asleep
-        .into_keys()
-        .filter(|node| *node != replication.consensus.node)
-        .collect();
+    let mut left: BTreeSet<NodeId> =
+        asleep.into_keys().filter(|node| *node != replication.consensus.node).collect();
     if left.is_empty() {
         return None;
     }
@@ -126,9 +117,7 @@ async fn from_sleepers(
     let asking = async {
         while !left.is_empty() {
             let asked = left.iter().cloned().map(|node| async move {
-                let reply = mesh
-                    .request(&node, &Request::Get(vec![cid]), REQUEST_TIMEOUT)
-                    .await;
+                let reply = mesh.request(&node, &Request::Get(vec![cid]), REQUEST_TIMEOUT).await;
                 (node, reply)
             });
             let mut answers = asked.collect::<FuturesUnordered<_>>();
@@ -151,9 +140,7 @@ async fn from_sleepers(
 
 async fn fetch_from(replication: &Replication, node: NodeId, cid: Cid) -> Option<Bytes> {
     let mesh = replication.consensus.link.get()?;
-    let Ok(Reply::Blocks(blocks)) = mesh
-        .request(&node, &Request::Get(vec![cid]), REQUEST_TIMEOUT)
-        .await
+    let Ok(Reply::Blocks(blocks)) = mesh.request(&node, &Request::Get(vec![cid]), REQUEST_TIMEOUT).await
     else {
         return None;
     };

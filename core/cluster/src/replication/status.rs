@@ -29,10 +29,8 @@ impl Replication {
                 .collect();
             copies.insert(self.consensus.node.clone(), self.local_progress());
             // A node does not know about hints that are pending for it.
-            let hints: BTreeSet<NodeId> = copies
-                .values()
-                .flat_map(|copies| copies.hints_for.clone())
-                .collect();
+            let hints: BTreeSet<NodeId> =
+                copies.values().flat_map(|copies| copies.hints_for.clone()).collect();
             for (_, lacking) in copies.iter_mut().filter(|(node, _)| hints.contains(*node)) {
                 lacking.in_sync_at = None;
             }

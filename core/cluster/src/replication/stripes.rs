@@ -33,10 +33,7 @@ pub(super) fn batches(replication: &Replication, stripes: &[(Cid, Stripe)]) -> B
     for (cid, stripe) in stripes {
         let holders = epoch.placement.holders(cid, stripe.scheme);
         for (number, piece) in stripe.pieces() {
-            if let Some(node) = holders
-                .get(number)
-                .filter(|node| **node != replication.consensus.node)
-            {
+            if let Some(node) = holders.get(number).filter(|node| **node != replication.consensus.node) {
                 batches.entry(node.clone()).or_default().push(piece);
             }
         }
@@ -51,10 +48,8 @@ fn lacking<'a>(
 ) -> impl Iterator<Item = (usize, Vec<Cid>)> + 'a {
     let there: BTreeSet<Cid> = have.values().flatten().copied().collect();
     stripes.iter().filter_map(move |(_, stripe)| {
-        let (had, rest): (Vec<Cid>, Vec<Cid>) = stripe
-            .pieces()
-            .map(|(_, cid)| cid)
-            .partition(|cid| there.contains(cid));
+        let (had, rest): (Vec<Cid>, Vec<Cid>) =
+            stripe.pieces().map(|(_, cid)| cid).partition(|cid| there.contains(cid));
         let lacks = rules::missing_pieces(stripe.needed(), had.len());
         (lacks > 0).then_some((lacks, rest))
     })
@@ -73,10 +68,7 @@ pub(super) async fn hand_over(
     have: &mut BTreeMap<NodeId, BTreeSet<Cid>>,
     away: &BTreeSet<NodeId>,
 ) -> Result<(), BlockError> {
-    let willing: Vec<NodeId> = others(replication)
-        .into_iter()
-        .filter(|node| !away.contains(node))
-        .collect();
+    let willing: Vec<NodeId> = others(replication).into_iter().filter(|node| !away.contains(node)).collect();
     let mut turn = 0;
     let mut sending: BTreeMap<NodeId, Vec<Cid>> = BTreeMap::new();
     for (lacks, pieces) in lacking(stripes, have) {
@@ -88,12 +80,8 @@ pub(super) async fn hand_over(
             sending.entry(node.clone()).or_default().push(piece);
         }
     }
-    let sent = join_all(
-        sending
-            .iter()
-            .map(|(node, names)| super::send(replication, store, node, names)),
-    )
-    .await;
+    let sent =
+        join_all(sending.iter().map(|(node, names)| super::send(replication, store, node, names))).await;
     for ((node, names), sent) in sending.into_iter().zip(sent) {
         if matches!(sent, Ok(0)) {
             have.entry(node).or_default().extend(names);
@@ -101,9 +89,9 @@ pub(super) async fn hand_over(
     }
     match lacking(stripes, have).next() {
         None => Ok(()),
-        Some((lacks, _)) => Err(BlockError::TooFewReplicas(format!(
-            "{lacks} shards of a stripe are missing on other nodes"
-        ))),
+        Some((lacks, _)) => {
+            Err(BlockError::TooFewReplicas(format!("{lacks} shards of a stripe are missing on other nodes")))
+        }
     }
 }
 
@@ -204,10 +192,7 @@ async fn others_of(
     let holders = replication.epoch().placement.holders(cid, stripe.scheme);
     let mut asked: BTreeMap<NodeId, Vec<Cid>> = BTreeMap::new();
     for (piece, number) in &missing {
-        if let Some(node) = holders
-            .get(*number)
-            .filter(|node| **node != replication.consensus.node)
-        {
+        if let Some(node) = holders.get(*number).filter(|node| **node != replication.consensus.node) {
             asked.entry(node.clone()).or_default().push(*piece);
         }
     }
@@ -217,14 +202,9 @@ async fn others_of(
         }
         if round > 0 {
             let rest: Vec<Cid> = missing.keys().copied().collect();
-            asked = others(replication)
-                .into_iter()
-                .map(|node| (node, rest.clone()))
-                .collect();
+            asked = others(replication).into_iter().map(|node| (node, rest.clone())).collect();
         }
-        let asking = asked
-            .iter()
-            .map(|(node, names)| get(replication, node, names.clone()));
+        let asking = asked.iter().map(|(node, names)| get(replication, node, names.clone()));
         for (cid, bytes) in join_all(asking).await.into_iter().flatten() {
             if let Some(number) = missing.remove(&cid) {
                 pieces.push((number, bytes));
@@ -255,9 +235,8 @@ async fn get(replication: &Replication, node: &NodeId, mut names: Vec<Cid>) -> V
     };
     let mut had = Vec::new();
     while !names.is_empty() {
-        let Ok(Reply::Blocks(blocks)) = mesh
-            .request(node, &Request::Get(names.clone()), REQUEST_TIMEOUT)
-            .await
+        let Ok(Reply::Blocks(blocks)) =
+            mesh.request(node, &Request::Get(names.clone()), REQUEST_TIMEOUT).await
         else {
             break;
         };
@@ -280,16 +259,9 @@ pub(super) async fn rebuild(
     let epoch = replication.epoch();
     let (begun, mut bytes, mut made, mut failed) = (Instant::now(), 0, 0, 0);
     for some in epoch.classes.stripes().chunks(SOME) {
-        let (reading, names) = (
-            store.clone(),
-            some.iter().map(|(cid, _)| *cid).collect::<Vec<_>>(),
-        );
-        let stripes = blocking(move || {
-            names
-                .into_iter()
-                .filter_map(|cid| read(&reading, cid))
-                .collect::<Vec<_>>()
-        });
+        let (reading, names) = (store.clone(), some.iter().map(|(cid, _)| *cid).collect::<Vec<_>>());
+        let stripes =
+            blocking(move || names.into_iter().filter_map(|cid| read(&reading, cid)).collect::<Vec<_>>());
         for described in stripes.await {
             let (cid, stripe) = &described;
             let holders = epoch.placement.holders(cid, stripe.scheme);
@@ -298,10 +270,8 @@ pub(super) async fn rebuild(
                     continue;
                 }
                 replication.progress.found(1);
-                let (pieces, of) = (
-                    others_of(replication, store, &described, &piece).await,
-                    described.clone(),
-                );
+                let (pieces, of) =
+                    (others_of(replication, store, &described, &piece).await, described.clone());
                 let restored = blocking(move || restore(&of, &piece, &pieces)).await;
                 let size = restored.as_ref().map_or(0, |restored| restored.len() as u64);
                 replication.progress.asked(1, u64::from(restored.is_some()), size);

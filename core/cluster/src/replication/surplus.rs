@@ -20,11 +20,7 @@ pub(super) async fn evict(
     store: &BlockStore,
     older: Duration,
 ) -> io::Result<u64> {
-    let partitions = replication
-        .summary(store)
-        .await
-        .map_err(io::Error::other)?
-        .surplus();
+    let partitions = replication.summary(store).await.map_err(io::Error::other)?.surplus();
     let (mut after, mut given) = (None, 0);
     while !partitions.is_empty() {
         let (reading, partitions) = (store.clone(), partitions.clone());
@@ -92,17 +88,14 @@ async fn held_by_all(replication: &Replication, owners: HashMap<Cid, Vec<NodeId>
     let mut had: BTreeMap<NodeId, BTreeSet<Cid>> = BTreeMap::new();
     for (node, names) in by_node {
         // The blocks of an unreachable owner are kept.
-        if let Ok(Reply::Promised(promised)) = mesh
-            .request(&node, &Request::Promise(names), REQUEST_TIMEOUT)
-            .await
+        if let Ok(Reply::Promised(promised)) =
+            mesh.request(&node, &Request::Promise(names), REQUEST_TIMEOUT).await
         {
             had.insert(node, BTreeSet::from_iter(promised));
         }
     }
     let has = |cid: &Cid, node: &NodeId| had.get(node).is_some_and(|had| had.contains(cid));
-    let sure = owners
-        .into_iter()
-        .filter(|(cid, nodes)| rules::all_owners_have(nodes, |node| has(cid, node)));
+    let sure = owners.into_iter().filter(|(cid, nodes)| rules::all_owners_have(nodes, |node| has(cid, node)));
     Ok(sure.map(|(cid, _)| cid).collect())
 }
 
@@ -115,18 +108,11 @@ pub(crate) async fn promise(
     let (replication, store) = (replication.clone(), store.clone());
     blocking(move || {
         // Read each block, because a corrupt replica must not count.
-        let whole: Vec<Cid> = names
-            .into_iter()
-            .filter(|cid| store.read_local(cid).is_ok())
-            .collect();
+        let whole: Vec<Cid> = names.into_iter().filter(|cid| store.read_local(cid).is_ok()).collect();
         store.sync()?;
         Ok(replication.with_epoch(|epoch| {
             let mine = |cid: &Cid| {
-                rules::may_confirm(
-                    &epoch.owners(cid),
-                    &replication.consensus.node,
-                    store.contains(cid),
-                )
+                rules::may_confirm(&epoch.owners(cid), &replication.consensus.node, store.contains(cid))
             };
             whole.into_iter().filter(mine).collect()
         }))

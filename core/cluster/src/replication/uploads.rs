@@ -16,11 +16,7 @@ impl Replication {
             if self.consensus.alone() {
                 return Ok(Duration::ZERO);
             }
-            let asked = self
-                .consensus
-                .request_all(&Request::Uploading, PROBE_TIMEOUT)
-                .await
-                .into_iter();
+            let asked = self.consensus.request_all(&Request::Uploading, PROBE_TIMEOUT).await.into_iter();
             let ages = asked.map(|(_, reply)| match reply {
                 Ok(Reply::Uploading(age)) => age.map_or(Duration::ZERO, Duration::from_secs),
                 // The peer is offline.

@@ -51,9 +51,7 @@ impl SendQueues {
     /// Whether no transfer is queued or running.
     pub fn are_idle(&self) -> bool {
         let queues = self.0.lock();
-        queues
-            .values()
-            .all(|queue| queue.waiting.available_permits() == WAITING)
+        queues.values().all(|queue| queue.waiting.available_permits() == WAITING)
     }
 }
 
@@ -84,13 +82,9 @@ impl Sites {
     pub(super) fn of(replication: &Replication) -> Self {
         let map = replication.epoch();
         let nodes = map.placement.map().nodes.iter();
-        let of: HashMap<NodeId, Option<String>> = nodes
-            .map(|node| (NodeId(node.id.0.clone()), node.domains.site.clone()))
-            .collect();
-        Self {
-            own: of.get(&replication.consensus.node).cloned().flatten(),
-            of,
-        }
+        let of: HashMap<NodeId, Option<String>> =
+            nodes.map(|node| (NodeId(node.id.0.clone()), node.domains.site.clone())).collect();
+        Self { own: of.get(&replication.consensus.node).cloned().flatten(), of }
     }
 
     /// Whether a node is known to be at another site.
@@ -115,27 +109,14 @@ impl<'a> Waiting<'a> {
                 .iter()
                 .filter(|node| **node != replication.consensus.node && !sites.is_remote(node))
                 .count();
-            let need = WriteQuorum::new(
-                when(batch.quorum),
-                copies.into(),
-                (owners.len(), near),
-                elsewhere,
-                stays,
-            );
+            let need =
+                WriteQuorum::new(when(batch.quorum), copies.into(), (owners.len(), near), elsewhere, stays);
             needs.insert(*cid, need);
-            for node in owners
-                .into_iter()
-                .filter(|node| *node != replication.consensus.node)
-            {
+            for node in owners.into_iter().filter(|node| *node != replication.consensus.node) {
                 batches.entry(node).or_default().push(*cid);
             }
         }
-        let waiting = Self {
-            batch,
-            needs,
-            sites,
-            have: BTreeMap::new(),
-        };
+        let waiting = Self { batch, needs, sites, have: BTreeMap::new() };
         (waiting, batches)
     }
 
@@ -167,10 +148,7 @@ impl<'a> Waiting<'a> {
         if alone.is_empty() {
             return;
         }
-        for node in others(replication)
-            .into_iter()
-            .filter(|node| !away.contains(node))
-        {
+        for node in others(replication).into_iter().filter(|node| !away.contains(node)) {
             if matches!(send(replication, store, &node, &alone).await, Ok(0)) {
                 self.note(&node, alone);
                 return;

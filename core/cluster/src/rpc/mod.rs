@@ -50,17 +50,13 @@ impl RpcHandler {
 
     /// The number of blocks fetched; `None` if the node is stopping.
     fn came(&self) -> Option<u64> {
-        let membership = self
-            .membership
-            .upgrade()
-            .filter(|membership| !membership.consensus.is_stopping())?;
+        let membership =
+            self.membership.upgrade().filter(|membership| !membership.consensus.is_stopping())?;
         Some(membership.replication.progress.now().fetched)
     }
 
     fn membership(&self) -> io::Result<Arc<Membership>> {
-        self.membership
-            .upgrade()
-            .ok_or_else(|| io::Error::other("this node is stopping"))
+        self.membership.upgrade().ok_or_else(|| io::Error::other("this node is stopping"))
     }
 
     async fn raft(&self, membership: &Membership, request: Request) -> io::Result<Reply> {
@@ -110,15 +106,8 @@ impl RpcHandler {
         offer: SnapshotOffer,
     ) -> io::Result<Reply> {
         let (applied, last_membership) = DriverState::decode(&offer.marker.1).map_err(io::Error::other)?;
-        let meta = SnapshotMetaOf::<TypeConfig> {
-            last_log_id: Some(applied),
-            last_membership,
-        };
-        let snapshot = SnapshotContent {
-            from: Some(from),
-            heads: offer.heads,
-            views: Default::default(),
-        };
+        let meta = SnapshotMetaOf::<TypeConfig> { last_log_id: Some(applied), last_membership };
+        let snapshot = SnapshotContent { from: Some(from), heads: offer.heads, views: Default::default() };
         let snapshot = Snapshot { meta, snapshot };
 
         let integrity = membership.consensus.link.integrity.clone();
@@ -127,11 +116,7 @@ impl RpcHandler {
         let last_index = membership.consensus.last_index();
         blocking(move || integrity.save_high_water_mark(&dir, &mirror, last_index)).await?;
 
-        let installed = membership
-            .consensus
-            .raft
-            .install_full_snapshot(vote_in(offer.vote), snapshot)
-            .await;
+        let installed = membership.consensus.raft.install_full_snapshot(vote_in(offer.vote), snapshot).await;
         let vote = installed.map_err(io::Error::other)?.vote;
         Ok(Reply::Snapshot(vote_out(&vote)))
     }
@@ -154,9 +139,7 @@ impl RpcHandler {
         if let Request::ListAt(_, asked) | Request::ListIn(_, _, asked) | Request::Digests(_, asked) = request
             && !rules::may_list(epoch.membership, asked)
         {
-            return Err(io::Error::other(
-                "this node has not received the request's membership version yet",
-            ));
+            return Err(io::Error::other("this node has not received the request's membership version yet"));
         }
         Ok(match request {
             Request::List(after) | Request::ListAt(after, _) => {
@@ -177,9 +160,7 @@ impl RpcHandler {
                 Reply::Digests((crate::replication::root(&digests) != root).then_some(digests))
             }
             Request::Get(cids) => {
-                let (blocks, _) = RPC_THREADS
-                    .run(move || crate::replication::read_some(&store, cids))
-                    .await;
+                let (blocks, _) = RPC_THREADS.run(move || crate::replication::read_some(&store, cids)).await;
                 Reply::Blocks(blocks)
             }
             Request::Ages(names) => {
@@ -226,26 +207,14 @@ impl RpcHandler {
                 membership.consensus.mesh()?.relearn(&from, addresses);
                 Reply::Done
             }
-            Request::Meet(commitment) => membership
-                .joins
-                .meet(&from, &commitment, &membership.consensus.rng),
+            Request::Meet(commitment) => membership.joins.meet(&from, &commitment, &membership.consensus.rng),
             Request::Knock(request) => {
                 membership.features.check(&request)?;
-                membership
-                    .joins
-                    .note(&from, &membership.consensus.node, request)
-                    .err()
-                    .unwrap_or(Reply::Done)
+                membership.joins.note(&from, &membership.consensus.node, request).err().unwrap_or(Reply::Done)
             }
             Request::Join(request) => {
-                membership
-                    .consensus
-                    .mesh()?
-                    .relearn(&from, request.addresses.iter().copied());
-                membership
-                    .joins
-                    .wait(from, &membership.consensus.node, request)
-                    .await
+                membership.consensus.mesh()?.relearn(&from, request.addresses.iter().copied());
+                membership.joins.wait(from, &membership.consensus.node, request).await
             }
             Request::Approve(code) => Reply::Approved(membership.handle_approve(&code).await?),
             Request::Admit(node, request) if membership.consensus.is_leader() => {
@@ -290,13 +259,10 @@ impl RpcHandler {
             Request::Members(known) => membership.consensus.members_since(known),
             Request::Stop => {
                 let stopping = membership.consensus.clone();
-                membership
-                    .consensus
-                    .tasks
-                    .spawn(TaskKind::Core, "stop", async move {
-                        tokio::time::sleep(STOP_DELAY).await;
-                        stopping.request_stop();
-                    });
+                membership.consensus.tasks.spawn(TaskKind::Core, "stop", async move {
+                    tokio::time::sleep(STOP_DELAY).await;
+                    stopping.request_stop();
+                });
                 Reply::Done
             }
             // A node that is installing a snapshot must not become the leader.
@@ -319,9 +285,7 @@ impl RpcHandler {
 #[async_trait]
 impl Service for RpcHandler {
     fn is_member(&self, node: &NodeId) -> bool {
-        self.membership
-            .upgrade()
-            .is_some_and(|membership| membership.consensus.has_member(node))
+        self.membership.upgrade().is_some_and(|membership| membership.consensus.has_member(node))
     }
 
     fn refused(&self) {
@@ -340,12 +304,7 @@ impl Service for RpcHandler {
     }
 
     fn last_verified_run(&self, node: &NodeId) -> Option<(u64, u64)> {
-        self.membership
-            .upgrade()?
-            .consensus
-            .link
-            .integrity
-            .last_verified_run(node)
+        self.membership.upgrade()?.consensus.link.integrity.last_verified_run(node)
     }
 
     async fn answer(&self, from: NodeId, request: Request) -> Reply {
@@ -356,10 +315,8 @@ impl Service for RpcHandler {
         if let Err(error) = membership.consensus.require_verified(&from, &request).await {
             return Reply::Refused(error.to_string());
         }
-        if matches!(
-            request,
-            Request::Get(_) | Request::Put(_) | Request::Propose(_) | Request::ProposeAll(_)
-        ) {
+        if matches!(request, Request::Get(_) | Request::Put(_) | Request::Propose(_) | Request::ProposeAll(_))
+        {
             membership.request_count.fetch_add(1, Ordering::Relaxed);
         }
         let answered = match request {
@@ -370,9 +327,7 @@ impl Service for RpcHandler {
             Request::Snapshot(offer) => self.snapshot(&membership, from, offer).await,
             Request::Propose(cbor) => Ok(Reply::Proposed(membership.consensus.take(&from, cbor).await)),
             Request::ProposeAll(appends) => {
-                let taken = appends
-                    .into_iter()
-                    .map(|cbor| membership.consensus.take(&from, cbor));
+                let taken = appends.into_iter().map(|cbor| membership.consensus.take(&from, cbor));
                 Ok(Reply::ProposedAll(join_all(taken).await))
             }
             Request::ReadIndex => Ok(Reply::ReadIndex(membership.consensus.read_index().await)),
@@ -397,10 +352,7 @@ impl Service for RpcHandler {
             | Request::Has(_)
             | Request::Promise(_)
             | Request::Ages(_)) => self.blocks(&membership, &from, request).await,
-            request => self
-                .members(&membership, from, request)
-                .await
-                .map_err(io::Error::other),
+            request => self.members(&membership, from, request).await.map_err(io::Error::other),
         };
         answered.unwrap_or_else(|error| Reply::Refused(error.to_string()))
     }

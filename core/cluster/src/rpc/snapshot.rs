@@ -46,11 +46,7 @@ impl LineSource for RpcHandler {
 
     async fn views(&self, from: &NodeId, page: u64) -> io::Result<Bytes> {
         let mesh = self.membership()?.consensus.mesh().map_err(io::Error::other)?;
-        match mesh
-            .request(from, &Request::Views(page), LINES_WAIT)
-            .await
-            .map_err(io::Error::other)?
-        {
+        match mesh.request(from, &Request::Views(page), LINES_WAIT).await.map_err(io::Error::other)? {
             Reply::Views(page) => Ok(page),
             other => Err(other.unexpected()),
         }
@@ -60,15 +56,13 @@ impl LineSource for RpcHandler {
         let came = || self.came();
         retry(came, |tries| async move {
             let membership = self.membership()?;
-            let (mesh, node) = (
-                membership.consensus.mesh().map_err(io::Error::other)?,
-                one_of(&membership, from, tries),
-            );
+            let (mesh, node) =
+                (membership.consensus.mesh().map_err(io::Error::other)?, one_of(&membership, from, tries));
             let request = Request::Lines(tenant.clone(), after);
             match mesh.request(&node, &request, LINES_WAIT).await {
-                Ok(Reply::Lines(lines)) if lines.is_empty() => Err(io::Error::other(format!(
-                    "{node} has no line of {tenant} after {after}"
-                ))),
+                Ok(Reply::Lines(lines)) if lines.is_empty() => {
+                    Err(io::Error::other(format!("{node} has no line of {tenant} after {after}")))
+                }
                 Ok(Reply::Lines(lines)) => Ok(lines),
                 Ok(other) => Err(other.unexpected()),
                 Err(error) => Err(io::Error::other(error)),
@@ -140,10 +134,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_connection_that_is_lost_ends_no_takeover_and_one_that_stays_away_does() {
-        let third = retry(
-            || Some(0),
-            |tries| std::future::ready(if tries < 2 { lost() } else { Ok(tries) }),
-        );
+        let third = retry(|| Some(0), |tries| std::future::ready(if tries < 2 { lost() } else { Ok(tries) }));
         assert_eq!(third.await.ok(), Some(2));
         let began = Instant::now();
         let never: io::Result<()> = retry(|| Some(0), |_| std::future::ready(lost())).await;

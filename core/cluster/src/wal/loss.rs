@@ -14,13 +14,7 @@ impl Wal {
                 _ => false,
             };
             // A concurrent purge unlists a segment before it removes the file.
-            let listed = || {
-                self.state
-                    .lock()
-                    .segments
-                    .iter()
-                    .any(|s| s.number == segment.number)
-            };
+            let listed = || self.state.lock().segments.iter().any(|s| s.number == segment.number);
             !intact && listed()
         });
         lost.map(|segment| segment.path)

@@ -110,15 +110,7 @@ impl Wal {
                 ending.send_replace(true);
             })
             .map_err(ClusterError::io("cannot start the write-ahead log's thread"))?;
-        Ok(Self {
-            dir: options.dir,
-            mirror: options.mirror,
-            state,
-            commands,
-            metrics,
-            stopping,
-            ended,
-        })
+        Ok(Self { dir: options.dir, mirror: options.mirror, state, commands, metrics, stopping, ended })
     }
 
     /// The last purged entry and the last entry.
@@ -150,12 +142,7 @@ impl Wal {
 
     /// Bytes of all segment files.
     pub fn file_bytes(&self) -> u64 {
-        self.state
-            .lock()
-            .segments
-            .iter()
-            .map(|segment| segment.size)
-            .sum()
+        self.state.lock().segments.iter().map(|segment| segment.size).sum()
     }
 
     /// Appends entries: readable at once, durable when `done` is called.
@@ -167,24 +154,12 @@ impl Wal {
                 let (kind, body) = to_record(&entry)?;
                 let (term, index) = (types::term(&entry.log_id), entry.log_id.index);
                 let sequence = state.push(entry, term, body.len()).ok_or_else(|| {
-                    io::Error::other(format!(
-                        "entry {index} does not follow the last, {:?}",
-                        state.last()
-                    ))
+                    io::Error::other(format!("entry {index} does not follow the last, {:?}", state.last()))
                 })?;
-                pending.push(Pending {
-                    sequence,
-                    kind,
-                    term,
-                    index,
-                    body,
-                });
+                pending.push(Pending { sequence, kind, term, index, body });
             }
         }
-        let (last, metrics) = (
-            pending.last().map(|entry| (entry.term, entry.index)),
-            self.metrics.clone(),
-        );
+        let (last, metrics) = (pending.last().map(|entry| (entry.term, entry.index)), self.metrics.clone());
         let done = Box::new(move |result: io::Result<()>| {
             if result.is_ok() && last.is_some() {
                 *metrics.last_synced.lock() = last;
@@ -221,19 +196,12 @@ impl Wal {
         for segment in &removed {
             stead_runtime::durable::remove_if_present(&self.mirror, &segment.path)?;
         }
-        if removed.is_empty() {
-            Ok(())
-        } else {
-            stead_runtime::durable::sync_dir(&self.dir)
-        }
+        if removed.is_empty() { Ok(()) } else { stead_runtime::durable::sync_dir(&self.dir) }
     }
 
     /// Whether the log ends before `upto`, so that it must continue after a gap.
     pub fn ends_before(&self, upto: LogId) -> bool {
-        self.state
-            .lock()
-            .last()
-            .is_none_or(|last| last.index < upto.index)
+        self.state.lock().last().is_none_or(|last| last.index < upto.index)
     }
 
     /// Continues the log after `upto`, which is beyond its end. The gap is recorded at the start of a segment.
@@ -249,14 +217,7 @@ impl Wal {
 
     /// The highest index in the segments before the current one, or `None` if there are none.
     pub fn closed_end(&self) -> Option<u64> {
-        self.state
-            .lock()
-            .segments
-            .iter()
-            .rev()
-            .skip(1)
-            .map(|segment| segment.last_index.unwrap_or(0))
-            .max()
+        self.state.lock().segments.iter().rev().skip(1).map(|segment| segment.last_index.unwrap_or(0)).max()
     }
 
     fn send(&self, command: Command) {
@@ -287,10 +248,7 @@ impl Wal {
                 }
                 let Some(at) = state.location(index) else { break };
                 let file = state.segments.iter().find(|segment| segment.number == at.segment);
-                (
-                    at,
-                    file.map(|segment| (segment.file.clone(), segment.path.clone())),
-                )
+                (at, file.map(|segment| (segment.file.clone(), segment.path.clone())))
             };
             let (file, path) = file.ok_or_else(|| missing(index))?;
             taken += HEADER + at.length as usize;
@@ -339,8 +297,7 @@ fn read_from(file: &std::fs::File, path: &Path, at: Location, index: u64) -> io:
 
 fn read_one(file: &std::fs::File, at: Location, index: u64) -> Result<Entry, String> {
     let mut bytes = vec![0; record::span(at.length as usize)];
-    file.read_exact_at(&mut bytes, at.offset.into())
-        .map_err(|error| error.to_string())?;
+    file.read_exact_at(&mut bytes, at.offset.into()).map_err(|error| error.to_string())?;
     let header = match record::read(&bytes, at.segment) {
         Parsed::Record(header) => header,
         Parsed::Newer(version) => return Err(format!("it has format {version}")),
@@ -375,10 +332,7 @@ pub(crate) fn entry_to_wire(entry: &Entry) -> io::Result<(u8, Bytes)> {
 pub(crate) fn entry_from_wire((term, index): (u64, u64), kind: u8, body: Bytes) -> Result<Entry, String> {
     let kind = Kind::from_number(kind.into()).ok_or_else(|| format!("unknown entry kind {kind}"))?;
     let payload = payload(kind, body)?;
-    Ok(Entry {
-        log_id: log_id(term, index),
-        payload,
-    })
+    Ok(Entry { log_id: log_id(term, index), payload })
 }
 
 fn to_record(entry: &Entry) -> io::Result<(Kind, Bytes)> {
@@ -393,10 +347,7 @@ fn to_record(entry: &Entry) -> io::Result<(Kind, Bytes)> {
 }
 
 fn from_record(header: &Header, body: Bytes) -> Result<Entry, String> {
-    Ok(Entry {
-        log_id: log_id(header.term, header.index),
-        payload: payload(header.kind, body)?,
-    })
+    Ok(Entry { log_id: log_id(header.term, header.index), payload: payload(header.kind, body)? })
 }
 
 fn payload(kind: Kind, body: Bytes) -> Result<Payload, String> {

@@ -25,19 +25,12 @@ impl Preparer {
         let (outbox, made) = mpsc::channel();
         tasks.thread(TaskKind::Core, "wal-prepare", move || {
             while let Ok((number, size)) = inbox.recv() {
-                if outbox
-                    .send((number, segment::create(&dir, &mirror, number, size, STEP)))
-                    .is_err()
-                {
+                if outbox.send((number, segment::create(&dir, &mirror, number, size, STEP))).is_err() {
                     return;
                 }
             }
         })?;
-        Ok(Self {
-            requests: Some(requests),
-            made,
-            asked: None,
-        })
+        Ok(Self { requests: Some(requests), made, asked: None })
     }
 
     /// Requests segment `number`, unless it was already requested.

@@ -229,11 +229,7 @@ pub fn fix_bit_flip(bytes: &mut [u8], segment: u64) -> Option<usize> {
 fn flipped_bit(length: usize, difference: u64) -> Option<usize> {
     let mut state = 1_u64;
     for bit in (0..length * 8).rev() {
-        state = if state & 1 == 1 {
-            (state >> 1) ^ POLYNOMIAL
-        } else {
-            state >> 1
-        };
+        state = if state & 1 == 1 { (state >> 1) ^ POLYNOMIAL } else { state >> 1 };
         if state == difference {
             return Some(bit);
         }
@@ -243,12 +239,10 @@ fn flipped_bit(length: usize, difference: u64) -> Option<usize> {
 
 /// The next place from `from` on (a multiple of eight) where a record of this segment has a sound header.
 pub fn find_next(bytes: &[u8], segment: u64, from: usize) -> Option<usize> {
-    (from.next_multiple_of(8)..bytes.len().saturating_sub(HEADER - 1))
-        .step_by(8)
-        .find(|&at| {
-            bytes[at..at + 4] == MAGIC
-                && header(&bytes[at..at + HEADER]).is_ok_and(|(found, _)| found.segment == segment)
-        })
+    (from.next_multiple_of(8)..bytes.len().saturating_sub(HEADER - 1)).step_by(8).find(|&at| {
+        bytes[at..at + 4] == MAGIC
+            && header(&bytes[at..at + HEADER]).is_ok_and(|(found, _)| found.segment == segment)
+    })
 }
 
 #[cfg(test)]
@@ -273,20 +267,12 @@ mod tests {
 
     #[test]
     fn every_flipped_bit_is_found_and_mended() {
-        for body in [
-            &b""[..],
-            b"x",
-            b"eight by",
-            b"a body of some more bytes than eight",
-        ] {
+        for body in [&b""[..], b"x", b"eight by", b"a body of some more bytes than eight"] {
             let good = sample(body);
             for bit in 0..good.len() * 8 {
                 let mut bad = good.clone();
                 bad[bit / 8] ^= 1 << (bit % 8);
-                assert!(
-                    !matches!(read(&bad, 7), Parsed::Record(_)),
-                    "bit {bit} goes unseen"
-                );
+                assert!(!matches!(read(&bad, 7), Parsed::Record(_)), "bit {bit} goes unseen");
                 assert_eq!(fix_bit_flip(&mut bad, 7), Some(bit));
                 assert_eq!(bad, good);
             }

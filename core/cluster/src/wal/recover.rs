@@ -73,22 +73,13 @@ pub fn recover(options: &WalOptions) -> Result<Recovered, ClusterError> {
     }
     let (vote_file, vote) = VoteFile::open(dir)?;
     let kept = drop_unneeded(open_all(dir, false)?, options)?;
-    let mut scan = Scan {
-        segments: kept,
-        ..Scan::default()
-    };
+    let mut scan = Scan { segments: kept, ..Scan::default() };
     for at in 0..scan.segments.len() {
         scan_segment(&mut scan, at)?;
     }
     let cut = cut_torn_tail(&mut scan)?;
     let mut state = fold(&scan, options)?;
-    let known = state
-        .last()
-        .into_iter()
-        .chain(options.durable)
-        .map(|id| term(&id))
-        .max()
-        .unwrap_or(0);
+    let known = state.last().into_iter().chain(options.durable).map(|id| term(&id)).max().unwrap_or(0);
     // A vote that was lost may not bring back a term that entries were already written in.
     state.vote = match vote {
         Some(vote) if vote.leader_id.term >= known => Some(vote),
@@ -96,11 +87,7 @@ pub fn recover(options: &WalOptions) -> Result<Recovered, ClusterError> {
         _ => Some(Vote::new(known, FOUNDER)),
     };
     let tail = tail(scan, cut, &mut state, options)?;
-    Ok(Recovered {
-        state,
-        tail,
-        vote_file,
-    })
+    Ok(Recovered { state, tail, vote_file })
 }
 
 /// Recovers the state without changing any file. The files need not be writable.
@@ -108,11 +95,7 @@ pub fn look(options: &WalOptions) -> Result<State, ClusterError> {
     let vote = VoteFile::look(&options.dir)?;
     let mut segments = open_all(&options.dir, true)?;
     segments.drain(..unneeded(&segments, options)?);
-    let mut scan = Scan {
-        read_only: true,
-        segments,
-        ..Scan::default()
-    };
+    let mut scan = Scan { read_only: true, segments, ..Scan::default() };
     for at in 0..scan.segments.len() {
         scan_segment(&mut scan, at)?;
     }
@@ -134,10 +117,7 @@ fn open_all(dir: &Path, read_only: bool) -> Result<Vec<Segment>, ClusterError> {
 
 fn read(segment: &Segment, bytes: &mut [u8], offset: u64) -> Result<(), ClusterError> {
     let read = segment.file.read_exact_at(bytes, offset);
-    read.map_err(ClusterError::io(format!(
-        "cannot read {}",
-        segment.path.display()
-    )))
+    read.map_err(ClusterError::io(format!("cannot read {}", segment.path.display())))
 }
 
 /// Removes segments that hold nothing above the durable entry, unread: what is in them does not matter.
@@ -180,21 +160,13 @@ fn scan_segment(scan: &mut Scan, at: usize) -> Result<(), ClusterError> {
     while offset < bytes.len() {
         match record::read(&bytes[offset..], segment.number) {
             Parsed::Record(header) => {
-                scan.records.push(Found {
-                    header,
-                    segment: at,
-                    offset: offset as u64,
-                });
+                scan.records.push(Found { header, segment: at, offset: offset as u64 });
                 offset += record::span(header.length as usize);
                 scan.end = offset as u64;
             }
             Parsed::Newer(found) => {
                 let what = segment.path.display().to_string();
-                return Err(ClusterError::Newer {
-                    what,
-                    found,
-                    known: record::VERSION,
-                });
+                return Err(ClusterError::Newer { what, found, known: record::VERSION });
             }
             Parsed::BadRecord(_) if bytes[offset..].iter().all(|byte| *byte == 0) => break,
             Parsed::BadRecord(why) => {
@@ -202,17 +174,8 @@ fn scan_segment(scan: &mut Scan, at: usize) -> Result<(), ClusterError> {
                     continue;
                 }
                 let seen = scan.records.len();
-                scan.bad.push(BadRecord {
-                    segment: at,
-                    offset: offset as u64,
-                    why,
-                    before: seen,
-                });
-                let beyond = if let Defect::Body(whole) = why {
-                    whole as usize
-                } else {
-                    8
-                };
+                scan.bad.push(BadRecord { segment: at, offset: offset as u64, why, before: seen });
+                let beyond = if let Defect::Body(whole) = why { whole as usize } else { 8 };
                 match record::find_next(&bytes, segment.number, offset + beyond) {
                     Some(next) => offset = next,
                     None => break,
@@ -241,10 +204,7 @@ fn repair_bit_flip(
     let written = segment.file.write_all_at(&bytes[byte..=byte], byte as u64);
     written
         .and_then(|()| segment.file.sync_data())
-        .map_err(ClusterError::io(format!(
-            "cannot repair {}",
-            segment.path.display()
-        )))?;
+        .map_err(ClusterError::io(format!("cannot repair {}", segment.path.display())))?;
     Ok(true)
 }
 
@@ -286,10 +246,7 @@ fn erase(segment: &Segment, from: u64) -> Result<(), ClusterError> {
     let written = segment.file.write_all_at(&bytes, from);
     written
         .and_then(|()| segment.file.sync_data())
-        .map_err(ClusterError::io(format!(
-            "cannot truncate {}",
-            segment.path.display()
-        )))
+        .map_err(ClusterError::io(format!("cannot truncate {}", segment.path.display())))
 }
 
 /// Puts the records into a state, in order.
@@ -299,19 +256,12 @@ fn fold(scan: &Scan, options: &WalOptions) -> Result<State, ClusterError> {
     let mut floor = 0;
     let mut committed = 0;
     for (at, found) in scan.records.iter().enumerate() {
-        let Found {
-            header,
-            segment,
-            offset,
-        } = found;
+        let Found { header, segment, offset } = found;
         committed = committed.max(header.committed);
         // Start and Truncate say which index comes next; an entry says its own.
         let opens = match header.kind {
             Kind::Start if next.is_none() => {
-                state.purged = header
-                    .index
-                    .checked_sub(1)
-                    .map(|index| log_id(header.term, index));
+                state.purged = header.index.checked_sub(1).map(|index| log_id(header.term, index));
                 next = Some(header.index);
                 continue;
             }
@@ -358,9 +308,7 @@ fn fold(scan: &Scan, options: &WalOptions) -> Result<State, ClusterError> {
     }
     name_damage(scan);
     let end = state.last().map_or(0, |last| last.index + 1).min(committed);
-    state.committed = end
-        .checked_sub(1)
-        .and_then(|index| Some(log_id(state.term_of(index)?, index)));
+    state.committed = end.checked_sub(1).and_then(|index| Some(log_id(state.term_of(index)?, index)));
     Ok(state)
 }
 
@@ -377,15 +325,12 @@ fn damage(scan: &Scan, at: usize, index: u64, options: &WalOptions) -> Damage {
     let bad = scan.bad.iter().rev().find(|bad| bad.before <= at);
     let (segment, offset, why) = match bad {
         Some(bad) => (bad.segment, bad.offset, bad.why.to_string()),
-        None => (
-            found.segment,
-            found.offset,
-            format!("entries {index} to {} are missing", found.header.index),
-        ),
+        None => {
+            (found.segment, found.offset, format!("entries {index} to {} are missing", found.header.index))
+        }
     };
-    let durable = options
-        .durable
-        .map_or_else(|| "nothing".into(), |id| format!("entries up to {}", id.index));
+    let durable =
+        options.durable.map_or_else(|| "nothing".into(), |id| format!("entries up to {}", id.index));
     let advice = if options.member {
         // A voter that forgets what it has acknowledged can help one to the lead that never had it.
         "Do not delete this file: starting without it could lose acknowledged writes across the cluster. \
@@ -397,13 +342,7 @@ fn damage(scan: &Scan, at: usize, index: u64, options: &WalOptions) -> Damage {
              A last-resort start keeps those that reached log/: see `stead explain 32`."
         )
     };
-    Damage {
-        file: scan.segments[segment].path.clone(),
-        offset,
-        index: Some(index),
-        why,
-        advice,
-    }
+    Damage { file: scan.segments[segment].path.clone(), offset, index: Some(index), why, advice }
 }
 
 fn tail(
@@ -416,12 +355,7 @@ fn tail(
     let (active, offset) = match (cut, used) {
         (Some((at, offset)), _) => (Some(at), offset),
         (None, Some(at)) => (Some(at), scan.end),
-        (None, None) => (
-            scan.segments
-                .iter()
-                .position(|segment| segment.size >= FIRST_SEGMENT_BYTES),
-            0,
-        ),
+        (None, None) => (scan.segments.iter().position(|segment| segment.size >= FIRST_SEGMENT_BYTES), 0),
     };
     let mut spare = None;
     let mut segments = Vec::new();
@@ -431,10 +365,8 @@ fn tail(
         } else if active.is_some() && active == at.checked_sub(1) && segment.size == options.segment_bytes {
             spare = Some(segment);
         } else {
-            std::fs::remove_file(&segment.path).map_err(ClusterError::io(format!(
-                "cannot remove {}",
-                segment.path.display()
-            )))?;
+            std::fs::remove_file(&segment.path)
+                .map_err(ClusterError::io(format!("cannot remove {}", segment.path.display())))?;
         }
     }
     if segments.is_empty() {
@@ -448,15 +380,7 @@ fn tail(
             segment.last_index = Some(index);
         }
     }
-    let active = segments
-        .last()
-        .expect("one was just made if there was none")
-        .clone();
+    let active = segments.last().expect("one was just made if there was none").clone();
     state.segments = segments.into();
-    Ok(Tail {
-        active,
-        offset,
-        last: state.last(),
-        spare,
-    })
+    Ok(Tail { active, offset, last: state.last(), spare })
 }

@@ -61,23 +61,12 @@ pub fn create(dir: &Path, mirror: &Mirror, number: u64, size: u64, step: u64) ->
         // Free the space allocated so far, because the disk is probably full.
         let _ = std::fs::remove_file(&path);
     }
-    Ok(Segment {
-        number,
-        path,
-        file: Arc::new(made?),
-        size,
-        last_index: None,
-    })
+    Ok(Segment { number, path, file: Arc::new(made?), size, last_index: None })
 }
 
 fn fill(path: &Path, size: u64, step: u64) -> io::Result<File> {
     const ZEROS: &[u8] = &[0; 256 * 1024];
-    let file = OpenOptions::new()
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .open(path)?;
+    let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).open(path)?;
     match rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, size) {
         // Not every file system can; writing the zeros does the same, only in smaller pieces.
         Err(rustix::io::Errno::OPNOTSUPP) | Ok(()) => {}
@@ -101,19 +90,10 @@ pub fn open(dir: &Path, number: u64, read_only: bool) -> io::Result<Segment> {
     let path = path(dir, number);
     let file = OpenOptions::new().read(true).write(!read_only).open(&path)?;
     let size = file.metadata()?.len();
-    Ok(Segment {
-        number,
-        path,
-        file: Arc::new(file),
-        size,
-        last_index: None,
-    })
+    Ok(Segment { number, path, file: Arc::new(file), size, last_index: None })
 }
 
 /// Whether an error means that the disk or the quota is full.
 pub fn is_full(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-    )
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

@@ -48,10 +48,7 @@ pub struct State {
 impl State {
     /// An empty log that keeps about `recent_limit` bytes of entries in memory.
     pub fn new(recent_limit: usize) -> Self {
-        Self {
-            recent_limit,
-            ..Self::default()
-        }
+        Self { recent_limit, ..Self::default() }
     }
 
     /// The last entry, or what was purged last.
@@ -72,19 +69,14 @@ impl State {
 
     /// The location of entry `index`.
     pub fn location(&self, index: u64) -> Option<Location> {
-        self.locations
-            .get(usize::try_from(index.checked_sub(self.first)?).ok()?)
-            .copied()
+        self.locations.get(usize::try_from(index.checked_sub(self.first)?).ok()?).copied()
     }
 
     /// The term of an entry, where it is held or the last purged.
     pub fn term_of(&self, index: u64) -> Option<u64> {
         match self.location(index) {
             Some(at) => Some(at.term),
-            None => self
-                .purged
-                .filter(|id| id.index == index)
-                .map(|id| crate::types::term(&id)),
+            None => self.purged.filter(|id| id.index == index).map(|id| crate::types::term(&id)),
         }
     }
 
@@ -107,13 +99,7 @@ impl State {
         }
         self.sequence += 1;
         let sequence = self.sequence;
-        self.locations.push_back(Location {
-            term,
-            sequence,
-            segment: 0,
-            offset: 0,
-            length: length as u32,
-        });
+        self.locations.push_back(Location { term, sequence, segment: 0, offset: 0, length: length as u32 });
         let bytes = length + std::mem::size_of::<Recent>();
         self.recent.push_back(Recent { entry, bytes });
         self.recent_bytes += bytes;
@@ -123,9 +109,7 @@ impl State {
     /// Records the location at which the entry with this `sequence` was written.
     pub fn wrote(&mut self, index: u64, sequence: u64, segment: u64, offset: u32) {
         self.written = self.written.max(sequence);
-        let at = index
-            .checked_sub(self.first)
-            .and_then(|at| self.locations.get_mut(at as usize));
+        let at = index.checked_sub(self.first).and_then(|at| self.locations.get_mut(at as usize));
         if let Some(at) = at.filter(|at| at.sequence == sequence) {
             at.segment = segment;
             at.offset = offset;

@@ -29,32 +29,19 @@ fn entry(index: u64, size: usize) -> Entry {
     let append = append(index, size);
     let cbor = crate::batch::encode(&append).expect("encodes");
     let batch = Batch::join(vec![Encoded { append, cbor }]);
-    let payload = if index == 0 {
-        Payload::Blank
-    } else {
-        Payload::Normal(batch)
-    };
-    Entry {
-        log_id: log_id(1, index),
-        payload,
-    }
+    let payload = if index == 0 { Payload::Blank } else { Payload::Normal(batch) };
+    Entry { log_id: log_id(1, index), payload }
 }
 
 fn put(wal: &Wal, entries: Vec<Entry>) {
     let (send, receive) = mpsc::channel();
-    wal.append(
-        entries,
-        Box::new(move |result| send.send(result).expect("is waited for")),
-    )
-    .expect("is taken");
+    wal.append(entries, Box::new(move |result| send.send(result).expect("is waited for"))).expect("is taken");
     receive.recv().expect("is answered").expect("is written");
 }
 
 /// Ends the thread, so that the files are still.
 fn close(wal: Wal) {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .build()
-        .expect("a runtime");
+    let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
     runtime.block_on(wal.stop());
 }
 
@@ -67,11 +54,7 @@ fn written(dir: &Path, groups: &[&[usize]]) -> Vec<Entry> {
     let wal = open(dir, None).expect("opens");
     let mut index = 0_u64;
     for group in groups {
-        let entries: Vec<_> = group
-            .iter()
-            .zip(index..)
-            .map(|(size, index)| entry(index, *size))
-            .collect();
+        let entries: Vec<_> = group.iter().zip(index..).map(|(size, index)| entry(index, *size)).collect();
         index += entries.len() as u64;
         put(&wal, entries);
     }
@@ -94,10 +77,7 @@ fn copy(from: &Path, to: &Path) {
 /// The bytes of the file up to the last that is not zero.
 fn used(path: &Path) -> usize {
     let bytes = std::fs::read(path).expect("reads");
-    bytes
-        .iter()
-        .rposition(|byte| *byte != 0)
-        .map_or(0, |last| last + 1)
+    bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
 }
 
 #[test]
@@ -170,11 +150,7 @@ fn every_flipped_bit_is_mended_or_was_in_nothing() {
         std::fs::write(&file, &bytes).expect("writes");
         let recovered = recover::recover(&options(dir.path(), None)).expect("is mended");
         assert_eq!(recovered.state.end(), entries.len() as u64, "bit {bit}");
-        assert_eq!(
-            std::fs::read(&file).expect("reads"),
-            good,
-            "bit {bit} is mended in the file"
-        );
+        assert_eq!(std::fs::read(&file).expect("reads"), good, "bit {bit} is mended in the file");
     }
 }
 
@@ -193,10 +169,7 @@ fn looking_finds_what_opening_would_and_changes_nothing() {
     assert_eq!(found, entries[..3], "what was being written is cut off");
     assert_eq!(look.last(), Some(log_id(1, 2)));
     assert_eq!(look.entries(2).count(), 1);
-    assert!(
-        std::fs::read(&file).expect("reads") == torn,
-        "and stays in the file"
-    );
+    assert!(std::fs::read(&file).expect("reads") == torn, "and stays in the file");
     let wal = open(dir.path(), None).expect("opens");
     assert_eq!(all(&wal), found);
     close(wal);
@@ -214,9 +187,7 @@ fn damage_above_what_is_durable_is_refused_and_below_it_is_dropped() {
     for (index, start) in starts.iter().skip(1).enumerate().skip(1) {
         for (from, length) in [(0, 3), (20, 30), (60, 10), (70, 200)] {
             let mut bad = bytes.clone();
-            bad[start + from..start + from + length]
-                .iter_mut()
-                .for_each(|byte| *byte ^= 0x5a);
+            bad[start + from..start + from + length].iter_mut().for_each(|byte| *byte ^= 0x5a);
             for durable in std::iter::once(None).chain((0..entries.len()).map(Some)) {
                 copy(dir.path(), damaged.path());
                 let file = segment::path(damaged.path(), 1);
@@ -226,9 +197,7 @@ fn damage_above_what_is_durable_is_refused_and_below_it_is_dropped() {
                     _ if index + 1 == entries.len() => 0..index, // nothing behind it: a torn tail
                     Some(durable) if durable >= index => durable + 1..entries.len(),
                     _ => {
-                        let Err(ClusterError::Damaged(damage)) = opened else {
-                            panic!("is served")
-                        };
+                        let Err(ClusterError::Damaged(damage)) = opened else { panic!("is served") };
                         assert_eq!((damage.offset, damage.index), (*start as u64, Some(index as u64)));
                         assert_eq!(damage.file, file);
                         continue;
@@ -256,10 +225,7 @@ fn a_member_of_a_cluster_is_not_told_to_forget_what_it_has_acknowledged() {
     bytes[second + 20..second + 50].fill(0x5a);
     std::fs::write(&file, &bytes).expect("writes");
     let advice = |member| {
-        let options = WalOptions {
-            member,
-            ..options(dir.path(), None)
-        };
+        let options = WalOptions { member, ..options(dir.path(), None) };
         match Wal::open(options) {
             Err(ClusterError::Damaged(damage)) => damage.advice,
             _ => panic!("is served"),
@@ -267,10 +233,7 @@ fn a_member_of_a_cluster_is_not_told_to_forget_what_it_has_acknowledged() {
     };
     assert!(advice(false).contains("last-resort start"));
     let member = advice(true);
-    assert!(
-        member.contains("stead node remove") && !member.contains("last-resort start"),
-        "{member}"
-    );
+    assert!(member.contains("stead node remove") && !member.contains("last-resort start"), "{member}");
 }
 
 /// Where the records of the first segment begin.
@@ -328,9 +291,7 @@ fn a_lost_segment_is_damage_unless_it_is_durable_elsewhere() {
 fn truncation_purge_and_gaps_are_remembered() {
     let dir = tempfile::tempdir().expect("a directory");
     let entries = written(dir.path(), &[&[0, 50, 60, 70, 80]]);
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .build()
-        .expect("a runtime");
+    let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
     let wait = |act: &dyn Fn(Done)| {
         let (send, receive) = mpsc::channel();
         act(Box::new(move |result| send.send(result).expect("is waited for")));
@@ -349,10 +310,7 @@ fn truncation_purge_and_gaps_are_remembered() {
     runtime.block_on(wal.stop());
     let wal = open(dir.path(), None).expect("opens");
     assert_eq!(wal.bounds(), (Some(log_id(2, 40)), Some(log_id(2, 40))));
-    assert!(
-        wal.append([entry(50, 0)], Box::new(|_| {})).is_ok(),
-        "an empty log begins anywhere behind"
-    );
+    assert!(wal.append([entry(50, 0)], Box::new(|_| {})).is_ok(), "an empty log begins anywhere behind");
     close(wal);
 }
 
@@ -366,14 +324,7 @@ fn a_newer_format_is_refused() {
     let crc = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc64Nvme, &bytes[..56]);
     bytes[56..64].copy_from_slice(&crc.to_le_bytes());
     std::fs::write(&file, &bytes).expect("writes");
-    assert!(matches!(
-        open(dir.path(), None),
-        Err(ClusterError::Newer {
-            found: 2,
-            known: 1,
-            ..
-        })
-    ));
+    assert!(matches!(open(dir.path(), None), Err(ClusterError::Newer { found: 2, known: 1, .. })));
 }
 
 #[test]
@@ -392,10 +343,7 @@ fn a_full_disk_holds_up_writes_until_there_is_room() {
     }
     let written =
         std::iter::from_fn(|| receive.recv_timeout(std::time::Duration::from_millis(300)).ok()).count();
-    assert!(
-        (1..9).contains(&written),
-        "{written} entries fit in what was set aside"
-    );
+    assert!((1..9).contains(&written), "{written} entries fit in what was set aside");
     assert!(wal.metrics.stalled.load(Ordering::SeqCst));
     assert_eq!(all(&wal).len(), 10, "what waits is readable");
     std::fs::remove_file(dir.path().join("full")).expect("removes");
@@ -457,21 +405,13 @@ proptest::proptest! {
 fn an_early_rotation_keeps_the_segment_size_and_all_entries() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut entries = written(dir.path(), &[&[0, 100]]);
-    let wal = Wal::open(WalOptions {
-        segment_bytes: 4 * SEGMENT,
-        ..options(dir.path(), None)
-    })
-    .expect("opens");
+    let wal =
+        Wal::open(WalOptions { segment_bytes: 4 * SEGMENT, ..options(dir.path(), None) }).expect("opens");
     wal.rotate(Box::new(|result| result.expect("rotates")));
     entries.extend((2..40).map(|index| entry(index, 1000)));
     put(&wal, entries[2..].to_vec());
     close(wal);
-    let size = |number| {
-        segment::path(dir.path(), number)
-            .metadata()
-            .expect("exists")
-            .len()
-    };
+    let size = |number| segment::path(dir.path(), number).metadata().expect("exists").len();
     assert_eq!([1, 2, 3].map(size), [SEGMENT, SEGMENT, 4 * SEGMENT]);
     let wal = open(dir.path(), None).expect("opens");
     assert_eq!(all(&wal), entries);

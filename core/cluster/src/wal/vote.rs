@@ -37,8 +37,7 @@ impl VoteFile {
             .open(&path)
             .map_err(io("cannot open"))?;
         if file.metadata().map_err(io("cannot read"))?.len() < 2 * STRIDE {
-            file.write_all_at(&[0; 2 * STRIDE as usize], 0)
-                .map_err(io("cannot write"))?;
+            file.write_all_at(&[0; 2 * STRIDE as usize], 0).map_err(io("cannot write"))?;
             file.sync_all().map_err(io("cannot sync"))?;
             stead_runtime::durable::sync_dir(dir)
                 .map_err(ClusterError::io("cannot sync the raft directory"))?;
@@ -80,10 +79,7 @@ impl VoteFile {
     pub fn save(&mut self, vote: &Vote, mirror: &Mirror) -> std::io::Result<()> {
         let body = serde_ipld_dagcbor::to_vec(vote).map_err(std::io::Error::other)?;
         if body.len() > SLOT - 24 {
-            return Err(std::io::Error::other(format!(
-                "the vote is too large for {}",
-                self.path.display()
-            )));
+            return Err(std::io::Error::other(format!("the vote is too large for {}", self.path.display())));
         }
         let sequence = self.sequence + 1;
         let mut bytes = [0; SLOT];
@@ -148,11 +144,7 @@ fn decode(bytes: &[u8; SLOT], path: &Path) -> Result<Slot, ClusterError> {
     }
     if number(4) != VERSION {
         let what = path.display().to_string();
-        return Err(ClusterError::Newer {
-            what,
-            found: number(4),
-            known: VERSION,
-        });
+        return Err(ClusterError::Newer { what, found: number(4), known: VERSION });
     }
     let body = bytes.get(16..16 + usize::from(number(6)));
     match body.and_then(|body| serde_ipld_dagcbor::from_slice(body).ok()) {
@@ -191,9 +183,6 @@ mod tests {
         both[20] ^= 1;
         both[4096 + 20] ^= 1;
         std::fs::write(&path, &both).expect("writes");
-        assert!(matches!(
-            VoteFile::open(dir.path()),
-            Err(ClusterError::Damaged(_))
-        ));
+        assert!(matches!(VoteFile::open(dir.path()), Err(ClusterError::Damaged(_))));
     }
 }

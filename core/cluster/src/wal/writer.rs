@@ -78,10 +78,7 @@ struct Group {
 
 impl Group {
     fn add(&mut self, records: Vec<Pending>, done: Done) {
-        self.bytes += records
-            .iter()
-            .map(|record| record::span(record.body.len()))
-            .sum::<usize>();
+        self.bytes += records.iter().map(|record| record::span(record.body.len())).sum::<usize>();
         self.records.extend(records);
         self.done.push(done);
     }
@@ -116,9 +113,8 @@ impl Writer {
         metrics: Arc<Metrics>,
         stopping: Arc<AtomicBool>,
     ) -> Result<Self, ClusterError> {
-        let preparer = Preparer::start(options.dir.clone(), options.mirror.clone(), &options.tasks).map_err(
-            ClusterError::io("cannot start the thread that prepares the write-ahead log"),
-        )?;
+        let preparer = Preparer::start(options.dir.clone(), options.mirror.clone(), &options.tasks)
+            .map_err(ClusterError::io("cannot start the thread that prepares the write-ahead log"))?;
         Ok(Self {
             dir: options.dir.clone(),
             mirror: options.mirror.clone(),
@@ -165,11 +161,7 @@ impl Writer {
                         return;
                     }
                 }
-                next = if group.bytes < GROUP_BYTES {
-                    inbox.try_recv().ok()
-                } else {
-                    None
-                };
+                next = if group.bytes < GROUP_BYTES { inbox.try_recv().ok() } else { None };
             }
             self.commit(group);
         }
@@ -182,17 +174,13 @@ impl Writer {
     }
 
     fn check(&self) -> io::Result<()> {
-        self.failed
-            .as_ref()
-            .map_or(Ok(()), |why| Err(io::Error::other(why.clone())))
+        self.failed.as_ref().map_or(Ok(()), |why| Err(io::Error::other(why.clone())))
     }
 
     fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         self.check()?;
         let _operation = self.metrics.timer.start();
-        self.vote_file
-            .save(vote, &self.mirror)
-            .inspect_err(|error| self.failed = Some(error.to_string()))
+        self.vote_file.save(vote, &self.mirror).inspect_err(|error| self.failed = Some(error.to_string()))
     }
 
     /// Writes and syncs a group, then calls its callbacks.
@@ -207,12 +195,7 @@ impl Writer {
             self.failed.get_or_insert_with(|| error.to_string());
         }
         for done in group.done {
-            done(
-                result
-                    .as_ref()
-                    .copied()
-                    .map_err(|error| io::Error::new(error.kind(), error.to_string())),
-            );
+            done(result.as_ref().copied().map_err(|error| io::Error::new(error.kind(), error.to_string())));
         }
         if self.buffer.capacity() > KEPT_BUFFER {
             self.buffer = Vec::new();
@@ -230,37 +213,18 @@ impl Writer {
                 entries += 1;
                 self.last = Some(log_id(record.term, record.index));
                 let (index, sequence, segment) = (record.index, record.sequence, self.active.number);
-                placed.push(Placed {
-                    index,
-                    sequence,
-                    segment,
-                    offset,
-                });
+                placed.push(Placed { index, sequence, segment, offset });
             } else {
-                self.last = record
-                    .index
-                    .checked_sub(1)
-                    .map(|index| log_id(record.term, index));
+                self.last = record.index.checked_sub(1).map(|index| log_id(record.term, index));
             }
         }
         self.flush()?;
         self.metrics.entries.fetch_add(entries, Ordering::Relaxed);
         self.metrics.bytes.fetch_add(bytes, Ordering::Relaxed);
         let mut state = self.state.lock();
-        for Placed {
-            index,
-            sequence,
-            segment,
-            offset,
-        } in placed
-        {
+        for Placed { index, sequence, segment, offset } in placed {
             state.wrote(index, sequence, segment, offset);
-            if let Some(segment) = state
-                .segments
-                .iter_mut()
-                .rev()
-                .find(|held| held.number == segment)
-            {
+            if let Some(segment) = state.segments.iter_mut().rev().find(|held| held.number == segment) {
                 segment.last_index = Some(segment.last_index.map_or(index, |last| last.max(index)));
             }
         }
@@ -308,10 +272,7 @@ impl Writer {
     /// Goes to the next segment. Everything in this one must be flushed.
     fn rotate(&mut self, size: u64) -> io::Result<()> {
         let number = self.active.number + 1;
-        let spare = self
-            .spare
-            .take()
-            .filter(|spare| spare.number == number && spare.size >= size);
+        let spare = self.spare.take().filter(|spare| spare.number == number && spare.size >= size);
         let mut next = match spare {
             Some(spare) => spare,
             None => self.when_room(|this| this.preparer.take(number, this.segment_bytes))?,
@@ -344,9 +305,7 @@ impl Writer {
         self.when_room(|this| {
             this.active.file.write_all_at(&this.buffer, this.offset)?;
             this.mirror
-                .written(&this.active.path, this.offset, &[&this.buffer], || {
-                    this.active.file.sync_data()
-                })
+                .written(&this.active.path, this.offset, &[&this.buffer], || this.active.file.sync_data())
         })?;
         let micros = begun.elapsed().as_micros() as u64;
         self.metrics.syncs.fetch_add(1, Ordering::Relaxed);
@@ -400,8 +359,7 @@ impl Writer {
         self.rotate(record::HEADER as u64)?;
         let committed = self.state.lock().committed.map_or(0, |id| id.index + 1);
         self.start_segment(committed);
-        self.flush()
-            .inspect_err(|error| self.failed = Some(error.to_string()))
+        self.flush().inspect_err(|error| self.failed = Some(error.to_string()))
     }
 
     /// Continues the log after `upto`, which is beyond its end. The gap is recorded at the start of a segment.

@@ -36,11 +36,7 @@ impl Envelope {
         if let Ipld::Map(fields) = &mut body {
             fields.insert("data".to_owned(), data);
         }
-        Ok(Ext {
-            body,
-            owner: module.to_owned(),
-            version: Self::VERSION,
-        })
+        Ok(Ext { body, owner: module.to_owned(), version: Self::VERSION })
     }
 }
 
@@ -73,9 +69,7 @@ impl Ext {
         }
         let mut body = self.body.clone();
         let data = match &mut body {
-            Ipld::Map(fields) => fields
-                .get_mut("data")
-                .map(|data| std::mem::replace(data, Ipld::Null)),
+            Ipld::Map(fields) => fields.get_mut("data").map(|data| std::mem::replace(data, Ipld::Null)),
             _ => None,
         };
         let mut envelope: Envelope = ipld_core::serde::from_ipld(body).ok()?;

@@ -19,19 +19,11 @@ pub fn text() -> BoxedStrategy<String> {
 }
 
 pub fn map() -> BoxedStrategy<TextMap> {
-    btree_map(
-        text().prop_filter("a name has a letter", |name| !name.is_empty()),
-        text(),
-        0..4,
-    )
-    .boxed()
+    btree_map(text().prop_filter("a name has a letter", |name| !name.is_empty()), text(), 0..4).boxed()
 }
 
 pub fn cid() -> impl Strategy<Value = Cid> {
-    (
-        prop_oneof![Just(cids::RAW), Just(cids::DAG_PB), Just(cids::DAG_JSON)],
-        any::<[u8; 32]>(),
-    )
+    (prop_oneof![Just(cids::RAW), Just(cids::DAG_PB), Just(cids::DAG_JSON)], any::<[u8; 32]>())
         .prop_map(|(codec, digest)| cids::from_digest(codec, digest))
 }
 
@@ -55,12 +47,7 @@ pub fn node() -> impl Strategy<Value = NodeId> {
 pub fn via() -> BoxedStrategy<Via> {
     let some = || proptest::option::of(text());
     (text(), some(), some(), some())
-        .prop_map(|(protocol, remote, agent, request)| Via {
-            protocol,
-            remote,
-            agent,
-            request,
-        })
+        .prop_map(|(protocol, remote, agent, request)| Via { protocol, remote, agent, request })
         .boxed()
 }
 
@@ -75,14 +62,7 @@ fn checksum() -> impl Strategy<Value = Option<Checksum>> {
 
 fn parts() -> impl Strategy<Value = Vec<Part>> {
     vec((any::<u32>(), any::<u64>(), checksum()), 0..3).prop_map(|all| {
-        all.into_iter()
-            .map(|(number, size, checksum)| Part {
-                salt: None,
-                number,
-                size,
-                checksum,
-            })
-            .collect()
+        all.into_iter().map(|(number, size, checksum)| Part { salt: None, number, size, checksum }).collect()
     })
 }
 
@@ -108,11 +88,7 @@ pub fn ipld() -> BoxedStrategy<Ipld> {
 }
 
 fn bucket_body() -> BoxedStrategy<Body> {
-    let state = prop_oneof![
-        Just(Versioning::Off),
-        Just(Versioning::Enabled),
-        Just(Versioning::Suspended)
-    ];
+    let state = prop_oneof![Just(Versioning::Off), Just(Versioning::Enabled), Just(Versioning::Suspended)];
     prop_oneof![
         (text(), proptest::option::of(text()), via()).prop_map(|(bucket, owner, via)| BucketCreated {
             owner,
@@ -123,13 +99,7 @@ fn bucket_body() -> BoxedStrategy<Body> {
         (text(), via()).prop_map(|(bucket, via)| BucketDeleted { bucket, via }.into()),
         (text(), state, via()).prop_map(|(bucket, state, via)| BucketVersioned { bucket, state, via }.into()),
         (text(), text(), proptest::option::of(text()), via()).prop_map(|(bucket, name, document, via)| {
-            BucketConfigured {
-                bucket,
-                name,
-                document,
-                via,
-            }
-            .into()
+            BucketConfigured { bucket, name, document, via }.into()
         }),
     ]
     .boxed()
@@ -149,11 +119,7 @@ fn acl() -> BoxedStrategy<Vec<Grant>> {
         Just(Permission::ReadAcp),
         Just(Permission::WriteAcp)
     ];
-    vec(
-        (permission, to).prop_map(|(permission, to)| Grant { permission, to }),
-        0..4,
-    )
-    .boxed()
+    vec((permission, to).prop_map(|(permission, to)| Grant { permission, to }), 0..4).boxed()
 }
 
 fn retention() -> BoxedStrategy<Option<Retention>> {
@@ -167,14 +133,7 @@ fn guarded_body() -> BoxedStrategy<Body> {
     let version = || proptest::option::of(text());
     prop_oneof![
         (text(), text(), acl(), version(), via()).prop_map(|(bucket, key, acl, version, via)| {
-            ObjectGranted {
-                acl,
-                bucket,
-                key,
-                version,
-                via,
-            }
-            .into()
+            ObjectGranted { acl, bucket, key, version, via }.into()
         }),
         (text(), text(), any::<bool>(), retention(), version(), via()).prop_map(
             |(bucket, key, bypass, retention, version, via)| ObjectRetained {
@@ -188,14 +147,7 @@ fn guarded_body() -> BoxedStrategy<Body> {
             .into()
         ),
         (text(), text(), any::<bool>(), version(), via()).prop_map(|(bucket, key, hold, version, via)| {
-            ObjectHeld {
-                bucket,
-                hold,
-                key,
-                version,
-                via,
-            }
-            .into()
+            ObjectHeld { bucket, hold, key, version, via }.into()
         }),
     ]
     .boxed()
@@ -205,13 +157,7 @@ fn put() -> BoxedStrategy<Body> {
     let names = (text(), text(), text(), cid(), any::<u64>());
     let maps = (map(), map(), map());
     let guard = (acl(), any::<bool>(), proptest::option::of(text()), retention());
-    let rest = (
-        checksum(),
-        parts(),
-        proptest::option::of(text()),
-        proptest::option::of(text()),
-        via(),
-    );
+    let rest = (checksum(), parts(), proptest::option::of(text()), proptest::option::of(text()), via());
     (names, maps, rest, guard)
         .prop_map(
             |(
@@ -252,24 +198,10 @@ fn object_body() -> BoxedStrategy<Body> {
     prop_oneof![
         put(),
         (text(), text(), any::<bool>(), version(), via()).prop_map(|(bucket, key, bypass, version, via)| {
-            ObjectDeleted {
-                bypass,
-                bucket,
-                key,
-                version,
-                via,
-            }
-            .into()
+            ObjectDeleted { bypass, bucket, key, version, via }.into()
         }),
         (text(), text(), map(), version(), via()).prop_map(|(bucket, key, tags, version, via)| {
-            ObjectTagged {
-                bucket,
-                key,
-                tags,
-                version,
-                via,
-            }
-            .into()
+            ObjectTagged { bucket, key, tags, version, via }.into()
         }),
     ]
     .boxed()
@@ -298,32 +230,24 @@ fn upload_body() -> BoxedStrategy<Body> {
                 .into()
             }
         ),
-        (
-            (text(), text(), text(), text()),
-            checksum(),
-            cid(),
-            any::<u32>(),
-            any::<u64>(),
-            via()
-        )
-            .prop_map(
-                |((bucket, key, etag, upload), checksum, cid, number, size, via)| {
-                    UploadPart {
-                        stripes: None,
-                        salt: None,
-                        bucket,
-                        checksum,
-                        cid,
-                        etag,
-                        key,
-                        number,
-                        size,
-                        upload,
-                        via,
-                    }
-                    .into()
+        ((text(), text(), text(), text()), checksum(), cid(), any::<u32>(), any::<u64>(), via()).prop_map(
+            |((bucket, key, etag, upload), checksum, cid, number, size, via)| {
+                UploadPart {
+                    stripes: None,
+                    salt: None,
+                    bucket,
+                    checksum,
+                    cid,
+                    etag,
+                    key,
+                    number,
+                    size,
+                    upload,
+                    via,
                 }
-            ),
+                .into()
+            }
+        ),
         (text(), text(), text(), via()).prop_map(|(bucket, key, upload, via)| UploadAborted {
             bucket,
             key,
@@ -341,43 +265,16 @@ fn other_body() -> BoxedStrategy<Body> {
     prop_oneof![
         ((text(), text(), text(), text()), scope, via()).prop_map(
             |((access_key, canonical_id, name, sealed_secret), scope, via)| {
-                KeyCreated {
-                    access_key,
-                    canonical_id,
-                    name,
-                    scope,
-                    sealed_secret,
-                    via,
-                }
-                .into()
+                KeyCreated { access_key, canonical_id, name, scope, sealed_secret, via }.into()
             }
         ),
         (text(), via()).prop_map(|(access_key, via)| KeyRevoked { access_key, via }.into()),
         (node(), text()).prop_map(|(node, release)| NodeStarted { node, release }.into()),
-        (
-            (cid(), cid()),
-            any::<[u64; 3]>(),
-            node(),
-            text(),
-            time(),
-            tenant()
-        )
-            .prop_map(
-                |((cid, head), [first, last, size], node, signature, signed_at, tenant)| {
-                    LogSealed {
-                        cid,
-                        first,
-                        head,
-                        last,
-                        node,
-                        signature,
-                        signed_at,
-                        size,
-                        tenant,
-                    }
-                    .into()
-                }
-            ),
+        ((cid(), cid()), any::<[u64; 3]>(), node(), text(), time(), tenant()).prop_map(
+            |((cid, head), [first, last, size], node, signature, signed_at, tenant)| {
+                LogSealed { cid, first, head, last, node, signature, signed_at, size, tenant }.into()
+            }
+        ),
         (ipld(), text(), any::<u32>()).prop_map(|(body, owner, version)| Ext { body, owner, version }.into()),
     ]
     .boxed()
@@ -385,36 +282,16 @@ fn other_body() -> BoxedStrategy<Body> {
 
 fn config_body() -> BoxedStrategy<Body> {
     (text(), text(), any::<u64>(), via())
-        .prop_map(|(document, message, revision, via)| {
-            ConfigSet {
-                document,
-                message,
-                revision,
-                via,
-            }
-            .into()
-        })
+        .prop_map(|(document, message, revision, via)| ConfigSet { document, message, revision, via }.into())
         .boxed()
 }
 
 fn lock_body() -> BoxedStrategy<Body> {
-    let end = prop_oneof![
-        Just(LockEnd::Released),
-        Just(LockEnd::Expired),
-        Just(LockEnd::Broken)
-    ];
+    let end = prop_oneof![Just(LockEnd::Released), Just(LockEnd::Expired), Just(LockEnd::Broken)];
     prop_oneof![
         ((text(), text(), text(), text()), any::<u64>(), via()).prop_map(
             |((name, owner, user, request), ttl_s, via)| {
-                LockAcquired {
-                    name,
-                    owner,
-                    user,
-                    request,
-                    ttl_s,
-                    via,
-                }
-                .into()
+                LockAcquired { name, owner, user, request, ttl_s, via }.into()
             }
         ),
         (text(), any::<u64>(), end, via()).prop_map(|(name, token, why, via)| LockReleased {
@@ -424,24 +301,11 @@ fn lock_body() -> BoxedStrategy<Body> {
             via
         }
         .into()),
-        (
-            (text(), text()),
-            cid(),
-            proptest::option::of(cid()),
-            proptest::option::of(text()),
-            via()
-        )
-            .prop_map(|((bucket, key), cid, stripes, version, via)| {
-                ObjectStriped {
-                    bucket,
-                    cid,
-                    key,
-                    stripes,
-                    version,
-                    via,
-                }
-                .into()
-            }),
+        ((text(), text()), cid(), proptest::option::of(cid()), proptest::option::of(text()), via()).prop_map(
+            |((bucket, key), cid, stripes, version, via)| {
+                ObjectStriped { bucket, cid, key, stripes, version, via }.into()
+            }
+        ),
     ]
     .boxed()
 }
@@ -450,45 +314,17 @@ fn public_body() -> BoxedStrategy<Body> {
     let place = || (text(), text());
     prop_oneof![
         (place(), text(), text(), via()).prop_map(|((bucket, prefix), ipns, sealed_seed, via)| {
-            IpfsPublished {
-                bucket,
-                ipns,
-                prefix,
-                sealed_seed,
-                via,
-            }
-            .into()
+            IpfsPublished { bucket, ipns, prefix, sealed_seed, via }.into()
         }),
         (place(), via()).prop_map(|((bucket, prefix), via)| IpfsUnpublished { bucket, prefix, via }.into()),
         (place(), cid(), any::<[u64; 2]>()).prop_map(|((bucket, prefix), cid, [position, sequence])| {
-            IpfsRooted {
-                bucket,
-                cid,
-                position,
-                prefix,
-                sequence,
-            }
-            .into()
+            IpfsRooted { bucket, cid, position, prefix, sequence }.into()
         }),
         (place(), cid(), any::<bool>(), via()).prop_map(|((bucket, key), cid, partial, via)| {
-            IpfsPinned {
-                bucket,
-                cid,
-                key,
-                partial,
-                via,
-            }
-            .into()
+            IpfsPinned { bucket, cid, key, partial, via }.into()
         }),
-        (place(), cid(), via()).prop_map(|((bucket, key), cid, via)| {
-            IpfsUnpinned {
-                bucket,
-                cid,
-                key,
-                via,
-            }
-            .into()
-        }),
+        (place(), cid(), via())
+            .prop_map(|((bucket, key), cid, via)| { IpfsUnpinned { bucket, cid, key, via }.into() }),
     ]
     .boxed()
 }
@@ -501,19 +337,17 @@ pub fn event() -> BoxedStrategy<Event> {
     let who = (text().prop_map(Principal), time(), node(), text());
     let ids = (event_id(), event_id(), event_id());
     (who, body(), ids, proptest::option::of(cid()), any::<u64>())
-        .prop_map(
-            |((actor, at, node, stream), body, (cause, correlation, id), prev, seq)| Event {
-                actor,
-                at,
-                body,
-                cause,
-                correlation,
-                id,
-                node,
-                prev,
-                seq,
-                stream,
-            },
-        )
+        .prop_map(|((actor, at, node, stream), body, (cause, correlation, id), prev, seq)| Event {
+            actor,
+            at,
+            body,
+            cause,
+            correlation,
+            id,
+            node,
+            prev,
+            seq,
+            stream,
+        })
         .boxed()
 }

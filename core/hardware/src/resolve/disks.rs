@@ -54,10 +54,7 @@ pub(super) fn one_disk(from: &From<'_>, at: usize, disk: &Disk, part: Option<&Pa
         data: disk.data,
         idle_w,
         active_w,
-        spin_up_w: own
-            .or_else(of_part)
-            .or_else(of_bound)
-            .filter(|_| spins(disk.kind)),
+        spin_up_w: own.or_else(of_part).or_else(of_bound).filter(|_| spins(disk.kind)),
         price: price(from.lab, disk.price, part),
     }
 }

@@ -27,22 +27,9 @@ pub(super) fn fill(lab: &Lab, catalogue: &Catalogue, things: &mut [Thing], error
             ThingKind::Switch => PartKind::Switch,
             _ => PartKind::Node,
         };
-        let part = part(
-            common.part.as_deref(),
-            (&common.name, part_kind),
-            catalogue,
-            errors,
-        );
-        let from = From {
-            lab,
-            catalogue,
-            part,
-            common,
-        };
-        let node = lab
-            .nodes
-            .get(thing.index)
-            .filter(|_| thing.kind == ThingKind::Node);
+        let part = part(common.part.as_deref(), (&common.name, part_kind), catalogue, errors);
+        let from = From { lab, catalogue, part, common };
+        let node = lab.nodes.get(thing.index).filter(|_| thing.kind == ThingKind::Node);
         if let Some(node) = node {
             for disk in &node.disks {
                 ordered(&common.name, (disk.idle_w, disk.active_w), "active_w", errors);
@@ -68,12 +55,7 @@ fn positive(lab: &Lab, errors: &mut Errors) {
     for circuit in &lab.circuits {
         check(&circuit.name, "volts", circuit.volts, f64::INFINITY);
         check(&circuit.name, "amps", circuit.amps, f64::INFINITY);
-        check(
-            &circuit.name,
-            "continuous_percent",
-            circuit.continuous_percent,
-            100.0,
-        );
+        check(&circuit.name, "continuous_percent", circuit.continuous_percent, 100.0);
     }
     for rack in &lab.racks {
         check(&rack.name, "units", f64::from(rack.units), 100.0);
@@ -108,12 +90,7 @@ pub(super) fn part<'c>(
         Some(part) if part.kind == kind => Some(part),
         Some(_) => {
             let message = format!("`{of}` refers to part `{name}`, which is a different kind of device");
-            errors.push(
-                of,
-                Kind::WrongKind,
-                message,
-                "Use a part of the same kind, or omit `part`.",
-            );
+            errors.push(of, Kind::WrongKind, message, "Use a part of the same kind, or omit `part`.");
             None
         }
         None if errors.is_full() => None,
@@ -159,18 +136,13 @@ impl From<'_> {
         let (ups, pdu, switch) = (
             self.lab.upses.get(thing.index).filter(|_| kind == PartKind::Ups),
             self.lab.pdus.get(thing.index).filter(|_| kind == PartKind::Pdu),
-            self.lab
-                .switches
-                .get(thing.index)
-                .filter(|_| kind == PartKind::Switch),
+            self.lab.switches.get(thing.index).filter(|_| kind == PartKind::Switch),
         );
         let here = |value: Option<f64>| value.map(|value| figure(value, HERE));
         let here_count = |value: Option<u32>| value.map(|value| figure(value, HERE));
         let noise = self.common.noise_dba.map(|noise| figure(noise, MEASURED));
         let plugs = ups.and_then(|ups| ups.plugs).or(pdu.and_then(|pdu| pdu.plugs));
-        let battery = ups
-            .and_then(|ups| ups.battery_wh)
-            .map(|battery| figure(battery, HERE));
+        let battery = ups.and_then(|ups| ups.battery_wh).map(|battery| figure(battery, HERE));
         Figures {
             idle_w: idle,
             stress_w: hard,
@@ -179,11 +151,7 @@ impl From<'_> {
             price: price(self.lab, self.common.price, self.part),
             height_u: here(self.common.height_u)
                 .or_else(|| of_part(|part| part.height_u))
-                .unwrap_or(Figure {
-                    value: 1.0,
-                    source: "unknown; 1 U assumed".to_owned(),
-                    known: false,
-                }),
+                .unwrap_or(Figure { value: 1.0, source: "unknown; 1 U assumed".to_owned(), known: false }),
             memory_gb: here(node.and_then(|node| node.memory_gb)).or_else(|| of_part(|part| part.memory_gb)),
             cores: here_count(node.and_then(|node| node.cores)).or_else(|| self.own_part(|part| part.cores)),
             ports: here_count(switch.and_then(|it| it.ports)).or_else(|| self.own_part(|part| part.ports)),
@@ -214,18 +182,14 @@ impl From<'_> {
         let machine = match self.own_part(|part| part.start_w) {
             Some(start) => start,
             None => Figure {
-                value: Interval {
-                    low: idle.value.low,
-                    high: hard.value.high,
-                },
+                value: Interval { low: idle.value.low, high: hard.value.high },
                 source: "from idle to full load".to_owned(),
                 known: idle.known && hard.known,
             },
         };
-        disks
-            .iter()
-            .filter_map(|disk| disk.spin_up_w.as_ref().map(|spin| (disk, spin)))
-            .fold(machine, |mut sum, (disk, spin)| {
+        disks.iter().filter_map(|disk| disk.spin_up_w.as_ref().map(|spin| (disk, spin))).fold(
+            machine,
+            |mut sum, (disk, spin)| {
                 // Spin-up replaces the disk's idle or active power, which the machine's value includes.
                 sum.value.low += (spin.value.low - disk.idle_w.value.high).max(0.0);
                 sum.value.high += (spin.value.high - disk.active_w.value.low).max(0.0);
@@ -234,6 +198,7 @@ impl From<'_> {
                     sum.source.push_str("; hard disks spinning up");
                 }
                 sum
-            })
+            },
+        )
     }
 }

@@ -6,12 +6,8 @@ use super::{Errors, Kind, Link, Thing, ThingId, ThingKind};
 use std::collections::{BTreeMap, BTreeSet};
 
 const PLUGS: &[ThingKind] = &[ThingKind::Outlet, ThingKind::Ups, ThingKind::Pdu];
-const PLUGS_AND_ETHERNET: &[ThingKind] = &[
-    ThingKind::Outlet,
-    ThingKind::Ups,
-    ThingKind::Pdu,
-    ThingKind::Switch,
-];
+const PLUGS_AND_ETHERNET: &[ThingKind] =
+    &[ThingKind::Outlet, ThingKind::Ups, ThingKind::Pdu, ThingKind::Switch];
 
 /// Resolves each item's power sources and its stated site.
 pub(super) fn feeds(lab: &Lab, things: &mut [Thing], by_name: &ByName, errors: &mut Errors) {
@@ -32,13 +28,7 @@ pub(super) fn feeds(lab: &Lab, things: &mut [Thing], by_name: &ByName, errors: &
                 let over_ethernet = matches!(kind, ThingKind::Switch | ThingKind::Node);
                 let kinds = if over_ethernet { PLUGS_AND_ETHERNET } else { PLUGS };
                 let power = common(lab, kind, index).map_or(&[][..], |common| &common.power);
-                (
-                    power
-                        .iter()
-                        .filter_map(|plug| find(plug, "power", kinds))
-                        .collect(),
-                    None,
-                )
+                (power.iter().filter_map(|plug| find(plug, "power", kinds)).collect(), None)
             }
         };
         let site = site.and_then(|site| find(site, "site", &[ThingKind::Site]));
@@ -77,30 +67,13 @@ pub(super) fn cables(lab: &Lab, things: &[Thing], by_name: &ByName, errors: &mut
         let (one, other) = (&things[from.0].name, &things[to.0].name);
         if from == to {
             let message = format!("a cable connects `{one}` to itself");
-            errors.push(
-                one,
-                Kind::CableLoop,
-                message,
-                "Name the device at the cable's other end.",
-            );
+            errors.push(one, Kind::CableLoop, message, "Name the device at the cable's other end.");
             continue;
         }
         let name = name.map_or_else(|| format!("{one} to {other}"), str::to_owned);
-        let count = names
-            .entry(name.clone())
-            .and_modify(|count| *count += 1)
-            .or_insert(1);
-        let name = if *count > 1 {
-            format!("{name} ({count})")
-        } else {
-            name
-        };
-        links.push(Link {
-            name,
-            from,
-            to,
-            mbit_per_second,
-        });
+        let count = names.entry(name.clone()).and_modify(|count| *count += 1).or_insert(1);
+        let name = if *count > 1 { format!("{name} ({count})") } else { name };
+        links.push(Link { name, from, to, mbit_per_second });
     }
     links
 }
@@ -112,9 +85,7 @@ pub(super) fn room(things: &[Thing], links: &[Link], errors: &mut Errors) {
     for link in links {
         used[link.from.0] += 1;
         used[link.to.0] += 1;
-        *cables
-            .entry((link.from.0.min(link.to.0), link.from.0.max(link.to.0)))
-            .or_default() += 1;
+        *cables.entry((link.from.0.min(link.to.0), link.from.0.max(link.to.0))).or_default() += 1;
     }
     for (at, thing) in things.iter().enumerate() {
         let mut fed: BTreeMap<usize, usize> = BTreeMap::new();
@@ -140,10 +111,8 @@ pub(super) fn room(things: &[Thing], links: &[Link], errors: &mut Errors) {
             && used > room.value as usize
         {
             let name = &thing.name;
-            let message = format!(
-                "`{name}` has {} {what} ({}), but {used} are in use",
-                room.value, room.source
-            );
+            let message =
+                format!("`{name}` has {} {what} ({}), but {used} are in use", room.value, room.source);
             errors.push(name, kind, message, "Move some to another device.");
         }
     }

@@ -53,11 +53,7 @@ impl Lab {
         let count = names::count(self);
         if count > MAX_THINGS {
             let message = format!("the lab has {count} items; the limit is {MAX_THINGS}");
-            return Err(vec![LabError::new(
-                Kind::TooLarge,
-                message,
-                "Use one file per site.",
-            )]);
+            return Err(vec![LabError::new(Kind::TooLarge, message, "Use one file per site.")]);
         }
         let catalogue = Catalogue::built_in().clone().with(&self.parts);
         let (mut things, by_name) = names::index(self, &mut errors);
@@ -70,14 +66,7 @@ impl Lab {
         links::room(&things, &links, &mut errors);
         racks::room(self, &things, &mut errors);
         names::data(self, &mut errors);
-        errors.or(Resolved {
-            lab: self.clone(),
-            catalogue,
-            things,
-            links,
-            power_order,
-            by_name,
-        })
+        errors.or(Resolved { lab: self.clone(), catalogue, things, links, power_order, by_name })
     }
 }
 
@@ -103,55 +92,37 @@ impl Resolved {
 
     /// All things.
     pub fn ids(&self) -> impl Iterator<Item = (ThingId, &Thing)> {
-        self.things
-            .iter()
-            .enumerate()
-            .map(|(at, thing)| (ThingId(at), thing))
+        self.things.iter().enumerate().map(|(at, thing)| (ThingId(at), thing))
     }
 
     /// The file's entry for a machine. `None` for other items.
     pub fn node(&self, id: ThingId) -> Option<&Node> {
         let thing = self.thing(id);
-        self.lab
-            .nodes
-            .get(thing.index)
-            .filter(|_| thing.kind == ThingKind::Node)
+        self.lab.nodes.get(thing.index).filter(|_| thing.kind == ThingKind::Node)
     }
 
     /// The file's entry for a switch.
     pub fn switch(&self, id: ThingId) -> Option<&Switch> {
         let thing = self.thing(id);
-        self.lab
-            .switches
-            .get(thing.index)
-            .filter(|_| thing.kind == ThingKind::Switch)
+        self.lab.switches.get(thing.index).filter(|_| thing.kind == ThingKind::Switch)
     }
 
     /// The file's entry for a circuit.
     pub fn circuit(&self, id: ThingId) -> Option<&Circuit> {
         let thing = self.thing(id);
-        self.lab
-            .circuits
-            .get(thing.index)
-            .filter(|_| thing.kind == ThingKind::Circuit)
+        self.lab.circuits.get(thing.index).filter(|_| thing.kind == ThingKind::Circuit)
     }
 
     /// The file's entry for a UPS.
     pub fn ups(&self, id: ThingId) -> Option<&Ups> {
         let thing = self.thing(id);
-        self.lab
-            .upses
-            .get(thing.index)
-            .filter(|_| thing.kind == ThingKind::Ups)
+        self.lab.upses.get(thing.index).filter(|_| thing.kind == ThingKind::Ups)
     }
 
     /// The file's entry for a rack.
     pub fn rack(&self, id: ThingId) -> Option<&Rack> {
         let thing = self.thing(id);
-        self.lab
-            .racks
-            .get(thing.index)
-            .filter(|_| thing.kind == ThingKind::Rack)
+        self.lab.racks.get(thing.index).filter(|_| thing.kind == ThingKind::Rack)
     }
 
     /// The common fields of a device.

@@ -27,10 +27,7 @@ fn every(lab: &Lab) -> impl Iterator<Item = (ThingKind, usize, &str)> {
         .chain(of(ThingKind::Ups, lab.upses.iter().map(|it| &it.common.name)))
         .chain(of(ThingKind::Pdu, lab.pdus.iter().map(|it| &it.common.name)))
         .chain(of(ThingKind::Rack, lab.racks.iter().map(|it| &it.name)))
-        .chain(of(
-            ThingKind::Switch,
-            lab.switches.iter().map(|it| &it.common.name),
-        ))
+        .chain(of(ThingKind::Switch, lab.switches.iter().map(|it| &it.common.name)))
         .chain(of(ThingKind::Node, lab.nodes.iter().map(|it| &it.common.name)))
 }
 
@@ -62,11 +59,8 @@ pub(super) fn index(lab: &Lab, errors: &mut Errors) -> (Vec<Thing>, ByName) {
             disks: Vec::new(),
         });
         if let Some(first) = by_name.insert(name.to_owned(), id) {
-            let message = format!(
-                "two items are named `{name}` ({}, {})",
-                things[first.0].kind.word(),
-                kind.word()
-            );
+            let message =
+                format!("two items are named `{name}` ({}, {})", things[first.0].kind.word(), kind.word());
             errors.push(name, Kind::NameTwice, message, "Rename one of them.");
         }
     }
@@ -87,21 +81,9 @@ fn twice(lab: &Lab, errors: &mut Errors) {
             }
         }
     };
-    check(
-        "parts",
-        None,
-        &mut lab.parts.iter().map(|part| part.name.as_str()),
-    );
-    check(
-        "datasets",
-        None,
-        &mut lab.data.iter().map(|data| data.name.as_str()),
-    );
-    check(
-        "cables",
-        None,
-        &mut lab.cables.iter().filter_map(|cable| cable.name.as_deref()),
-    );
+    check("parts", None, &mut lab.parts.iter().map(|part| part.name.as_str()));
+    check("datasets", None, &mut lab.data.iter().map(|data| data.name.as_str()));
+    check("cables", None, &mut lab.cables.iter().filter_map(|cable| cable.name.as_deref()));
     for node in &lab.nodes {
         let mut disks = node.disks.iter().map(|disk| disk.name.as_str());
         check("disks", Some(&node.common.name), &mut disks);
@@ -116,13 +98,7 @@ pub(super) fn look_up(
     (things, by_name): (&[Thing], &ByName),
     errors: &mut Errors,
 ) -> Option<ThingId> {
-    let words = || {
-        kinds
-            .iter()
-            .map(|kind| kind.word())
-            .collect::<Vec<_>>()
-            .join(", ")
-    };
+    let words = || kinds.iter().map(|kind| kind.word()).collect::<Vec<_>>().join(", ");
     let Some(id) = by_name.get(name).copied() else {
         if !errors.is_full() {
             let fitting = things.iter().filter(|thing| kinds.contains(&thing.kind));
@@ -137,16 +113,8 @@ pub(super) fn look_up(
     if kinds.contains(&kind) {
         return Some(id);
     }
-    let message = format!(
-        "`{from}` cannot use the {} `{name}` as its `{field}`",
-        kind.word()
-    );
-    errors.push(
-        from,
-        Kind::WrongKind,
-        message,
-        format!("Expected one of: {}.", words()),
-    );
+    let message = format!("`{from}` cannot use the {} `{name}` as its `{field}`", kind.word());
+    errors.push(from, Kind::WrongKind, message, format!("Expected one of: {}.", words()));
     None
 }
 

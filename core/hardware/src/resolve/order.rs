@@ -50,11 +50,6 @@ fn circles(things: &[Thing], waits: &[usize], errors: &mut Errors) {
             many => format!("{}` … {many} in all", names[..8].join("` is plugged into `")),
         };
         let message = format!("power connections form a loop: `{shown}`");
-        errors.push(
-            &things[at].name,
-            Kind::PowerCycle,
-            message,
-            "Plug one of them into an outlet.",
-        );
+        errors.push(&things[at].name, Kind::PowerCycle, message, "Plug one of them into an outlet.");
     }
 }

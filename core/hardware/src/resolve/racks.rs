@@ -46,12 +46,7 @@ pub(super) fn room(lab: &Lab, things: &[Thing], errors: &mut Errors) {
                 "`{}` needs {} U starting at unit {at_u}, but `{}` has units 1 to {}",
                 thing.name, figures.height_u.value, rack.name, rack.units
             );
-            errors.push(
-                &thing.name,
-                Kind::OutsideRack,
-                message,
-                "Move it to a free position.",
-            );
+            errors.push(&thing.name, Kind::OutsideRack, message, "Move it to a free position.");
         }
         if rack.kind != RackKind::Shelf {
             in_racks.entry(id).or_default().push((bottom, top, &thing.name));
@@ -64,16 +59,9 @@ pub(super) fn room(lab: &Lab, things: &[Thing], errors: &mut Errors) {
             if let Some((taken, other)) = below
                 && bottom < taken
             {
-                let message = format!(
-                    "`{name}` and `{other}` are both in unit {bottom} of `{}`",
-                    things[id.0].name
-                );
-                errors.push(
-                    name,
-                    Kind::UnitTaken,
-                    message,
-                    "Move one of them; `at_u` is its lowest unit.",
-                );
+                let message =
+                    format!("`{name}` and `{other}` are both in unit {bottom} of `{}`", things[id.0].name);
+                errors.push(name, Kind::UnitTaken, message, "Move one of them; `at_u` is its lowest unit.");
             }
             if below.is_none_or(|(taken, _)| top > taken) {
                 below = Some((top, name));

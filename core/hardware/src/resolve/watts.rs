@@ -13,11 +13,7 @@ pub(super) fn describe_source(part: &Part) -> String {
 }
 
 pub(super) fn figure<T>(value: T, source: impl Into<String>) -> Figure<T> {
-    Figure {
-        value,
-        source: source.into(),
-        known: true,
-    }
+    Figure { value, source: source.into(), known: true }
 }
 
 /// The idle and full-load power of a part, which may have only a typical value.
@@ -25,43 +21,23 @@ pub(super) fn watts(part: Option<&Part>, bound: Option<&Part>) -> (Figure<Interv
     let no = Interval::ZERO;
     let bound_idle = bound.and_then(|bound| bound.idle_w).unwrap_or(no);
     let bound_hard = bound.and_then(|bound| bound.stress_w).unwrap_or(no);
-    let unknown = |value, why: &str| Figure {
-        value,
-        source: why.to_owned(),
-        known: false,
-    };
-    let bounded = bound.map_or("an estimate".to_owned(), |bound| {
-        format!("estimate: {}", describe_source(bound))
-    });
+    let unknown = |value, why: &str| Figure { value, source: why.to_owned(), known: false };
+    let bounded =
+        bound.map_or("an estimate".to_owned(), |bound| format!("estimate: {}", describe_source(bound)));
     let typical = part.and_then(|part| part.typical_w);
     let idle = match (part.and_then(|part| part.idle_w), typical, part) {
         (Some(idle), _, Some(part)) => figure(idle, describe_source(part)),
         (None, Some(typical), Some(part)) => {
-            let value = Interval {
-                low: bound_idle.low.min(typical.high),
-                high: typical.high,
-            };
-            unknown(
-                value,
-                &format!("at most the typical draw from {}", describe_source(part)),
-            )
+            let value = Interval { low: bound_idle.low.min(typical.high), high: typical.high };
+            unknown(value, &format!("at most the typical draw from {}", describe_source(part)))
         }
         _ => unknown(bound_idle, &bounded),
     };
     let hard = match (part.and_then(Part::hardest_w), typical, part) {
         (Some(hard), _, Some(part)) => figure(hard, describe_source(part)),
         (None, Some(typical), Some(part)) => {
-            let value = Interval {
-                low: typical.low,
-                high: bound_hard.high.max(typical.high),
-            };
-            unknown(
-                value,
-                &format!(
-                    "at least the typical draw from {}; {bounded}",
-                    describe_source(part)
-                ),
-            )
+            let value = Interval { low: typical.low, high: bound_hard.high.max(typical.high) };
+            unknown(value, &format!("at least the typical draw from {}; {bounded}", describe_source(part)))
         }
         _ => unknown(bound_hard, &bounded),
     };

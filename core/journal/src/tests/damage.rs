@@ -15,11 +15,8 @@ fn record(number: usize) -> Vec<u8> {
 /// A journal on one or two nodes, whose writer has stopped.
 async fn written(replicas: usize) -> (Lab, Descriptor) {
     let (lab, ..) = Lab::new().await;
-    let journal = lab
-        .node(0)
-        .create_on(Operation::Create, &[id(0), id(1)], replicas, replicas)
-        .await
-        .unwrap();
+    let journal =
+        lab.node(0).create_on(Operation::Create, &[id(0), id(1)], replicas, replicas).await.unwrap();
     let writer = Writer::start(lab.node(0), journal.clone());
     (0..RECORDS).for_each(|number| drop(writer.append(&[&record(number)])));
     writer.flush(RECORDS as u64).await.unwrap();
@@ -55,23 +52,10 @@ async fn any_damage_is_refused_until_the_loss_is_accepted() {
         // A restart must not forget the damage.
         for _ in 0..2 {
             let error = lab.recover(0, &journal, 0).await.unwrap_err().to_string();
-            assert!(
-                error.contains(&format!(" {} of 10 writes", RECORDS - victim)),
-                "seed {seed}: {error}"
-            );
+            assert!(error.contains(&format!(" {} of 10 writes", RECORDS - victim)), "seed {seed}: {error}");
             lab.edit(0, &journal, |_| {}).await;
         }
-        let sealed = lab
-            .node(0)
-            .seal(
-                &journal,
-                Takeover {
-                    accept_loss: true,
-                    ..STOPPED
-                },
-            )
-            .await
-            .unwrap();
+        let sealed = lab.node(0).seal(&journal, Takeover { accept_loss: true, ..STOPPED }).await.unwrap();
         assert_eq!(lab.node(0).read(&sealed, 0).await.unwrap().len(), victim);
     }
 }
@@ -92,15 +76,9 @@ async fn a_write_that_reached_only_some_sectors_is_not_damage() {
         let frames =
             (RECORDS..RECORDS + 3).flat_map(|number| frame::encode(number as u64, &[&record(number)]));
         let start = RECORDS * FRAME_BYTES;
-        let torn = frames
-            .zip(start..)
-            .filter(|(_, at)| sectors >> (at / 512 - start / 512) & 1 == 1);
-        lab.edit(0, &journal, |bytes| torn.for_each(|(byte, at)| bytes[at] = byte))
-            .await;
-        assert!(
-            lab.recover(0, &journal, 0).await.unwrap().len() >= RECORDS,
-            "{sectors:b}"
-        );
+        let torn = frames.zip(start..).filter(|(_, at)| sectors >> (at / 512 - start / 512) & 1 == 1);
+        lab.edit(0, &journal, |bytes| torn.for_each(|(byte, at)| bytes[at] = byte)).await;
+        assert!(lab.recover(0, &journal, 0).await.unwrap().len() >= RECORDS, "{sectors:b}");
     }
 }
 
@@ -108,13 +86,9 @@ async fn a_write_that_reached_only_some_sectors_is_not_damage() {
 async fn replicas_that_are_damaged_in_different_places_repair_each_other() {
     let (lab, journal) = written(2).await;
     for (node, victim) in [(0, 2), (1, 4), (0, 6), (1, 9)] {
-        lab.edit(node, &journal, |bytes| bytes[victim * FRAME_BYTES + 20] ^= 1)
-            .await;
+        lab.edit(node, &journal, |bytes| bytes[victim * FRAME_BYTES + 20] ^= 1).await;
     }
-    assert_eq!(
-        lab.recover(2, &journal, 0).await.unwrap(),
-        Vec::from_iter((0..RECORDS).map(record))
-    );
+    assert_eq!(lab.recover(2, &journal, 0).await.unwrap(), Vec::from_iter((0..RECORDS).map(record)));
 }
 
 #[tokio::test]

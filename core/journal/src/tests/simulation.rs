@@ -49,10 +49,7 @@ impl World {
         let message = (self.seed, self.started.elapsed(), &from.0, &to.0);
         let rng = Rng::seeded(BuildHasherDefault::<DefaultHasher>::new().hash_one(message));
         let is_unlucky = || !self.state.lock().healed && rng.below(40) == 0;
-        sleep(Duration::from_millis(
-            1 + rng.below(if is_unlucky() { 9000 } else { 30 }),
-        ))
-        .await;
+        sleep(Duration::from_millis(1 + rng.below(if is_unlucky() { 9000 } else { 30 }))).await;
         let dropped = is_unlucky() || self.state.lock().cut.contains(&(from.clone(), to.clone()));
         if dropped { Err(lost()) } else { Ok(()) }
     }
@@ -82,14 +79,8 @@ impl World {
                 .boxed()
             }),
         });
-        self.state
-            .lock()
-            .running
-            .insert(node.clone(), (journals.clone(), WriterStatus::Stopped));
-        let node = Node {
-            world: self.clone(),
-            journals: journals.clone(),
-        };
+        self.state.lock().running.insert(node.clone(), (journals.clone(), WriterStatus::Stopped));
+        let node = Node { world: self.clone(), journals: journals.clone() };
         AbortOnDropHandle::new(journals.tasks.spawn(TaskKind::Core, "node", node.run()))
     }
 }
@@ -101,13 +92,7 @@ struct Node {
 
 impl Node {
     fn set_status(&self, status: WriterStatus) {
-        self.world
-            .state
-            .lock()
-            .running
-            .get_mut(&self.journals.node)
-            .unwrap()
-            .1 = status;
+        self.world.state.lock().running.get_mut(&self.journals.node).unwrap().1 = status;
     }
 
     /// A round trip to the log, in which the request or the response may be lost.
@@ -147,10 +132,8 @@ impl Node {
     async fn serve(&self) -> Result<(), JournalError> {
         let (world, seed) = (&self.world, self.world.seed);
         self.set_status(WriterStatus::Busy);
-        let journal = self
-            .journals
-            .create_on(Operation::Create, &world.members, 2, world.members.len())
-            .await?;
+        let journal =
+            self.journals.create_on(Operation::Create, &world.members, 2, world.members.len()).await?;
         let mut attachment = Attachment::new(journal.clone(), 0, 1);
         let mut content = self.commit(None, &[], Some(&attachment)).await?;
         let (writer, base) = (Writer::start(self.journals.clone(), journal), content.len());
@@ -164,10 +147,7 @@ impl Node {
             );
             match world.rng.below(12) {
                 0 => {
-                    let next = Attachment {
-                        sequence: writer.pending().end,
-                        ..attachment.clone()
-                    };
+                    let next = Attachment { sequence: writer.pending().end, ..attachment.clone() };
                     self.commit(
                         Some(&attachment),
                         &content[base + attachment.sequence as usize..],
@@ -179,16 +159,11 @@ impl Node {
                 }
                 1..6 => {
                     content.push(writer.append(&[&world.rng.bytes::<8>()]).1);
-                    timeout(3 * LEASE, writer.flush(writer.pending().end))
-                        .await
-                        .map_err(|_| lost())??;
+                    timeout(3 * LEASE, writer.flush(writer.pending().end)).await.map_err(|_| lost())??;
                     // The acknowledgement may arrive after those of the next writer.
                     let acknowledged = &mut world.state.lock().acknowledged;
                     if !acknowledged.starts_with(&content) {
-                        assert!(
-                            content.starts_with(acknowledged),
-                            "seed {seed}: two writers diverged"
-                        );
+                        assert!(content.starts_with(acknowledged), "seed {seed}: two writers diverged");
                         acknowledged.clone_from(&content);
                     }
                 }
@@ -208,18 +183,9 @@ impl Resource for Node {
 
     async fn probe(&mut self, writer: &NodeId) -> WriterStatus {
         let sent = self.world.send(&self.journals.node, writer).await;
-        let status = self
-            .world
-            .state
-            .lock()
-            .running
-            .get(writer)
-            .map(|(_, status)| *status);
+        let status = self.world.state.lock().running.get(writer).map(|(_, status)| *status);
         let received = self.world.send(writer, &self.journals.node).await;
-        sent.and(received)
-            .ok()
-            .and(status)
-            .unwrap_or(WriterStatus::Unknown)
+        sent.and(received).ok().and(status).unwrap_or(WriterStatus::Unknown)
     }
 
     fn claim(&mut self) -> bool {
@@ -241,11 +207,7 @@ impl Resource for Node {
 /// Stops a node, and passes on a failed assertion.
 async fn crash(world: &World, node: &NodeId, task: AbortOnDropHandle<()>) {
     task.abort();
-    assert!(
-        task.await.is_err_and(|error| error.is_cancelled()),
-        "seed {}",
-        world.seed
-    );
+    assert!(task.await.is_err_and(|error| error.is_cancelled()), "seed {}", world.seed);
     world.state.lock().running.remove(node);
 }
 
@@ -255,35 +217,23 @@ async fn simulate(seed: u64) -> (usize, Vec<Bytes>) {
         seed,
         started: Instant::now(),
         rng: Rng::seeded(seed),
-        dir: tempfile::tempdir_in("/dev/shm")
-            .or_else(|_| tempfile::tempdir())
-            .unwrap(),
+        dir: tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap(),
         members: (0..2 + seed as usize % 4).map(id).collect(),
         state: Mutex::default(),
     });
-    let mut tasks: BTreeMap<_, _> = world
-        .members
-        .iter()
-        .map(|node| (node.clone(), world.start(node)))
-        .collect();
+    let mut tasks: BTreeMap<_, _> =
+        world.members.iter().map(|node| (node.clone(), world.start(node))).collect();
     let any = || world.members[world.rng.below(world.members.len() as u64) as usize].clone();
     for _ in 0..30 {
         sleep(Duration::from_millis(world.rng.below(12_000))).await;
-        let writer = world
-            .state
-            .lock()
-            .attachment
-            .clone()
-            .map(|attachment| attachment.journal.writer);
+        let writer = world.state.lock().attachment.clone().map(|attachment| attachment.journal.writer);
         let node = writer.filter(|_| world.rng.below(2) == 0).unwrap_or_else(any);
         match (world.rng.below(6), tasks.contains_key(&node)) {
             (_, false) => drop(tasks.insert(node.clone(), world.start(&node))),
             (0, _) => crash(&world, &node, tasks.remove(&node).unwrap()).await,
-            (1, _) => world
-                .state
-                .lock()
-                .cut
-                .extend(world.members.iter().map(|peer| (node.clone(), peer.clone()))),
+            (1, _) => {
+                world.state.lock().cut.extend(world.members.iter().map(|peer| (node.clone(), peer.clone())))
+            }
             (2, _) => _ = world.state.lock().cut.insert((any(), node)),
             _ => world.state.lock().cut.clear(),
         }
@@ -300,10 +250,7 @@ async fn simulate(seed: u64) -> (usize, Vec<Bytes>) {
         crash(&world, &node, task).await;
     }
     let state = world.state.lock();
-    assert!(
-        state.acknowledged.len() > before,
-        "seed {seed}: writes did not resume"
-    );
+    assert!(state.acknowledged.len() > before, "seed {seed}: writes did not resume");
     (state.takeovers, state.acknowledged.clone())
 }
 

@@ -65,12 +65,7 @@ pub struct StateWriter {
 impl StateWriter {
     /// Starts in an empty file.
     pub fn new(file: File) -> Self {
-        Self {
-            manifest: Manifest::default(),
-            file,
-            offset: 0,
-            pending: None,
-        }
+        Self { manifest: Manifest::default(), file, offset: 0, pending: None }
     }
 
     fn write_frame(&mut self, content: &[u8], last: Position) -> io::Result<Frame> {
@@ -104,9 +99,7 @@ impl StateWriter {
         {
             self.flush_lines()?;
         }
-        let (_, last, bytes) = self
-            .pending
-            .get_or_insert_with(|| (tenant.clone(), 0, Vec::new()));
+        let (_, last, bytes) = self.pending.get_or_insert_with(|| (tenant.clone(), 0, Vec::new()));
         *last = line.seq;
         bytes.extend_from_slice(&line.bytes);
         bytes.push(b'\n');
@@ -131,8 +124,7 @@ impl StateWriter {
         let size = (bytes.len() as u32 + TRAILER_BYTES as u32).to_le_bytes();
         let bytes = [&crate::frames::SKIPPABLE.to_le_bytes()[..], &size, &bytes].concat();
         let length = (bytes.len() as u32).to_be_bytes();
-        self.file
-            .write_all(&[&bytes[..], &Sha256::digest(&bytes), &length, MAGIC].concat())?;
+        self.file.write_all(&[&bytes[..], &Sha256::digest(&bytes), &length, MAGIC].concat())?;
         Ok(self.manifest)
     }
 }
@@ -219,11 +211,7 @@ impl StateFile {
 
     /// Checks every frame.
     pub fn verify(&self) -> Result<(), SegmentError> {
-        let mut frames = self
-            .manifest
-            .pages
-            .iter()
-            .chain(self.manifest.lines.values().flatten());
+        let mut frames = self.manifest.pages.iter().chain(self.manifest.lines.values().flatten());
         frames.try_for_each(|frame| self.read_compressed(frame).map(drop))
     }
 
@@ -234,11 +222,7 @@ impl StateFile {
 
     /// The uncompressed size of the pages and lines.
     pub fn content_bytes(&self) -> u64 {
-        let frames = self
-            .manifest
-            .pages
-            .iter()
-            .chain(self.manifest.lines.values().flatten());
+        let frames = self.manifest.pages.iter().chain(self.manifest.lines.values().flatten());
         frames.map(|frame| u64::from(frame.size)).sum()
     }
 
@@ -268,20 +252,12 @@ impl StateFile {
     }
 
     fn lines_of(&self, frame: &Frame) -> Result<Arc<[Line]>, SegmentError> {
-        if let Some((_, lines)) = self
-            .cached
-            .lock()
-            .as_ref()
-            .filter(|(offset, _)| *offset == frame.offset)
-        {
+        if let Some((_, lines)) = self.cached.lock().as_ref().filter(|(offset, _)| *offset == frame.offset) {
             return Ok(lines.clone());
         }
         let content = self.read(frame)?;
         let mut lines = Vec::new();
-        for bytes in content
-            .split(|byte| *byte == b'\n')
-            .filter(|line| !line.is_empty())
-        {
+        for bytes in content.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
             lines.push(Line {
                 seq: position_of(bytes).ok_or_else(|| self.invalid("a line has no position"))?,
                 bytes: content.slice_ref(bytes),

@@ -159,10 +159,7 @@ impl Record {
     }
 
     fn message(&self) -> Vec<u8> {
-        let unsigned = Self {
-            signature: String::new(),
-            ..self.clone()
-        };
+        let unsigned = Self { signature: String::new(), ..self.clone() };
         let json = serde_ipld_dagjson::to_vec(&unsigned).expect("a record is plain DAG-JSON");
         [SIGNATURE_PREFIX, &json].concat()
     }

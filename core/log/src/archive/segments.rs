@@ -18,11 +18,7 @@ pub fn first_point(dir: &Path, tenant: &Tenant) -> Result<LogPoint, SegmentError
         return Ok(LogPoint::default());
     };
     let (seq, cid) = crate::seal::before(file)?;
-    Ok(LogPoint {
-        head: ChainHead { seq, cid: Some(cid) },
-        segment: file.first,
-        offset: 0,
-    })
+    Ok(LogPoint { head: ChainHead { seq, cid: Some(cid) }, segment: file.first, offset: 0 })
 }
 
 /// Deletes the segments and checkpoints that the one in use replaces. Returns the number of files.
@@ -36,9 +32,7 @@ pub fn remove_archived(tail: &Tail, mirror: &Mirror) -> Result<usize, SegmentErr
         let dir = tenant_dir(tail.dir(), tenant);
         // A node whose segment size differed has other boundaries, and keeps the file with the first local line.
         let segments = segment::list(&dir)?.into_iter();
-        let starts = segments
-            .map(|file| file.first)
-            .filter(|first| *first <= span.archived.seq + 1);
+        let starts = segments.map(|file| file.first).filter(|first| *first <= span.archived.seq + 1);
         let Some(start) = starts.max().filter(|start| *start > 1) else {
             continue;
         };
@@ -46,9 +40,7 @@ pub fn remove_archived(tail: &Tail, mirror: &Mirror) -> Result<usize, SegmentErr
         for entry in std::fs::read_dir(&dir).map_err(SegmentError::io("list", &dir))? {
             let entry = entry.map_err(SegmentError::io("list", &dir))?;
             let name = entry.file_name().to_string_lossy().into_owned();
-            let first = name
-                .split_once(".jsonl")
-                .and_then(|(digits, _)| digits.parse::<Position>().ok());
+            let first = name.split_once(".jsonl").and_then(|(digits, _)| digits.parse::<Position>().ok());
             if first.is_some_and(|first| first < start) {
                 paths.push(entry.path());
             }
@@ -90,28 +82,17 @@ pub fn read_sealed<E: From<io::Error>>(
         let reason = format!("the hash chain is broken at position {position}");
         io::Error::new(io::ErrorKind::InvalidData, reason)
     };
-    let blocks = Blocks {
-        current: Bytes::new(),
-        rest: blocks,
-    };
+    let blocks = Blocks { current: Bytes::new(), rest: blocks };
     let mut reader = BufReader::new(zstd::Decoder::new(blocks)?);
     let mut head = previous.unwrap_or_default();
     for seq in sealed.first..=sealed.last {
         let mut bytes = Vec::new();
-        (&mut reader)
-            .take(MAX_LINE as u64 + 1)
-            .read_until(b'\n', &mut bytes)?;
+        (&mut reader).take(MAX_LINE as u64 + 1).read_until(b'\n', &mut bytes)?;
         if bytes.pop() != Some(b'\n') || position_of(&bytes) != Some(seq) || !links_to(&bytes, head) {
             return Err(broken(seq).into());
         }
-        let line = Line {
-            seq,
-            bytes: bytes.into(),
-        };
-        head = ChainHead {
-            seq,
-            cid: Some(line.cid()),
-        };
+        let line = Line { seq, bytes: bytes.into() };
+        head = ChainHead { seq, cid: Some(line.cid()) };
         each(line)?;
     }
     if head.cid != Some(sealed.head) {

@@ -29,10 +29,7 @@ fn check(dir: &Path, expected: ChainHead) -> Option<Damage> {
 
 fn rewrite(path: &Path, change: impl FnOnce(&mut Vec<Vec<u8>>)) {
     let text = std::fs::read(path).unwrap();
-    let mut all: Vec<Vec<u8>> = text
-        .split_inclusive(|b| *b == b'\n')
-        .map(<[u8]>::to_vec)
-        .collect();
+    let mut all: Vec<Vec<u8>> = text.split_inclusive(|b| *b == b'\n').map(<[u8]>::to_vec).collect();
     change(&mut all);
     std::fs::write(path, all.concat()).unwrap();
 }
@@ -41,19 +38,12 @@ fn rewrite(path: &Path, change: impl FnOnce(&mut Vec<Vec<u8>>)) {
 fn each_kind_of_damage_names_segment_line_and_position() {
     type Change = fn(&mut Vec<Vec<u8>>);
     let text = |line: &mut Vec<u8>, from: &str, to: &str| {
-        *line = String::from_utf8(line.clone())
-            .unwrap()
-            .replace(from, to)
-            .into_bytes();
+        *line = String::from_utf8(line.clone()).unwrap().replace(from, to).into_bytes();
     };
     let _ = text;
     let cases: [(&str, Change, u64); 7] = [
         ("changed", |all| replace(&mut all[2], "bucket-3", "bucket-4"), 3),
-        (
-            "renamed actor in the last line",
-            |all| replace(&mut all[9], "ana", "eve"),
-            10,
-        ),
+        ("renamed actor in the last line", |all| replace(&mut all[9], "ana", "eve"), 10),
         ("missing", |all| drop(all.remove(4)), 5),
         ("doubled", |all| all.insert(4, all[4].clone()), 6),
         ("reordered", |all| all.swap(4, 5), 5),
@@ -67,24 +57,14 @@ fn each_kind_of_damage_names_segment_line_and_position() {
         let file = files(dir.path()).pop().unwrap();
         rewrite(&file, change);
         let damage = check(dir.path(), points[10].head).expect(name);
-        assert_eq!(
-            (damage.position, damage.line),
-            (position, position),
-            "{name}: {damage}"
-        );
+        assert_eq!((damage.position, damage.line), (position, position), "{name}: {damage}");
         assert_eq!(damage.segment, file, "{name}");
-        assert!(
-            damage.to_string().contains(&format!("position {position}")),
-            "{name}: {damage}"
-        );
+        assert!(damage.to_string().contains(&format!("position {position}")), "{name}: {damage}");
     }
 }
 
 fn replace(line: &mut Vec<u8>, from: &str, to: &str) {
-    *line = String::from_utf8(line.clone())
-        .unwrap()
-        .replace(from, to)
-        .into_bytes();
+    *line = String::from_utf8(line.clone()).unwrap().replace(from, to).into_bytes();
 }
 
 #[test]
@@ -100,9 +80,8 @@ fn the_one_of_two_neighbours_that_was_changed_is_named() {
         let damage = check(dir.path(), points[10].head).unwrap();
         assert!(matches!(damage.source, DamageKind::Changed(5)), "{damage}");
         assert_eq!(damage.position, position);
-        let salvage = longest_valid(dir.path(), &main(), LogPoint::default(), &mut |_, _| {
-            ControlFlow::Continue(())
-        });
+        let salvage =
+            longest_valid(dir.path(), &main(), LogPoint::default(), &mut |_, _| ControlFlow::Continue(()));
         assert_eq!(salvage.unwrap().point, points[4]);
     }
 }
@@ -136,15 +115,9 @@ fn a_missing_segment_is_named_and_the_others_are_read() {
     std::fs::remove_file(&gone).unwrap();
     assert_eq!(check(dir.path(), points[40].head).unwrap().position, first);
     let shared = tail(dir.path(), points[40].head);
-    assert_eq!(
-        crate::common::seqs(&shared, 1, 100),
-        (1..first).collect::<Vec<_>>()
-    );
+    assert_eq!(crate::common::seqs(&shared, 1, 100), (1..first).collect::<Vec<_>>());
     assert!(shared.read(&main(), first, 1).is_err());
-    assert_eq!(
-        crate::common::seqs(&shared, next, 100),
-        (next..=40).collect::<Vec<_>>()
-    );
+    assert_eq!(crate::common::seqs(&shared, next, 100), (next..=40).collect::<Vec<_>>());
 }
 
 #[test]
@@ -161,23 +134,10 @@ fn every_flipped_bit_of_a_sealed_segment_is_found_and_the_others_are_read() {
         bad[at] ^= 1 << (at % 8);
         std::fs::write(&file, &bad).unwrap();
         let damage = check(dir.path(), points[24].head).unwrap_or_else(|| panic!("byte {at} is not missed"));
-        assert_eq!(
-            (&damage.segment, damage.position),
-            (&file, first),
-            "byte {at}: {damage}"
-        );
+        assert_eq!((&damage.segment, damage.position), (&file, first), "byte {at}: {damage}");
         let shared = tail(dir.path(), points[24].head);
-        assert_eq!(
-            crate::common::seqs(&shared, 1, 100),
-            (1..first).collect::<Vec<_>>()
-        );
-        assert!(
-            shared
-                .read(&main(), first, 1)
-                .unwrap_err()
-                .to_string()
-                .contains(file.to_str().unwrap())
-        );
+        assert_eq!(crate::common::seqs(&shared, 1, 100), (1..first).collect::<Vec<_>>());
+        assert!(shared.read(&main(), first, 1).unwrap_err().to_string().contains(file.to_str().unwrap()));
         assert_eq!(shared.read(&main(), 24, 1).unwrap()[0].bytes, all[23]);
     }
 }
@@ -191,9 +151,7 @@ fn other_tools_read_a_sealed_segment_of_many_frames() {
     assert_eq!(seal_all(dir.path()), 0, "the open segment is not sealed");
     // One more line makes the segment a rotated one.
     let mut writer = crate::common::writer(dir.path(), points[9000], 1 << 20);
-    writer
-        .push(crate::common::draft(1, "next"), &crate::common::node())
-        .unwrap();
+    writer.push(crate::common::draft(1, "next"), &crate::common::node()).unwrap();
     writer.sync().unwrap();
     assert_eq!(seal_all(dir.path()), 1);
     let sealed = std::fs::read(&files(dir.path())[0]).unwrap();
@@ -202,10 +160,7 @@ fn other_tools_read_a_sealed_segment_of_many_frames() {
     if let Ok(tool) = Command::new("zstdcat").arg(&files(dir.path())[0]).output() {
         assert!(tool.stdout == plain);
     }
-    assert_eq!(
-        crate::common::seqs(&tail(dir.path(), writer.head()), 8999, 9),
-        [8999, 9000, 9001]
-    );
+    assert_eq!(crate::common::seqs(&tail(dir.path(), writer.head()), 8999, 9), [8999, 9000, 9001]);
 }
 
 #[test]
@@ -218,10 +173,7 @@ fn a_damaged_segment_is_not_sealed_and_a_damaged_compression_not_installed() {
     let mut bad = good.clone();
     bad[good.len() / 2] ^= 1;
     std::fs::write(&compressed, bad).unwrap();
-    assert!(matches!(
-        install_sealed(&candidate, &compressed, &Mirror::NONE),
-        Err(SegmentError::Damaged(_))
-    ));
+    assert!(matches!(install_sealed(&candidate, &compressed, &Mirror::NONE), Err(SegmentError::Damaged(_))));
     assert!(candidate.path.exists());
     let other = compress(&unsealed(dir.path(), &main()).unwrap()[1]).unwrap();
     assert!(install_sealed(&candidate, &other, &Mirror::NONE).is_err());
@@ -235,10 +187,7 @@ fn a_damaged_segment_is_not_sealed_and_a_damaged_compression_not_installed() {
 #[test]
 fn an_empty_log_verifies_and_one_that_should_not_be_does_not() {
     let dir = tempfile::tempdir().unwrap();
-    assert_eq!(
-        verify(dir.path(), &main(), None, &mut |_| {}).unwrap().head,
-        ChainHead::default()
-    );
+    assert_eq!(verify(dir.path(), &main(), None, &mut |_| {}).unwrap().head, ChainHead::default());
     let points = write(dir.path(), 3, 1 << 20);
     for file in files(dir.path()) {
         std::fs::remove_file(file).unwrap();

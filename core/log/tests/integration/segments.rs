@@ -30,11 +30,7 @@ fn segments_are_plain_text_named_by_their_first_position() {
         text.extend(bytes);
     }
     let mut head = ChainHead::default();
-    for (line, point) in text
-        .split(|b| *b == b'\n')
-        .filter(|line| !line.is_empty())
-        .zip(&points[1..])
-    {
+    for (line, point) in text.split(|b| *b == b'\n').filter(|line| !line.is_empty()).zip(&points[1..]) {
         head.follow(line).unwrap();
         assert_eq!(head, point.head);
     }
@@ -46,10 +42,7 @@ fn segments_are_plain_text_named_by_their_first_position() {
 fn a_replay_writes_the_same_bytes_from_any_point() {
     let dir = tempfile::tempdir().unwrap();
     let points = write(dir.path(), 30, 3000);
-    let before: Vec<_> = files(dir.path())
-        .iter()
-        .map(|file| std::fs::read(file).unwrap())
-        .collect();
+    let before: Vec<_> = files(dir.path()).iter().map(|file| std::fs::read(file).unwrap()).collect();
     for sealed in [false, true] {
         for point in points.iter().rev() {
             if sealed {
@@ -57,24 +50,16 @@ fn a_replay_writes_the_same_bytes_from_any_point() {
             }
             let mut writer = writer(dir.path(), *point, 3000);
             for number in point.head.seq + 1..=30 {
-                writer
-                    .push(draft(number, &format!("bucket-{number}")), &node())
-                    .unwrap();
+                writer.push(draft(number, &format!("bucket-{number}")), &node()).unwrap();
             }
             writer.sync().unwrap();
             assert_eq!(writer.point(), points[30]);
             assert_eq!(lines(dir.path()).len(), 30, "from {point:?}, sealed {sealed}");
-            for file in files(dir.path())
-                .iter()
-                .filter(|file| file.extension().is_some_and(|e| e == "cut"))
-            {
+            for file in files(dir.path()).iter().filter(|file| file.extension().is_some_and(|e| e == "cut")) {
                 std::fs::remove_file(file).unwrap();
             }
             if !sealed {
-                let now: Vec<_> = files(dir.path())
-                    .iter()
-                    .map(|file| std::fs::read(file).unwrap())
-                    .collect();
+                let now: Vec<_> = files(dir.path()).iter().map(|file| std::fs::read(file).unwrap()).collect();
                 assert!(now == before, "from {point:?}");
             }
         }
@@ -87,30 +72,18 @@ fn opening_cuts_off_what_was_not_committed() {
     let points = write(dir.path(), 30, 3000);
     let writer = writer(dir.path(), points[12], 3000);
     assert_eq!((writer.head().seq, writer.point()), (12, points[12]));
-    assert_eq!(
-        verify(dir.path(), &main(), None, &mut |_| {}).unwrap().head,
-        points[12].head
-    );
+    assert_eq!(verify(dir.path(), &main(), None, &mut |_| {}).unwrap().head, points[12].head);
 }
 
 #[test]
 fn a_point_that_the_log_does_not_reach_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let points = write(dir.path(), 5, 1 << 20);
-    let beyond = LogPoint {
-        offset: points[5].offset + 1,
-        ..points[5]
-    };
-    let missing = LogPoint {
-        segment: 99,
-        ..points[5]
-    };
+    let beyond = LogPoint { offset: points[5].offset + 1, ..points[5] };
+    let missing = LogPoint { segment: 99, ..points[5] };
     for at in [beyond, missing] {
         let refused = SegmentWriter::open(dir.path(), &main(), at, options(1 << 20), &Mirror::NONE);
-        assert!(
-            matches!(refused, Err(SegmentError::NoSuchPoint { .. })),
-            "{refused:?}"
-        );
+        assert!(matches!(refused, Err(SegmentError::NoSuchPoint { .. })), "{refused:?}");
     }
     assert_eq!(lines(dir.path()).len(), 5);
 }
@@ -160,10 +133,7 @@ fn obstructed(obstruct: impl Fn(&std::path::Path, u64) -> Clear) {
             }
         }
         writer.sync().unwrap();
-        assert_eq!(
-            verify(dir.path(), &main(), None, &mut |_| {}).unwrap().head,
-            writer.head()
-        );
+        assert_eq!(verify(dir.path(), &main(), None, &mut |_| {}).unwrap().head, writer.head());
         assert_eq!(writer.head().seq, 20);
     }
 }
@@ -185,10 +155,7 @@ fn a_full_disk_is_told_and_the_writer_goes_on_when_there_is_room() {
     assert!(!path.exists(), "the rollback removes what it made");
     writer.push(draft(2, "two"), &node()).unwrap();
     writer.sync().unwrap();
-    assert_eq!(
-        verify(dir.path(), &main(), None, &mut |_| {}).unwrap().head,
-        writer.head()
-    );
+    assert_eq!(verify(dir.path(), &main(), None, &mut |_| {}).unwrap().head, writer.head());
 }
 
 #[test]
@@ -233,9 +200,7 @@ fn nothing_past_the_published_head_is_read() {
     let mut kept = writer.point();
     for round in 0..40_u64 {
         for number in 0..3 {
-            writer
-                .push(draft(round, &format!("lost-{number}")), &node())
-                .unwrap();
+            writer.push(draft(round, &format!("lost-{number}")), &node()).unwrap();
         }
         writer.flush().unwrap();
         assert_eq!(seqs(&tail, 1, 100).len() as u64, round);
@@ -247,11 +212,7 @@ fn nothing_past_the_published_head_is_read() {
         assert_eq!(seqs(&tail, round + 1, 100), [round + 1]);
     }
     assert_eq!(tail.tenants(), [main()]);
-    assert!(
-        lines(dir.path())
-            .iter()
-            .all(|line| memchr::memmem::find(line, b"lost").is_none())
-    );
+    assert!(lines(dir.path()).iter().all(|line| memchr::memmem::find(line, b"lost").is_none()));
 }
 
 #[test]

@@ -46,33 +46,15 @@ fn bodies() -> Vec<Body> {
         size: 3,
         tenant: Tenant::main(),
     };
-    let body = Ipld::List(vec![
-        Ipld::Link(cid),
-        Ipld::Bytes(vec![1, 2]),
-        Ipld::Null,
-        Ipld::Float(0.5),
-    ]);
-    vec![
-        put.into(),
-        sealed.into(),
-        Ext {
-            body,
-            owner: "web".into(),
-            version: 3,
-        }
-        .into(),
-    ]
+    let body = Ipld::List(vec![Ipld::Link(cid), Ipld::Bytes(vec![1, 2]), Ipld::Null, Ipld::Float(0.5)]);
+    vec![put.into(), sealed.into(), Ext { body, owner: "web".into(), version: 3 }.into()]
 }
 
 #[test]
 fn appends_outcomes_and_points() {
     let id = EventId::new(7, [7; 10]);
     let (b, k) = (|| "b".to_owned(), || "k".to_owned());
-    let object = |expect| Precondition::Object {
-        bucket: b(),
-        key: k(),
-        expect,
-    };
+    let object = |expect| Precondition::Object { bucket: b(), key: k(), expect };
     let require = vec![
         Precondition::BucketExists(b()),
         Precondition::BucketAbsent(b()),
@@ -81,27 +63,13 @@ fn appends_outcomes_and_points() {
         object(Expect::Present),
         object(Expect::ETag("e".into())),
         object(Expect::Event(id)),
-        Precondition::VersionExists {
-            bucket: b(),
-            key: k(),
-            version: "null".into(),
-        },
-        Precondition::UploadOpen {
-            bucket: b(),
-            key: k(),
-            upload: "u".into(),
-        },
-        Precondition::UploadParts {
-            upload: "u".into(),
-            parts: vec![(1, "e".into()), (10_000, "f".into())],
-        },
+        Precondition::VersionExists { bucket: b(), key: k(), version: "null".into() },
+        Precondition::UploadOpen { bucket: b(), key: k(), upload: "u".into() },
+        Precondition::UploadParts { upload: "u".into(), parts: vec![(1, "e".into()), (10_000, "f".into())] },
         Precondition::KeyAbsent(k()),
         Precondition::KeyActive(k()),
         Precondition::LogAt(u64::MAX),
-        Precondition::SegmentUnsealed {
-            tenant: Tenant::main(),
-            first: 1,
-        },
+        Precondition::SegmentUnsealed { tenant: Tenant::main(), first: 1 },
     ];
     for failed in &require {
         let outcome: Outcome = Err(Rejection(failed.clone()));
@@ -109,24 +77,9 @@ fn appends_outcomes_and_points() {
     }
     round::<Outcome>(&Ok(Appended { first: 1, last: 2 }));
     let drafts = bodies().into_iter().zip([None, Some((id, id)), None]);
-    let events = drafts
-        .map(|(body, cause)| Draft {
-            body,
-            cause,
-            ..crate::common::draft(1, "a")
-        })
-        .collect();
-    let blocks = vec![
-        (cids::raw(b"bytes"), Bytes::from_static(b"bytes")),
-        (cids::dag_pb(b""), Bytes::new()),
-    ];
-    let append = Append {
-        node: None,
-        tenant: Tenant::system(),
-        require,
-        events,
-        blocks,
-    };
+    let events = drafts.map(|(body, cause)| Draft { body, cause, ..crate::common::draft(1, "a") }).collect();
+    let blocks = vec![(cids::raw(b"bytes"), Bytes::from_static(b"bytes")), (cids::dag_pb(b""), Bytes::new())];
+    let append = Append { node: None, tenant: Tenant::system(), require, events, blocks };
     append.check().unwrap();
     round(&append);
     round(&vec![append]);

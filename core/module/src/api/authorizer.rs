@@ -59,10 +59,7 @@ impl Authorizer {
         bucket: &'a str,
         key: Option<&'a str>,
     ) -> AccessRequest<'a> {
-        AccessRequest {
-            key,
-            ..AccessRequest::bucket(&self.identity, action, bucket).values(&*self.values)
-        }
+        AccessRequest { key, ..AccessRequest::bucket(&self.identity, action, bucket).values(&*self.values) }
     }
 
     /// Refuses before the handler does any work. The service accepts the permit.
@@ -98,10 +95,8 @@ impl Authorizer {
 
     /// Authorizes an action on a multipart upload.
     pub fn upload(&self, action: Action, bucket: &str, key: &str, upload: &str) -> Result<(), ApiError> {
-        let request = AccessRequest {
-            upload: Some(upload),
-            ..self.access_request(action, bucket, Some(key))
-        };
+        let request =
+            AccessRequest { upload: Some(upload), ..self.access_request(action, bucket, Some(key)) };
         self.permit(&request)
     }
 
@@ -123,9 +118,7 @@ impl Authorizer {
 
     /// Authorizes `action` on the history of a bucket or key.
     pub fn history(&self, action: Action, bucket: &str, key: Option<&str>) -> Result<(), ApiError> {
-        Ok(self
-            .context
-            .authorize_history(&self.access_request(action, bucket, key))?)
+        Ok(self.context.authorize_history(&self.access_request(action, bucket, key))?)
     }
 
     /// Authorizes the past states of one key. Filter them with [`Self::sees`].
@@ -161,10 +154,7 @@ impl Authorizer {
 
     /// Whether the caller owns a bucket, or may read its history through a role.
     pub fn owns(&self, bucket: &str) -> bool {
-        self.context
-            .access()
-            .check_history(&self.identity, bucket)
-            .is_ok()
+        self.context.access().check_history(&self.identity, bucket).is_ok()
     }
 
     /// Authorizes reading the tenant's whole log.
@@ -175,16 +165,10 @@ impl Authorizer {
 
 /// The first value of a name in a query.
 pub fn query_value(query: &str, name: &str) -> Option<String> {
-    let mut pairs = query
-        .split('&')
-        .map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+    let mut pairs = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
     let (_, value) = pairs.find(|(found, _)| percent_decode_str(found).decode_utf8_lossy() == name)?;
     // Decode as the handlers do, so that the policy sees the value that they use.
-    Some(
-        percent_decode_str(&value.replace('+', " "))
-            .decode_utf8_lossy()
-            .into_owned(),
-    )
+    Some(percent_decode_str(&value.replace('+', " ")).decode_utf8_lossy().into_owned())
 }
 
 /// The transport and condition keys of a request.

@@ -51,10 +51,7 @@ fn body_error(error: axum::Error) -> BodyError {
 
 /// The signed SHA-256 of the body, if the request has one.
 pub fn signed_hash(headers: &HeaderMap) -> Result<Option<[u8; 32]>, ApiError> {
-    let Some(claimed) = headers
-        .get("x-amz-content-sha256")
-        .and_then(|value| value.to_str().ok())
-    else {
+    let Some(claimed) = headers.get("x-amz-content-sha256").and_then(|value| value.to_str().ok()) else {
         return Ok(None);
     };
     if claimed == UNSIGNED_PAYLOAD {
@@ -87,12 +84,8 @@ fn read_verified(
         let mib = max_bytes >> 20;
         let signed = signed_hash(headers)?;
         let bytes = axum::body::to_bytes(body, max_bytes).await.map_err(|e| {
-            ApiError::invalid(format!(
-                "the request body is incomplete or exceeds {mib} MiB: {e}"
-            ))
-            .next(format!(
-                "send at most {mib} MiB; retry if the connection was interrupted"
-            ))
+            ApiError::invalid(format!("the request body is incomplete or exceeds {mib} MiB: {e}"))
+                .next(format!("send at most {mib} MiB; retry if the connection was interrupted"))
         })?;
         if let Some(signed) = signed
             && cids::digest(&cids::raw(&bytes)) != Some(signed)
@@ -107,11 +100,7 @@ fn read_verified(
 /// Reads, verifies and decodes a JSON body. An empty body counts as `{}`.
 pub async fn json<T: serde::de::DeserializeOwned>(headers: &HeaderMap, body: Body) -> Result<T, ApiError> {
     let bytes = whole(headers, body).await?;
-    let bytes = if bytes.is_empty() {
-        Bytes::from_static(b"{}")
-    } else {
-        bytes
-    };
+    let bytes = if bytes.is_empty() { Bytes::from_static(b"{}") } else { bytes };
     serde_json::from_slice(&bytes).map_err(|e| {
         let hint = stead_codes::characters::json_hint(&String::from_utf8_lossy(&bytes), e.line(), e.column());
         let next = hint.as_deref().filter(|_| e.is_syntax());

@@ -62,16 +62,7 @@ impl ApiContext {
         registry: Registry,
         node: Arc<dyn NodeInfo>,
     ) -> Self {
-        Self {
-            inner: Arc::new(Inner {
-                data,
-                read,
-                write,
-                registry,
-                node,
-            }),
-            module: "core",
-        }
+        Self { inner: Arc::new(Inner { data, read, write, registry, node }), module: "core" }
     }
 
     /// The views, log and blocks. Also available offline.
@@ -90,20 +81,10 @@ impl ApiContext {
 
     /// The context of the caller's tenant.
     pub async fn of(&self, caller: &Caller) -> Result<Self, ApiError> {
-        let Some(tenant) = caller
-            .identity
-            .tenant()
-            .filter(|tenant| **tenant != self.read().tenant)
-        else {
+        let Some(tenant) = caller.identity.tenant().filter(|tenant| **tenant != self.read().tenant) else {
             return Ok(self.clone());
         };
-        let context = self
-            .registry()
-            .tenant_core(tenant)
-            .await?
-            .registry
-            .services::<Self>()
-            .pop();
+        let context = self.registry().tenant_core(tenant).await?.registry.services::<Self>().pop();
         context
             .map(|context| Self::clone(&context))
             .ok_or_else(|| ApiError::internal(format!("tenant {tenant} has stopped")))
@@ -130,8 +111,7 @@ impl ApiContext {
         }
         let name = self.module;
         let message = format!("module {name} is not running on this node");
-        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, codes::MODULE_DISABLED, message).next(format!(
-            "start the node with `--enable {name}`, or add {name} to modules.enable"
-        ))
+        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, codes::MODULE_DISABLED, message)
+            .next(format!("start the node with `--enable {name}`, or add {name} to modules.enable"))
     }
 }

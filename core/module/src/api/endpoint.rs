@@ -153,10 +153,7 @@ impl<S> Endpoint<S> {
         S: 'static,
     {
         let Self { spec, handler } = self;
-        Endpoint {
-            spec,
-            handler: Arc::new(move |request, context| handler(request, state(context))),
-        }
+        Endpoint { spec, handler: Arc::new(move |request, context| handler(request, state(context))) }
     }
 
     /// The HTTP method.

@@ -25,14 +25,7 @@ pub(super) struct Operation {
 
 impl Operation {
     pub fn new(tag: &'static str, summary: &'static str) -> Self {
-        Self {
-            tag,
-            summary,
-            query: None,
-            body: None,
-            status: 200,
-            response: None,
-        }
+        Self { tag, summary, query: None, body: None, status: 200, response: None }
     }
 }
 
@@ -42,9 +35,7 @@ fn describe<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
 
 fn describe_inline<T: JsonSchema>(_: &mut SchemaGenerator) -> Schema {
     // Parameters stand on their own, each with its schema.
-    SchemaSettings::draft2020_12()
-        .into_generator()
-        .into_root_schema_for::<T>()
+    SchemaSettings::draft2020_12().into_generator().into_root_schema_for::<T>()
 }
 
 impl<S> Endpoint<S> {
@@ -148,10 +139,8 @@ impl Spec {
 
     fn id(&self) -> String {
         let words = self.path.replace("/api/v1/", "");
-        let words: Vec<_> = words
-            .split(|c: char| !c.is_ascii_alphanumeric())
-            .filter(|word| !word.is_empty())
-            .collect();
+        let words: Vec<_> =
+            words.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()).collect();
         format!("{}_{}", self.method.as_str().to_lowercase(), words.join("_"))
     }
 
@@ -163,11 +152,7 @@ impl Spec {
             .map(|name| {
                 let key = name.strip_prefix('*');
                 let note = key.map_or("", |_| "An object key. Slashes are not escaped.");
-                let kind = if matches!(name, "position" | "number") {
-                    "integer"
-                } else {
-                    "string"
-                };
+                let kind = if matches!(name, "position" | "number") { "integer" } else { "string" };
                 json!({
                     "name": key.unwrap_or(name), "in": "path", "required": true,
                     "description": note, "schema": { "type": kind },

@@ -27,11 +27,7 @@ pub struct ScrubQuery {
 /// The requested tenant, or the context's by default. Fails with 404 for an unknown tenant.
 pub fn resolve_tenant(context: &ReadContext, tenant: Option<Tenant>) -> Result<Tenant, ApiError> {
     let tenant = tenant.unwrap_or_else(|| context.tenant.clone());
-    let logs = if context.is_main() {
-        context.views.tenants()
-    } else {
-        vec![context.tenant.clone()]
-    };
+    let logs = if context.is_main() { context.views.tenants() } else { vec![context.tenant.clone()] };
     // These two exist even before their first event.
     if tenant == context.tenant || (context.is_main() && tenant == Tenant::system()) || logs.contains(&tenant)
     {

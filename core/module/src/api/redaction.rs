@@ -61,10 +61,7 @@ impl Redaction {
                 }
             }
             Value::Object(fields) => {
-                let is_foreign = fields
-                    .values()
-                    .filter_map(Value::as_str)
-                    .any(|text| self.is_named_in(text));
+                let is_foreign = fields.values().filter_map(Value::as_str).any(|text| self.is_named_in(text));
                 for (name, field) in fields {
                     // These fields name a resource without its tenant.
                     if is_foreign && field.is_string() && matches!(name.as_str(), "next" | "key") {
@@ -84,10 +81,7 @@ impl Redaction {
 
     fn is_named_in(&self, text: &str) -> bool {
         let is_separator = |c: char| !c.is_ascii_alphanumeric() && c != '-';
-        let mut matches = self
-            .0
-            .iter()
-            .flat_map(|tenant| text.match_indices(tenant.as_str()));
+        let mut matches = self.0.iter().flat_map(|tenant| text.match_indices(tenant.as_str()));
         matches.any(|(start, name)| {
             let before = &text[..start];
             let after = &text[start + name.len()..];
@@ -96,9 +90,7 @@ impl Redaction {
             let labels = ["tenant ", "tenants/", "log of ", "of log ", "line of "];
             let is_labelled = labels.into_iter().any(|label| before.ends_with(label));
             // A number after the colon is the port of a host with the same name.
-            let resource = after
-                .strip_prefix(':')
-                .and_then(|rest| rest.split(is_separator).next());
+            let resource = after.strip_prefix(':').and_then(|rest| rest.split(is_separator).next());
             let is_prefix = resource.is_some_and(|word| word.contains(|c: char| !c.is_ascii_digit()));
             is_word && (is_labelled || is_prefix)
         })
@@ -112,12 +104,7 @@ mod tests {
 
     #[test]
     fn only_references_to_hidden_tenants_are_removed() {
-        let kept = json!([
-            "node acme is offline",
-            "acme:7000",
-            "tenant acme-2",
-            "log of main"
-        ]);
+        let kept = json!(["node acme is offline", "acme:7000", "tenant acme-2", "log of main"]);
         let mut report = json!({
             "logs": [{"tenant": "acme"}, {"tenant": "main"}],
             "check": {"verdict": "warn", "message": "tenant acme: shop is full", "next": "empty shop"},

@@ -17,40 +17,22 @@ const WITNESS_TAGS: [&str; 7] = ["", "alerts", "cluster", "config", "log", "node
 impl<S> Endpoint<S> {
     /// The policy action that lets a role call an administrator's route: its tag, and `:Read` or `:Write`.
     pub fn action(&self) -> Option<String> {
-        let Spec {
-            access,
-            operation,
-            reserved,
-            ..
-        } = &self.spec;
+        let Spec { access, operation, reserved, .. } = &self.spec;
         let is_open = match access {
             Access::Monitor => true,
             Access::Administrator => !reserved && !RESERVED_TAGS.contains(&operation.tag),
             _ => false,
         };
-        is_open.then(|| {
-            format!(
-                "{}:{}",
-                operation.tag,
-                if self.spec.reads() { "Read" } else { "Write" }
-            )
-        })
+        is_open.then(|| format!("{}:{}", operation.tag, if self.spec.reads() { "Read" } else { "Write" }))
     }
 
     /// Gives the caller a permit for the route's action, if a role allows it. The resource is the first parameter in
     /// the path. On an outside module's route, the caller is [delegated](Caller::delegated) instead.
     pub fn delegate(&self, caller: Caller, path: &str) -> Caller {
         let mut segments = self.spec.path.split('/').zip(path.split('/'));
-        let resource = segments
-            .find(|(pattern, _)| pattern.starts_with('{'))
-            .map_or("", |(_, value)| value);
+        let resource = segments.find(|(pattern, _)| pattern.starts_with('{')).map_or("", |(_, value)| value);
         let resource = percent_decode_str(resource).decode_utf8_lossy();
-        with_permit(
-            caller,
-            self.action().as_deref(),
-            &resource,
-            is_built_in(self.spec.module),
-        )
+        with_permit(caller, self.action().as_deref(), &resource, is_built_in(self.spec.module))
     }
 }
 
@@ -67,16 +49,9 @@ impl Spec {
     }
 
     pub(super) fn denied(&self, caller: &Caller, why: &str) -> ApiError {
-        let (who, what) = (
-            caller.identity.principal.0.clone(),
-            format!("call {} {}", self.method, self.path),
-        );
-        ObjectError::Denied {
-            who,
-            what,
-            on: why.to_owned(),
-        }
-        .into()
+        let (who, what) =
+            (caller.identity.principal.0.clone(), format!("call {} {}", self.method, self.path));
+        ObjectError::Denied { who, what, on: why.to_owned() }.into()
     }
 
     /// A witness would seal data under a key that no other member has.

@@ -44,10 +44,7 @@ fn stream(work: BoxFuture<'static, Bytes>, updates: watch::Receiver<wire::Progre
         };
         Some((Ok::<_, Infallible>(line), running.then_some((work, updates))))
     });
-    let headers = [
-        ("content-type", "application/x-ndjson"),
-        ("x-accel-buffering", "no"),
-    ];
+    let headers = [("content-type", "application/x-ndjson"), ("x-accel-buffering", "no")];
     (headers, Body::from_stream(lines)).into_response()
 }
 

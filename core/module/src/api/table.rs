@@ -13,10 +13,8 @@ impl RouteTable {
         routes.extend(registry.declared::<Endpoint>().map(|(module, route)| {
             let mut route = route.clone();
             route.spec.module = module;
-            route.spec.for_tenants |= registry
-                .manifests()
-                .iter()
-                .any(|own| own.name == module && own.is_per_tenant());
+            route.spec.for_tenants |=
+                registry.manifests().iter().any(|own| own.name == module && own.is_per_tenant());
             route
         }));
         // axum uses the same matcher, but panics on its errors.
@@ -32,15 +30,10 @@ impl RouteTable {
             }
             let methods = table.entry(path).or_default();
             if let Some(first) = methods.iter().find(|other| other.method() == route.method()) {
-                return Err(invalid(
-                    &route,
-                    &format!("{} already declares it", first.spec.module),
-                ));
+                return Err(invalid(&route, &format!("{} already declares it", first.spec.module)));
             }
             if methods.is_empty() {
-                matcher
-                    .insert(path, ())
-                    .map_err(|error| invalid(&route, &error.to_string()))?;
+                matcher.insert(path, ()).map_err(|error| invalid(&route, &error.to_string()))?;
             }
             methods.push(route);
         }
@@ -60,11 +53,8 @@ impl RouteTable {
 
 fn invalid(route: &Endpoint, cause: &str) -> Failure {
     let (module, method, path) = (route.spec.module, route.method(), route.path());
-    Failure::new(
-        codes::START,
-        format!("module {module} cannot declare {method} {path}: {cause}"),
-    )
-    .next("change the route's path, or remove the module")
+    Failure::new(codes::START, format!("module {module} cannot declare {method} {path}: {cause}"))
+        .next("change the route's path, or remove the module")
 }
 
 #[cfg(test)]
@@ -82,12 +72,7 @@ mod tests {
         let document = RouteTable::new(routes, &Registry::default()).unwrap().openapi();
         let mut listed = Vec::new();
         for (path, item) in document["paths"].as_object().unwrap() {
-            listed.extend(
-                item.as_object()
-                    .unwrap()
-                    .keys()
-                    .map(|method| format!("{method} {path}")),
-            );
+            listed.extend(item.as_object().unwrap().keys().map(|method| format!("{method} {path}")));
         }
         assert_eq!(listed, ["get /a/{key}", "put /a/{key}", "get /b"]);
     }

@@ -44,11 +44,7 @@ pub struct Change {
 impl Change {
     /// A change from `current` to `wanted`.
     pub fn new(name: &str, current: Option<Value>, wanted: Value) -> Self {
-        Self {
-            name: name.to_owned(),
-            current,
-            wanted,
-        }
+        Self { name: name.to_owned(), current, wanted }
     }
 
     /// Whether it creates the resource.
@@ -68,14 +64,11 @@ impl Change {
 
     /// Fails if it changes one of these keys in an existing resource.
     pub fn require_unchanged(&self, keys: &[&str]) -> Result {
-        let is_changed = |key: &&&str| {
-            self.current
-                .as_ref()
-                .is_some_and(|current| current[**key] != self.wanted[**key])
-        };
-        keys.iter().find(is_changed).map_or(Ok(()), |key| {
-            Err(ApiError::invalid(format!("`{key}` cannot be changed")))
-        })
+        let is_changed =
+            |key: &&&str| self.current.as_ref().is_some_and(|current| current[**key] != self.wanted[**key]);
+        keys.iter()
+            .find(is_changed)
+            .map_or(Ok(()), |key| Err(ApiError::invalid(format!("`{key}` cannot be changed"))))
     }
 }
 
@@ -89,10 +82,7 @@ pub struct Plan {
 impl Plan {
     /// A plan that changes nothing.
     pub fn new(scope: &Scope) -> Self {
-        Self {
-            scope: scope.clone(),
-            changes: BTreeMap::new(),
-        }
+        Self { scope: scope.clone(), changes: BTreeMap::new() }
     }
 
     /// Adds a definition, or with `None` a deletion.
@@ -115,10 +105,7 @@ impl Plan {
             return Ok(None);
         };
         let items = tokio::task::block_in_place(|| kind.resource.list(&self.scope.of(&kind).view()))?;
-        Ok(items
-            .into_iter()
-            .find(|item| item.name == name)
-            .map(|item| item.definition.unwrap_or_default()))
+        Ok(items.into_iter().find(|item| item.name == name).map(|item| item.definition.unwrap_or_default()))
     }
 
     /// Like [`Self::find`], for a resource that must exist.

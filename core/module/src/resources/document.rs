@@ -15,11 +15,7 @@ pub struct BucketDocument {
 impl BucketDocument {
     /// `normalize` must reject all that the document's own route does.
     pub fn new(name: &'static str, normalize: fn(Value) -> Result<Value>) -> Self {
-        Self {
-            name,
-            normalize,
-            check: |_, _, _| Ok(()),
-        }
+        Self { name, normalize, check: |_, _, _| Ok(()) }
     }
 
     /// Adds the checks that depend on other resources.
@@ -30,9 +26,7 @@ impl BucketDocument {
 
     async fn set(&self, scope: &Scope, bucket: &str, text: Option<String>) -> Result {
         let objects = Objects::new(scope.host.context().clone());
-        Ok(objects
-            .configure_bucket(bucket, self.name, text, scope.caller.clone())
-            .await?)
+        Ok(objects.configure_bucket(bucket, self.name, text, scope.caller.clone()).await?)
     }
 }
 
@@ -58,10 +52,7 @@ impl Resource for BucketDocument {
     }
 
     async fn apply(&self, scope: &Scope, change: &Change) -> Result {
-        let text = change
-            .wanted
-            .as_str()
-            .map_or_else(|| change.wanted.to_string(), str::to_owned);
+        let text = change.wanted.as_str().map_or_else(|| change.wanted.to_string(), str::to_owned);
         self.set(scope, &change.name, Some(text)).await
     }
 
@@ -82,14 +73,7 @@ impl Resource for BucketDocument {
             format!("the {} configuration of bucket/{}", self.name, item.name),
             Change::new(name, None, item.definition.clone().unwrap_or_default()),
         );
-        if scope
-            .host
-            .context()
-            .views
-            .names()?
-            .config(name, self.name)?
-            .is_none()
-        {
+        if scope.host.context().views.names()?.config(name, self.name)?.is_none() {
             backup.note(format!("{subject} was not restored"));
         } else if let Err(error) = (self.check)(scope, &change, &Plan::new(scope)) {
             backup.note(format!("{subject} needs a correction: {}", error.body.detail));

@@ -47,12 +47,7 @@ enum Step {
 impl Restore {
     /// Starts a restore from a view of a backup.
     pub fn new(backup: View, progress: Progress) -> Self {
-        Self {
-            backup,
-            progress,
-            staged: Mutex::default(),
-            report: Mutex::default(),
-        }
+        Self { backup, progress, staged: Mutex::default(), report: Mutex::default() }
     }
 
     /// The backup, as the module of `scope` sees it.
@@ -106,10 +101,7 @@ impl Restore {
     pub fn count(&self, bytes: u64) {
         let mut report = self.report.lock();
         report.bytes += bytes;
-        (self.progress)(wire::Progress {
-            done: report.bytes,
-            total: 0,
-        });
+        (self.progress)(wire::Progress { done: report.bytes, total: 0 });
     }
 
     /// Adds a transaction's events to the commit.
@@ -141,25 +133,15 @@ impl Restore {
 
     /// Pairs the canonical ids in the backup with those that the same users have now, where they differ.
     pub fn changed_ids(&self, scope: &Scope) -> Result<Vec<(String, String)>> {
-        let (then, now, tenant) = (
-            self.backup.directory()?,
-            scope.view().directory()?,
-            &self.backup.context.tenant,
-        );
-        let owners = then
-            .get::<TenantRow>(tenant.as_str())?
-            .zip(now.get::<TenantRow>(scope.tenant().as_str())?);
+        let (then, now, tenant) =
+            (self.backup.directory()?, scope.view().directory()?, &self.backup.context.tenant);
+        let owners =
+            then.get::<TenantRow>(tenant.as_str())?.zip(now.get::<TenantRow>(scope.tenant().as_str())?);
         let mut ids = Vec::from_iter(owners.map(|(old, new)| (old.owner, new.owner)));
         for old in then.accounts(tenant)? {
             // A deleted user's data must not pass to a new user of the same name.
-            if now
-                .of_tenant::<stead_auth::directory::Account>(scope.tenant(), &old.id)?
-                .is_none()
-            {
-                ids.extend(
-                    now.account_named(scope.tenant(), &old.name)?
-                        .map(|new| (old.id, new.id)),
-                );
+            if now.of_tenant::<stead_auth::directory::Account>(scope.tenant(), &old.id)?.is_none() {
+                ids.extend(now.account_named(scope.tenant(), &old.name)?.map(|new| (old.id, new.id)));
             }
         }
         ids.retain(|(old, new)| old != new);
@@ -169,20 +151,12 @@ impl Restore {
     /// Looks up an item of the backup.
     pub async fn find(&self, kind: &Kind, name: &str) -> Result<Item> {
         let items = self.backup.list(kind).await?;
-        items
-            .iter()
-            .find(|item| item.name == name)
-            .cloned()
-            .ok_or_else(|| {
-                let others = Vec::from_iter(items.iter().take(20).map(|item| item.name.as_str())).join(", ");
-                let others = if others.is_empty() {
-                    others
-                } else {
-                    format!(" (it has {others})")
-                };
-                not_found(format!("the snapshot has no {}/{name}{others}", kind.name))
-                    .next("check the name and --tenant, or choose another snapshot with --snapshot")
-            })
+        items.iter().find(|item| item.name == name).cloned().ok_or_else(|| {
+            let others = Vec::from_iter(items.iter().take(20).map(|item| item.name.as_str())).join(", ");
+            let others = if others.is_empty() { others } else { format!(" (it has {others})") };
+            not_found(format!("the snapshot has no {}/{name}{others}", kind.name))
+                .next("check the name and --tenant, or choose another snapshot with --snapshot")
+        })
     }
 
     /// Copies an item with its parts under a name that is not in use, and stages its events.

@@ -27,21 +27,13 @@ pub struct View {
 impl View {
     /// A view for no module in particular.
     pub fn new(context: ReadContext, main: ReadContext) -> Self {
-        Self {
-            stores: context.stores().cloned(),
-            context,
-            main,
-            module: "",
-        }
+        Self { stores: context.stores().cloned(), context, main, module: "" }
     }
 
     /// The same view for another module.
     #[must_use]
     pub fn of_module(&self, module: &'static str) -> Self {
-        Self {
-            module,
-            ..self.clone()
-        }
+        Self { module, ..self.clone() }
     }
 
     /// The module's tables.
@@ -52,16 +44,12 @@ impl View {
     /// All rows of a table whose keys are text.
     pub fn rows<V: DeserializeOwned>(&self, table: &Table<V>) -> Result<Vec<(String, V)>> {
         let rows = self.tables()?.scan(table, b"", None, usize::MAX)?.into_iter();
-        Ok(rows
-            .map(|(key, row)| (String::from_utf8_lossy(&key).into_owned(), row))
-            .collect())
+        Ok(rows.map(|(key, row)| (String::from_utf8_lossy(&key).into_owned(), row)).collect())
     }
 
     /// A row that must exist.
     pub fn row<V: DeserializeOwned>(&self, table: &Table<V>, key: &str) -> Result<V> {
-        self.tables()?
-            .get(table, key)?
-            .ok_or_else(|| super::not_found(format!("{key} does not exist")))
+        self.tables()?.get(table, key)?.ok_or_else(|| super::not_found(format!("{key} does not exist")))
     }
 
     /// The users, groups, roles and tenants.
@@ -72,17 +60,13 @@ impl View {
     /// The name of the user with a canonical id.
     pub fn user_name(&self, id: &str) -> Result<Option<String>> {
         let account = self.directory()?.of_tenant::<Account>(&self.context.tenant, id)?;
-        Ok(account
-            .filter(|account| !account.deleted && !account.keys_only)
-            .map(|account| account.name))
+        Ok(account.filter(|account| !account.deleted && !account.keys_only).map(|account| account.name))
     }
 
     /// The canonical id of a user.
     pub fn user_id(&self, name: &str) -> Result<String> {
         let account = self.directory()?.account_named(&self.context.tenant, name)?;
-        Ok(account
-            .ok_or_else(|| super::not_found(format!("user/{name} does not exist")))?
-            .id)
+        Ok(account.ok_or_else(|| super::not_found(format!("user/{name} does not exist")))?.id)
     }
 
     /// Reads a small blob. Blocking.
@@ -98,10 +82,7 @@ impl View {
 
     /// Decrypts text with the tenant's key.
     pub fn unseal(&self, label: &str, sealed: &str) -> Result<String> {
-        self.context
-            .secrets
-            .unseal(label, sealed)
-            .map_err(|error| ApiError::internal(error.to_string()))
+        self.context.secrets.unseal(label, sealed).map_err(|error| ApiError::internal(error.to_string()))
     }
 
     /// Lists the resources of a kind.
@@ -129,10 +110,7 @@ pub struct Scope {
 impl Scope {
     /// The tenant of `host`.
     pub fn new(host: &Host, caller: &Caller) -> Self {
-        Self {
-            host: host.clone(),
-            caller: caller.clone(),
-        }
+        Self { host: host.clone(), caller: caller.clone() }
     }
 
     /// Switches to a tenant. Only the cluster's administrator may name another than its own.
@@ -179,15 +157,11 @@ impl Scope {
     pub fn kind(&self, name: &str) -> Result<Kind> {
         let mut kinds = self.kinds();
         kinds.retain(|kind| kind.part().is_none());
-        kinds
-            .iter()
-            .find(|kind| kind.name == name)
-            .cloned()
-            .ok_or_else(|| {
-                let known = Vec::from_iter(kinds.iter().map(|kind| kind.name)).join(", ");
-                ApiError::invalid(format!("unknown kind of resource: {name:.64}"))
-                    .next(format!("use one of {known}"))
-            })
+        kinds.iter().find(|kind| kind.name == name).cloned().ok_or_else(|| {
+            let known = Vec::from_iter(kinds.iter().map(|kind| kind.name)).join(", ");
+            ApiError::invalid(format!("unknown kind of resource: {name:.64}"))
+                .next(format!("use one of {known}"))
+        })
     }
 
     /// Starts a change to the module's state.
@@ -228,13 +202,6 @@ impl Scope {
             blocks: Vec::new(),
         };
         stead_objects::check_log_quota(self.host.context(), &append)?;
-        Ok(self
-            .host
-            .context()
-            .log()
-            .append(append)
-            .await
-            .map_err(stead_objects::ObjectError::from)?
-            .first)
+        Ok(self.host.context().log().append(append).await.map_err(stead_objects::ObjectError::from)?.first)
     }
 }

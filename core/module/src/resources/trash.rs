@@ -67,12 +67,7 @@ pub struct Entry {
 impl Entry {
     /// An entry whose id, time and actor [`keep`] fills in.
     pub fn new(kind: &str, name: &str, bytes: u64) -> Self {
-        Self {
-            kind: kind.to_owned(),
-            name: name.to_owned(),
-            bytes,
-            ..Self::default()
-        }
+        Self { kind: kind.to_owned(), name: name.to_owned(), bytes, ..Self::default() }
     }
 
     /// `KIND/NAME`.
@@ -123,12 +118,7 @@ fn missing() -> StateError {
 pub fn with_trash<C: Contents>(schema: Schema) -> Schema {
     schema
         .on(|tables, event: Recorded<Entry>| {
-            let entry = Entry {
-                id: event.position,
-                deleted: event.at,
-                actor: event.actor.0,
-                ..event.data
-            };
+            let entry = Entry { id: event.position, deleted: event.at, actor: event.actor.0, ..event.data };
             let contents = C::capture(tables, &entry)?;
             tables.put(&table(), entry.key(), &contents)?;
             tables.put(&ENTRIES, entry.key(), &entry)
@@ -139,14 +129,7 @@ pub fn with_trash<C: Contents>(schema: Schema) -> Schema {
         })
         .on::<Purging>(|tables, event| {
             let entry = tables.get(&ENTRIES, &event.data.key)?.ok_or_else(missing)?;
-            tables.put(
-                &ENTRIES,
-                event.data.key,
-                &Entry {
-                    purging: true,
-                    ..entry
-                },
-            )
+            tables.put(&ENTRIES, event.data.key, &Entry { purging: true, ..entry })
         })
         .on::<Removed>(|tables, event| {
             tables.remove(&table::<C>(), &event.data.key)?;
@@ -161,11 +144,7 @@ pub fn keep(transaction: &mut Transaction, entry: &Entry) -> Folded {
 
 /// The entries of a module.
 pub fn entries(tables: &Reader) -> Folded<Vec<Entry>> {
-    Ok(tables
-        .scan(&ENTRIES, b"", None, usize::MAX)?
-        .into_iter()
-        .map(|(_, entry)| entry)
-        .collect())
+    Ok(tables.scan(&ENTRIES, b"", None, usize::MAX)?.into_iter().map(|(_, entry)| entry).collect())
 }
 
 /// The rows of an entry.
@@ -178,11 +157,7 @@ pub fn list(scope: &Scope) -> Result<Vec<(Kind, Entry)>> {
     let mut all = Vec::new();
     for kind in scope.kinds().into_iter().filter(|kind| kind.reversible) {
         let entries = kind.resource.trashed(&scope.of(&kind).view())?.into_iter();
-        all.extend(
-            entries
-                .filter(|entry| entry.kind == kind.name)
-                .map(|entry| (kind.clone(), entry)),
-        );
+        all.extend(entries.filter(|entry| entry.kind == kind.name).map(|entry| (kind.clone(), entry)));
     }
     all.sort_by_key(|(_, entry)| (entry.deleted, entry.id));
     Ok(all)
@@ -196,10 +171,7 @@ async fn change(
 ) -> Result<bool> {
     let (tables, mut transaction) = (scope.host.state().read(&scope.caller).await?, scope.transaction());
     transaction.expect(SUBJECT, tables.revision(SUBJECT)?);
-    append(
-        &mut transaction,
-        tables.get(&ENTRIES, entry.key())?.ok_or_else(|| entry.gone())?,
-    )?;
+    append(&mut transaction, tables.get(&ENTRIES, entry.key())?.ok_or_else(|| entry.gone())?)?;
     drop(tables);
     match transaction.commit().await {
         Err(StateError::Conflict) => Ok(false),
@@ -221,20 +193,11 @@ pub async fn restore(
         transaction.expect(subject, revision);
         transaction.append(
             subject,
-            &Untrashed {
-                key: entry.key(),
-                kind: entry.kind.clone(),
-                name: name.to_owned(),
-            },
+            &Untrashed { key: entry.key(), kind: entry.kind.clone(), name: name.to_owned() },
         )?;
         Ok(transaction.append(
             SUBJECT,
-            &Removed {
-                key: entry.key(),
-                kind: entry.kind,
-                name: entry.name,
-                purged: false,
-            },
+            &Removed { key: entry.key(), kind: entry.kind, name: entry.name, purged: false },
         )?)
     })
     .await
@@ -245,15 +208,7 @@ pub async fn purge(scope: &Scope, entry: &Entry, finish: bool) -> Result {
     let append = |transaction: &mut Transaction, entry: Entry| {
         let (key, Entry { kind, name, .. }) = (entry.key(), entry);
         Ok(match finish {
-            true => transaction.append(
-                SUBJECT,
-                &Removed {
-                    key,
-                    kind,
-                    name,
-                    purged: true,
-                },
-            ),
+            true => transaction.append(SUBJECT, &Removed { key, kind, name, purged: true }),
             false => transaction.append(SUBJECT, &Purging { key, kind, name }),
         }?)
     };

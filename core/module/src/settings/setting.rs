@@ -107,10 +107,7 @@ impl Setting {
         })?;
         match self.range {
             Some((min, max)) if !value.as_i64().is_some_and(|number| (min..=max).contains(&number)) => {
-                Err(format!(
-                    "{name} is {}, and must be from {min} to {max}",
-                    self.redact(&value)
-                ))
+                Err(format!("{name} is {}, and must be from {min} to {max}", self.redact(&value)))
             }
             _ => Ok(value),
         }

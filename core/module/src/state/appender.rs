@@ -43,10 +43,7 @@ pub struct Appender {
 
 impl Default for Appender {
     fn default() -> Self {
-        Self {
-            waiting: Arc::default(),
-            workers: Arc::new(Semaphore::new(IN_FLIGHT)),
-        }
+        Self { waiting: Arc::default(), workers: Arc::new(Semaphore::new(IN_FLIGHT)) }
     }
 }
 
@@ -60,14 +57,7 @@ impl Appender {
         let ((result, mut receiver), ticket) = (oneshot::channel(), Arc::new(()));
         let ((changed, expected), kinds) = (transaction.subjects(), transaction.kinds());
         let append = transaction.take_append()?;
-        let member = Member {
-            ticket: ticket.clone(),
-            append,
-            kinds,
-            changed,
-            expected,
-            result,
-        };
+        let member = Member { ticket: ticket.clone(), append, kinds, changed, expected, result };
         self.waiting.lock().push_back(member);
         if let Ok(permit) = self.workers.clone().try_acquire_owned() {
             let work = self.clone().work(transaction.state.clone(), permit);
@@ -88,9 +78,7 @@ impl Appender {
     fn withdraw(&self, ticket: &Arc<()>) -> Option<Member> {
         let mut waiting = self.waiting.lock();
         waiting.retain(|member| !member.result.is_closed());
-        let index = waiting
-            .iter()
-            .position(|member| Arc::ptr_eq(&member.ticket, ticket))?;
+        let index = waiting.iter().position(|member| Arc::ptr_eq(&member.ticket, ticket))?;
         waiting.remove(index)
     }
 
@@ -122,10 +110,7 @@ fn take_group(waiting: &mut VecDeque<Member>) -> Vec<Member> {
         let fits = |next: &mut Member| {
             group.iter().all(|earlier| {
                 earlier.append.tenant == next.append.tenant
-                    && !next
-                        .expected
-                        .iter()
-                        .any(|subject| earlier.changed.contains(subject))
+                    && !next.expected.iter().any(|subject| earlier.changed.contains(subject))
             })
         };
         let Some(member) = waiting.pop_front_if(fits) else {

@@ -73,10 +73,7 @@ impl Transaction {
             if self.blocks.writer.is_some() {
                 bytes.reserve_exact(LEAF_BYTES);
             }
-            let read = (&mut content)
-                .take(LEAF_BYTES as u64)
-                .read_to_end(&mut bytes)
-                .await;
+            let read = (&mut content).take(LEAF_BYTES as u64).read_to_end(&mut bytes).await;
             let size = read.map_err(|error| BlockError::io("read the content", error))?;
             if size == 0 {
                 break;
@@ -91,10 +88,7 @@ impl Transaction {
         for block in finished.blocks {
             self.stage(block).await?;
         }
-        Ok(Blob {
-            cid: finished.root,
-            size: finished.size,
-        })
+        Ok(Blob { cid: finished.root, size: finished.size })
     }
 
     /// Stores one block of up to 2 MiB, for a module that builds its own trees. Store or reuse its children first.
@@ -106,8 +100,7 @@ impl Transaction {
             ));
         }
         ipld::check(&block.cid, &block.bytes)?;
-        self.blocks
-            .require_protected(&ipld::links(&block.cid, &block.bytes)?)?;
+        self.blocks.require_protected(&ipld::links(&block.cid, &block.bytes)?)?;
         self.stage(block).await
     }
 

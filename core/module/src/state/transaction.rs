@@ -82,11 +82,7 @@ impl Transaction {
     pub fn append<E: EventKind>(&mut self, subject: &str, event: &E) -> Result<(), StateError> {
         // Unlike `to_ipld`, the CBOR encoder accepts unit values such as a JSON null.
         let encoded = serde_ipld_dagcbor::to_vec(event).map_err(StateError::invalid)?;
-        let decode = |data| {
-            ipld_core::serde::from_ipld::<E>(data)
-                .map(drop)
-                .map_err(StateError::invalid)
-        };
+        let decode = |data| ipld_core::serde::from_ipld::<E>(data).map(drop).map_err(StateError::invalid);
         self.append_encoded(subject, (E::KIND, E::DELETES), &encoded, decode)
     }
 
@@ -142,9 +138,7 @@ impl Transaction {
     fn finish(mut self) -> BoxFuture<'static, Result<(Position, Reader), StateError>> {
         Box::pin(async move {
             if self.blocks.interrupted {
-                return Err(StateError::invalid(
-                    "a block write of this transaction failed or was cancelled",
-                ));
+                return Err(StateError::invalid("a block write of this transaction failed or was cancelled"));
             }
             let kinds = self.kinds();
             let append = self.take_append()?;
@@ -187,10 +181,8 @@ impl Transaction {
     }
 
     pub(super) fn take_append(&mut self) -> Result<Append, StateError> {
-        let first = self
-            .events
-            .first_mut()
-            .ok_or_else(|| StateError::invalid("the transaction has no events"))?;
+        let first =
+            self.events.first_mut().ok_or_else(|| StateError::invalid("the transaction has no events"))?;
         first.expect.extend(std::mem::take(&mut self.expect));
         let json = serde_json::to_vec(&self.events).map_err(StateError::invalid)?;
         check_limit("bytes of events in a transaction", json.len(), MAX_BYTES)?;
@@ -199,10 +191,7 @@ impl Transaction {
             events.push(Draft {
                 actor: self.caller.identity.principal.clone(),
                 at: host.context().now(),
-                body: envelope
-                    .into_ext(host.name())
-                    .map_err(StateError::invalid)?
-                    .into(),
+                body: envelope.into_ext(host.name()).map_err(StateError::invalid)?.into(),
                 cause: None,
                 id: host.context().event_id(),
             });
@@ -284,8 +273,7 @@ async fn append_pinned(host: &Host, append: Append, pins: Vec<Arc<Written>>) -> 
         }
         result
     });
-    task.await
-        .map_err(|error| LogError::Unavailable(error.to_string()))?
+    task.await.map_err(|error| LogError::Unavailable(error.to_string()))?
 }
 
 pub(super) async fn wait_for_support(state: &State, features: BTreeSet<String>) -> Result<(), StateError> {
@@ -307,9 +295,7 @@ pub(super) async fn wait_for_support(state: &State, features: BTreeSet<String>) 
 fn check_limit(unit: &str, actual: usize, limit: usize) -> Result<(), StateError> {
     match actual <= limit {
         true => Ok(()),
-        false => Err(StateError::Invalid(format!(
-            "{actual} {unit} exceed the limit of {limit}"
-        ))),
+        false => Err(StateError::Invalid(format!("{actual} {unit} exceed the limit of {limit}"))),
     }
 }
 

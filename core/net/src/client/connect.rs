@@ -59,20 +59,13 @@ impl TcpEndpoint {
 
     /// The server of an `http://` or `https://` URL. The path and query are ignored, and credentials are refused.
     pub fn from_url(url: &str) -> Result<Self> {
-        let invalid = || {
-            Error::new(
-                ErrorKind::InvalidInput,
-                "expected https://HOST[:PORT] or http://HOST[:PORT]",
-            )
-        };
+        let invalid =
+            || Error::new(ErrorKind::InvalidInput, "expected https://HOST[:PORT] or http://HOST[:PORT]");
         let uri: Uri = url.parse().map_err(|_| invalid())?;
         let (Some(scheme @ ("http" | "https")), Some(authority)) = (uri.scheme_str(), uri.authority()) else {
             return Err(invalid());
         };
-        let endpoint = Self {
-            tls: scheme == "https",
-            ..Self::new(authority.as_str())
-        };
+        let endpoint = Self { tls: scheme == "https", ..Self::new(authority.as_str()) };
         if endpoint.authority.contains('@') || endpoint.host_and_port()?.0.is_empty() {
             return Err(invalid());
         }
@@ -88,16 +81,11 @@ impl TcpEndpoint {
     pub(super) fn host_and_port(&self) -> Result<(&str, u16)> {
         let authority = self.authority.as_str();
         let only_ipv6 = authority.ends_with(']') || authority.parse::<Ipv6Addr>().is_ok();
-        let (host, port) = authority
-            .rsplit_once(':')
-            .filter(|_| !only_ipv6)
-            .unwrap_or((authority, ""));
+        let (host, port) = authority.rsplit_once(':').filter(|_| !only_ipv6).unwrap_or((authority, ""));
         let port = match port {
             "" if self.tls => 443,
             "" => 80,
-            port => port
-                .parse()
-                .map_err(|_| Error::new(ErrorKind::InvalidInput, "invalid port"))?,
+            port => port.parse().map_err(|_| Error::new(ErrorKind::InvalidInput, "invalid port"))?,
         };
         Ok((host.trim_matches(['[', ']']), port))
     }
@@ -135,10 +123,7 @@ impl TcpEndpoint {
     }
 
     fn check_public(&self, host: &str, addresses: &[SocketAddr]) -> Result<()> {
-        let private = addresses
-            .iter()
-            .map(|address| address.ip())
-            .find(|ip| !address::is_public(*ip));
+        let private = addresses.iter().map(|address| address.ip()).find(|ip| !address::is_public(*ip));
         if !self.allow_private
             && let Some(ip) = private
         {
@@ -151,9 +136,7 @@ impl TcpEndpoint {
 
     /// Runs one step under the connect timeout and names it in the error.
     async fn attempt<T>(&self, action: &str, step: impl Future<Output = Result<T>>) -> Result<T> {
-        let result = timeout(self.connect_timeout, step)
-            .await
-            .unwrap_or_else(|elapsed| Err(elapsed.into()));
+        let result = timeout(self.connect_timeout, step).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
         result.map_err(|error| Error::new(error.kind(), format!("cannot {action}: {error}")))
     }
 }
@@ -187,9 +170,7 @@ impl Endpoint {
         };
         if tcp.tls {
             let stream = tls::handshake(stream, host, tcp.ca.clone()).await;
-            return Ok(Box::new(
-                stream.map_err(|reason| Error::new(ErrorKind::InvalidData, reason))?,
-            ));
+            return Ok(Box::new(stream.map_err(|reason| Error::new(ErrorKind::InvalidData, reason))?));
         }
         Ok(stream)
     }

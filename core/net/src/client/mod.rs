@@ -65,10 +65,7 @@ where
 {
     /// Creates a client without connecting. Its connections run in `tasks`.
     pub fn new(endpoint: Endpoint, tasks: Tasks) -> Self {
-        Self {
-            pool: Pool::new(endpoint, tasks),
-            body: PhantomData,
-        }
+        Self { pool: Pool::new(endpoint, tasks), body: PhantomData }
     }
 
     /// Checks that the endpoint accepts a connection. A TLS failure has the kind `InvalidData`.
@@ -95,24 +92,16 @@ impl Pool {
 
     fn send(&self, mut request: Request<BoxedBody>) -> BoxFuture<'_, Result<Response<Incoming>, HttpError>> {
         Box::pin(async move {
-            self.set_target(&mut request)
-                .map_err(|error| HttpError::Connect(error.to_string()))?;
+            self.set_target(&mut request).map_err(|error| HttpError::Connect(error.to_string()))?;
             self.client.request(request).await.map_err(|error| {
                 let message = error_chain(error.source().unwrap_or(&error));
-                if error.is_connect() {
-                    HttpError::Connect(message)
-                } else {
-                    HttpError::Transfer(message)
-                }
+                if error.is_connect() { HttpError::Connect(message) } else { HttpError::Transfer(message) }
             })
         })
     }
 
     fn set_target(&self, request: &mut Request<BoxedBody>) -> http::Result<()> {
-        request
-            .headers_mut()
-            .entry(HOST)
-            .or_insert(HeaderValue::from_str(self.endpoint.authority())?);
+        request.headers_mut().entry(HOST).or_insert(HeaderValue::from_str(self.endpoint.authority())?);
         // The scheme and authority are only the pool's key. They are not resolved or sent.
         let mut uri = request.uri().clone().into_parts();
         uri.scheme = Some(Scheme::HTTP);

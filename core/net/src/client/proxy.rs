@@ -32,11 +32,7 @@ impl Proxies {
         };
         let server = TcpEndpoint::from_url(&found.uri().to_string())
             .map_err(|error| Error::other(format!("unsupported HTTPS_PROXY or ALL_PROXY: {error}")))?;
-        endpoint.proxy = Some(Arc::new(Proxy {
-            server,
-            target,
-            authorization: found.basic_auth().cloned(),
-        }));
+        endpoint.proxy = Some(Arc::new(Proxy { server, target, authorization: found.basic_auth().cloned() }));
         Ok(())
     }
 }

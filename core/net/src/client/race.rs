@@ -34,9 +34,8 @@ pub(super) async fn first_connection<T, F: Future<Output = Result<T>>>(
 /// Keeps the resolver's first address first, and its order within each family.
 fn alternate_families(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let prefers_ipv6 = addresses.first().is_some_and(SocketAddr::is_ipv6);
-    let (preferred, others): (Vec<_>, Vec<_>) = addresses
-        .into_iter()
-        .partition(|address| address.is_ipv6() == prefers_ipv6);
+    let (preferred, others): (Vec<_>, Vec<_>) =
+        addresses.into_iter().partition(|address| address.is_ipv6() == prefers_ipv6);
     let mut others = others.into_iter();
     let mut ordered = Vec::new();
     for address in preferred {

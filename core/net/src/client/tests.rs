@@ -20,9 +20,7 @@ async fn respond(stream: &mut impl connect::Stream, response: &str) -> String {
 
 async fn post(client: &HttpClient, limit: usize) -> Result<Bytes, HttpError> {
     let request = Request::post("/a/..//%2E?b").body(Full::default()).unwrap();
-    let response = timeout(Duration::from_secs(30), client.send(request))
-        .await
-        .unwrap()?;
+    let response = timeout(Duration::from_secs(30), client.send(request)).await.unwrap()?;
     read_body(response, limit).await
 }
 
@@ -41,10 +39,7 @@ async fn paths_are_unchanged_and_responses_are_limited() {
 #[tokio::test]
 async fn a_request_that_fails_on_a_reused_connection_is_not_retried() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let client = HttpClient::new(
-        Endpoint::tcp(&listener.local_addr().unwrap().to_string()),
-        Tasks::new(),
-    );
+    let client = HttpClient::new(Endpoint::tcp(&listener.local_addr().unwrap().to_string()), Tasks::new());
     let server = async {
         let (mut stream, _) = listener.accept().await.unwrap();
         drop(listener); // A retry would fail with `Connect`.
@@ -87,14 +82,7 @@ fn authorities_are_split_into_host_and_port() {
 fn urls_select_the_transport_or_are_refused() {
     let endpoint = TcpEndpoint::from_url("https://[::1]/path?query").unwrap();
     assert_eq!(endpoint.host_and_port().unwrap(), ("::1", 443));
-    for url in [
-        "a:1",
-        "ftp://a",
-        "http://",
-        "http://:1",
-        "http://user@a",
-        "http://a:65536",
-    ] {
+    for url in ["a:1", "ftp://a", "http://", "http://:1", "http://user@a", "http://a:65536"] {
         assert!(TcpEndpoint::from_url(url).is_err(), "{url}");
     }
 }

@@ -49,28 +49,24 @@ pub(super) async fn handshake<S: super::connect::Stream>(
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth();
-    let shaken = timeout(
-        HANDSHAKE,
-        TlsConnector::from(Arc::new(config)).connect(name, stream),
-    )
-    .await;
-    shaken
-        .map_err(|_| format!("the TLS handshake with {host} timed out"))?
-        .map_err(
-            |error| match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-                Some(Error::InvalidMessage(_)) => format!("{host} does not use TLS on this port"),
-                Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
-                    format!("TLS with {host}: invalid peer certificate: its issuer is not trusted")
-                }
-                Some(Error::InvalidCertificate(CertificateError::ExpiredContext { .. })) => {
-                    format!("TLS with {host}: the certificate has expired; renew it, or check this machine's clock")
-                }
-                Some(Error::InvalidCertificate(CertificateError::NotValidYetContext { .. })) => {
-                    format!("TLS with {host}: the certificate is not valid yet; check this machine's clock")
-                }
-                _ => format!("TLS with {host}: {error}"),
-            },
-        )
+    let shaken = timeout(HANDSHAKE, TlsConnector::from(Arc::new(config)).connect(name, stream)).await;
+    shaken.map_err(|_| format!("the TLS handshake with {host} timed out"))?.map_err(|error| {
+        match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+            Some(Error::InvalidMessage(_)) => format!("{host} does not use TLS on this port"),
+            Some(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
+                format!("TLS with {host}: invalid peer certificate: its issuer is not trusted")
+            }
+            Some(Error::InvalidCertificate(CertificateError::ExpiredContext { .. })) => {
+                format!(
+                    "TLS with {host}: the certificate has expired; renew it, or check this machine's clock"
+                )
+            }
+            Some(Error::InvalidCertificate(CertificateError::NotValidYetContext { .. })) => {
+                format!("TLS with {host}: the certificate is not valid yet; check this machine's clock")
+            }
+            _ => format!("TLS with {host}: {error}"),
+        }
+    })
 }
 
 /// Standard verification that also accepts a server certificate that is itself in the CA file.
@@ -86,11 +82,7 @@ impl Verifier {
     /// Trusts `ca`, or else `SSL_CERT_FILE`, or else the system's bundle.
     fn load(ca: Option<PathBuf>) -> Result<Self, String> {
         let file = ca
-            .or_else(|| {
-                std::env::var_os("SSL_CERT_FILE")
-                    .filter(|path| !path.is_empty())
-                    .map(PathBuf::from)
-            })
+            .or_else(|| std::env::var_os("SSL_CERT_FILE").filter(|path| !path.is_empty()).map(PathBuf::from))
             .or_else(|| SYSTEM.iter().map(PathBuf::from).find(|file| file.is_file()))
             .ok_or("no trusted certificate authorities: install ca-certificates, or specify a CA file")?;
         let pem = read_pem(&file).map_err(|error| error.to_string())?;
@@ -121,9 +113,7 @@ impl ServerCertVerifier for Verifier {
             });
         match pinned {
             true => verify_server_name(&leaf.try_into()?, name).map(|()| ServerCertVerified::assertion()),
-            false => self
-                .webpki
-                .verify_server_cert(leaf, intermediates, name, ocsp, now),
+            false => self.webpki.verify_server_cert(leaf, intermediates, name, ocsp, now),
         }
     }
 
@@ -201,10 +191,7 @@ mod tests {
         let client = async {
             let mut stream = connect(TcpStream::connect(address).await.unwrap(), host, ca).await?;
             let mut text = String::new();
-            stream
-                .read_to_string(&mut text)
-                .await
-                .map_err(|why| why.to_string())?;
+            stream.read_to_string(&mut text).await.map_err(|why| why.to_string())?;
             Ok(text)
         };
         tokio::join!(server, client).1
@@ -218,23 +205,14 @@ mod tests {
         let file = dir.join("ca.pem");
         std::fs::write(&file, good.0.pem()).unwrap();
         let ca = || Some(file.clone());
-        assert_eq!(
-            said("hook.test", "hook.test", &good, ca()).await.unwrap(),
-            "hello"
-        );
-        assert_eq!(
-            said("127.0.0.1", "127.0.0.1", &good, ca()).await.unwrap(),
-            "hello"
-        );
+        assert_eq!(said("hook.test", "hook.test", &good, ca()).await.unwrap(), "hello");
+        assert_eq!(said("127.0.0.1", "127.0.0.1", &good, ca()).await.unwrap(), "hello");
         let name = said("hook.test", "other.test", &good, ca()).await.unwrap_err();
         assert!(name.contains("not valid for name"), "{name}");
         let stranger = said("hook.test", "hook.test", &other, ca()).await.unwrap_err();
         assert!(stranger.contains("invalid peer certificate"), "{stranger}");
         let unknown = said("hook.test", "hook.test", &good, None).await.unwrap_err();
-        assert!(
-            unknown.contains("certificate") || unknown.contains("authorities"),
-            "{unknown}"
-        );
+        assert!(unknown.contains("certificate") || unknown.contains("authorities"), "{unknown}");
         std::fs::write(&file, "nothing").unwrap();
         let empty = said("hook.test", "hook.test", &good, ca()).await.unwrap_err();
         assert!(empty.contains("no certificate"), "{empty}");

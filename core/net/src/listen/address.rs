@@ -11,19 +11,13 @@ pub fn parse_address(text: &str, default_port: u16) -> Result<SocketAddr, String
     if host.is_empty() {
         return Ok((Ipv4Addr::UNSPECIFIED, port).into());
     }
-    let addresses = (host, port)
-        .to_socket_addrs()
-        .map_err(|error| format!("cannot resolve {host}: {error}"))?;
-    addresses
-        .min_by_key(SocketAddr::is_ipv6)
-        .ok_or_else(|| format!("{host} has no address"))
+    let addresses =
+        (host, port).to_socket_addrs().map_err(|error| format!("cannot resolve {host}: {error}"))?;
+    addresses.min_by_key(SocketAddr::is_ipv6).ok_or_else(|| format!("{host} has no address"))
 }
 
 fn split(text: &str, default_port: u16) -> Result<(&str, u16), String> {
-    let bare = text
-        .strip_prefix('[')
-        .and_then(|rest| rest.strip_suffix(']'))
-        .unwrap_or(text);
+    let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
     if bare.parse::<IpAddr>().is_ok() {
         return Ok((bare, default_port));
     }
@@ -34,9 +28,7 @@ fn split(text: &str, default_port: u16) -> Result<(&str, u16), String> {
     };
     // The system resolver would read "9000" or "10.1" as an abbreviated IPv4 address.
     let is_name = host.contains(|c: char| c.is_ascii_alphabetic())
-        && host
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
+        && host.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
     match is_name || text.starts_with(':') {
         true => Ok((host, port)),
         false => Err(usage.into()),
@@ -60,15 +52,7 @@ mod tests {
         ] {
             assert_eq!(parse_address(text, 7300).unwrap().to_string(), expected);
         }
-        for text in [
-            "",
-            ":",
-            "9000",
-            "10.1:80",
-            ":65536",
-            "http://localhost",
-            "localhost\u{a0}:1",
-        ] {
+        for text in ["", ":", "9000", "10.1:80", ":65536", "http://localhost", "localhost\u{a0}:1"] {
             assert!(split(text, 7300).is_err(), "{text}");
         }
     }

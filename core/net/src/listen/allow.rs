@@ -20,8 +20,6 @@ impl AllowList {
     pub fn allows(&self, peer: Peer) -> bool {
         let networks = self.0.read();
         networks.is_empty()
-            || peer
-                .remote
-                .is_none_or(|remote| networks.iter().any(|network| network.contains(remote.ip())))
+            || peer.remote.is_none_or(|remote| networks.iter().any(|network| network.contains(remote.ip())))
     }
 }

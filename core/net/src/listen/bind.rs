@@ -39,12 +39,7 @@ impl Listener {
         // Connections in TIME_WAIT must not delay a restart.
         socket.set_reuseaddr(true)?;
         socket.bind(address)?;
-        Ok(Self(
-            Kind::Tcp(socket.listen(BACKLOG)?),
-            TrustedProxies::default(),
-            None,
-            AllowList::default(),
-        ))
+        Ok(Self(Kind::Tcp(socket.listen(BACKLOG)?), TrustedProxies::default(), None, AllowList::default()))
     }
 
     /// Binds a Unix socket with mode 0600. A stale socket file is replaced, and a live one is `AddrInUse`. Dropping the
@@ -52,11 +47,7 @@ impl Listener {
     pub async fn unix(path: &Path) -> io::Result<Self> {
         match UnixStream::connect(path).await {
             Ok(_) => return Err(io::ErrorKind::AddrInUse.into()),
-            Err(e)
-                if matches!(
-                    e.kind(),
-                    io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused
-                ) => {}
+            Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused) => {}
             Err(e) => return Err(e),
         }
         // Bind under a temporary name, so that no client can connect before the mode is set.
@@ -65,12 +56,7 @@ impl Listener {
         let listener = UnixListener::bind(&fresh)?;
         std::fs::set_permissions(&fresh, Permissions::from_mode(0o600))?;
         std::fs::rename(&fresh, path)?;
-        Ok(Self(
-            Kind::Unix(listener, path.to_owned()),
-            TrustedProxies::default(),
-            None,
-            AllowList::default(),
-        ))
+        Ok(Self(Kind::Unix(listener, path.to_owned()), TrustedProxies::default(), None, AllowList::default()))
     }
 
     /// Accepts forwarding headers from these proxies.

@@ -66,11 +66,7 @@ impl Body {
         if self.is_end_stream() {
             return None;
         }
-        let drain = !waits
-            && self
-                .size_hint()
-                .exact()
-                .is_some_and(|length| length <= DRAIN_MAX_BYTES);
+        let drain = !waits && self.size_hint().exact().is_some_and(|length| length <= DRAIN_MAX_BYTES);
         let (sender, body) = oneshot::channel();
         self.unwanted = Some(sender);
         Some(Leftover { body, drain })

@@ -65,10 +65,7 @@ impl Activity {
     }
 
     fn enter(&self, from: u8, to: u8) -> bool {
-        let entered = self
-            .phase
-            .compare_exchange(from, to, Ordering::AcqRel, Ordering::Acquire)
-            .is_ok();
+        let entered = self.phase.compare_exchange(from, to, Ordering::AcqRel, Ordering::Acquire).is_ok();
         if entered {
             self.since.store(self.now(), Ordering::Release);
         }
@@ -173,9 +170,7 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for TrackedStream<T> {
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         // hyper flushes only after it has emptied its own buffer, but TLS may still hold records.
         let polled = Pin::new(&mut self.inner).poll_flush(cx);
-        self.activity
-            .writing
-            .store(polled.is_pending(), Ordering::Release);
+        self.activity.writing.store(polled.is_pending(), Ordering::Release);
         if polled.is_ready() {
             self.activity.unflushed.store(false, Ordering::Release);
         }

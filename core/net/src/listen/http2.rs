@@ -32,13 +32,8 @@ const SEND_BUFFER_BYTES: usize = 256 << 10;
 /// Time for an idle client to acknowledge `GOAWAY`.
 const GOAWAY_TIMEOUT: Duration = Duration::from_secs(1);
 /// HTTP/2 forbids these headers.
-const CONNECTION_HEADERS: [&str; 5] = [
-    "connection",
-    "keep-alive",
-    "proxy-connection",
-    "transfer-encoding",
-    "upgrade",
-];
+const CONNECTION_HEADERS: [&str; 5] =
+    ["connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade"];
 
 pub(super) type Error = Box<dyn std::error::Error + Send + Sync>;
 type ResponseBody = UnsyncBoxBody<Bytes, Error>;
@@ -148,9 +143,7 @@ impl Server {
             head.headers.remove(name);
         }
         let now = UNIX_EPOCH + Duration::from_micros(self.clock.system_micros().max(0) as u64);
-        head.headers
-            .entry(DATE)
-            .or_insert(httpdate::fmt_http_date(now).try_into()?);
+        head.headers.entry(DATE).or_insert(httpdate::fmt_http_date(now).try_into()?);
         let no_content = matches!(head.status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED);
         if no_content {
             head.headers.remove(CONTENT_LENGTH);
@@ -209,19 +202,12 @@ fn to_http1(head: &mut Parts, has_body: bool) -> Option<()> {
     let headers = &mut head.headers;
     if let Some(authority) = head.uri.authority() {
         let host = HeaderValue::from_str(authority.as_str()).ok()?;
-        if headers
-            .insert(HOST, host.clone())
-            .is_some_and(|other| other != host)
-        {
+        if headers.insert(HOST, host.clone()).is_some_and(|other| other != host) {
             return None;
         }
     }
     head.uri = Uri::from(head.uri.path_and_query()?.clone());
-    let cookies: Vec<_> = headers
-        .get_all(COOKIE)
-        .iter()
-        .map(HeaderValue::as_bytes)
-        .collect();
+    let cookies: Vec<_> = headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes).collect();
     if cookies.len() > 1 {
         let joined = HeaderValue::from_bytes(&cookies.join(&b"; "[..])).ok()?;
         headers.insert(COOKIE, joined);

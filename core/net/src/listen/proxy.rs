@@ -100,22 +100,14 @@ fn warn_once(peer: Peer, trusted: bool) {
 /// The elements of a comma-separated header, over all of its lines.
 fn right_to_left<'a>(headers: &'a HeaderMap, name: &'static str) -> impl Iterator<Item = &'a [u8]> {
     let lines = headers.get_all(name).into_iter().rev();
-    lines
-        .flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b','))
-        .map(<[u8]>::trim_ascii)
+    lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b',')).map(<[u8]>::trim_ascii)
 }
 
 /// An address with or without a port. An unknown port is 0.
 fn address(text: &[u8]) -> Option<SocketAddr> {
     let text = str::from_utf8(text).ok()?;
-    let bare = text
-        .strip_prefix('[')
-        .and_then(|rest| rest.strip_suffix(']'))
-        .unwrap_or(text);
-    bare.parse()
-        .map(|ip| SocketAddr::new(ip, 0))
-        .or_else(|_| text.parse())
-        .ok()
+    let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
+    bare.parse().map(|ip| SocketAddr::new(ip, 0)).or_else(|_| text.parse()).ok()
 }
 
 fn restore_host(headers: &mut HeaderMap) -> Option<()> {
@@ -123,9 +115,7 @@ fn restore_host(headers: &mut HeaderMap) -> Option<()> {
         return Some(());
     };
     let forwarded = Authority::try_from(text).ok().filter(|_| !text.contains(&b'@'))?;
-    let current = headers
-        .get(HOST)
-        .and_then(|host| Authority::try_from(host.as_bytes()).ok());
+    let current = headers.get(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
     // nginx's `$host` drops the port, which is part of the signature.
     if !current.is_some_and(|host| host.host().eq_ignore_ascii_case(forwarded.as_str())) {
         headers.insert(HOST, forwarded.as_str().parse().ok()?);
@@ -136,15 +126,9 @@ fn restore_host(headers: &mut HeaderMap) -> Option<()> {
 /// Puts back signed headers that the proxy removed. If the client sent another value, the signature check fails.
 fn restore_signed(headers: &mut HeaderMap) {
     let authorization = headers.get(AUTHORIZATION).cloned();
-    let signed = authorization.as_ref().and_then(|value| {
-        value
-            .to_str()
-            .ok()?
-            .split_once("SignedHeaders=")?
-            .1
-            .split(',')
-            .next()
-    });
+    let signed = authorization
+        .as_ref()
+        .and_then(|value| value.to_str().ok()?.split_once("SignedHeaders=")?.1.split(',').next());
     for (name, value) in REMOVED_BY_PROXIES {
         if signed.is_some_and(|names| names.split(';').any(|signed| signed == name)) {
             headers.entry(name).or_insert(HeaderValue::from_static(value));
@@ -163,9 +147,7 @@ mod tests {
         for (name, value) in lines {
             headers.append(*name, value.parse().unwrap());
         }
-        let peer = Peer {
-            remote: address(from.as_bytes()),
-        };
+        let peer = Peer { remote: address(from.as_bytes()) };
         let client = trusted.resolve(peer, &mut headers).ok()?;
         Some((client.remote.unwrap().ip().to_string(), headers))
     }
@@ -187,11 +169,7 @@ mod tests {
 
     #[test]
     fn the_forwarded_host_replaces_host_but_never_drops_its_port() {
-        for (forwarded, host) in [
-            ("b.test", "b.test"),
-            ("a.test:2", "a.test:2"),
-            ("a.test", "a.test:1"),
-        ] {
+        for (forwarded, host) in [("b.test", "b.test"), ("a.test:2", "a.test:2"), ("a.test", "a.test:1")] {
             let lines = [("host", "a.test:1"), ("x-forwarded-host", forwarded)];
             assert_eq!(resolve("10.0.0.1", &lines).unwrap().1[HOST], host);
             assert_eq!(resolve("10.0.1.1", &lines).unwrap().1[HOST], "a.test:1");

@@ -85,13 +85,7 @@ impl Connections {
     }
 
     fn abort_all(&self) {
-        let all: Vec<_> = self
-            .open
-            .lock()
-            .by_id
-            .values()
-            .map(|(_, abort)| abort.clone())
-            .collect();
+        let all: Vec<_> = self.open.lock().by_id.values().map(|(_, abort)| abort.clone()).collect();
         all.iter().for_each(AbortHandle::abort);
     }
 }
@@ -122,9 +116,7 @@ fn serve_boxed(
             proxies: listener.proxies().clone(),
             allowed: listener.allow_list().clone(),
             acceptor: listener.tls().map(|tls| tls.acceptor(&["h2", "http/1.1"])),
-            http2_requests: Arc::new(Semaphore::new(
-                options.max_connections.min(Semaphore::MAX_PERMITS),
-            )),
+            http2_requests: Arc::new(Semaphore::new(options.max_connections.min(Semaphore::MAX_PERMITS))),
             options: options.clone(),
         });
         let mut shutdown = runtime.tasks.shutdown_signal();
@@ -154,25 +146,13 @@ pub(super) async fn back_off(error: &std::io::Error) {
 
 fn timeouts(options: &ListenOptions, open: usize) -> Timeouts {
     let crowded = open > options.max_connections / 2;
-    let idle = if crowded {
-        options.idle_timeout / 10
-    } else {
-        options.idle_timeout
-    };
-    Timeouts {
-        idle,
-        head: options.head_timeout,
-        stall: options.body_stall,
-    }
+    let idle = if crowded { options.idle_timeout / 10 } else { options.idle_timeout };
+    Timeouts { idle, head: options.head_timeout, stall: options.body_stall }
 }
 
 async fn drain(connections: &Connections, options: &ListenOptions) {
     connections.draining.store(true, Ordering::Release);
-    let timeouts = Timeouts {
-        idle: Duration::ZERO,
-        head: DRAIN_HEAD,
-        stall: options.body_stall,
-    };
+    let timeouts = Timeouts { idle: Duration::ZERO, head: DRAIN_HEAD, stall: options.body_stall };
     let step = Duration::from_millis(10);
     let mut left = options.drain;
     while connections.count() > 0 && !left.is_zero() {
@@ -216,20 +196,15 @@ fn admit(
     let mut open = connections.open.lock();
     open.last += 1;
     let id = open.last;
-    let entry = Entry {
-        id,
-        connections: connections.clone(),
-    };
+    let entry = Entry { id, connections: connections.clone() };
     connections.gauge.inc();
-    let task = runtime
-        .tasks
-        .spawn(TaskKind::Connection, options.name, async move {
-            let _entry = entry;
-            // Errors that the client causes are not server faults.
-            if let Err(error) = connection(accepted, answering).await {
-                tracing::trace!(%error, "connection closed");
-            }
-        });
+    let task = runtime.tasks.spawn(TaskKind::Connection, options.name, async move {
+        let _entry = entry;
+        // Errors that the client causes are not server faults.
+        if let Err(error) = connection(accepted, answering).await {
+            tracing::trace!(%error, "connection closed");
+        }
+    });
     open.by_id.insert(id, (activity, task.abort_handle()));
 }
 
@@ -303,34 +278,20 @@ struct ConnectionState {
 
 /// The parser stops reading a head at its limit, but may have read up to that much more by then.
 fn head_bytes(request: &Request<Body>) -> usize {
-    let uri = request
-        .uri()
-        .path_and_query()
-        .map_or(0, |path| path.as_str().len());
-    uri + request
-        .headers()
-        .iter()
-        .map(|(name, value)| name.as_str().len() + value.len() + 4)
-        .sum::<usize>()
+    let uri = request.uri().path_and_query().map_or(0, |path| path.as_str().len());
+    uri + request.headers().iter().map(|(name, value)| name.as_str().len() + value.len() + 4).sum::<usize>()
 }
 
 fn reject(status: StatusCode, message: &'static str) -> Response<BoxedBody> {
     let mut response = Response::new(box_body(Full::from(message)));
     *response.status_mut() = status;
-    response
-        .headers_mut()
-        .insert(CONNECTION, HeaderValue::from_static("close"));
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     response
 }
 
 impl ConnectionState {
     async fn answer(self, request: Request<Source>) -> Response<BoxedBody> {
-        let Connections {
-            options,
-            proxies,
-            acceptor,
-            ..
-        } = &*self.connections;
+        let Connections { options, proxies, acceptor, .. } = &*self.connections;
         let clock = self.runtime.clock.clone();
         let mut request = request.map(|body| Body::new(body, clock, options.body_stall, options.body_rate));
         let waits = request.headers().contains_key(EXPECT);
@@ -340,10 +301,7 @@ impl ConnectionState {
                 match proxies.resolve(self.peer, request.headers_mut()) {
                     Ok(client) if !self.connections.allowed.allows(client) => {
                         self.runtime.metrics.refused(options.name);
-                        reject(
-                            StatusCode::FORBIDDEN,
-                            "Your address is not in this service's allow list.\n",
-                        )
+                        reject(StatusCode::FORBIDDEN, "Your address is not in this service's allow list.\n")
                     }
                     Ok(client) => {
                         if acceptor.is_some() {
@@ -361,9 +319,7 @@ impl ConnectionState {
             None => true,
         };
         if !reusable || self.connections.draining.load(Ordering::Acquire) {
-            response
-                .headers_mut()
-                .insert(CONNECTION, HeaderValue::from_static("close"));
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         response
     }

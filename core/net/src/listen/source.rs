@@ -25,9 +25,7 @@ pub(super) enum Source {
 
 impl Source {
     pub fn http2(stream: RecvStream, headers: &HeaderMap, on_read: oneshot::Sender<()>) -> Self {
-        let declared = headers
-            .get(CONTENT_LENGTH)
-            .and_then(|value| value.to_str().ok()?.parse().ok());
+        let declared = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
         Self::Http2 {
             remaining: declared.or(stream.is_end_stream().then_some(0)),
             stream,
@@ -43,11 +41,7 @@ impl Body for Source {
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
         match self.get_mut() {
             Self::Http1(body) => Pin::new(body).poll_frame(cx).map_err(Error::from),
-            Self::Http2 {
-                stream,
-                remaining,
-                on_read,
-            } => {
+            Self::Http2 { stream, remaining, on_read } => {
                 if let Some(on_read) = on_read.take() {
                     let _ = on_read.send(());
                 }

@@ -57,9 +57,7 @@ impl Certificate {
             _ => Arc::default(),
         };
         if names.is_empty() {
-            return Err(invalid(
-                "the first certificate has no subjectAltName, which clients require",
-            ));
+            return Err(invalid("the first certificate has no subjectAltName, which clients require"));
         }
         if matches!(leaf.extended_key_usage(), Ok(Some(usage)) if !usage.value.server_auth) {
             return Err(invalid("the certificate's extendedKeyUsage lacks serverAuth"));
@@ -98,10 +96,7 @@ impl Certificate {
     /// The chain as PEM, without anything else that its file contained.
     pub fn chain_pem(&self) -> String {
         let encode = |der: &CertificateDer<'_>| {
-            let lines: String = der
-                .chunks(48)
-                .map(|line| BASE64_STANDARD.encode(line) + "\n")
-                .collect();
+            let lines: String = der.chunks(48).map(|line| BASE64_STANDARD.encode(line) + "\n").collect();
             format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n")
         };
         self.key.cert.iter().map(encode).collect()
@@ -134,12 +129,10 @@ impl Certificate {
 
     /// Whether one of the names matches a host name or IP address. A wildcard matches exactly one label.
     pub fn covers(&self, host: &str) -> bool {
-        self.names
-            .iter()
-            .any(|name| match (name.strip_prefix("*."), host.split_once('.')) {
-                (Some(domain), Some((_, parent))) => domain.eq_ignore_ascii_case(parent),
-                _ => name.eq_ignore_ascii_case(host),
-            })
+        self.names.iter().any(|name| match (name.strip_prefix("*."), host.split_once('.')) {
+            (Some(domain), Some((_, parent))) => domain.eq_ignore_ascii_case(parent),
+            _ => name.eq_ignore_ascii_case(host),
+        })
     }
 
     /// Checks that `now` is within the validity period.
@@ -147,10 +140,7 @@ impl Certificate {
         if now > self.not_after() {
             Err(invalid(format!("the certificate expired on {}", self.not_after)))
         } else if now < self.not_before() - CLOCK_SKEW_SECONDS {
-            Err(invalid(format!(
-                "the certificate is not valid before {}; check the clock",
-                self.not_before
-            )))
+            Err(invalid(format!("the certificate is not valid before {}; check the clock", self.not_before)))
         } else {
             Ok(())
         }
@@ -172,18 +162,12 @@ impl PartialEq for Certificate {
 pub fn read_pem(path: &Path) -> Result<String, CertificateError> {
     let read = || {
         let mut bytes = Vec::new();
-        std::fs::File::open(path)?
-            .take(MAX_FILE_BYTES + 1)
-            .read_to_end(&mut bytes)?;
+        std::fs::File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
         if bytes.len() as u64 > MAX_FILE_BYTES {
-            return Err(io::Error::other(format!(
-                "it exceeds the limit of {MAX_FILE_BYTES} bytes"
-            )));
+            return Err(io::Error::other(format!("it exceeds the limit of {MAX_FILE_BYTES} bytes")));
         }
         if bytes.contains(&0) {
-            return Err(io::Error::other(
-                "it is not PEM text; convert DER, PKCS #12 or UTF-16 files first",
-            ));
+            return Err(io::Error::other("it is not PEM text; convert DER, PKCS #12 or UTF-16 files first"));
         }
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     };
@@ -212,9 +196,7 @@ fn parse_key(pem: &str) -> Result<PrivateKeyDer<'static>, CertificateError> {
 /// Removes what editors and copying add: byte order marks, no-break spaces, indentation and other line endings.
 fn normalize(pem: &str) -> String {
     let text = pem.replace('\u{feff}', "").replace('\u{a0}', " ");
-    text.split(['\r', '\n'])
-        .flat_map(|line| [line.trim(), "\n"])
-        .collect()
+    text.split(['\r', '\n']).flat_map(|line| [line.trim(), "\n"]).collect()
 }
 
 fn host(name: &GeneralName<'_>) -> Option<String> {

@@ -99,15 +99,10 @@ impl Acceptor {
             stream.write_all(response.as_bytes()).await?;
             stream.shutdown().await?;
             linger(stream).await;
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                "plaintext on a TLS port",
-            ));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "plaintext on a TLS port"));
         }
         let stream = BufReader::with_capacity(READ_BUFFER_BYTES, stream);
-        tokio_rustls::TlsAcceptor::from(self.config())
-            .accept(stream)
-            .await
+        tokio_rustls::TlsAcceptor::from(self.config()).accept(stream).await
     }
 
     /// The configuration, for a server that drives rustls itself.
@@ -131,9 +126,7 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
         ],
     };
     let mut provider = ring::default_provider();
-    provider
-        .cipher_suites
-        .sort_by_key(|suite| !preferred.contains(&suite.suite()));
+    provider.cipher_suites.sort_by_key(|suite| !preferred.contains(&suite.suite()));
     Arc::new(provider)
 }
 

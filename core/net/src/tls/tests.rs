@@ -34,10 +34,7 @@ impl Service for Large {
     async fn call(&self, _: Peer, request: Request<Body>) -> Response<Self::Body> {
         let response = Response::builder().header("scheme", scheme(request.headers()));
         let status = request.into_body().collect().await.map_or(400, |_| 200);
-        response
-            .status(status)
-            .body(vec![0; RESPONSE_BYTES].into())
-            .unwrap()
+        response.status(status).body(vec![0; RESPONSE_BYTES].into()).unwrap()
     }
 }
 
@@ -54,15 +51,11 @@ impl Fixture {
         let ((chain, key), tls, tasks) = (pem(), ServerTls::default(), Tasks::new());
         tls.set(Certificate::from_pem(&chain, &key).unwrap());
         let listener = Listener::bind(([127, 0, 0, 1], 0).into()).await.unwrap();
-        let listener = listener
-            .with_tls(tls.clone())
-            .behind(TrustedProxies::parse(&["127.0.0.1".into()]).unwrap());
+        let listener =
+            listener.with_tls(tls.clone()).behind(TrustedProxies::parse(&["127.0.0.1".into()]).unwrap());
         let address = listener.address().unwrap();
-        let runtime = Runtime {
-            clock: Clock::system(),
-            tasks: tasks.clone(),
-            metrics: stead_metrics::Metrics::new(),
-        };
+        let runtime =
+            Runtime { clock: Clock::system(), tasks: tasks.clone(), metrics: stead_metrics::Metrics::new() };
         tasks.spawn(TaskKind::Listener, "server", server(listener, runtime));
         Self { address, tls, tasks }
     }
@@ -75,38 +68,26 @@ impl Fixture {
 
     async fn connect(&self) -> tokio_rustls::client::TlsStream<TcpStream> {
         let mut roots = rustls::RootCertStore::empty();
-        roots
-            .add(self.tls.certificate().unwrap().key.cert[0].clone())
-            .unwrap();
+        roots.add(self.tls.certificate().unwrap().key.cert[0].clone()).unwrap();
         let builder =
             rustls::ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
-        let mut config = builder
-            .unwrap()
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let mut config = builder.unwrap().with_root_certificates(roots).with_no_client_auth();
         config.alpn_protocols = vec![b"h2".to_vec()];
         let stream = TcpStream::connect(self.address).await.unwrap();
         let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
-        connector
-            .connect("a.example.test".try_into().unwrap(), stream)
-            .await
-            .unwrap()
+        connector.connect("a.example.test".try_into().unwrap(), stream).await.unwrap()
     }
 
     async fn http2(&self) -> (SendRequest<Bytes>, JoinHandle<Result<(), h2::Error>>) {
         let (client, connection) = h2::client::handshake(self.connect().await).await.unwrap();
-        (
-            client,
-            self.tasks.spawn(TaskKind::Background, "client", connection),
-        )
+        (client, self.tasks.spawn(TaskKind::Background, "client", connection))
     }
 }
 
 async fn send(client: &SendRequest<Bytes>, headers: &[(&str, &str)], end: bool) -> Response<h2::RecvStream> {
-    let request = headers.iter().fold(
-        Request::put("https://a.example.test/"),
-        |request, (name, value)| request.header(*name, *value),
-    );
+    let request = headers.iter().fold(Request::put("https://a.example.test/"), |request, (name, value)| {
+        request.header(*name, *value)
+    });
     let mut client = client.clone().ready().await.unwrap();
     let (response, _body) = client.send_request(request.body(()).unwrap(), end).unwrap();
     eventually(response).await.unwrap()
@@ -131,11 +112,7 @@ async fn other_protocols_get_tls() {
 #[tokio::test]
 async fn silent_handshakes_and_idle_connections_time_out() {
     let server = Fixture::http(|options| options.head_timeout = SHORT).await;
-    assert!(
-        eventually(TcpStream::connect(server.address).await.unwrap().read_u8())
-            .await
-            .is_err()
-    );
+    assert!(eventually(TcpStream::connect(server.address).await.unwrap().read_u8()).await.is_err());
     let server = Fixture::http(|options| options.idle_timeout = SHORT).await;
     let (_client, connection) = server.http2().await;
     assert!(eventually(connection).await.is_ok());
@@ -155,16 +132,8 @@ async fn http2_applies_the_header_and_proxy_rules() {
     let server = Fixture::http(|_| {}).await;
     let (client, _) = server.http2().await;
     assert_eq!(send(&client, &[], true).await.headers()["scheme"], "https");
-    assert_eq!(
-        send(&client, &[("x-forwarded-proto", "http")], true)
-            .await
-            .headers()["scheme"],
-        "http"
-    );
-    assert_eq!(
-        send(&client, &[("host", "b.example.test")], true).await.status(),
-        400
-    );
+    assert_eq!(send(&client, &[("x-forwarded-proto", "http")], true).await.headers()["scheme"], "http");
+    assert_eq!(send(&client, &[("host", "b.example.test")], true).await.status(), 400);
     assert_eq!(send(&client, &[("a", "b"); 300], true).await.status(), 431);
 }
 

@@ -22,10 +22,7 @@ impl Service for Echo {
     type Body = Full<Bytes>;
 
     async fn call(&self, peer: Peer, request: Request<Body>) -> Response<Full<Bytes>> {
-        let wait = request
-            .headers()
-            .get("x-wait")
-            .and_then(|value| value.to_str().ok()?.parse().ok());
+        let wait = request.headers().get("x-wait").and_then(|value| value.to_str().ok()?.parse().ok());
         if let Some(wait) = wait {
             tokio::time::sleep(Duration::from_millis(wait)).await;
         }
@@ -64,16 +61,8 @@ async fn start(options: ListenOptions) -> (SocketAddr, Tasks) {
     let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let address = listener.address().unwrap();
     assert_ne!(address.port(), 0);
-    let runtime = Runtime {
-        clock: Clock::system(),
-        tasks: tasks.clone(),
-        metrics: Metrics::new(),
-    };
-    tasks.spawn(
-        TaskKind::Listener,
-        "test",
-        serve(listener, Echo, options, runtime),
-    );
+    let runtime = Runtime { clock: Clock::system(), tasks: tasks.clone(), metrics: Metrics::new() };
+    tasks.spawn(TaskKind::Listener, "test", serve(listener, Echo, options, runtime));
     (address, tasks)
 }
 
@@ -98,10 +87,7 @@ async fn all(stream: &mut (impl AsyncRead + Unpin)) -> String {
 }
 
 fn post(body: &str) -> String {
-    format!(
-        "POST / HTTP/1.1\r\nhost: x\r\ncontent-length: {}\r\n\r\n{body}",
-        body.len()
-    )
+    format!("POST / HTTP/1.1\r\nhost: x\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }
 
 #[tokio::test]
@@ -111,10 +97,7 @@ async fn head_and_small_body_come_together_and_the_connection_is_kept() {
     for body in ["hello", "again"] {
         send(&mut stream, &post(body)).await;
         let answer = first(&mut stream).await;
-        assert!(
-            answer.starts_with("HTTP/1.1 200") && answer.ends_with(body),
-            "{answer}"
-        );
+        assert!(answer.starts_with("HTTP/1.1 200") && answer.ends_with(body), "{answer}");
         assert!(answer.contains("content-length: 5"));
     }
 }
@@ -124,18 +107,11 @@ async fn who_is_refused_while_it_sends_its_body_gets_the_answer_and_keeps_the_co
     let (address, _tasks) = start(quick()).await;
     let mut stream = TcpStream::connect(address).await.unwrap();
     for _ in 0..3 {
-        send(
-            &mut stream,
-            "POST / HTTP/1.1\r\nhost: x\r\nx-refuse: yes\r\ncontent-length: 5\r\n\r\n",
-        )
-        .await;
+        send(&mut stream, "POST / HTTP/1.1\r\nhost: x\r\nx-refuse: yes\r\ncontent-length: 5\r\n\r\n").await;
         tokio::time::sleep(Duration::from_millis(50)).await;
         send(&mut stream, "hello").await;
         let answer = first(&mut stream).await;
-        assert!(
-            answer.starts_with("HTTP/1.1 403") && answer.ends_with("no"),
-            "{answer}"
-        );
+        assert!(answer.starts_with("HTTP/1.1 403") && answer.ends_with("no"), "{answer}");
     }
     // A client that sends `Expect: 100-continue` is not asked for the body.
     send(
@@ -162,11 +138,8 @@ async fn an_idle_connection_outlives_the_head_timeout_but_not_its_own() {
     tokio::time::sleep(Duration::from_millis(1500)).await;
     send(&mut patient, &post("still here")).await;
     assert!(first(&mut patient).await.ends_with("still here"));
-    let (address, _tasks) = start(ListenOptions {
-        idle_timeout: Duration::from_millis(200),
-        ..quick()
-    })
-    .await;
+    let (address, _tasks) =
+        start(ListenOptions { idle_timeout: Duration::from_millis(200), ..quick() }).await;
     let mut stream = TcpStream::connect(address).await.unwrap();
     send(&mut stream, &post("a")).await;
     assert!(all(&mut stream).await.ends_with("\r\n\r\na"));
@@ -176,21 +149,12 @@ async fn an_idle_connection_outlives_the_head_timeout_but_not_its_own() {
 async fn a_head_that_is_too_large_is_refused() {
     let (address, _tasks) = start(quick()).await;
     let mut stream = TcpStream::connect(address).await.unwrap();
-    let head = format!(
-        "GET / HTTP/1.1\r\nhost: x\r\nx-big: {}\r\n\r\n",
-        "y".repeat(80 << 10)
-    );
+    let head = format!("GET / HTTP/1.1\r\nhost: x\r\nx-big: {}\r\n\r\n", "y".repeat(80 << 10));
     // The server may answer and close before all is sent.
     let _ = stream.write_all(head.as_bytes()).await;
     let answer = first(&mut stream).await;
-    assert!(
-        answer.is_empty() || answer.starts_with("HTTP/1.1 431"),
-        "{answer}"
-    );
-    assert_eq!(
-        answer.matches("HTTP/1.1").count(),
-        usize::from(!answer.is_empty())
-    );
+    assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 431"), "{answer}");
+    assert_eq!(answer.matches("HTTP/1.1").count(), usize::from(!answer.is_empty()));
 }
 
 #[tokio::test]
@@ -198,11 +162,7 @@ async fn a_head_may_have_hundreds_of_headers() {
     let (address, _tasks) = start(quick()).await;
     let mut stream = TcpStream::connect(address).await.unwrap();
     let headers: String = (0..250).map(|number| format!("x-{number}: v\r\n")).collect();
-    send(
-        &mut stream,
-        &format!("GET / HTTP/1.1\r\nhost: x\r\n{headers}\r\n"),
-    )
-    .await;
+    send(&mut stream, &format!("GET / HTTP/1.1\r\nhost: x\r\n{headers}\r\n")).await;
     assert!(first(&mut stream).await.starts_with("HTTP/1.1 200"));
 }
 
@@ -221,27 +181,16 @@ async fn a_head_just_above_the_limit_gets_a_431() {
 async fn bodies_that_stall_or_trickle_fail() {
     let (address, _tasks) = start(quick()).await;
     let mut stalled = TcpStream::connect(address).await.unwrap();
-    send(
-        &mut stalled,
-        "POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 10\r\n\r\nabc",
-    )
-    .await;
+    send(&mut stalled, "POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 10\r\n\r\nabc").await;
     let answer = first(&mut stalled).await;
     assert!(
         answer.starts_with("HTTP/1.1 400") && answer.contains("timed out waiting for body data"),
         "{answer}"
     );
-    let options = ListenOptions {
-        body_stall: Duration::from_millis(600),
-        ..quick()
-    };
+    let options = ListenOptions { body_stall: Duration::from_millis(600), ..quick() };
     let (address, _tasks) = start(options).await;
     let mut slow = TcpStream::connect(address).await.unwrap();
-    send(
-        &mut slow,
-        "POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 1000\r\n\r\n",
-    )
-    .await;
+    send(&mut slow, "POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 1000\r\n\r\n").await;
     let trickle = async {
         let (mut read, mut write) = slow.split();
         let drip = async {
@@ -260,11 +209,7 @@ async fn bodies_that_stall_or_trickle_fail() {
 
 #[tokio::test]
 async fn connections_above_the_cap_get_a_503() {
-    let (address, _tasks) = start(ListenOptions {
-        max_connections: 2,
-        ..quick()
-    })
-    .await;
+    let (address, _tasks) = start(ListenOptions { max_connections: 2, ..quick() }).await;
     let mut held = Vec::new();
     for _ in 0..2 {
         let mut stream = TcpStream::connect(address).await.unwrap();
@@ -291,21 +236,14 @@ async fn a_drain_finishes_what_began_and_nothing_else() {
     tasks.shutdown();
     assert_eq!(all(&mut idle).await, "");
     let answer = all(&mut busy).await;
-    assert!(
-        answer.starts_with("HTTP/1.1 200") && answer.contains("connection: close"),
-        "{answer}"
-    );
+    assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("connection: close"), "{answer}");
     assert_eq!(tasks.drain(TaskKind::Listener, Duration::from_secs(2)).await, 0);
     assert!(TcpStream::connect(address).await.is_err());
 }
 
 #[tokio::test]
 async fn a_drain_is_bounded() {
-    let (address, tasks) = start(ListenOptions {
-        drain: Duration::from_millis(200),
-        ..quick()
-    })
-    .await;
+    let (address, tasks) = start(ListenOptions { drain: Duration::from_millis(200), ..quick() }).await;
     let mut busy = TcpStream::connect(address).await.unwrap();
     send(&mut busy, "GET / HTTP/1.1\r\nhost: x\r\nx-wait: 60000\r\n\r\n").await;
     tokio::time::sleep(Duration::from_millis(100)).await;
@@ -320,30 +258,16 @@ async fn a_unix_socket_is_private_replaces_a_stale_one_and_refuses_a_live_one() 
     let path = dir.path().join("stead.sock");
     drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
     let listener = Listener::unix(&path).await.unwrap();
-    assert_eq!(
-        std::fs::metadata(&path).unwrap().permissions().mode() & 0o777,
-        0o600
-    );
+    assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
     let live = Listener::unix(&path).await.unwrap_err();
     assert_eq!(live.kind(), std::io::ErrorKind::AddrInUse);
     let tasks = Tasks::new();
-    let runtime = Runtime {
-        clock: Clock::system(),
-        tasks: tasks.clone(),
-        metrics: Metrics::new(),
-    };
-    tasks.spawn(
-        TaskKind::Listener,
-        "test",
-        serve(listener, Echo, quick(), runtime),
-    );
+    let runtime = Runtime { clock: Clock::system(), tasks: tasks.clone(), metrics: Metrics::new() };
+    tasks.spawn(TaskKind::Listener, "test", serve(listener, Echo, quick(), runtime));
     let mut stream = UnixStream::connect(&path).await.unwrap();
     send(&mut stream, &post("local")).await;
     let answer = first(&mut stream).await;
-    assert!(
-        answer.contains("x-local: yes") && answer.ends_with("local"),
-        "{answer}"
-    );
+    assert!(answer.contains("x-local: yes") && answer.ends_with("local"), "{answer}");
     tasks.shutdown();
     assert_eq!(tasks.drain(TaskKind::Listener, Duration::from_secs(5)).await, 0);
     assert!(!path.exists());

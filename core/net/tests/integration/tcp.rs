@@ -22,27 +22,13 @@ async fn connections_are_limited_and_drained() {
     let address = listener.address().unwrap();
     let (tasks, metrics) = (Tasks::new(), Metrics::new());
     let open = metrics.connections("echo");
-    let runtime = Runtime {
-        clock: Clock::system(),
-        tasks: tasks.clone(),
-        metrics,
-    };
-    let options = ListenOptions {
-        max_connections: 1,
-        drain: Duration::from_secs(2),
-        ..ListenOptions::new("echo")
-    };
-    let server = tasks.spawn(
-        TaskKind::Listener,
-        "echo",
-        serve_tcp(listener, options, runtime, echo),
-    );
+    let runtime = Runtime { clock: Clock::system(), tasks: tasks.clone(), metrics };
+    let options =
+        ListenOptions { max_connections: 1, drain: Duration::from_secs(2), ..ListenOptions::new("echo") };
+    let server = tasks.spawn(TaskKind::Listener, "echo", serve_tcp(listener, options, runtime, echo));
 
     let mut first = TcpStream::connect(address).await.unwrap();
-    assert_eq!(
-        first.read_u16().await.unwrap(),
-        first.local_addr().unwrap().port()
-    );
+    assert_eq!(first.read_u16().await.unwrap(), first.local_addr().unwrap().port());
     let mut excess = TcpStream::connect(address).await.unwrap();
     assert!(excess.read_u16().await.is_err());
     first.shutdown().await.unwrap();

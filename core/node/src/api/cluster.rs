@@ -12,44 +12,19 @@ use stead_module::codes;
 
 pub(super) fn routes() -> Vec<Route> {
     let routes = [
-        get(
-            "/api/v1/cluster",
-            "cluster",
-            "Members, roles, fault tolerance and join requests",
-            show,
-        )
-        .access(Access::Monitor)
-        .json::<wire::Cluster>(),
-        get(
-            "/api/v1/cluster/machines",
-            "cluster",
-            "Each member's location and hardware",
-            machines,
-        )
-        .access(Access::Monitor)
-        .json::<Vec<wire::NodeMachine>>(),
-        get(
-            "/api/v1/cluster/links",
-            "cluster",
-            "Each member's network links",
-            links,
-        )
-        .access(Access::Monitor)
-        .json::<Vec<wire::NodeLinks>>(),
-        post(
-            "/api/v1/cluster/stop",
-            "cluster",
-            "Stops all nodes, the leader last",
-            stop,
-        )
-        .json::<wire::Stopped>(),
-        post(
-            "/api/v1/node/stop",
-            "node",
-            "Stops this node after its running requests finish",
-            stop_node,
-        )
-        .status(202),
+        get("/api/v1/cluster", "cluster", "Members, roles, fault tolerance and join requests", show)
+            .access(Access::Monitor)
+            .json::<wire::Cluster>(),
+        get("/api/v1/cluster/machines", "cluster", "Each member's location and hardware", machines)
+            .access(Access::Monitor)
+            .json::<Vec<wire::NodeMachine>>(),
+        get("/api/v1/cluster/links", "cluster", "Each member's network links", links)
+            .access(Access::Monitor)
+            .json::<Vec<wire::NodeLinks>>(),
+        post("/api/v1/cluster/stop", "cluster", "Stops all nodes, the leader last", stop)
+            .json::<wire::Stopped>(),
+        post("/api/v1/node/stop", "node", "Stops this node after its running requests finish", stop_node)
+            .status(202),
         post(
             "/api/v1/cluster/drill",
             "cluster",
@@ -65,31 +40,16 @@ pub(super) fn routes() -> Vec<Route> {
 
 pub(super) fn member_routes() -> Vec<Route> {
     let routes = [
-        post(
-            "/api/v1/cluster/ticket",
-            "cluster",
-            "Creates a join ticket",
-            ticket,
-        )
-        .reserved()
-        .created::<wire::Ticket>(),
-        post(
-            "/api/v1/cluster/approve",
-            "cluster",
-            "Approves a join request",
-            approve,
-        )
-        .reserved()
-        .takes::<wire::Approve>()
-        .json::<wire::NodeName>(),
-        put(
-            "/api/v1/cluster/nodes/{node}/drain",
-            "cluster",
-            "Drains a node, or cancels the drain",
-            drain,
-        )
-        .takes::<wire::Drain>()
-        .status(204),
+        post("/api/v1/cluster/ticket", "cluster", "Creates a join ticket", ticket)
+            .reserved()
+            .created::<wire::Ticket>(),
+        post("/api/v1/cluster/approve", "cluster", "Approves a join request", approve)
+            .reserved()
+            .takes::<wire::Approve>()
+            .json::<wire::NodeName>(),
+        put("/api/v1/cluster/nodes/{node}/drain", "cluster", "Drains a node, or cancels the drain", drain)
+            .takes::<wire::Drain>()
+            .status(204),
         put(
             "/api/v1/cluster/nodes/{node}/address",
             "cluster",
@@ -161,26 +121,18 @@ async fn stop(node: NodeRef) -> Result<Json<wire::Stopped>, ApiError> {
     // Read the member states first, while there is still a leader.
     let nodes = raft.nodes().await;
     let ids = nodes.iter().map(|member| member.node.to_string()).collect();
-    node.running()?
-        .host
-        .stop_workloads(ids, crate::shutdown::WORKLOAD_GRACE)
-        .await;
+    node.running()?.host.stop_workloads(ids, crate::shutdown::WORKLOAD_GRACE).await;
     let sleeps = |id: &NodeId| nodes.iter().any(|node| node.asleep && node.node == *id);
     let (asleep, unreachable): (Vec<_>, Vec<_>) = raft.stop_all().await.into_iter().partition(sleeps);
     let names = |nodes: Vec<NodeId>| nodes.into_iter().map(|node| node.0).collect();
-    Ok(Json(wire::Stopped {
-        deaf: names(unreachable),
-        asleep: names(asleep),
-    }))
+    Ok(Json(wire::Stopped { deaf: names(unreachable), asleep: names(asleep) }))
 }
 
 async fn begin_drill(
     node: NodeRef,
     JsonBody(request): JsonBody<wire::BeginDrill>,
 ) -> Result<Json<wire::Drill>, ApiError> {
-    drill::begin(&node.running()?.raft, &node, &request)
-        .await
-        .map(Json)
+    drill::begin(&node.running()?.raft, &node, &request).await.map(Json)
 }
 
 async fn end_drill(node: NodeRef) -> Result<Json<wire::Stopped>, ApiError> {
@@ -212,9 +164,7 @@ async fn drain(
     let raft = &node.running()?.raft;
     let nodes = raft.nodes().await;
     let member = members::find(&nodes, &name).map_err(members::api_error)?;
-    raft.drain(&member.node, request.drain)
-        .await
-        .map_err(members::api_error)?;
+    raft.drain(&member.node, request.drain).await.map_err(members::api_error)?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -12,36 +12,21 @@ pub(super) fn routes() -> Vec<Route> {
             .allow_stale()
             .label("Config")
             .json::<wire::Page<wire::ModuleStatus>>(),
-        get(
-            "/api/v1/config",
-            "config",
-            "The shared settings and this node's effective values",
-            show,
-        )
-        .label("Config")
-        .json::<wire::Config>(),
+        get("/api/v1/config", "config", "The shared settings and this node's effective values", show)
+            .label("Config")
+            .json::<wire::Config>(),
         put("/api/v1/config", "config", "Replaces the shared settings", set)
             .label("Config")
             .takes::<wire::SetConfig>()
             .json::<wire::ConfigChanged>(),
-        get(
-            "/api/v1/clock",
-            "cluster",
-            "System time, cluster time and retention time",
-            show_clock,
-        )
-        .allow_stale()
-        .json::<wire::ClockStatus>(),
-        post(
-            "/api/v1/clock/confirm",
-            "cluster",
-            "Confirms the node's system clock",
-            confirm_clock,
-        )
-        .allow_stale()
-        .reserved()
-        .takes::<wire::ConfirmClock>()
-        .json::<wire::ClockStatus>(),
+        get("/api/v1/clock", "cluster", "System time, cluster time and retention time", show_clock)
+            .allow_stale()
+            .json::<wire::ClockStatus>(),
+        post("/api/v1/clock/confirm", "cluster", "Confirms the node's system clock", confirm_clock)
+            .allow_stale()
+            .reserved()
+            .takes::<wire::ConfirmClock>()
+            .json::<wire::ClockStatus>(),
     ]
 }
 
@@ -56,10 +41,7 @@ async fn modules(node: NodeRef) -> Json<wire::Page<wire::ModuleStatus>> {
         module.endpoint = endpoints.remove(manifest.name);
         module
     });
-    Json(wire::Page {
-        items: modules.collect(),
-        next: None,
-    })
+    Json(wire::Page { items: modules.collect(), next: None })
 }
 
 impl NodeState {

@@ -15,23 +15,13 @@ use stead_runtime::TaskKind;
 
 pub(super) fn routes() -> Vec<Route> {
     let routes = [
-        post(
-            "/api/v1/log/checkpoint",
-            "log",
-            "Signs the head of the log",
-            checkpoint,
-        )
-        .query::<TenantQuery>()
-        .text(),
-        post(
-            "/api/v1/log/verify",
-            "log",
-            "Verifies the hash chain, optionally against a checkpoint",
-            verify,
-        )
-        .query::<VerifyQuery>()
-        .takes_text()
-        .steps::<LogsVerified>(),
+        post("/api/v1/log/checkpoint", "log", "Signs the head of the log", checkpoint)
+            .query::<TenantQuery>()
+            .text(),
+        post("/api/v1/log/verify", "log", "Verifies the hash chain, optionally against a checkpoint", verify)
+            .query::<VerifyQuery>()
+            .takes_text()
+            .steps::<LogsVerified>(),
         get(
             "/api/v1/log/archive",
             "log",
@@ -71,13 +61,7 @@ async fn show_archive(node: NodeRef) -> Result<Json<LogArchive>, ApiError> {
 }
 
 async fn run_archive(node: NodeRef, JsonBody(request): JsonBody<ArchiveLog>) -> Result<Response, ApiError> {
-    let ArchiveLog {
-        to,
-        older_than_secs,
-        keep_bytes,
-        from_views,
-        dry_run,
-    } = request;
+    let ArchiveLog { to, older_than_secs, keep_bytes, from_views, dry_run } = request;
     let job = match (to, older_than_secs.or(keep_bytes), from_views) {
         (Some(to), _, false) => archive::Job::Archive(archive::Policy::new(to, older_than_secs, keep_bytes)?),
         (None, None, false) => archive::Job::Checkpoint,
@@ -99,8 +83,7 @@ async fn run_archive(node: NodeRef, JsonBody(request): JsonBody<ArchiveLog>) -> 
                 () = stop.wait() => Err(ApiError::internal("the node is stopping")),
             }
         });
-        task.await
-            .map_err(|error| ApiError::internal(error.to_string()))?
+        task.await.map_err(|error| ApiError::internal(error.to_string()))?
     }))
 }
 
@@ -126,10 +109,7 @@ async fn verify(
     let checkpoint = checkpoint_text(&headers, body).await?;
     Ok(steps::respond(|progress| async move {
         let verified = node.verify(query.tenant, checkpoint, progress.clone()).await?;
-        let extra = archive::Extra {
-            archive: query.archive,
-            replay: query.replay,
-        };
+        let extra = archive::Extra { archive: query.archive, replay: query.replay };
         Ok(archive::verify(&node, verified, extra, progress).await)
     }))
 }
@@ -141,9 +121,7 @@ pub(super) fn locate(node: &NodeState, tenant: &Tenant, position: Position) -> O
     for entry in std::fs::read_dir(dir).ok()?.flatten() {
         let name = entry.file_name();
         let name = name.to_str()?;
-        let first = name
-            .strip_suffix(".jsonl")
-            .or_else(|| name.strip_suffix(".jsonl.zst"));
+        let first = name.strip_suffix(".jsonl").or_else(|| name.strip_suffix(".jsonl.zst"));
         let Some(first) = first.and_then(|first| first.parse::<u64>().ok()) else {
             continue;
         };
@@ -152,8 +130,5 @@ pub(super) fn locate(node: &NodeState, tenant: &Tenant, position: Position) -> O
         }
     }
     let (first, path) = best?;
-    Some(wire::Place {
-        file: path.display().to_string(),
-        line: position - first + 1,
-    })
+    Some(wire::Place { file: path.display().to_string(), line: position - first + 1 })
 }

@@ -15,32 +15,18 @@ use stead_runtime::blocking;
 
 pub(super) fn report_routes() -> Vec<Route> {
     let routes = [
-        get("/api/v1/status", "node", "The node's status", status)
-            .label("Status")
-            .json::<wire::Status>(),
+        get("/api/v1/status", "node", "The node's status", status).label("Status").json::<wire::Status>(),
         get("/api/v1/doctor", "upkeep", "Runs all health checks", doctor)
             .label("Upkeep")
             .json::<wire::Doctor>(),
-        get(
-            "/api/v1/upkeep",
-            "upkeep",
-            "The latest maintenance results",
-            upkeep,
-        )
-        .label("Upkeep")
-        .json::<wire::Upkeep>(),
-        get(
-            "/api/v1/disks",
-            "upkeep",
-            "The disks, and the failures that the data survives",
-            disk_pool,
-        )
-        .label("Upkeep")
-        .json::<DiskPool>(),
+        get("/api/v1/upkeep", "upkeep", "The latest maintenance results", upkeep)
+            .label("Upkeep")
+            .json::<wire::Upkeep>(),
+        get("/api/v1/disks", "upkeep", "The disks, and the failures that the data survives", disk_pool)
+            .label("Upkeep")
+            .json::<DiskPool>(),
     ];
-    routes
-        .map(|route| route.access(Access::Monitor).allow_stale())
-        .into()
+    routes.map(|route| route.access(Access::Monitor).allow_stale()).into()
 }
 
 pub(super) fn routes() -> Vec<Route> {
@@ -52,33 +38,18 @@ pub(super) fn routes() -> Vec<Route> {
             .reserved()
             .takes::<wire::Collect>()
             .steps::<wire::Collected>(),
-        post(
-            "/api/v1/gc/cluster",
-            "upkeep",
-            "Runs garbage collection on every member",
-            collect_cluster,
-        )
-        .reserved()
-        .takes::<wire::Collect>()
-        .steps::<wire::ClusterCollected>(),
-        post(
-            "/api/v1/gc/buckets/{bucket}",
-            "upkeep",
-            "Discards one bucket's history",
-            collect_bucket,
-        )
-        .reserved()
-        .takes::<wire::Collect>()
-        .steps::<BucketCollected>(),
-        post(
-            "/api/v1/disks/empty",
-            "upkeep",
-            "Moves all blocks off a disk",
-            empty_disk,
-        )
-        .allow_stale()
-        .takes::<wire::EmptyDisk>()
-        .steps::<wire::EmptiedDisk>(),
+        post("/api/v1/gc/cluster", "upkeep", "Runs garbage collection on every member", collect_cluster)
+            .reserved()
+            .takes::<wire::Collect>()
+            .steps::<wire::ClusterCollected>(),
+        post("/api/v1/gc/buckets/{bucket}", "upkeep", "Discards one bucket's history", collect_bucket)
+            .reserved()
+            .takes::<wire::Collect>()
+            .steps::<BucketCollected>(),
+        post("/api/v1/disks/empty", "upkeep", "Moves all blocks off a disk", empty_disk)
+            .allow_stale()
+            .takes::<wire::EmptyDisk>()
+            .steps::<wire::EmptiedDisk>(),
         post(
             "/api/v1/disks/import",
             "upkeep",
@@ -88,23 +59,13 @@ pub(super) fn routes() -> Vec<Route> {
         .reserved()
         .takes::<ImportBlocks>()
         .steps::<ImportedBlocks>(),
-        post(
-            "/api/v1/disks",
-            "upkeep",
-            "Adds, replaces or removes disks",
-            change_disks,
-        )
-        .reserved()
-        .allow_stale()
-        .takes::<ChangeDisks>()
-        .steps::<DiskPool>(),
-        post(
-            "/api/v1/view/rebuild",
-            "upkeep",
-            "Rebuilds the views from the log",
-            rebuild,
-        )
-        .steps::<wire::Rebuilt>(),
+        post("/api/v1/disks", "upkeep", "Adds, replaces or removes disks", change_disks)
+            .reserved()
+            .allow_stale()
+            .takes::<ChangeDisks>()
+            .steps::<DiskPool>(),
+        post("/api/v1/view/rebuild", "upkeep", "Rebuilds the views from the log", rebuild)
+            .steps::<wire::Rebuilt>(),
     ];
     routes.map(|route| route.label("Upkeep")).into()
 }

@@ -55,10 +55,7 @@ fn check_destination(node: &NodeState) -> Result<(), ApiError> {
 /// Whether a checkpoint would shorten a rebuild, or the last one still has the data of a purged tenant.
 fn needs_checkpoint(node: &NodeState) -> Result<bool, ApiError> {
     let tail = &node.read.tail;
-    let logs = tail
-        .checkpoint()
-        .map(|file| file.manifest().logs.clone())
-        .unwrap_or_default();
+    let logs = tail.checkpoint().map(|file| file.manifest().logs.clone()).unwrap_or_default();
     let newer = |tenant| tail.head(&tenant).seq - logs.get(&tenant).map_or(0, |span| span.head.seq);
     if logs.keys().any(|tenant| tail.head(tenant).seq == 0) {
         return Ok(true);
@@ -124,10 +121,7 @@ pub(crate) async fn maintain(node: &NodeState) {
     if let Err(error) = blocking(move || archive::remove_archived(&tail, &mirror)).await {
         tracing::warn!(%error, "cannot remove archived segments");
     }
-    let mut pacing = Pacing {
-        retry: Instant::now(),
-        round: Instant::now(),
-    };
+    let mut pacing = Pacing { retry: Instant::now(), round: Instant::now() };
     let mut next_checkpoint = Instant::now() + CHECKPOINT_INTERVAL;
     let mut leader_problem = None;
     let mut has_destination = false;
@@ -155,15 +149,8 @@ pub(crate) async fn maintain(node: &NodeState) {
         };
         let own_problem = installed.await.err().map(|error| error.body.detail);
         // Each attempt fetches the whole checkpoint.
-        pause = if own_problem.is_some() {
-            RETRY_INTERVAL.min(2 * pause)
-        } else {
-            POLL_INTERVAL
-        };
-        let leads = node
-            .running
-            .as_ref()
-            .is_some_and(|running| running.write.is_leader());
+        pause = if own_problem.is_some() { RETRY_INTERVAL.min(2 * pause) } else { POLL_INTERVAL };
+        let leads = node.running.as_ref().is_some_and(|running| running.write.is_leader());
         let is_changed = std::mem::replace(&mut settings, node.live.now().log) != settings;
         let share = budget(settings.keep_mib).map_or(0.0, |budget| size as f64 / budget);
         let is_time = pacing.is_due(Instant::now(), share);

@@ -23,8 +23,7 @@ pub(super) struct Limits {
 
 impl Limits {
     fn cutoff(self, node: &NodeState) -> Option<Timestamp> {
-        self.age_secs
-            .map(|secs| node.clock.cutoff(Duration::from_secs(secs)))
+        self.age_secs.map(|secs| node.clock.cutoff(Duration::from_secs(secs)))
     }
 }
 
@@ -56,10 +55,7 @@ fn oldest(
     keep_bytes: Option<u64>,
 ) -> Vec<Candidate<'_>> {
     let mut taken = Vec::new();
-    while let Some(log) = logs
-        .iter_mut()
-        .filter(|log| !log.is_empty())
-        .min_by_key(|log| log[0].closed)
+    while let Some(log) = logs.iter_mut().filter(|log| !log.is_empty()).min_by_key(|log| log[0].closed)
         && let Some(next) = log.pop_front()
         && (Some(next.closed) <= cutoff || keep_bytes.is_some_and(|keep| bytes > keep))
     {
@@ -76,10 +72,7 @@ fn overdue<'a>(
     limits: Limits,
 ) -> Result<Vec<&'a LogParts>, ApiError> {
     let open_bytes: u64 = logs.iter().map(|log| log.end.offset).sum();
-    let share = limits
-        .keep_bytes
-        .filter(|keep| open_bytes > *keep)
-        .map(|keep| keep / logs.len() as u64);
+    let share = limits.keep_bytes.filter(|keep| open_bytes > *keep).map(|keep| keep / logs.len() as u64);
     let cutoff = limits.cutoff(node);
     let mut overdue = Vec::new();
     // A segment with a single line may have only the event that began it.
@@ -113,55 +106,34 @@ fn exceeding<'a>(
     policy: &Policy,
     with_open: bool,
 ) -> Result<Vec<Candidate<'a>>, ApiError> {
-    let open = if with_open {
-        overdue(node, logs, policy.limits)?
-    } else {
-        Vec::new()
-    };
+    let open = if with_open { overdue(node, logs, policy.limits)? } else { Vec::new() };
     let mut candidates = Vec::new();
     for log in logs {
-        let movable = log
-            .chain()
-            .filter(|(_, place)| place.is_none() || policy.to == Destination::Drop);
+        let movable = log.chain().filter(|(_, place)| place.is_none() || policy.to == Destination::Drop);
         let mut own = VecDeque::from_iter(movable.map(|(segment, place)| Candidate {
             tenant: &log.tenant,
-            head: ChainHead {
-                seq: segment.last,
-                cid: Some(segment.head),
-            },
+            head: ChainHead { seq: segment.last, cid: Some(segment.head) },
             closed: segment.signed_at,
             bytes: if place.is_none() { 2 * segment.size } else { 0 },
             sealed: Some(segment),
         }));
-        own.extend(
-            open.iter()
-                .filter(|open| open.tenant == log.tenant)
-                .map(|_| Candidate {
-                    tenant: &log.tenant,
-                    head: log.end.head,
-                    closed: node.read.now(),
-                    bytes: log.end.offset,
-                    sealed: None,
-                }),
-        );
+        own.extend(open.iter().filter(|open| open.tenant == log.tenant).map(|_| Candidate {
+            tenant: &log.tenant,
+            head: log.end.head,
+            closed: node.read.now(),
+            bytes: log.end.offset,
+            sealed: None,
+        }));
         candidates.push(own);
     }
     let bytes = logs.iter().map(LogParts::local_bytes).sum();
-    Ok(oldest(
-        candidates,
-        bytes,
-        policy.limits.cutoff(node),
-        policy.limits.keep_bytes,
-    ))
+    Ok(oldest(candidates, bytes, policy.limits.cutoff(node), policy.limits.keep_bytes))
 }
 
 /// Whether a run would rotate or archive anything.
 pub(super) fn is_due(node: &NodeState, policy: &Policy) -> Result<bool, ApiError> {
     let logs = tenant_logs(node)?;
-    Ok(
-        !overdue(node, &logs, policy.limits)?.is_empty()
-            || !exceeding(node, &logs, policy, false)?.is_empty(),
-    )
+    Ok(!overdue(node, &logs, policy.limits)?.is_empty() || !exceeding(node, &logs, policy, false)?.is_empty())
 }
 
 /// Selects the segments to archive. A backup target must already have them, which is checked by reading them back.
@@ -180,9 +152,8 @@ pub(super) async fn segments(
         let mut incomplete = Vec::new();
         for candidate in exceeding(node, &logs, policy, dry_run)? {
             if let Some(stores) = &target {
-                let sealed = candidate
-                    .sealed
-                    .filter(|sealed| stores.iter().any(|store| store.contains(&sealed.cid)));
+                let sealed =
+                    candidate.sealed.filter(|sealed| stores.iter().any(|store| store.contains(&sealed.cid)));
                 let Some(sealed) = sealed.filter(|_| !incomplete.contains(&candidate.tenant)) else {
                     incomplete.push(candidate.tenant);
                     selection.waiting += 1;

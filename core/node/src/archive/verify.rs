@@ -33,11 +33,7 @@ pub(crate) async fn verify(
     if let Some(result) = block_in_place(|| checkpoint(node)).transpose() {
         results.push(("state checkpoint".to_owned(), result));
     }
-    for tenant in verified
-        .logs
-        .iter()
-        .filter_map(|log| log.tenant.parse::<Tenant>().ok())
-    {
+    for tenant in verified.logs.iter().filter_map(|log| log.tenant.parse::<Tenant>().ok()) {
         let archived = archive::archived(&node.read.tail, &tenant);
         if archived == 0 {
             continue;
@@ -56,11 +52,7 @@ pub(crate) async fn verify(
         message: result.unwrap_or_else(|error| error.body.detail),
     }));
     verified.ok &= checks.iter().all(|check| check.ok);
-    LogsVerified {
-        local_starts,
-        checks,
-        ..verified
-    }
+    LogsVerified { local_starts, checks, ..verified }
 }
 
 /// Checks this node's checkpoint against its signed event. `None` if the cluster has none. Blocking.
@@ -71,27 +63,16 @@ fn checkpoint(node: &NodeState) -> Result<Option<String>, ApiError> {
     record.verify().map_err(ApiError::log_damaged)?;
     let path = archive::path(&node.log_dir(), &record);
     if is_intact(&path, &record.root).map_err(ApiError::log_damaged)? {
-        return Ok(Some(format!(
-            "{} has the root that node {} signed",
-            path.display(),
-            record.node.short()
-        )));
+        return Ok(Some(format!("{} has the root that node {} signed", path.display(), record.node.short())));
     }
     // Until a node has installed the latest one, it keeps the previous one and all segments since.
-    let previous = node
-        .read
-        .tail
-        .checkpoint()
-        .filter(|_| installed(node) < Some(record.position()));
+    let previous = node.read.tail.checkpoint().filter(|_| installed(node) < Some(record.position()));
     let covered = |tenant| previous.as_ref().map_or(0, |file| file.span(tenant).archived.seq);
     let has_lines = |tenant| {
         archive::first_point(&node.log_dir(), tenant).is_ok_and(|start| start.head.seq <= covered(tenant))
     };
     if !path.exists() && record.logs.keys().all(has_lines) {
-        previous
-            .iter()
-            .try_for_each(|file| file.verify())
-            .map_err(ApiError::log_damaged)?;
+        previous.iter().try_for_each(|file| file.verify()).map_err(ApiError::log_damaged)?;
         return Ok(Some(
             "this node has not installed the latest one yet, and keeps the segments before it".into(),
         ));
@@ -150,9 +131,7 @@ async fn read(
     let next = archive::line(&node.read.tail, tenant, positions.end() + 1).map_err(ApiError::log_damaged)?;
     let expected = next.and_then(|line| line.event().ok()?.prev);
     if !positions.is_empty() && (end.is_none() || end != expected) {
-        return Err(ApiError::log_damaged(
-            "the archive does not lead to the first local line",
-        ));
+        return Err(ApiError::log_damaged("the archive does not lead to the first local line"));
     }
     Ok(positions)
 }
@@ -174,10 +153,7 @@ pub(crate) async fn signed_line(
     position: Position,
 ) -> Result<Cid, ApiError> {
     let mut found = None;
-    read(node, tenant, |seq, cid| {
-        found = found.or((seq == position).then_some(cid))
-    })
-    .await?;
+    read(node, tenant, |seq, cid| found = found.or((seq == position).then_some(cid))).await?;
     found.ok_or_else(|| ApiError::invalid("the line was dropped, so only a later checkpoint can be checked"))
 }
 
@@ -198,11 +174,7 @@ async fn replay(node: &NodeState, progress: Progress) -> Result<String, ApiError
         if read.tail.checkpoint().is_none() {
             return Ok("the whole log gives the present state".to_owned());
         }
-        if archives
-            .0
-            .values()
-            .any(|archive| *archive.positions().start() > 1)
-        {
+        if archives.0.values().any(|archive| *archive.positions().start() > 1) {
             let message =
                 "the checkpoint and the later lines give the present state; dropped lines cannot be replayed";
             return Ok(message.to_owned());

@@ -28,13 +28,7 @@ async fn start(data: &Path, backend: &Arc<MemoryBackend>) -> Result<Node, Failur
 }
 
 fn caller() -> Caller {
-    Caller::new(
-        Identity::local("test"),
-        Via {
-            protocol: "test".into(),
-            ..Via::default()
-        },
-    )
+    Caller::new(Identity::local("test"), Via { protocol: "test".into(), ..Via::default() })
 }
 
 fn body(bytes: &[u8]) -> impl Stream<Item = Result<Bytes, BodyError>> + use<> {
@@ -54,10 +48,7 @@ async fn put(objects: &Objects, key: &str, bytes: &[u8]) {
         expect: None,
         caller: caller(),
     };
-    objects
-        .put(request, body(bytes), Verify::default())
-        .await
-        .unwrap();
+    objects.put(request, body(bytes), Verify::default()).await.unwrap();
 }
 
 async fn put_multipart(objects: &Objects, key: &str, bytes: &[u8]) {
@@ -85,15 +76,8 @@ async fn put_multipart(objects: &Objects, key: &str, bytes: &[u8]) {
             number,
             caller: caller(),
         };
-        let part = objects
-            .put_part(request, body(bytes), Verify::default())
-            .await
-            .unwrap();
-        parts.push(CompletedPart {
-            number,
-            etag: part.etag,
-            checksum: None,
-        });
+        let part = objects.put_part(request, body(bytes), Verify::default()).await.unwrap();
+        parts.push(CompletedPart { number, etag: part.etag, checksum: None });
     }
     let request = CompleteRequest {
         bucket: BUCKET.into(),
@@ -109,14 +93,8 @@ async fn put_multipart(objects: &Objects, key: &str, bytes: &[u8]) {
 }
 
 async fn get(node: &Node, key: &str, range: Option<ByteRange>) -> Vec<u8> {
-    let request = GetRequest {
-        who: &Identity::local("test"),
-        bucket: BUCKET,
-        key,
-        version: None,
-        at: None,
-        range,
-    };
+    let request =
+        GetRequest { who: &Identity::local("test"), bucket: BUCKET, key, version: None, at: None, range };
     let (_, opened) = Objects::new(node.context().clone()).get(&request).await.unwrap();
     opened.body.try_collect::<Vec<_>>().await.unwrap().concat()
 }
@@ -126,10 +104,7 @@ async fn objects_survive_gc_and_a_restart() {
     let (data, backend) = (tempfile::tempdir().unwrap(), memory(32 * MIB));
     let node = start(data.path(), &backend).await.unwrap();
     let objects = Objects::new(node.context().clone());
-    objects
-        .create_bucket(BUCKET, Default::default(), caller())
-        .await
-        .unwrap();
+    objects.create_bucket(BUCKET, Default::default(), caller()).await.unwrap();
     let mut bytes = vec![0; 8 * MIB];
     Rng::seeded(1).fill(&mut bytes);
     let (replaced, large) = bytes.split_at(2 * MIB);
@@ -139,11 +114,7 @@ async fn objects_survive_gc_and_a_restart() {
     drop(objects);
     assert_eq!(backend.stat().bytes >> 20, 8);
 
-    let options = Collect {
-        dry_run: false,
-        grace_secs: Some(0),
-        retention_secs: Some(0),
-    };
+    let options = Collect { dry_run: false, grace_secs: Some(0), retention_secs: Some(0) };
     crate::collect::run(&node.state, options).await.unwrap();
     assert_eq!(backend.stat().bytes >> 20, 6);
     node.stop().await.unwrap();
@@ -189,10 +160,7 @@ async fn health_checks_query_the_backend() {
     };
     assert_eq!(verdict("backend").await, Verdict::Ok);
     let objects = Objects::new(node.context().clone());
-    objects
-        .create_bucket(BUCKET, Default::default(), caller())
-        .await
-        .unwrap();
+    objects.create_bucket(BUCKET, Default::default(), caller()).await.unwrap();
     put(&objects, "key", &vec![1; MIB]).await;
     assert_eq!(verdict("backend").await, Verdict::Fail, "the backend is full");
 

@@ -24,11 +24,7 @@ fn encode(correction: Correction) -> Body {
     let Correction { from, to, shift } = correction;
     let fields = [("from_micros", from), ("to_micros", to), ("shift_micros", shift)];
     let fields = fields.map(|(name, value)| (name.to_owned(), Ipld::Integer(value.into())));
-    Body::Ext(Ext {
-        body: Ipld::Map(fields.into()),
-        owner: OWNER.to_owned(),
-        version: VERSION,
-    })
+    Body::Ext(Ext { body: Ipld::Map(fields.into()), owner: OWNER.to_owned(), version: VERSION })
 }
 
 fn decode(line: &Line) -> Option<Correction> {
@@ -42,11 +38,8 @@ fn decode(line: &Line) -> Option<Correction> {
         Ok(Some(Ipld::Integer(value))) => i64::try_from(*value).ok(),
         _ => None,
     };
-    let correction = Correction {
-        from: field("from_micros")?,
-        to: field("to_micros")?,
-        shift: field("shift_micros")?,
-    };
+    let correction =
+        Correction { from: field("from_micros")?, to: field("to_micros")?, shift: field("shift_micros")? };
     correction.is_valid().then_some(correction)
 }
 
@@ -120,9 +113,7 @@ impl ClusterClock {
 
     /// After a crash, the last event may be newer than the file.
     fn recover_unsaved_time(&self, tail: &Tail) {
-        let last = recent_timestamps(tail, &stead_view::DATA_TENANT, 1)
-            .pop()
-            .unwrap_or(0);
+        let last = recent_timestamps(tail, &stead_view::DATA_TENANT, 1).pop().unwrap_or(0);
         self.update(|inner, _| match last - inner.state.time {
             // The step that made this event appear to be in the future has been reverted.
             _ if inner.state.was_set_back() => {}

@@ -88,9 +88,7 @@ pub(super) fn quorum_time(system: i64, peers: &[Sample], members: usize) -> Opti
     let mut clocks: Vec<i64> = clocks.filter(|&clock| is_valid_time(clock)).collect();
     clocks.sort_unstable();
     let quorum = (members / 2 + 1).max(2);
-    let group = clocks
-        .windows(quorum)
-        .rfind(|group| agree(group[0], group[quorum - 1]))?;
+    let group = clocks.windows(quorum).rfind(|group| agree(group[0], group[quorum - 1]))?;
     Some(group[0])
 }
 
@@ -167,10 +165,7 @@ impl State {
             return Some(self.time);
         }
         let clocks = peers.iter().map(|peer| peer.system).chain([system]);
-        let cluster_times = peers
-            .iter()
-            .filter(|peer| peer.synchronized)
-            .map(|peer| peer.time);
+        let cluster_times = peers.iter().filter(|peer| peer.synchronized).map(|peer| peer.time);
         clocks
             .filter(|&clock| self.is_plausible(clock))
             .chain(cluster_times.filter(|&time| is_valid_time(time) && time >= self.floor - DAY))

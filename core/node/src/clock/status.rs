@@ -22,11 +22,7 @@ pub(crate) fn status(node: &NodeState) -> ClockStatus {
         }
         let peers = members.into_iter().flatten().map(|(id, name, _)| {
             let sample = inner.peers.iter().find(|(peer, _)| *peer == id);
-            PeerClock {
-                id: id.0,
-                name,
-                offset_seconds: sample.map(|(_, sample)| sample.system / SECOND),
-            }
+            PeerClock { id: id.0, name, offset_seconds: sample.map(|(_, sample)| sample.system / SECOND) }
         });
         let peers: Vec<_> = peers.collect();
         let state = &inner.state;
@@ -53,10 +49,8 @@ fn evaluate(inner: &Inner, system: i64, peers: &[PeerClock]) -> Check {
     let confirm = format!("if the date is correct, run `stead clock confirm`; otherwise {SET_CLOCK}");
     if !agree(system, state.time) || state.source == ClockSource::Holdover {
         let direction = if system > state.time { "ahead of" } else { "behind" };
-        let message = format!(
-            "{reading}, {} {direction} cluster time, and is ignored",
-            span(system - state.time)
-        );
+        let message =
+            format!("{reading}, {} {direction} cluster time, and is ignored", span(system - state.time));
         return match state.source {
             ClockSource::Peers => warn(NAME, message, SET_CLOCK),
             _ if !super::state::is_valid_time(system) => fail(NAME, message, SET_CLOCK),
@@ -65,26 +59,18 @@ fn evaluate(inner: &Inner, system: i64, peers: &[PeerClock]) -> Check {
     }
     let lag = state.time - state.retention;
     if lag > NORMAL_LAG {
-        let message = format!(
-            "{reading}; unconfirmed downtime or a clock jump delays expiry by {}",
-            span(lag)
-        );
+        let message =
+            format!("{reading}; unconfirmed downtime or a clock jump delays expiry by {}", span(lag));
         return warn(NAME, message, confirm);
     }
     if let Some((peer, sample)) = inner.peers.iter().find(|(_, peer)| !agree(peer.system, 0)) {
-        let named = peers
-            .iter()
-            .find(|known| known.id == peer.0 && !known.name.is_empty());
+        let named = peers.iter().find(|known| known.id == peer.0 && !known.name.is_empty());
         let message = format!(
             "the clock of node {} differs by {}",
             named.map_or(peer.short(), |known| &known.name),
             span(sample.system)
         );
-        return warn(
-            NAME,
-            message,
-            format!("compare the nodes with `stead clock`, then {SET_CLOCK}"),
-        );
+        return warn(NAME, message, format!("compare the nodes with `stead clock`, then {SET_CLOCK}"));
     }
     if let Some(error) = &inner.save_error {
         let next = "check the free space and permissions of the data directory";

@@ -30,9 +30,7 @@ stead_module::requests! {
 /// Handles clock requests from members.
 pub(crate) fn serve_peers(node: &NodeState) {
     let (registry, clock) = (&node.registry, &node.clock);
-    registry.handle(crate::CORE, clock, |clock, ReadClock| async move {
-        Ok(clock.sample())
-    });
+    registry.handle(crate::CORE, clock, |clock, ReadClock| async move { Ok(clock.sample()) });
     registry.handle(crate::CORE, clock, |clock, ConfirmClock(time)| async move {
         if !is_valid_time(time) {
             return Err("time out of range".to_owned());
@@ -59,10 +57,7 @@ struct Poller {
 
 impl Poller {
     fn empty_poll(&self) -> Poll {
-        Poll {
-            members: self.host.cluster().peer_ids().len() + 1,
-            ..Poll::default()
-        }
+        Poll { members: self.host.cluster().peer_ids().len() + 1, ..Poll::default() }
     }
 
     async fn broadcast(&self, request: &impl Rpc<Response = Sample>) -> Poll {
@@ -140,11 +135,7 @@ impl Poller {
                 tokio::time::sleep(TICK).await;
             }
             let changed = self.apply(self.broadcast(&ReadClock).await);
-            interval = if changed {
-                TICK
-            } else {
-                POLL_INTERVAL.min(interval * 2)
-            };
+            interval = if changed { TICK } else { POLL_INTERVAL.min(interval * 2) };
             let failed = self.clock.read().save_error.is_some();
             if changed || failed || saved.elapsed() >= SAVE_INTERVAL {
                 self.clock.save().await;
@@ -156,10 +147,7 @@ impl Poller {
 
 /// Evaluates the system clock before the node serves requests, then keeps polling in the background.
 pub(crate) async fn start(ambient: &Ambient, host: Host) {
-    let poller = Poller {
-        clock: ambient.cluster_clock.clone(),
-        host,
-    };
+    let poller = Poller { clock: ambient.cluster_clock.clone(), host };
     poller.apply(poller.startup_poll().await);
     poller.clock.save().await;
     ambient.until_stopped("clock", poller.run());
@@ -168,10 +156,7 @@ pub(crate) async fn start(ambient: &Ambient, host: Host) {
 /// Confirms this node's system clock on all online members. `expected` is the time that the operator checked.
 pub(crate) async fn confirm(node: &NodeState, expected: Timestamp) -> Result<wire::ClockStatus, ApiError> {
     let running = node.running()?;
-    let poller = Poller {
-        clock: node.clock.clone(),
-        host: running.host.clone(),
-    };
+    let poller = Poller { clock: node.clock.clone(), host: running.host.clone() };
     let poll = poller.broadcast(&ReadClock).await;
     let system = node.clock.system.now_micros();
     let quorum = quorum_time(system, &poll.samples, poll.members);
@@ -185,12 +170,7 @@ pub(crate) async fn confirm(node: &NodeState, expected: Timestamp) -> Result<wir
         poller.apply(poller.broadcast(&ConfirmClock(system)).await);
         return Ok(super::status(node));
     };
-    let message = format!(
-        "cannot confirm the system time {}: {reason}",
-        Timestamp::from_micros(system)
-    );
-    Err(
-        ApiError::new(StatusCode::CONFLICT, codes::CLOCK_NOT_CONFIRMED, message)
-            .next("set this node's clock (`timedatectl set-ntp true`), then run `stead clock`"),
-    )
+    let message = format!("cannot confirm the system time {}: {reason}", Timestamp::from_micros(system));
+    Err(ApiError::new(StatusCode::CONFLICT, codes::CLOCK_NOT_CONFIRMED, message)
+        .next("set this node's clock (`timedatectl set-ntp true`), then run `stead clock`"))
 }

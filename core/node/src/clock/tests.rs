@@ -24,12 +24,7 @@ fn started() -> State {
 }
 
 fn peer(time: i64) -> Sample {
-    Sample {
-        system: time,
-        time,
-        retention: NOW,
-        synchronized: true,
-    }
+    Sample { system: time, time, retention: NOW, synchronized: true }
 }
 
 fn corrected(state: &State, timestamp: i64) -> i64 {
@@ -82,10 +77,7 @@ fn a_reverted_jump_leaves_no_correction() {
     let mut state = started();
     state.observe(NOW + 60 * DAY, &[], 1);
     state.observe(NOW, &[], 1);
-    assert_eq!(
-        (state.time, state.retention, corrected(&state, NOW)),
-        (NOW, NOW, NOW)
-    );
+    assert_eq!((state.time, state.retention, corrected(&state, NOW)), (NOW, NOW, NOW));
 }
 
 #[test]
@@ -158,22 +150,14 @@ async fn the_clock_works_with_a_damaged_and_unwritable_file() {
     let temporary = data.path().join(FILE).with_added_extension("tmp");
     std::fs::create_dir(&temporary).unwrap();
     let system = ManualTime::new(NOW);
-    let open = || {
-        ClusterClock::open(
-            data.path(),
-            &stead_runtime::Mirror::NONE,
-            Clock::from_source(system.clone()),
-        )
-    };
+    let open =
+        || ClusterClock::open(data.path(), &stead_runtime::Mirror::NONE, Clock::from_source(system.clone()));
     let clock = open();
     clock.update(|inner, system| inner.state.observe(system, &[], 1));
     clock.save().await;
     assert!(clock.read().save_error.is_some());
     system.advance(Duration::from_secs(30 * 86_400));
-    assert!(
-        clock.now_micros() < NOW + HOUR,
-        "a jump has no effect before the next poll"
-    );
+    assert!(clock.now_micros() < NOW + HOUR, "a jump has no effect before the next poll");
     std::fs::remove_dir(temporary).unwrap();
     clock.save().await;
     assert!(clock.read().save_error.is_none());

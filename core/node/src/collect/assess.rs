@@ -27,19 +27,11 @@ pub(crate) async fn losses(
     proposal: &Proposal,
 ) -> Result<Vec<Loss>, ApiError> {
     match proposal {
-        Proposal::Collect {
-            retention_secs,
-            bucket: Some(name),
-            ..
-        } => {
+        Proposal::Collect { retention_secs, bucket: Some(name), .. } => {
             let (bucket, selection) = buckets::select(node, host, name, *retention_secs).await?;
             Ok(describe([(key(&bucket), selection.total())].into(), None))
         }
-        Proposal::Collect {
-            retention_secs,
-            bucket: None,
-            ..
-        } => of_collection(node, *retention_secs).await,
+        Proposal::Collect { retention_secs, bucket: None, .. } => of_collection(node, *retention_secs).await,
         Proposal::Define { kind, name, values } => match (kind.as_str(), name.as_str()) {
             ("settings", "gc") => of_settings(node, host, values).await,
             ("bucket", _) => of_limits(node, host, name, &values["history"]).await,
@@ -66,9 +58,9 @@ async fn of_settings(node: &NodeState, host: &Host, values: &Value) -> Result<Ve
     let days = match values.get("retention_days") {
         None => return Ok(Vec::new()),
         Some(Value::Null) => Gc::default().retention_days,
-        Some(days) => days
-            .as_u64()
-            .ok_or_else(|| ApiError::invalid("gc.retention_days must be a number of days"))?,
+        Some(days) => {
+            days.as_u64().ok_or_else(|| ApiError::invalid("gc.retention_days must be a number of days"))?
+        }
     };
     let secs = days.saturating_mul(86_400);
     let period = node.live.retention(&node.read)?.history;
@@ -142,11 +134,7 @@ fn describe(totals: Totals, after: Option<Timestamp>) -> Vec<Loss> {
         tenant: tenant.to_string(),
         resource: format!("bucket/{bucket}"),
         part: Part::History,
-        detail: format!(
-            "{} ({})",
-            count(total.objects, "deleted or overwritten object"),
-            size(total.bytes)
-        ),
+        detail: format!("{} ({})", count(total.objects, "deleted or overwritten object"), size(total.bytes)),
         after,
     });
     losses.collect()

@@ -34,12 +34,7 @@ pub(super) struct Bucket {
 impl Bucket {
     fn read(names: Names, name: String, id: u64) -> Result<Self, ApiError> {
         let policy = Policy::read(&names, &name)?;
-        Ok(Self {
-            names,
-            name,
-            id,
-            policy,
-        })
+        Ok(Self { names, name, id, policy })
     }
 
     /// The buckets of all tenants.
@@ -62,9 +57,7 @@ impl Bucket {
             return Ok(None);
         };
         let record = names.bucket(name)?;
-        record
-            .map(|record| Self::read(names, name.to_owned(), record.id))
-            .transpose()
+        record.map(|record| Self::read(names, name.to_owned(), record.id)).transpose()
     }
 
     pub async fn before(&self, cutoff: Timestamp) -> Result<Selection, ApiError> {
@@ -95,21 +88,13 @@ impl Bucket {
             return Ok(());
         };
         let host = host.for_tenant(self.names.tenant()).await?;
-        let via = Via {
-            protocol: "gc".into(),
-            ..Via::default()
-        };
+        let via = Via { protocol: "gc".into(), ..Via::default() };
         let caller = Caller::new(Identity::local(&principal.0), via);
         let scope = Scope::new(&host, &caller);
         let scope = scope.of(&scope.kind("bucket")?);
         let mut transaction = scope.transaction();
         transaction.attach([scope.draft(event.body())]);
-        transaction.append(
-            "/history",
-            &Discarded {
-                name: self.name.clone(),
-            },
-        )?;
+        transaction.append("/history", &Discarded { name: self.name.clone() })?;
         transaction.commit().await?;
         Ok(())
     }
@@ -124,10 +109,7 @@ pub(super) async fn select(
 ) -> Result<(Bucket, Selection), ApiError> {
     let bucket = Bucket::find(node, host, name)?.ok_or_else(|| ObjectError::NoSuchBucket(name.to_owned()))?;
     let global = super::retention(node)?;
-    let configured = bucket
-        .policy
-        .period(&node.read)
-        .map_or(global, |own| own.min(global));
+    let configured = bucket.policy.period(&node.read).map_or(global, |own| own.min(global));
     let retention = retention_secs.map_or(configured, Duration::from_secs);
     let selection = bucket.before(node.clock.cutoff(retention)).await?;
     Ok((bucket, selection))
@@ -155,15 +137,10 @@ pub(crate) async fn run_for_bucket(
         return Ok(report);
     }
     ballast::release_if_full(&node.data, &node.read.space);
-    bucket
-        .discard(host, &selection, &caller.identity.principal)
-        .await?;
+    bucket.discard(host, &selection, &caller.identity.principal).await?;
     // The sweep can take hours, and must not hold a snapshot of the views.
     drop(bucket);
-    let sweep = wire::Collect {
-        retention_secs: Some(KEEP_ALL_SECS),
-        ..options
-    };
+    let sweep = wire::Collect { retention_secs: Some(KEEP_ALL_SECS), ..options };
     report.nodes = reclaim::on_all_nodes(node, sweep).await?.nodes;
     Ok(report)
 }
@@ -187,9 +164,7 @@ pub(super) async fn expired(node: &NodeState) -> Result<Vec<(Bucket, Selection)>
 
 pub(super) async fn discard_expired(node: &NodeState) -> Result<(), ApiError> {
     for (bucket, selection) in expired(node).await? {
-        bucket
-            .discard(&node.running()?.host, &selection, &Principal::node())
-            .await?;
+        bucket.discard(&node.running()?.host, &selection, &Principal::node()).await?;
     }
     Ok(())
 }
@@ -213,10 +188,7 @@ impl Budgets {
         }
         let views = &node.read.views;
         let positions = Vec::from_iter(
-            views
-                .tenants()
-                .into_iter()
-                .map(|tenant| (tenant.clone(), views.position(&tenant))),
+            views.tenants().into_iter().map(|tenant| (tenant.clone(), views.position(&tenant))),
         );
         if positions == self.checked || require_support(host).is_err() {
             return Ok(());

@@ -24,16 +24,13 @@ struct Response {
 pub(super) fn serve_peers(node: &NodeState) {
     let (store, lease) = (node.read.store.clone(), Arc::new(BackupLease::default()));
     node.registry.provide(crate::CORE, lease.clone());
-    node.registry
-        .handle(crate::CORE, &lease, move |lease, BlocksInUse| {
-            lease.expire();
-            let InUse {
-                mut trees, blocks, ..
-            } = store.in_use();
-            // Copies and open files pin only their root, but need the whole tree on every member.
-            trees.extend(store.pinned().into_iter().filter(|cid| is_file_node(&store, cid)));
-            std::future::ready(Ok(Response { trees, blocks }))
-        });
+    node.registry.handle(crate::CORE, &lease, move |lease, BlocksInUse| {
+        lease.expire();
+        let InUse { mut trees, blocks, .. } = store.in_use();
+        // Copies and open files pin only their root, but need the whole tree on every member.
+        trees.extend(store.pinned().into_iter().filter(|cid| is_file_node(&store, cid)));
+        std::future::ready(Ok(Response { trees, blocks }))
+    });
 }
 
 /// A block that cannot be read here may be an extent node, so it counts as one.
@@ -41,10 +38,7 @@ fn is_file_node(store: &BlockStore, cid: &Cid) -> bool {
     if !extents::is_tree(cid) {
         return cid.codec() == cids::DAG_PB;
     }
-    store
-        .read_local(cid)
-        .ok()
-        .is_none_or(|bytes| extents::is_node(cid, &bytes))
+    store.read_local(cid).ok().is_none_or(|bytes| extents::is_node(cid, &bytes))
 }
 
 /// Also returns the error of an online member that did not report.
@@ -62,9 +56,7 @@ pub(super) async fn gather(host: &Host) -> (InUse, Option<String>) {
             Err(MemberError::Offline) => {}
             Err(error) => {
                 let name = host.cluster().display_name(&node);
-                unknown = Some(format!(
-                    "node {name} did not report the blocks that it uses: {error}"
-                ));
+                unknown = Some(format!("node {name} did not report the blocks that it uses: {error}"));
             }
         }
     }

@@ -27,12 +27,7 @@ pub(crate) async fn run(node: &NodeState, options: wire::Collect) -> Result<wire
     let (mut result, since) = on_disks(node, options).await?;
     if let Some(stores) = node.read.stores() {
         let report = stores
-            .collect(StoreCollection {
-                since,
-                grace_secs,
-                compact_percent,
-                dry_run: result.dry_run,
-            })
+            .collect(StoreCollection { since, grace_secs, compact_percent, dry_run: result.dry_run })
             .await?;
         result.deleted += report.deleted;
         result.deleted_bytes += report.deleted_bytes;
@@ -64,9 +59,7 @@ async fn on_disks(
 ) -> Result<(wire::Collected, Timestamp), ApiError> {
     let running = node.running()?;
     let settings = node.live.now();
-    let grace = options
-        .grace_secs
-        .map_or(settings.gc.grace(), Duration::from_secs);
+    let grace = options.grace_secs.map_or(settings.gc.grace(), Duration::from_secs);
     if grace.is_zero() && !options.dry_run && !running.raft.peer_ids().is_empty() {
         tokio::time::sleep(AGE_RESOLUTION).await;
     }
@@ -118,10 +111,7 @@ async fn on_disks(
     if !grace.is_zero() {
         let (reported, unknown) = super::in_use::gather(&running.host).await;
         if let Some(error) = unknown {
-            tracing::warn!(
-                error,
-                "garbage collection cannot protect the readers of one member"
-            );
+            tracing::warn!(error, "garbage collection cannot protect the readers of one member");
         }
         in_use.trees = reported.trees;
     }
@@ -132,25 +122,15 @@ async fn on_disks(
         dry_run: options.dry_run,
         compact_percent: reclaim::compact_percent(&options),
     };
-    let placement = node
-        .read
-        .stores()
-        .map(|stores| stores.placement())
-        .transpose()?
-        .flatten();
+    let placement = node.read.stores().map(|stores| stores.placement()).transpose()?.flatten();
     let report = blocking(move || {
         let placement = placement.as_deref();
         let keep = || {
             let jumped = verify_clock().err().map(Err);
-            (
-                jumped.into_iter().chain(all_roots(&read, before, placement)),
-                in_use,
-            )
+            (jumped.into_iter().chain(all_roots(&read, before, placement)), in_use)
         };
         let holds = |id, key: &stead_block::backend::Key| {
-            placement.map_or(Ok(false), |placement| {
-                placement.holds(id, key, read.store.contains(&key.cid()))
-            })
+            placement.map_or(Ok(false), |placement| placement.holds(id, key, read.store.contains(&key.cid())))
         };
         read.store.reclaim(Some(new_writes), &[], keep, &holds, how)
     })
@@ -191,9 +171,7 @@ pub(super) fn all_roots<'a>(
     placement: Option<&'a dyn DataPlacement>,
 ) -> impl Iterator<Item = Result<(Cid, RequiredCopy), BlockError>> + use<'a> {
     let public = old_roots(read.published().cloned(), read.clock.now_micros());
-    public
-        .map(|root| Ok((root?, RequiredCopy::AnyCopy)))
-        .chain(roots(&read.views, since, placement))
+    public.map(|root| Ok((root?, RequiredCopy::AnyCopy))).chain(roots(&read.views, since, placement))
 }
 
 /// Converts a grace period in retention time to cluster time, which block timestamps use. The returned check
@@ -204,9 +182,7 @@ pub(super) fn block_grace(
 ) -> (Duration, impl Fn() -> Result<(), BlockError> + use<>) {
     let read = node.read.clone();
     let started = read.clock.instant();
-    let cutoff = grace
-        .filter(|grace| !grace.is_zero())
-        .map(|grace| node.clock.cutoff(grace));
+    let cutoff = grace.filter(|grace| !grace.is_zero()).map(|grace| node.clock.cutoff(grace));
     let grace = grace.unwrap_or(Duration::MAX);
     let now = read.now();
     let verify = move || {
@@ -216,10 +192,7 @@ pub(super) fn block_grace(
         let cause = std::io::Error::other("the clock jumped; run GC again");
         Err(BlockError::io("determine block ages", cause))
     };
-    (
-        cutoff.map_or(grace, |cutoff| until(now, cutoff).max(grace)),
-        verify,
-    )
+    (cutoff.map_or(grace, |cutoff| until(now, cutoff).max(grace)), verify)
 }
 
 /// Appends the event that prunes the states superseded before `before`, if there are any. Returns whether it did.
@@ -234,13 +207,8 @@ async fn prune(node: &NodeState, write: &WriteContext, before: Timestamp) -> Res
         due.extend(has_work.then(|| names.tenant().clone()));
     }
     for tenant in &due {
-        let appended = root::append(
-            write,
-            tenant.clone(),
-            Vec::new(),
-            stead_view::names::prune_body(before),
-        )
-        .await;
+        let appended =
+            root::append(write, tenant.clone(), Vec::new(), stead_view::names::prune_body(before)).await;
         appended.map_err(stead_objects::ObjectError::from)?;
     }
     Ok(!due.is_empty())
@@ -253,15 +221,9 @@ fn roots<'a>(
     placement: Option<&'a dyn DataPlacement>,
 ) -> Box<dyn Iterator<Item = Result<(Cid, RequiredCopy), BlockError>> + 'a> {
     let unreadable = |error: stead_view::ViewError| {
-        BlockError::io(
-            "read the GC roots from the views",
-            std::io::Error::other(error.to_string()),
-        )
+        BlockError::io("read the GC roots from the views", std::io::Error::other(error.to_string()))
     };
-    let references = match views
-        .names()
-        .and_then(|names| names.retained_references(Some(since)))
-    {
+    let references = match views.names().and_then(|names| names.retained_references(Some(since))) {
         Ok(references) => references,
         Err(error) => return Box::new(std::iter::once(Err(unreadable(error)))),
     };
@@ -270,10 +232,8 @@ fn roots<'a>(
             let need = placement.map_or(Ok(RequiredCopy::Local), |placement| placement.need(&reference))?;
             Ok(((reference.root, need), reference.stripes))
         });
-        let stripes = roots
-            .as_ref()
-            .ok()
-            .and_then(|(_, stripes)| Some(Ok(((*stripes)?, RequiredCopy::Local))));
+        let stripes =
+            roots.as_ref().ok().and_then(|(_, stripes)| Some(Ok(((*stripes)?, RequiredCopy::Local))));
         std::iter::once(roots.map(|(root, _)| root)).chain(stripes)
     }))
 }

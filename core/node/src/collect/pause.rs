@@ -35,12 +35,7 @@ pub(super) fn settle(period: Duration, share: f64) -> Duration {
 impl Pause {
     /// Resumes a pause that began `age` ago.
     pub fn since(age: Duration, share: f64, now: Clocks) -> Self {
-        Self {
-            share,
-            age,
-            rest: Duration::ZERO,
-            last: now,
-        }
+        Self { share, age, rest: Duration::ZERO, last: now }
     }
 
     /// Advances to `now`, and returns the time until the next run.
@@ -71,10 +66,7 @@ mod tests {
     const MINUTE: Duration = Duration::from_secs(60);
     const HOUR: Duration = Duration::from_secs(3600);
     const DAY: Duration = Duration::from_secs(86_400);
-    const START: Clocks = Clocks {
-        up: MINUTE,
-        slept: HOUR,
-    };
+    const START: Clocks = Clocks { up: MINUTE, slept: HOUR };
 
     impl Clocks {
         fn run(self, time: Duration) -> Self {
@@ -129,9 +121,6 @@ mod tests {
             now = now.run(MINUTE * 4).sleep(DAY);
             last.left(now, DAY);
         }
-        assert!(
-            last.left(now, DAY) < MINUTE * 3,
-            "awake for minutes at a time, it comes to it"
-        );
+        assert!(last.left(now, DAY) < MINUTE * 3, "awake for minutes at a time, it comes to it");
     }
 }

@@ -38,9 +38,7 @@ pub(super) async fn deleted_tenants(node: &NodeState) -> Result<(), ApiError> {
             break;
         }
         for purge in pending {
-            let body = purge
-                .body()
-                .map_err(|error| ApiError::internal(error.to_string()))?;
+            let body = purge.body().map_err(|error| ApiError::internal(error.to_string()))?;
             let appended = root::append(write, Tenant::system(), Vec::new(), body).await;
             appended.map_err(ObjectError::from)?;
         }

@@ -33,11 +33,7 @@ impl Selection {
                 through = through.max(Some(state.ended));
             }
         }
-        let event = through.map(|through| Discard {
-            bucket,
-            exempt,
-            through,
-        });
+        let event = through.map(|through| Discard { bucket, exempt, through });
         Ok(Self { event, total })
     }
 
@@ -65,10 +61,7 @@ impl Selection {
         if Self::until(names, bucket, exempt, Position::MAX)?.total.bytes <= budget {
             return Ok(Self::default());
         }
-        let mut meter = Meter {
-            store,
-            seen: HashSet::new(),
-        };
+        let mut meter = Meter { store, seen: HashSet::new() };
         let mut used = 0_u64;
         let mut below = (Position::MAX, 0);
         loop {

@@ -104,11 +104,7 @@ impl Reclaimer {
         node.read.set_reclaim(Arc::downgrade(&this) as _);
         let checked = this.clone();
         node.registry.add_check(crate::CORE, move || {
-            let failure = checked
-                .failure
-                .lock()
-                .clone()
-                .filter(|(since, _)| since.elapsed() > WARNING_DELAY);
+            let failure = checked.failure.lock().clone().filter(|(since, _)| since.elapsed() > WARNING_DELAY);
             let next = "bring all members online and to the same release, then run `stead scrub`";
             let warn =
                 |(_, error)| health::warn("reclaim", format!("cannot free overwritten data: {error}"), next);
@@ -121,8 +117,7 @@ impl Reclaimer {
         let read = &self.node.read;
         loop {
             let _ = tokio::time::timeout(TICK, read.views.released_roots().added()).await;
-            self.free(read.space.reserve().saturating_mul(LOW_SPACE_RESERVES), false)
-                .await;
+            self.free(read.space.reserve().saturating_mul(LOW_SPACE_RESERVES), false).await;
         }
     }
 
@@ -141,10 +136,7 @@ impl Reclaimer {
         *failure = result.err().map(|error| {
             tracing::warn!(%error, "cannot free superseded blocks");
             state.finished = Instant::now();
-            (
-                failure.as_ref().map_or(state.finished, |(since, _)| *since),
-                error.to_string(),
-            )
+            (failure.as_ref().map_or(state.finished, |(since, _)| *since), error.to_string())
         });
     }
 
@@ -174,9 +166,7 @@ impl Reclaimer {
             }
             if urgent && is_low() && state.orphans_collected.is_none_or(|at| at.elapsed() >= INTERVAL) {
                 // No append of an earlier process can commit after the read barrier.
-                let grace = ORPHAN_GRACE
-                    .min(self.node.uptime())
-                    .min(self.node.live.now().gc.grace());
+                let grace = ORPHAN_GRACE.min(self.node.uptime()).min(self.node.live.now().gc.grace());
                 self.collect(state, Some(grace)).await?;
                 state.orphans_collected = Some(Instant::now());
             }
@@ -227,25 +217,13 @@ impl Reclaimer {
         let collect = move || {
             let (read, mut referenced) = (&node.read, Vec::new());
             let note = |root: &Result<(Cid, RequiredCopy), _>| {
-                referenced.extend(
-                    root.iter()
-                        .map(|(root, _)| *root)
-                        .filter(|root| released.contains(root)),
-                );
+                referenced.extend(root.iter().map(|(root, _)| *root).filter(|root| released.contains(root)));
             };
             let roots = || {
                 let roots = once::all_roots(read, Timestamp::from_micros(i64::MIN), None);
                 // These were still referenced when the members reported, so they may have gained readers.
                 in_use.trees.extend(read.views.released_roots().peek());
-                (
-                    verify_clock()
-                        .err()
-                        .map(Err)
-                        .into_iter()
-                        .chain(roots)
-                        .inspect(note),
-                    in_use,
-                )
+                (verify_clock().err().map(Err).into_iter().chain(roots).inspect(note), in_use)
             };
             let report = read.store.reclaim(
                 Some(writes),
@@ -257,14 +235,8 @@ impl Reclaimer {
             (report, referenced)
         };
         // A stopping node cancels its workers, but waits for this task before it closes the store.
-        let sweep = self
-            .node
-            .read
-            .tasks
-            .spawn(TaskKind::Background, "reclaim-sweep", blocking(collect));
-        let (report, referenced) = sweep
-            .await
-            .map_err(|error| ApiError::internal(error.to_string()))?;
+        let sweep = self.node.read.tasks.spawn(TaskKind::Background, "reclaim-sweep", blocking(collect));
+        let (report, referenced) = sweep.await.map_err(|error| ApiError::internal(error.to_string()))?;
         state.duration = started.elapsed();
         let report = report.map_err(ObjectError::from)?;
         if report.unreadable > 0 {
@@ -287,9 +259,8 @@ impl Reclaim for Reclaimer {
     fn reclaim(self: Arc<Self>, bytes: u64) -> BoxFuture<'static, ()> {
         // A separate task finishes the run even if the write gives up.
         let tasks = self.node.read.tasks.clone();
-        let task = tasks.spawn(TaskKind::Background, "reclaim-now", async move {
-            self.free(bytes, true).await
-        });
+        let task =
+            tasks.spawn(TaskKind::Background, "reclaim-now", async move { self.free(bytes, true).await });
         tokio::time::timeout(WRITE_TIMEOUT, task).map(drop).boxed()
     }
 }

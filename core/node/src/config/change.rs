@@ -26,9 +26,7 @@ pub(crate) async fn set(
 ) -> Result<wire::ConfigChanged, ApiError> {
     let new = schema.parse(&wanted.document, Scope::Shared).map_err(refused)?;
     if wanted.message.len() > MESSAGE_BYTES || wanted.message.chars().any(char::is_control) {
-        return Err(refused(format!(
-            "the message must be one line of at most {MESSAGE_BYTES} bytes"
-        )));
+        return Err(refused(format!("the message must be one line of at most {MESSAGE_BYTES} bytes")));
     }
     let now = write.views.config()?.now()?;
     let (revision, document) = now.map(|now| (now.revision, now.document)).unwrap_or_default();
@@ -42,9 +40,7 @@ pub(crate) async fn set(
         true => revision,
         false => {
             let objects = Objects::new(write.clone());
-            objects
-                .set_config(revision, (wanted.document, wanted.message), caller)
-                .await?
+            objects.set_config(revision, (wanted.document, wanted.message), caller).await?
         }
     };
     Ok(wire::ConfigChanged { revision, changes })
@@ -52,9 +48,7 @@ pub(crate) async fn set(
 
 /// The effect of a new document on a node without local settings.
 fn changes(schema: &Schema, old: &Values, new: &Values) -> Vec<wire::SettingChange> {
-    let changed = schema
-        .settings()
-        .filter(|setting| old.of(setting) != new.of(setting));
+    let changed = schema.settings().filter(|setting| old.of(setting) != new.of(setting));
     changed
         .map(|setting| wire::SettingChange {
             name: setting.name.clone(),

@@ -36,29 +36,21 @@ impl Document {
     /// Rejects unknown entries, except those that another member has already accepted into `previous`.
     pub fn reject_unknown(self, previous: &Self) -> Result<Values, String> {
         let is_new = |new: &Unknown| {
-            !previous
-                .unknown
-                .iter()
-                .any(|old| old.name == new.name && old.value == new.value)
+            !previous.unknown.iter().any(|old| old.name == new.name && old.value == new.value)
         };
-        self.unknown
-            .into_iter()
-            .find(is_new)
-            .map_or(Ok(self.values), |unknown| Err(unknown.error))
+        self.unknown.into_iter().find(is_new).map_or(Ok(self.values), |unknown| Err(unknown.error))
     }
 }
 
 impl Schema {
     /// Parses and validates the text of a `stead.toml`.
     pub fn parse_local(&self, text: &str) -> Result<Values, String> {
-        self.parse(text, Scope::Local)?
-            .reject_unknown(&Document::default())
+        self.parse(text, Scope::Local)?.reject_unknown(&Document::default())
     }
 
     /// Parses and validates a shared document.
     pub fn parse_shared(&self, text: &str) -> Result<Values, String> {
-        self.parse(text, Scope::Shared)?
-            .reject_unknown(&Document::default())
+        self.parse(text, Scope::Shared)?.reject_unknown(&Document::default())
     }
 
     /// Validates the known settings, and sets the others aside.
@@ -89,17 +81,13 @@ impl Schema {
                 let why = format!("{name} cannot be shared; set it in each node's own stead.toml");
                 return Err(at(text, entry.offset, &why));
             }
-            let value = setting
-                .parse(&entry.value)
-                .map_err(|why| at(text, entry.error_offset(setting), &why))?;
+            let value =
+                setting.parse(&entry.value).map_err(|why| at(text, entry.error_offset(setting), &why))?;
             for module in value.as_array().filter(|_| name == ENABLE).into_iter().flatten() {
                 if !self.modules.iter().any(|known| module == known) {
                     unknown(
                         module,
-                        format!(
-                            "{name}: unknown module {module}; choose from: {}",
-                            self.modules.join(", ")
-                        ),
+                        format!("{name}: unknown module {module}; choose from: {}", self.modules.join(", ")),
                     );
                 }
             }
@@ -145,12 +133,9 @@ impl Schema {
                     }));
                 }
                 // The quoted key "gc.every_hours" is not a key of the table gc.
-                item if name.contains('.') => entries.push(Entry::new(
-                    format!("{name:?}"),
-                    &values[name],
-                    key.span().start,
-                    item,
-                )),
+                item if name.contains('.') => {
+                    entries.push(Entry::new(format!("{name:?}"), &values[name], key.span().start, item))
+                }
                 item => entries.push(Entry::new(name.to_owned(), &values[name], key.span().start, item)),
             }
         }
@@ -161,18 +146,8 @@ impl Schema {
 
 impl Entry {
     fn new(name: String, value: &Value, offset: usize, item: &DeValue<'_>) -> Self {
-        let elements = item
-            .as_array()
-            .into_iter()
-            .flatten()
-            .map(|element| element.span().start)
-            .collect();
-        Self {
-            name,
-            value: value.clone(),
-            offset,
-            elements,
-        }
+        let elements = item.as_array().into_iter().flatten().map(|element| element.span().start).collect();
+        Self { name, value: value.clone(), offset, elements }
     }
 
     /// The offset of the first invalid array element, or else of the key.

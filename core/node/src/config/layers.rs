@@ -36,16 +36,8 @@ impl Layers {
         let values = overlay(shared.values, own);
         schema.validate(&values)?;
         // The module supervisor reports unknown names in `modules.enable`.
-        let ignored = shared
-            .unknown
-            .into_iter()
-            .map(|unknown| unknown.name)
-            .filter(|name| name != ENABLE);
-        Ok(Self {
-            settings: Settings::read(&values)?,
-            values,
-            ignored: ignored.collect(),
-        })
+        let ignored = shared.unknown.into_iter().map(|unknown| unknown.name).filter(|name| name != ENABLE);
+        Ok(Self { settings: Settings::read(&values)?, values, ignored: ignored.collect() })
     }
 }
 
@@ -66,10 +58,7 @@ pub(super) fn overlay(mut base: Values, top: &Values) -> Values {
 impl Revision {
     /// The document in the log, as far as this node has applied it.
     pub fn read(views: &Views) -> Result<Option<Self>, ViewError> {
-        Ok(views.config()?.now()?.map(|record| Self {
-            revision: record.revision,
-            document: record.document,
-        }))
+        Ok(views.config()?.now()?.map(|record| Self { revision: record.revision, document: record.document }))
     }
 
     /// The cached document, or an empty one if it is missing or unreadable.

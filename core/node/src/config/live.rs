@@ -64,12 +64,10 @@ impl Live {
         }
         let local = Layers::merge(&schema, "", &own).map_err(invalid)?;
         let document = Revision::load(data);
-        let layers = Arc::new(
-            Layers::merge(&schema, &document.document, &own).unwrap_or_else(|why| {
-                tracing::error!(why, "the shared settings cannot be used; using stead.toml only");
-                local
-            }),
-        );
+        let layers = Arc::new(Layers::merge(&schema, &document.document, &own).unwrap_or_else(|why| {
+            tracing::error!(why, "the shared settings cannot be used; using stead.toml only");
+            local
+        }));
         Ok(Arc::new(Self {
             data: data.to_owned(),
             schema,
@@ -157,10 +155,7 @@ impl Live {
         let logged = Revision::read(views).ok().flatten().unwrap_or_default();
         let newest = std::cmp::max_by_key(Revision::load(&self.data), logged, |known| known.revision);
         let differs = |layers: Layers| {
-            let mut fixed = self
-                .schema
-                .settings()
-                .filter(|setting| setting.scope != Scope::Live);
+            let mut fixed = self.schema.settings().filter(|setting| setting.scope != Scope::Live);
             fixed.any(|setting| layers.values.of(setting) != self.initial.values.of(setting))
         };
         newest != self.document
@@ -198,11 +193,7 @@ impl Live {
     pub(super) fn apply(&self, document: &str) -> Result<(), String> {
         let layers = Layers::merge(&self.schema, document, &self.own)?;
         let effective = self.schema.settings().filter_map(|setting| {
-            let source = if setting.scope == Scope::Live {
-                &layers
-            } else {
-                &*self.initial
-            };
+            let source = if setting.scope == Scope::Live { &layers } else { &*self.initial };
             Some((setting.name.clone(), source.values.0.get(&setting.name)?.clone()))
         });
         let effective = Values(effective.collect());
@@ -216,11 +207,7 @@ impl Live {
     /// Waits briefly until a committed revision is in effect on this node.
     pub(crate) async fn wait_for(&self, revision: u64) {
         self.wake.notify_one();
-        _ = tokio::time::timeout(
-            4 * TICK,
-            self.taken.subscribe().wait_for(|taken| *taken >= revision),
-        )
-        .await;
+        _ = tokio::time::timeout(4 * TICK, self.taken.subscribe().wait_for(|taken| *taken >= revision)).await;
     }
 
     /// Applies a revision, and returns whether it was saved for the next start.
@@ -246,11 +233,8 @@ impl Live {
     /// All settings with their values and origins. `mesh` is the mesh port, which is bound later than the others.
     pub fn show(&self, revision: u64, document: String, mesh: Option<u16>) -> wire::Config {
         let layers = self.now.get();
-        let settings: Vec<_> = self
-            .schema
-            .settings()
-            .map(|setting| self.describe(setting, &layers.values, mesh))
-            .collect();
+        let settings: Vec<_> =
+            self.schema.settings().map(|setting| self.describe(setting, &layers.values, mesh)).collect();
         let waiting = settings.iter().filter(|setting| setting.running.is_some());
         wire::Config {
             revision,
@@ -289,10 +273,7 @@ impl Live {
 
 /// Applies each new shared document, until shutdown.
 pub async fn follow(live: Weak<Live>, views: Views, mirror: Mirror, mut stop: stead_runtime::Shutdown) {
-    let Some((mut kept, wake)) = live
-        .upgrade()
-        .map(|live| (live.document.clone(), live.wake.clone()))
-    else {
+    let Some((mut kept, wake)) = live.upgrade().map(|live| (live.document.clone(), live.wake.clone())) else {
         return;
     };
     // The log position at the last read of the view.

@@ -14,9 +14,7 @@ impl Schema {
 }
 
 fn row(setting: &Setting) -> String {
-    let values = setting
-        .range
-        .map_or(setting.format.to_owned(), |(min, max)| format!("{min} to {max}"));
+    let values = setting.range.map_or(setting.format.to_owned(), |(min, max)| format!("{min} to {max}"));
     let scope = match setting.scope {
         Scope::Local if setting.secret => "local, secret",
         Scope::Local => "local",
@@ -24,10 +22,7 @@ fn row(setting: &Setting) -> String {
         Scope::Live => "shared, live",
     };
     let (default, description) = (text(&setting.default), setting.description.replace('|', "\\|"));
-    format!(
-        "| `{}` | `{default}` | {values} | {scope} | {description} |\n",
-        setting.name
-    )
+    format!("| `{}` | `{default}` | {values} | {scope} | {description} |\n", setting.name)
 }
 
 /// A value that fits in a table cell.

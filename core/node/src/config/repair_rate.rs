@@ -30,8 +30,5 @@ pub(crate) fn poll(live: Arc<Live>) -> SnapshotPoll {
     };
     // `Host::request` normally encodes requests, but no host exists this early in startup.
     let request = format!(r#"{{"{}":null}}"#, SharedSettings::NAME);
-    SnapshotPoll {
-        request: request.into(),
-        on_reply: Box::new(on_reply),
-    }
+    SnapshotPoll { request: request.into(), on_reply: Box::new(on_reply) }
 }

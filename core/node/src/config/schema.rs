@@ -23,17 +23,12 @@ impl Schema {
     pub fn new(registry: &Registry) -> Result<Self, Failure> {
         let modules = registry.manifests();
         let mut sections = Settings::declarations();
-        sections.extend(
-            registry
-                .declared::<Declaration>()
-                .map(|(_, section)| section.clone()),
-        );
+        sections.extend(registry.declared::<Declaration>().map(|(_, section)| section.clone()));
         let declared = sections.iter().flat_map(|section| section.settings.clone());
         let allow_lists: Vec<_> = modules.iter().filter_map(allow_setting).collect();
         let mut settings = BTreeMap::new();
-        for setting in declared
-            .chain(modules.iter().filter_map(listen_setting))
-            .chain(allow_lists.iter().cloned())
+        for setting in
+            declared.chain(modules.iter().filter_map(listen_setting)).chain(allow_lists.iter().cloned())
         {
             let name = setting.name.clone();
             let invalid =
@@ -49,11 +44,7 @@ impl Schema {
             settings,
             sections,
             allow_lists,
-            listeners: modules
-                .iter()
-                .filter(|module| module.always_on)
-                .filter_map(listen_setting)
-                .collect(),
+            listeners: modules.iter().filter(|module| module.always_on).filter_map(listen_setting).collect(),
             modules: modules.iter().map(|module| module.name).collect(),
         })
     }
@@ -70,8 +61,7 @@ impl Schema {
 
     /// Whether the shared document may contain this setting.
     pub fn is_shared(&self, name: &str) -> bool {
-        self.get(name)
-            .is_some_and(|setting| setting.scope != Scope::Local)
+        self.get(name).is_some_and(|setting| setting.scope != Scope::Local)
     }
 
     /// Reads and validates `stead.toml`, and returns its values and text. A missing file counts as empty.
@@ -81,10 +71,7 @@ impl Schema {
             Ok(text) => text,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
             Err(error) => {
-                return Err(Failure::io(
-                    format_args!("cannot read {}", path.display()),
-                    &error,
-                ));
+                return Err(Failure::io(format_args!("cannot read {}", path.display()), &error));
             }
         };
         let invalid = |why| Failure::new(codes::SETTINGS, format!("{} is not valid: {why}", path.display()));
@@ -93,14 +80,10 @@ impl Schema {
 
     /// Applies the rules that go beyond one setting's type and range.
     pub(super) fn validate(&self, values: &Values) -> Result<(), String> {
-        self.sections
-            .iter()
-            .try_for_each(|section| (section.check)(values))?;
+        self.sections.iter().try_for_each(|section| (section.check)(values))?;
         for setting in &self.allow_lists {
             let entries: Vec<String> = serde_json::from_value(values.of(setting).clone()).unwrap_or_default();
-            AllowList::default()
-                .set(&entries)
-                .map_err(|why| format!("{}: {why}", setting.name))?;
+            AllowList::default().set(&entries).map_err(|why| format!("{}: {why}", setting.name))?;
         }
         let mut used = BTreeMap::new();
         for setting in &self.listeners {
@@ -108,9 +91,7 @@ impl Schema {
             if !address.ends_with(":0")
                 && let Some(other) = used.insert(address, name)
             {
-                return Err(format!(
-                    "{other} and {name} are both {address}; each needs its own port"
-                ));
+                return Err(format!("{other} and {name} are both {address}; each needs its own port"));
             }
         }
         Ok(())
@@ -119,23 +100,13 @@ impl Schema {
 
 fn listen_setting(module: &Manifest) -> Option<Setting> {
     let default = SocketAddr::from((Ipv4Addr::LOCALHOST, module.port?.number));
-    let description = format!(
-        "{}: the address to listen on. It needs its own port; 0 picks a free one.",
-        module.summary
-    );
+    let description =
+        format!("{}: the address to listen on. It needs its own port; 0 picks a free one.", module.summary);
     Some(Setting::new(module.name, "listen", Scope::Local, &default, &description).format("address and port"))
 }
 
 fn allow_setting(module: &Manifest) -> Option<Setting> {
     let description = "The client networks that may use this service. Empty allows all.";
-    let setting = Setting::new(
-        module.name,
-        "allow",
-        Scope::Live,
-        &Vec::<String>::new(),
-        description,
-    );
-    module
-        .port
-        .map(|_| setting.format("list of addresses and CIDR networks"))
+    let setting = Setting::new(module.name, "allow", Scope::Live, &Vec::<String>::new(), description);
+    module.port.map(|_| setting.format("list of addresses and CIDR networks"))
 }

@@ -49,10 +49,7 @@ fn layered(shared: &str, own: &str) -> Arc<Live> {
 
 #[test]
 fn local_values_override_shared_ones() {
-    let live = layered(
-        "[gc]\nretention_days = 7\ngrace_hours = 1",
-        "gc.retention_days = 9",
-    );
+    let live = layered("[gc]\nretention_days = 7\ngrace_hours = 1", "gc.retention_days = 9");
     let gc = live.now().gc;
     assert_eq!((gc.retention_days, gc.grace_hours, gc.every_hours), (9, 1, 24));
     let shown = live.show(0, String::new(), None).settings;
@@ -80,11 +77,7 @@ fn shared_settings_of_a_missing_module_only_raise_a_warning() {
 
     // This node can still edit the settings that it knows.
     let parse = |text: &str| live.schema().parse(text, Scope::Shared).unwrap();
-    let accepts = |from, to| {
-        parse(&shared.replace(from, to))
-            .reject_unknown(&parse(shared))
-            .is_ok()
-    };
+    let accepts = |from, to| parse(&shared.replace(from, to)).reject_unknown(&parse(shared)).is_ok();
     assert!(accepts("hours = 1", "hours = 2"));
     assert!(!accepts("limit = 5", "limit = 6"));
     assert!(!accepts("'queue'", "'queue', 'other'"));
@@ -95,22 +88,13 @@ fn an_unusable_cache_leaves_the_local_file() {
     let data = tempfile::tempdir().unwrap();
     std::fs::write(data.path().join("stead.toml"), "gc.grace_hours = 2").unwrap();
     let document = "gc.retention_days = 7".to_owned();
-    Revision {
-        revision: 3,
-        document,
-    }
-    .save(data.path(), &Mirror::NONE)
-    .unwrap();
+    Revision { revision: 3, document }.save(data.path(), &Mirror::NONE).unwrap();
     let load = || {
         let gc = Live::load(data.path(), &registry(), &[]).unwrap().now().gc;
         (gc.retention_days, gc.grace_hours)
     };
     assert_eq!(load(), (7, 2));
-    for broken in [
-        "{",
-        r#"{"revision":1,"document":"[nothing]"}"#,
-        r#"{"revision":1,"document":"["}"#,
-    ] {
+    for broken in ["{", r#"{"revision":1,"document":"[nothing]"}"#, r#"{"revision":1,"document":"["}"#] {
         std::fs::write(data.path().join(COPY), broken).unwrap();
         assert_eq!(load(), (30, 2));
     }
@@ -141,9 +125,7 @@ async fn a_returning_member_uses_the_newest_repair_rate_unless_it_has_its_own() 
     let load = |revision: u64, rate: u64, local: &str| {
         let data = tempfile::tempdir().unwrap();
         let document = format!("copies.mib_per_second = {rate}");
-        Revision { revision, document }
-            .save(data.path(), &Mirror::NONE)
-            .unwrap();
+        Revision { revision, document }.save(data.path(), &Mirror::NONE).unwrap();
         let live = Live::load(data.path(), &registry, &[local.to_owned()]).unwrap();
         (data, live)
     };
@@ -176,22 +158,9 @@ fn invalid_declarations_are_rejected() {
 async fn a_module_sees_changes_of_live_settings_only() {
     let data = tempfile::tempdir().unwrap();
     let builder = crate::Node::builder(data.path()).module(QueueModule);
-    let failure = builder
-        .clone()
-        .settings("queue.limit = 0")
-        .start()
-        .await
-        .err()
-        .unwrap();
-    assert!(
-        failure.message.contains("line 1: queue.limit is 0"),
-        "{failure:?}"
-    );
-    let node = builder
-        .settings("modules.enable = ['queue']")
-        .start()
-        .await
-        .unwrap();
+    let failure = builder.clone().settings("queue.limit = 0").start().await.err().unwrap();
+    assert!(failure.message.contains("line 1: queue.limit is 0"), "{failure:?}");
+    let node = builder.settings("modules.enable = ['queue']").start().await.unwrap();
     let host = node.core.registry.service::<Host>().unwrap();
     let mut watch = host.watch_settings::<Queue>().unwrap();
     assert_eq!(*watch.current(), Queue::default());
@@ -205,29 +174,17 @@ async fn a_module_sees_changes_of_live_settings_only() {
 fn bound_addresses_are_shown() {
     let data = tempfile::tempdir().unwrap();
     let live = Live::load(data.path(), &registry(), &[]).unwrap();
-    let part = |setting, at: &str, said| Listening {
-        setting,
-        at: at.parse().unwrap(),
-        said,
-    };
+    let part = |setting, at: &str, said| Listening { setting, at: at.parse().unwrap(), said };
     live.listens(part("s3.listen".into(), "10.0.0.1:7400", true));
     live.listens(part("mesh.listen".into(), "0.0.0.0:0", false));
     let config = live.show(0, String::new(), Some(7405));
     let shown = |name: &str| {
         let setting = config.settings.iter().find(|setting| setting.name == name);
-        setting
-            .map(|setting| (setting.value.clone(), setting.origin))
-            .unwrap()
+        setting.map(|setting| (setting.value.clone(), setting.origin)).unwrap()
     };
     assert_eq!(shown("s3.listen"), (Value::from("10.0.0.1:7400"), Origin::Start));
-    assert_eq!(
-        shown("mesh.listen"),
-        (Value::from("0.0.0.0:7405"), Origin::Default)
-    );
-    assert_eq!(
-        shown("api.listen"),
-        (Value::from("127.0.0.1:7301"), Origin::Default)
-    );
+    assert_eq!(shown("mesh.listen"), (Value::from("0.0.0.0:7405"), Origin::Default));
+    assert_eq!(shown("api.listen"), (Value::from("127.0.0.1:7301"), Origin::Default));
     assert!(config.waiting.is_empty());
 }
 

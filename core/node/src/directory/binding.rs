@@ -161,10 +161,7 @@ pub fn check(data: &Path, blocks: &[PathBuf]) -> Result<(), Failure> {
     let known = generations(data);
     for path in external(data, blocks) {
         let refuse = |reason: &str| {
-            Failure::new(
-                codes::DISK_OWNER,
-                format!("cannot use {}: {reason}", path.display()),
-            )
+            Failure::new(codes::DISK_OWNER, format!("cannot use {}: {reason}", path.display()))
         };
         let owner: Owner = match read(&path.join(OWNER)) {
             Ok(owner) => owner,
@@ -172,15 +169,10 @@ pub fn check(data: &Path, blocks: &[PathBuf]) -> Result<(), Failure> {
             Err(error) => return Err(refuse(&format!("its {OWNER} is unreadable: {error}"))),
         };
         let Some(expected) = known.get(&owner.id) else {
-            let reason = format!(
-                "it belongs to another node, or a newer copy of this one, in {}",
-                owner.data
-            );
+            let reason =
+                format!("it belongs to another node, or a newer copy of this one, in {}", owner.data);
             // Programs know another node's disk as a settings error.
-            return Err(Failure {
-                code: codes::SETTINGS.to_string(),
-                ..refuse(&reason)
-            });
+            return Err(Failure { code: codes::SETTINGS.to_string(), ..refuse(&reason) });
         };
         if owner.generation < expected.min {
             return Err(refuse("it is an older copy of the disk that this node used last")
@@ -226,10 +218,7 @@ impl Owner {
             return None;
         }
         if self.exists_apart_from(data) {
-            return Some(format!(
-                "{this} is a copy of {}, which still owns the disk",
-                self.data
-            ));
+            return Some(format!("{this} is a copy of {}, which still owns the disk", self.data));
         }
         let data_is_copy = identity(data).is_some_and(|(_, inode)| inode != self.inode);
         (self.running && data_is_copy).then(|| {
@@ -244,13 +233,8 @@ impl Owner {
 fn external(data: &Path, blocks: &[PathBuf]) -> Vec<PathBuf> {
     let data = canonical(data);
     let linked = LINKABLE.iter().map(|name| canonical(&data.join(name)));
-    let mounted = blocks
-        .iter()
-        .filter(|path| fs::read(path.join(STORE_MARKER)).is_ok());
-    linked
-        .filter(|path| !path.starts_with(&data))
-        .chain(mounted.map(|path| canonical(path)))
-        .collect()
+    let mounted = blocks.iter().filter(|path| fs::read(path.join(STORE_MARKER)).is_ok());
+    linked.filter(|path| !path.starts_with(&data)).chain(mounted.map(|path| canonical(path))).collect()
 }
 
 fn identity(path: &Path) -> Option<(u64, u64)> {

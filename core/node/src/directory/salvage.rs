@@ -11,16 +11,8 @@ pub(super) fn applies(data: &Path) -> bool {
     // A link may lead into a live node.
     let is_dir = |name| fs::symlink_metadata(data.join(name)).is_ok_and(|meta| meta.is_dir());
     let allowed = |name: &str| {
-        [
-            "log",
-            "blocks",
-            "journal",
-            "tenants",
-            SECRET_KEY,
-            crate::config::COPY,
-            stead_auth::keyring::FILE,
-        ]
-        .contains(&name)
+        ["log", "blocks", "journal", "tenants", SECRET_KEY, crate::config::COPY, stead_auth::keyring::FILE]
+            .contains(&name)
             || FOREIGN_ALLOWED.contains(&name)
             || name.starts_with('.')
             || name == ROOT_FILE && data.join(SECRET_KEY).exists()

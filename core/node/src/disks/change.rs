@@ -23,9 +23,7 @@ impl Disks {
         request: &ChangeDisks,
         proceed: &mut dyn FnMut(u64, u64) -> bool,
     ) -> Result<(), Failure> {
-        let pool = self
-            .pool()
-            .ok_or_else(|| Failure::usage("a node with a custom backend has no disks"))?;
+        let pool = self.pool().ok_or_else(|| Failure::usage("a node with a custom backend has no disks"))?;
         self.waiting.fetch_add(1, Ordering::SeqCst);
         let _repairing = self.repairing.lock();
         self.waiting.fetch_sub(1, Ordering::SeqCst);
@@ -39,9 +37,7 @@ impl Disks {
         let change = self.validate(&pool, request)?;
         let failed = |error| Failure::io("cannot change the disks", &error);
         let result = self.begin(&pool, &change).map_err(failed).and_then(|()| {
-            let pass = self
-                .rebuild(&pool, Repair::Rebalance, proceed)?
-                .ok_or_else(stopping)?;
+            let pass = self.rebuild(&pool, Repair::Rebalance, proceed)?.ok_or_else(stopping)?;
             if let Some(old) = change.remove.as_ref().filter(|old| self.has_member(old)) {
                 check_drained(&pool, old, pass)?;
                 self.finish_removal(&pool, old, pass).map_err(failed)?;
@@ -69,10 +65,7 @@ impl Disks {
             self.prepare(new)?;
         }
         // A disk that cannot be read is forgotten at once. Its files stay, so it can be added again.
-        let lost = change
-            .remove
-            .as_ref()
-            .filter(|old| old.disk().is_none() || old.owner.is_stalled());
+        let lost = change.remove.as_ref().filter(|old| old.disk().is_none() || old.owner.is_stalled());
         let inode = self.data.metadata()?.ino();
         self.commit(|register| {
             if register.pool.is_empty() {
@@ -84,9 +77,7 @@ impl Disks {
                 register.forgotten = Some(old.path.clone());
             }
             register.parity = change.parity;
-            register
-                .disks
-                .retain(|entry| lost.is_none_or(|old| old.id != entry.id));
+            register.disks.retain(|entry| lost.is_none_or(|old| old.id != entry.id));
             for Addition { id, path, .. } in &change.add {
                 match register.disks.iter_mut().find(|entry| entry.id == *id) {
                     Some(entry) => entry.path = path.clone(),
@@ -117,10 +108,8 @@ impl Disks {
         }
         self.probe(pool, false);
         self.record(|_| {});
-        let mut added = self
-            .members()
-            .into_iter()
-            .filter(|member| change.add.iter().any(|new| new.id == member.id));
+        let mut added =
+            self.members().into_iter().filter(|member| change.add.iter().any(|new| new.id == member.id));
         let problem =
             added.find_map(|member| Some(format!("{}: {}", member.path.display(), member.state().1?)));
         if let Some(disk) = change.remove.as_ref().and_then(|old| old.disk()) {
@@ -137,17 +126,11 @@ impl Disks {
     }
 
     fn prepare(&self, new: &Addition) -> io::Result<()> {
-        let label = Label {
-            id: new.id.clone(),
-            register: self.register.lock().clone(),
-        };
+        let label = Label { id: new.id.clone(), register: self.register.lock().clone() };
         Member::new(&new.id, &new.path).run(move |disk| {
             let root = disk.join(ROOT);
             for name in [BLOCKS, COPIES] {
-                DirBuilder::new()
-                    .recursive(true)
-                    .mode(0o700)
-                    .create(root.join(name))?;
+                DirBuilder::new().recursive(true).mode(0o700).create(root.join(name))?;
             }
             sync_parent(&root)?;
             label.write(disk)
@@ -192,18 +175,12 @@ fn check_drained(pool: &Pool, old: &Member, pass: Pass) -> Result<(), Failure> {
     } else if pass.stranded > 0 {
         format!("the other disks cannot protect {}", count(pass.stranded, "block"))
     } else if pass.unreadable > 0 && pool.layout().is_some_and(|layout| layout.is_degraded()) {
-        format!(
-            "{} cannot be moved until the missing disks return",
-            count(pass.unreadable, "block")
-        )
+        format!("{} cannot be moved until the missing disks return", count(pass.unreadable, "block"))
     } else if old.has_copy() {
         "no other disk can take its copy of the log".to_owned()
     } else {
         return Ok(());
     };
-    Err(Failure::new(
-        codes::CONFLICT,
-        format!("{} stays in use: {reason}", old.path.display()),
-    )
-    .next("replace any failed disk, add a disk or free space, then repeat the command"))
+    Err(Failure::new(codes::CONFLICT, format!("{} stays in use: {reason}", old.path.display()))
+        .next("replace any failed disk, add a disk or free space, then repeat the command"))
 }

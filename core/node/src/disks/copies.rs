@@ -56,12 +56,7 @@ impl Disks {
     }
 
     fn try_copy(self: &Arc<Self>, member: &Arc<Member>, previous: u64) -> bool {
-        if member
-            .live
-            .lock()
-            .last_copy_attempt
-            .is_some_and(|at| at.elapsed() < RETRY_INTERVAL)
-        {
+        if member.live.lock().last_copy_attempt.is_some_and(|at| at.elapsed() < RETRY_INTERVAL) {
             return false;
         }
         let path = member.path.display();
@@ -90,9 +85,7 @@ impl Disks {
             fs::create_dir(&new)?;
             sync_parent(&new)?;
             let old = copy_path(disk, previous);
-            Ok([old.with_extension(OUTDATED), old]
-                .into_iter()
-                .find(|path| path.is_dir()))
+            Ok([old.with_extension(OUTDATED), old].into_iter().find(|path| path.is_dir()))
         })?;
         let disks = Arc::downgrade(self);
         let holder = Arc::downgrade(member);
@@ -146,9 +139,7 @@ pub(super) fn delete_copies(member: &Member, kept: u64) {
         Ok(())
     };
     // Another disk may have been mounted in its place.
-    let result = member
-        .inspect()
-        .and_then(|found| found.map_or(Ok(()), |_| member.run(delete)));
+    let result = member.inspect().and_then(|found| found.map_or(Ok(()), |_| member.run(delete)));
     if let Err(error) = result {
         tracing::warn!(path = %member.path.display(), %error, "cannot delete an old copy of the log");
     }

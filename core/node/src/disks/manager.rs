@@ -69,10 +69,7 @@ impl Disks {
     /// A disk that is keeping an operation waiting.
     pub fn slow_disk(&self) -> Option<PathBuf> {
         let is_slow = |member: &Arc<Member>| member.owner.is_slow() && !member.owner.is_stalled();
-        self.members()
-            .into_iter()
-            .find(is_slow)
-            .map(|member| member.path.clone())
+        self.members().into_iter().find(is_slow).map(|member| member.path.clone())
     }
 
     pub(super) fn members(&self) -> Vec<Arc<Member>> {
@@ -80,10 +77,7 @@ impl Disks {
     }
 
     pub(super) fn system_devices(&self) -> BTreeSet<String> {
-        self.own_devices
-            .get()
-            .map(|own| own[0].1.clone())
-            .unwrap_or_default()
+        self.own_devices.get().map(|own| own[0].1.clone()).unwrap_or_default()
     }
 
     /// Opens the disks that are mounted. Their copies of the data directory stay as they are until [`Self::start`].
@@ -94,11 +88,8 @@ impl Disks {
             return Ok(());
         };
         register.follow_swaps();
-        let members: Vec<_> = register
-            .disks
-            .iter()
-            .map(|entry| Member::new(&entry.id, &entry.path))
-            .collect();
+        let members: Vec<_> =
+            register.disks.iter().map(|entry| Member::new(&entry.id, &entry.path)).collect();
         for member in &members {
             // The probe below reports errors.
             if let Ok(Some((label, _))) = member.inspect() {
@@ -108,21 +99,14 @@ impl Disks {
                     && label.register.generation == register.generation
                 {
                     register = label.register;
-                    members
-                        .iter()
-                        .for_each(|member| register.move_disk(&member.id, &member.path));
+                    members.iter().for_each(|member| register.move_disk(&member.id, &member.path));
                 }
             }
         }
-        let is_copy = self
-            .data
-            .metadata()
-            .is_ok_and(|metadata| metadata.ino() != register.inode);
+        let is_copy = self.data.metadata().is_ok_and(|metadata| metadata.ino() != register.inode);
         if is_copy && !read_only && !members.is_empty() {
-            let message = format!(
-                "{} is a copy of the data directory that owns the disks",
-                self.data.display()
-            );
+            let message =
+                format!("{} is a copy of the data directory that owns the disks", self.data.display());
             return Err(Failure::new(codes::DISK_OWNER, message).next(
                 "start the original; if you moved it while the node was stopped, run `stead disk claim`",
             ));
@@ -157,13 +141,10 @@ impl Disks {
     pub fn stop(&self) {
         let _repairing = self.repairing.try_lock_for(STALL_LIMIT);
         // Without the lock, a disk is being opened. The next start then treats this stop as a crash.
-        let was_copying = self
-            .upkeep
-            .try_lock_for(STALL_LIMIT)
-            .is_some_and(|mut is_copying| {
-                self.mirror.detach_all();
-                std::mem::take(&mut *is_copying)
-            });
+        let was_copying = self.upkeep.try_lock_for(STALL_LIMIT).is_some_and(|mut is_copying| {
+            self.mirror.detach_all();
+            std::mem::take(&mut *is_copying)
+        });
         if was_copying {
             self.advance(false);
         }
@@ -205,10 +186,8 @@ impl Disks {
 
     fn probe_member(&self, member: &Member, pool: &Pool, read_only: bool) -> io::Result<bool> {
         let found = member.inspect()?;
-        let before = std::mem::replace(
-            &mut member.live.lock().mount,
-            found.as_ref().map(|(_, mount)| *mount),
-        );
+        let before =
+            std::mem::replace(&mut member.live.lock().mount, found.as_ref().map(|(_, mount)| *mount));
         let (label, mount) =
             found.ok_or_else(|| io::Error::other("it is not mounted, or another disk is in its place"))?;
         self.register
@@ -306,10 +285,7 @@ impl Disks {
         *self.register.lock() = register.clone();
         for member in self.members().into_iter().filter(|member| is_recipient(member)) {
             let Some(disk) = member.disk() else { continue };
-            let label = Label {
-                id: member.id.clone(),
-                register: register.clone(),
-            };
+            let label = Label { id: member.id.clone(), register: register.clone() };
             let written = member.run(move |path| match Label::read(path)? {
                 Some(old) if old.id == label.id => label.write(path),
                 // The next probe reports it.
@@ -333,10 +309,7 @@ fn own_devices(data: &Path, pool: &Pool) -> Vec<(PathBuf, BTreeSet<String>)> {
     let devices = |path: &Path| device::physical(path).unwrap_or_default();
     // These may be links to other disks, which then count as part of the system disk.
     let parts = ["", "blocks", "log", "raft", "journal", "tenants"].into_iter();
-    let mut own = vec![(
-        data.to_owned(),
-        parts.flat_map(|part| devices(&data.join(part))).collect(),
-    )];
+    let mut own = vec![(data.to_owned(), parts.flat_map(|part| devices(&data.join(part))).collect())];
     for directory in pool.system_packs().directories().iter().skip(1) {
         own.push((directory.path.clone(), devices(&directory.path)));
     }

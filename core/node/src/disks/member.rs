@@ -83,9 +83,8 @@ impl Member {
     pub fn open(&self, pool: &Pool) -> io::Result<()> {
         let devices = self.run(device::physical)?;
         let packs = self.path.join(ROOT).join(BLOCKS);
-        let disk = pool
-            .open_disk(&self.id, &self.path, &packs, self.owner.clone())
-            .map_err(io::Error::other)?;
+        let disk =
+            pool.open_disk(&self.id, &self.path, &packs, self.owner.clone()).map_err(io::Error::other)?;
         let mut live = self.live.lock();
         live.disk = Some(disk);
         live.devices = devices;
@@ -117,11 +116,7 @@ impl Member {
     }
 
     pub fn has_copy(&self) -> bool {
-        self.live
-            .lock()
-            .copy
-            .as_ref()
-            .is_some_and(|copy| copy.is_current())
+        self.live.lock().copy.as_ref().is_some_and(|copy| copy.is_current())
     }
 
     pub fn state(&self) -> (PoolDiskState, Option<String>) {
@@ -147,10 +142,7 @@ pub(super) fn domains(devices: &[BTreeSet<String>]) -> Vec<usize> {
     for (later, set) in devices.iter().enumerate() {
         for earlier in (0..later).filter(|earlier| !devices[*earlier].is_disjoint(set)) {
             let merged = domains[earlier];
-            domains
-                .iter_mut()
-                .filter(|domain| **domain == merged)
-                .for_each(|domain| *domain = later);
+            domains.iter_mut().filter(|domain| **domain == merged).for_each(|domain| *domain = later);
         }
     }
     domains

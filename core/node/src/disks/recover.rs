@@ -42,11 +42,8 @@ impl Found {
                 continue;
             };
             packs.try_lock().map_err(|error| {
-                Failure::new(
-                    codes::LOCKED,
-                    format!("{} is in use: {error}", member.path.display()),
-                )
-                .next("stop the node that uses it")
+                Failure::new(codes::LOCKED, format!("{} is in use: {error}", member.path.display()))
+                    .next("stop the node that uses it")
             })?;
             locked.push((label.id, packs));
             if label.register.revision > register.revision {
@@ -67,10 +64,7 @@ impl Found {
         let is_certain = self.disks(false).count() < self.register.parity.into();
         let copies = self.disks(true).flat_map(|entry| {
             let copy = copy_path(&entry.path, entry.copy);
-            [
-                (false, entry, copy.with_extension(OUTDATED)),
-                (entry.is_current, entry, copy),
-            ]
+            [(false, entry, copy.with_extension(OUTDATED)), (entry.is_current, entry, copy)]
         });
         let existing = copies.filter(|(.., copy)| copy.is_dir());
         let (is_current, entry, copy) =
@@ -81,10 +75,7 @@ impl Found {
     fn give_to(&mut self, data: &Path) -> io::Result<()> {
         self.register.take_over(data)?;
         for entry in self.disks(true) {
-            let label = Label {
-                id: entry.id.clone(),
-                register: self.register.clone(),
-            };
+            let label = Label { id: entry.id.clone(), register: self.register.clone() };
             if let Err(error) = label.write(&entry.path) {
                 tracing::warn!(path = %entry.path.display(), %error, "cannot update the label of a disk");
             }
@@ -103,23 +94,14 @@ pub fn recover(data: &Path, disk: &Path, force: bool) -> Result<PathBuf, Failure
     let (label, disk) =
         read.map_err(|error| Failure::io(format_args!("cannot read {}", disk.display()), &error))?;
     let label = label.ok_or_else(|| {
-        Failure::new(
-            codes::NO_DIRECTORY,
-            format!("{} is not a disk of a Stead node", disk.display()),
-        )
-        .next("mount the node's disks at their previous paths, and name one of them")
+        Failure::new(codes::NO_DIRECTORY, format!("{} is not a disk of a Stead node", disk.display()))
+            .next("mount the node's disks at their previous paths, and name one of them")
     })?;
     let mut found = Found::search(label.register, Some((&label.id, &disk)))?;
-    let missing: Vec<_> = found
-        .disks(false)
-        .map(|entry| entry.path.display().to_string())
-        .collect();
+    let missing: Vec<_> = found.disks(false).map(|entry| entry.path.display().to_string()).collect();
     let refuse = |problem: &str| match missing.is_empty() {
         true => Failure::new(codes::CONFLICT, problem),
-        false => Failure::new(
-            codes::CONFLICT,
-            format!("{problem}; not mounted: {}", missing.join(", ")),
-        ),
+        false => Failure::new(codes::CONFLICT, format!("{problem}; not mounted: {}", missing.join(", "))),
     };
     let (source, copy, is_current) = found.latest_copy().ok_or_else(|| {
         refuse("no disk has a copy of the log")
@@ -138,10 +120,7 @@ pub fn recover(data: &Path, disk: &Path, force: bool) -> Result<PathBuf, Failure
         found.give_to(data)
     };
     fill().map_err(|error| {
-        Failure::io(
-            format_args!("cannot copy {} to {}", copy.display(), data.display()),
-            &error,
-        )
+        Failure::io(format_args!("cannot copy {} to {}", copy.display(), data.display()), &error)
     })?;
     directory.finish_restore()?;
     Ok(source)
@@ -183,8 +162,6 @@ pub(super) fn claim(data: &Path) -> Result<Vec<PathBuf>, Failure> {
         )
         .next("run `stead up --from-disk DISK` with an empty data directory, which loses no writes"));
     }
-    found
-        .give_to(data)
-        .map_err(|error| Failure::io(data.display(), &error))?;
+    found.give_to(data).map_err(|error| Failure::io(data.display(), &error))?;
     Ok(found.disks(true).map(|entry| entry.path.clone()).collect())
 }

@@ -64,10 +64,7 @@ fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
     match std::fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         bytes => serde_json::from_slice(&bytes?).map(Some).map_err(|error| {
-            io::Error::new(
-                io::ErrorKind::InvalidData,
-                format!("{} is damaged: {error}", path.display()),
-            )
+            io::Error::new(io::ErrorKind::InvalidData, format!("{} is damaged: {error}", path.display()))
         }),
     }
 }
@@ -82,11 +79,7 @@ impl Label {
     }
 
     pub fn write(&self, disk: &Path) -> io::Result<()> {
-        write_private(
-            &Mirror::NONE,
-            &disk.join(ROOT).join(LABEL),
-            &serde_json::to_vec_pretty(self)?,
-        )
+        write_private(&Mirror::NONE, &disk.join(ROOT).join(LABEL), &serde_json::to_vec_pretty(self)?)
     }
 }
 
@@ -98,10 +91,8 @@ impl Register {
             Ok(register) => return Ok(register),
             Err(error) => error.to_string(),
         };
-        Err(
-            Failure::new(codes::START, format!("cannot read {}: {reason}", path.display()))
-                .next("rename the data directory, then run `stead up --from-disk DISK`"),
-        )
+        Err(Failure::new(codes::START, format!("cannot read {}: {reason}", path.display()))
+            .next("rename the data directory, then run `stead up --from-disk DISK`"))
     }
 
     pub fn write(&self, data: &Path) -> io::Result<()> {
@@ -134,11 +125,7 @@ impl Register {
             return;
         };
         let old = std::mem::replace(&mut moved.path, path.to_owned());
-        if let Some(other) = self
-            .disks
-            .iter_mut()
-            .find(|entry| entry.id != id && entry.path == path)
-        {
+        if let Some(other) = self.disks.iter_mut().find(|entry| entry.id != id && entry.path == path) {
             other.path = old;
         }
     }

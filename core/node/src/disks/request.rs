@@ -47,21 +47,12 @@ fn refuse(message: impl Into<String>) -> Failure {
 impl Disks {
     pub(super) fn validate(&self, pool: &Pool, request: &ChangeDisks) -> Result<Change, Failure> {
         let members = self.members();
-        let current_parity = if members.is_empty() {
-            1
-        } else {
-            self.register.lock().parity
-        };
+        let current_parity = if members.is_empty() { 1 } else { self.register.lock().parity };
         let parity = request.parity.unwrap_or(current_parity);
         if parity > MAX_PARITY {
             return Err(refuse(format!("the parity must be between 0 and {MAX_PARITY}")));
         }
-        let remove = request
-            .remove
-            .as_deref()
-            .map(|path| self.member_at(path))
-            .transpose()?
-            .flatten();
+        let remove = request.remove.as_deref().map(|path| self.member_at(path)).transpose()?.flatten();
         let mut kept = members;
         kept.retain(|member| remove.as_ref().is_none_or(|old| old.id != member.id));
         if kept.len() + request.add.len() > MAX_DISKS {
@@ -102,19 +93,12 @@ impl Disks {
         let mut additions: Vec<Addition> = Vec::new();
         for path in paths {
             let new = self.addition(Path::new(path))?;
-            let is_repeated = additions
-                .iter()
-                .any(|other| other.path == new.path || other.id == new.id);
+            let is_repeated = additions.iter().any(|other| other.path == new.path || other.id == new.id);
             let known = kept.iter().find(|member| member.id == new.id);
             if is_repeated || known.is_some_and(|member| member.path != new.path && member.disk().is_some()) {
-                return Err(refuse(format!(
-                    "{path} is listed twice, or is a copy of another disk"
-                )));
+                return Err(refuse(format!("{path} is listed twice, or is a copy of another disk")));
             }
-            if kept
-                .iter()
-                .any(|member| member.path == new.path && member.id != new.id)
-            {
+            if kept.iter().any(|member| member.path == new.path && member.id != new.id) {
                 return Err(
                     refuse(format!("the disk that belongs at {path} is not mounted")).next(format!(
                         "mount it, or restart the node if two disks were swapped; for a new disk, run `stead disk replace {path} {path}`"
@@ -129,16 +113,9 @@ impl Disks {
     /// The pool takes over all blocks in `storage.blocks`, so it needs those disks.
     fn check_migration(&self, pool: &Pool, devices: &[BTreeSet<String>]) -> Result<(), Failure> {
         let directories = pool.system_packs().directories();
-        for (path, own) in self
-            .own_devices
-            .get()
-            .into_iter()
-            .flatten()
-            .filter(|_| !self.is_active())
-        {
-            let is_in_use = directories
-                .iter()
-                .any(|known| known.path == *path && known.state == DirectoryState::InUse);
+        for (path, own) in self.own_devices.get().into_iter().flatten().filter(|_| !self.is_active()) {
+            let is_in_use =
+                directories.iter().any(|known| known.path == *path && known.state == DirectoryState::InUse);
             if is_in_use && devices.iter().all(|added| added.is_disjoint(own)) {
                 return Err(refuse(format!(
                     "{} is in storage.blocks, but would not be protected",
@@ -199,30 +176,15 @@ fn examine(path: &Path, data: &Path) -> io::Result<(PathBuf, Option<Label>, BTre
     require(path.is_absolute(), "the path is not absolute")?;
     let path = path.canonicalize()?;
     require(path.is_dir(), "it is not a directory")?;
-    require(
-        path.to_str().is_some_and(|text| !text.contains(char::is_control)),
-        "its name is not printable",
-    )?;
+    require(path.to_str().is_some_and(|text| !text.contains(char::is_control)), "its name is not printable")?;
     let is_nested = path.starts_with(data.canonicalize()?) || path.iter().any(|part| part == ROOT);
-    require(
-        !is_nested,
-        "it is inside the data directory or another disk's files",
-    )?;
+    require(!is_nested, "it is inside the data directory or another disk's files")?;
     access(&path, Access::WRITE_OK)?;
     let label = Label::read(&path)?;
-    let has_packs = path
-        .join(ROOT)
-        .join(BLOCKS)
-        .read_dir()
-        .is_ok_and(|mut packs| packs.next().is_some());
-    let is_labelled = label
-        .as_ref()
-        .is_some_and(|label| !label.register.pool.is_empty());
+    let has_packs = path.join(ROOT).join(BLOCKS).read_dir().is_ok_and(|mut packs| packs.next().is_some());
+    let is_labelled = label.as_ref().is_some_and(|label| !label.register.pool.is_empty());
     if has_packs && !is_labelled {
-        return Err(io::Error::new(
-            io::ErrorKind::InvalidData,
-            "stead-disk has blocks, but no label",
-        ));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "stead-disk has blocks, but no label"));
     }
     let devices = device::physical(&path)?;
     Ok((path, label, devices))

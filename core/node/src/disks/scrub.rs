@@ -45,10 +45,7 @@ fn is_equal(original: &Path, member: &Member, copy: &Path) -> io::Result<bool> {
     loop {
         let expected = read_chunk(original, offset)?;
         let copy = copy.to_owned();
-        if !member
-            .run(move |_| read_chunk(&copy, offset))
-            .is_ok_and(|found| found == expected)
-        {
+        if !member.run(move |_| read_chunk(&copy, offset)).is_ok_and(|found| found == expected) {
             return Ok(false);
         }
         if expected.is_empty() {

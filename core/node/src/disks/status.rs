@@ -33,8 +33,7 @@ fn row(
 
 impl NodeState {
     pub(crate) fn disk_pool(&self) -> DiskPool {
-        self.disks
-            .status(self.findings.references().as_ref().map(|report| report.lost_live))
+        self.disks.status(self.findings.references().as_ref().map(|report| report.lost_live))
     }
 }
 
@@ -46,11 +45,7 @@ impl Disks {
         };
         let mut disks = Vec::new();
         for (directory, (path, devices)) in pool.system_packs().directories().iter().zip(own_devices) {
-            let role = if disks.is_empty() {
-                DiskRole::System
-            } else {
-                DiskRole::Unprotected
-            };
+            let role = if disks.is_empty() { DiskRole::System } else { DiskRole::Unprotected };
             if directory.state != DirectoryState::Draining || directory.packs > 0 {
                 disks.push(row(role, path, Some(directory), devices));
             }
@@ -59,10 +54,7 @@ impl Disks {
         for member in self.members() {
             let (state, problem) = member.state();
             let live = member.live.lock().clone();
-            let is_current = register
-                .disks
-                .iter()
-                .any(|entry| entry.id == member.id && entry.is_current);
+            let is_current = register.disks.iter().any(|entry| entry.id == member.id && entry.is_current);
             disks.push(PoolDisk {
                 state,
                 has_log: is_current && problem.is_none(),

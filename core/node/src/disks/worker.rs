@@ -40,10 +40,7 @@ pub(crate) fn spawn(ambient: &Ambient, node: Arc<NodeState>) {
             sleep(PROBE_INTERVAL).await;
         }
     });
-    ambient.until_stopped(
-        "disk-repair",
-        repair(ambient.disks.clone(), ambient.tasks.shutdown_signal()),
-    );
+    ambient.until_stopped("disk-repair", repair(ambient.disks.clone(), ambient.tasks.shutdown_signal()));
 }
 
 /// Without this, a data directory that was rolled back within one run would replace its newer copies.
@@ -80,21 +77,13 @@ async fn repair(disks: Arc<Disks>, shutdown: Shutdown) {
         drop(layout);
         let is_due = pool.protection().is_none_or(|pass| {
             // If the last pass left nothing unprotected, a later write did, and the next pass will probably fix that.
-            let delay = if pass.unprotected == 0 {
-                RETRY_DELAY
-            } else {
-                REBUILD_DELAY
-            };
+            let delay = if pass.unprotected == 0 { RETRY_DELAY } else { REBUILD_DELAY };
             usize::from(pass.survives) < possible && last_pass.elapsed() >= delay
         });
         if is_due {
             let disks = disks.clone();
             let shutdown = shutdown.clone();
-            let mode = if may_rebuild {
-                Repair::Rebuild
-            } else {
-                Repair::Count
-            };
+            let mode = if may_rebuild { Repair::Rebuild } else { Repair::Count };
             let result = blocking(move || {
                 let Some(_repairing) = disks.repairing.try_lock() else {
                     return Ok(None);
@@ -147,19 +136,12 @@ fn passes(
             break;
         };
         if pass.rewritten > 0 {
-            tracing::info!(
-                pass.rewritten,
-                pass.unprotected,
-                "rebuilt blocks on this node's disks"
-            );
+            tracing::info!(pass.rewritten, pass.unprotected, "rebuilt blocks on this node's disks");
         }
         if pass.stranded == 0 {
             release_migrated(pool);
         }
-        let options = CollectOptions {
-            compact_percent: COMPACT_PERCENT,
-            ..CollectOptions::default()
-        };
+        let options = CollectOptions { compact_percent: COMPACT_PERCENT, ..CollectOptions::default() };
         if let Some(layout) = pool.layout().filter(|_| pass.removed > 0)
             && let Err(error) = layout.compact(&options, false)
         {
@@ -177,11 +159,8 @@ fn passes(
 /// Deletes the packs in `storage.blocks`, whose blocks the pool has taken over.
 fn release_migrated(pool: &Pool) {
     let packs = pool.system_packs();
-    for directory in packs
-        .directories()
-        .iter()
-        .skip(1)
-        .filter(|directory| directory.state == DirectoryState::InUse)
+    for directory in
+        packs.directories().iter().skip(1).filter(|directory| directory.state == DirectoryState::InUse)
     {
         match packs.empty_directory(&directory.path, |_, _| {}) {
             Ok(emptied) if emptied.stuck == 0 => binding::release(&directory.path),

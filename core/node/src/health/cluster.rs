@@ -48,11 +48,7 @@ pub(super) fn releases(node: &NodeState) -> Option<Check> {
         1 => reason.clone(),
         members => format!("{members} members are refused: {reason}"),
     };
-    Some(crate::doctor::fail(
-        "releases",
-        message,
-        stead_cluster::UPGRADE_STEP,
-    ))
+    Some(crate::doctor::fail("releases", message, stead_cluster::UPGRADE_STEP))
 }
 
 /// Returns no checks for a single node.
@@ -64,16 +60,11 @@ pub(super) async fn checks(node: &NodeState) -> Vec<(Code, Check)> {
     let (raft, host) = match &node.running {
         Some(running) if running.raft.block_placement().is_some() => (&running.raft, &running.host),
         None if !matches!(members::read(&node.data), Ok(None)) => {
-            return unknown(
-                "this member is stopped",
-                "start it, or run this command on another member",
-            );
+            return unknown("this member is stopped", "start it, or run this command on another member");
         }
         _ => return Vec::new(),
     };
-    let members = tokio::time::timeout(LEADER_TIMEOUT, raft.nodes())
-        .await
-        .unwrap_or_default();
+    let members = tokio::time::timeout(LEADER_TIMEOUT, raft.nodes()).await.unwrap_or_default();
     if members.iter().all(|member| member.up.is_none()) {
         return unknown("no leader is reachable", "check the network and the other nodes");
     }
@@ -87,14 +78,10 @@ pub(super) async fn checks(node: &NodeState) -> Vec<(Code, Check)> {
             reachable.push(peer);
         }
     }
-    let (sync, reported) = tokio::join!(
-        replication(raft, &members, &online, &peers),
-        peer_problems(host, &members, &reachable)
-    );
-    let mut checks = vec![
-        (codes::NODE_OFFLINE, reachability(node, &members)),
-        (codes::REDUCED_REDUNDANCY, sync),
-    ];
+    let (sync, reported) =
+        tokio::join!(replication(raft, &members, &online, &peers), peer_problems(host, &members, &reachable));
+    let mut checks =
+        vec![(codes::NODE_OFFLINE, reachability(node, &members)), (codes::REDUCED_REDUNDANCY, sync)];
     checks.extend(reported.into_iter().map(|check| (codes::PEER_UNHEALTHY, check)));
     checks
 }
@@ -112,16 +99,8 @@ fn reachability(node: &NodeState, members: &[NodeStatus]) -> Check {
     let next = "start the offline nodes, or replace them: see `stead guide replacing-a-node`";
     if offline.is_empty() {
         ok("nodes", message)
-    } else if node
-        .findings
-        .references()
-        .is_some_and(|report| report.unverified > 0)
-    {
-        fail(
-            "nodes",
-            format!("{message}; some data is unreadable without them"),
-            next,
-        )
+    } else if node.findings.references().is_some_and(|report| report.unverified > 0) {
+        fail("nodes", format!("{message}; some data is unreadable without them"), next)
     } else {
         warn("nodes", message, next)
     }

@@ -78,10 +78,7 @@ impl Findings {
     pub(super) async fn record_references(&self, outcome: Outcome) {
         if let Ok(report) = &outcome {
             // Without the total, ordinary writes do not change the file.
-            self.saved().lost = (report.lost > 0).then(|| ReferenceReport {
-                total: 0,
-                ..(**report).clone()
-            });
+            self.saved().lost = (report.lost > 0).then(|| ReferenceReport { total: 0, ..(**report).clone() });
         }
         self.latest.send_replace(Some(outcome));
         self.save().await;

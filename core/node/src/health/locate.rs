@@ -101,15 +101,9 @@ impl Locator {
         let (stopped, leaves_placed) = blocking(move || {
             let mut placed = true;
             let policy = BucketPolicy::new(read.views.clone(), read.store.clone());
-            let classes = || {
-                ReplicationPolicy::classes(&policy)
-                    .inspect_err(|_| placed = false)
-                    .unwrap_or_default()
-            };
-            (
-                StoppedNode::read(&dir, &read.node, read.views.applied(), classes),
-                placed,
-            )
+            let classes =
+                || ReplicationPolicy::classes(&policy).inspect_err(|_| placed = false).unwrap_or_default();
+            (StoppedNode::read(&dir, &read.node, read.views.applied(), classes), placed)
         })
         .await;
         let is_single = matches!(crate::members::read(&node.data), Ok(None));
@@ -118,9 +112,7 @@ impl Locator {
             // A single node needs no placement, so its packs can still be checked.
             Err(error) if is_single => tracing::warn!(%error, "cannot read the write-ahead log"),
             Err(error) => {
-                return Err(ObjectError::Internal(format!(
-                    "cannot read the membership: {error}"
-                )));
+                return Err(ObjectError::Internal(format!("cannot read the membership: {error}")));
             }
         }
         self.leaves_placed = leaves_placed;

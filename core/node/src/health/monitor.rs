@@ -34,8 +34,7 @@ pub(crate) fn spawn(ambient: &Ambient, node: &Arc<NodeState>) {
 async fn report_changes(node: Arc<NodeState>) {
     let mut previous = Health::Healthy;
     let (latest, receiver) = watch::channel((node.read.clock.instant(), Vec::new()));
-    node.registry
-        .provide(crate::CORE, Arc::new(LatestChecks(receiver)));
+    node.registry.provide(crate::CORE, Arc::new(LatestChecks(receiver)));
     let mut remote = Vec::new();
     let mut remote_due = Instant::now();
     loop {

@@ -30,19 +30,12 @@ pub(super) fn checks(node: &NodeState, status: &DiskPool) -> Vec<(Code, Check)> 
     };
     // Copies on different nodes are on different disks. The `disk protection` check covers a degraded pool.
     let is_redundant = status.disks.iter().filter(|disk| disk.has_log).count() > 1;
-    let copies = if nodes == 1 && is_redundant {
-        usize::from(status.parity) + 1
-    } else {
-        nodes
-    };
+    let copies = if nodes == 1 && is_redundant { usize::from(status.parity) + 1 } else { nodes };
     let buckets = match buckets(node, copies) {
         Ok(check) => check.map(advice),
         Err(error) => {
             let message = format!("cannot read the buckets: {error}");
-            Some((
-                codes::STATE_DAMAGED,
-                warn(BUCKETS, message, "run `stead doctor` again"),
-            ))
+            Some((codes::STATE_DAMAGED, warn(BUCKETS, message, "run `stead doctor` again")))
         }
     };
     disks.into_iter().chain(buckets).collect()
@@ -72,10 +65,7 @@ fn pool(status: &DiskPool) -> Check {
             );
         }
         Some(_) if faulty > 0 && faulty <= status.parity.into() && can_do_without => {
-            format!(
-                "{} out of service, but all data is readable",
-                count(faulty as u64, "disk")
-            )
+            format!("{} out of service, but all data is readable", count(faulty as u64, "disk"))
         }
         // Such a disk still serves reads, so the other disks have not been checked on their own.
         Some(_)
@@ -99,16 +89,13 @@ fn pool(status: &DiskPool) -> Check {
 fn unprotected(status: &DiskPool) -> Option<Check> {
     let (system, others) = status.disks.split_first()?;
     let paths: Vec<_> = others.iter().map(|disk| disk.path.as_str()).collect();
-    others
-        .iter()
-        .any(|disk| !disk.devices.is_empty() && disk.devices != system.devices)
-        .then(|| {
-            warn(
-                DISKS,
-                "storage.blocks stores each block once, so one failed disk loses most large files",
-                format!("run `stead disk add {}`", paths.join(" ")),
-            )
-        })
+    others.iter().any(|disk| !disk.devices.is_empty() && disk.devices != system.devices).then(|| {
+        warn(
+            DISKS,
+            "storage.blocks stores each block once, so one failed disk loses most large files",
+            format!("run `stead disk add {}`", paths.join(" ")),
+        )
+    })
 }
 
 fn buckets(node: &NodeState, copies: usize) -> Result<Option<Check>, ViewError> {
@@ -125,11 +112,5 @@ fn buckets(node: &NodeState, copies: usize) -> Result<Option<Check>, ViewError> 
         count(total, "bucket")
     );
     let next = "add nodes, add disks with `stead disk add` (--parity 2 for three copies), or lower `stead bucket set --copies`";
-    Ok((total > 0).then(|| {
-        warn(
-            BUCKETS,
-            with_names(summary, short.into_iter().take(EXAMPLES), total),
-            next,
-        )
-    }))
+    Ok((total > 0).then(|| warn(BUCKETS, with_names(summary, short.into_iter().take(EXAMPLES), total), next)))
 }

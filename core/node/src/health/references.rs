@@ -31,10 +31,7 @@ type Page = Vec<(Reference, usize)>;
 pub(crate) async fn check(node: &NodeState) -> Result<ReferenceReport, ObjectError> {
     let _exclusive = node.findings.checking.lock().await;
     let result = scan(node, None).await;
-    let outcome = result
-        .as_ref()
-        .map(|report| Arc::new(report.clone()))
-        .map_err(ToString::to_string);
+    let outcome = result.as_ref().map(|report| Arc::new(report.clone())).map_err(ToString::to_string);
     node.findings.record_references(outcome).await;
     result
 }
@@ -123,10 +120,8 @@ pub(super) fn read_page(
     for reference in references {
         if !policies.contains_key(&reference.bucket) {
             let policy = bucket_redundancy(&names, &reference.bucket)?;
-            policies.insert(
-                reference.bucket.clone(),
-                policy.map_or(DEFAULT_REPLICAS, |policy| policy.copies()),
-            );
+            policies
+                .insert(reference.bucket.clone(), policy.map_or(DEFAULT_REPLICAS, |policy| policy.copies()));
         }
         let replicas = match reference.kind {
             // These share their data blocks with objects, whose own check covers redundancy.

@@ -50,9 +50,7 @@ pub(crate) async fn import(node: &NodeState, path: PathBuf) -> Result<ImportedBl
     node.running()?;
     if !path.is_absolute() {
         let failure = Failure::new(codes::INVALID, "the path must be absolute");
-        return Err(failure
-            .next("give the full path of the old data directory")
-            .into());
+        return Err(failure.next("give the full path of the old data directory").into());
     }
     let mut walker = Walker::new(Locator::new(node).await?);
     if !walker.locator.is_conclusive() {

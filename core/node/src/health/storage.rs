@@ -66,20 +66,14 @@ fn pool_disks(node: &NodeState, pool: &DiskPool) -> Check {
             PoolDiskState::Stalled => "is stalled",
             PoolDiskState::Failed => "has failed",
         };
-        Some(format!(
-            "{} {state} ({})",
-            disk.path,
-            disk.problem.as_deref().unwrap_or("storage.blocks")
-        ))
+        Some(format!("{} {state} ({})", disk.path, disk.problem.as_deref().unwrap_or("storage.blocks")))
     };
     let problems: Vec<_> = disks.iter().copied().filter_map(problem).collect();
     match problems.is_empty() {
         true => ok("disks", format!("{0}/{0} disks online", disks.len())),
-        false => warn(
-            "disks",
-            problems.join(", "),
-            "mount the disk again, or run `stead disk replace OLD NEW`",
-        ),
+        false => {
+            warn("disks", problems.join(", "), "mount the disk again, or run `stead disk replace OLD NEW`")
+        }
     }
 }
 
@@ -87,10 +81,7 @@ fn pool_disks(node: &NodeState, pool: &DiskPool) -> Check {
 fn backend(store: &BlockStore) -> Check {
     let name = store.properties().name;
     match store.check_writable() {
-        Ok(()) => ok(
-            "backend",
-            format!("{name}: writable, {} free", size(store.space().0)),
-        ),
+        Ok(()) => ok("backend", format!("{name}: writable, {} free", size(store.space().0))),
         Err(error) => fail("backend", format!("{name}: {error}"), "check the storage backend"),
     }
 }
@@ -101,10 +92,7 @@ pub(super) fn packs(node: &NodeState) -> Option<Check> {
     let unlinked = store.packs().map(PackStore::unlinked_packs).unwrap_or_default();
     if let Some(first) = unlinked.first() {
         let files = count(unlinked.len() as u64, "pack file");
-        let message = format!(
-            "{files} deleted or moved while in use, including {}",
-            first.display()
-        );
+        let message = format!("{files} deleted or moved while in use, including {}", first.display());
         return Some(fail(
             "packs",
             message,
@@ -114,10 +102,7 @@ pub(super) fn packs(node: &NodeState) -> Option<Check> {
     let corrupt = store.packs().map(PackStore::check_packs).unwrap_or_default();
     if let Some(first) = corrupt.first() {
         let files = count(corrupt.len() as u64, "pack file");
-        let message = format!(
-            "{files} truncated or overwritten while in use, including {}",
-            first.display()
-        );
+        let message = format!("{files} truncated or overwritten while in use, including {}", first.display());
         return Some(warn("packs", message, REPAIR_PACKS));
     }
     let is_unrepaired = |block: &&DamagedBlock| match block.cid.as_ref().and_then(|cid| cid.parse().ok()) {
@@ -127,10 +112,7 @@ pub(super) fn packs(node: &NodeState) -> Option<Check> {
     let scrub = node.scrubs.last().map(|last| last.result).unwrap_or_default();
     let damaged = scrub.damaged.iter().filter(is_unrepaired).count() as u64;
     if damaged > 0 {
-        let message = format!(
-            "{} from the last scrub not repaired",
-            count(damaged, "damaged block")
-        );
+        let message = format!("{} from the last scrub not repaired", count(damaged, "damaged block"));
         return Some(warn("packs", message, REPAIR_PACKS));
     }
     None
@@ -156,10 +138,7 @@ pub(super) fn blocks(node: &NodeState) -> Check {
         };
     };
     if report.lost > 0 {
-        let message = format!(
-            "blocks are lost: {}",
-            examples(&report, Availability::Lost, report.lost)
-        );
+        let message = format!("blocks are lost: {}", examples(&report, Availability::Lost, report.lost));
         return match report.lost_live {
             0 => warn(
                 BLOCKS,
@@ -197,17 +176,8 @@ pub(super) fn blocks(node: &NodeState) -> Check {
     let scrub = node.scrubs.last().map_or("no scrub recorded".to_owned(), |last| {
         format!("last scrub {}", last.at.to_datetime().date())
     });
-    let (blocks, checked) = (
-        count(stat.blocks, "block"),
-        count(report.total - report.skipped, "reference"),
-    );
-    ok(
-        BLOCKS,
-        format!(
-            "{blocks}, {}; {checked} found at the last check{skipped}; {scrub}",
-            size(stat.bytes)
-        ),
-    )
+    let (blocks, checked) = (count(stat.blocks, "block"), count(report.total - report.skipped, "reference"));
+    ok(BLOCKS, format!("{blocks}, {}; {checked} found at the last check{skipped}; {scrub}", size(stat.bytes)))
 }
 
 /// Whether all data has the replicas and shards that its policy requires, as far as the cluster's size allows.

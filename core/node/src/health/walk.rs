@@ -99,8 +99,7 @@ impl Walker {
         // Stripes go first, so that the file's walk skips the blocks that they cover.
         let mut seen = HashSet::new();
         if let Some(list) = reference.stripes {
-            self.walk(index, list, Tree::Stripes, *replicas, &mut seen)
-                .await?;
+            self.walk(index, list, Tree::Stripes, *replicas, &mut seen).await?;
         }
         let tree = match may_skip {
             true => Tree::Shared(reference.stripes.as_ref().and_then(fingerprint)),
@@ -143,21 +142,11 @@ impl Walker {
                     Ok(bytes) => bytes,
                     Err(state) => {
                         // Without its stripes, a file is still readable from its data blocks.
-                        self.record(
-                            index,
-                            if is_stripe_list {
-                                state.min(Degraded)
-                            } else {
-                                state
-                            },
-                        );
+                        self.record(index, if is_stripe_list { state.min(Degraded) } else { state });
                         continue;
                     }
                 };
-                self.owners.extend(
-                    key.filter(|_| extents::is_node(&cid, &bytes))
-                        .map(|key| (key, index)),
-                );
+                self.owners.extend(key.filter(|_| extents::is_node(&cid, &bytes)).map(|key| (key, index)));
                 if is_stripe_list && let Some(stripe) = Stripe::decode(&cid, &bytes) {
                     seen.extend(stripe.data.iter().filter_map(|(shard, _)| fingerprint(shard)));
                     self.blocks.extend(stripe.pieces().map(|(_, shard)| shard));
@@ -190,12 +179,7 @@ impl Walker {
             let store = self.locator.store.clone();
             local = blocking(move || store.read_local(&cid)).await;
         }
-        Ok(self
-            .locator
-            .store
-            .or_fetch(&cid, local)
-            .await
-            .map_err(|_| Unverified))
+        Ok(self.locator.store.or_fetch(&cid, local).await.map_err(|_| Unverified))
     }
 
     async fn flush(&mut self) -> Result<(), BlockError> {
@@ -220,17 +204,14 @@ impl Walker {
     }
 
     async fn check_stripe(&mut self, stripe: Stripe, shards: Vec<(Cid, usize)>) -> Availability {
-        let states: Vec<_> = shards
-            .iter()
-            .map(|(cid, found)| self.locator.classify(cid, *found, 1))
-            .collect();
+        let states: Vec<_> =
+            shards.iter().map(|(cid, found)| self.locator.classify(cid, *found, 1)).collect();
         let state = stripe_state(&states, stripe.needed());
         if state != Degraded {
             return state;
         }
         let missing = shards.iter().filter(|(_, found)| *found == 0);
-        self.recoverable
-            .extend(missing.filter_map(|(cid, _)| fingerprint(cid)));
+        self.recoverable.extend(missing.filter_map(|(cid, _)| fingerprint(cid)));
         if !self.locator.is_running_alone() {
             return Degraded;
         }
@@ -254,11 +235,7 @@ impl Walker {
 fn stripe_state(shards: &[Availability], needed: usize) -> Availability {
     let worst = shards.iter().copied().max().unwrap_or(Intact);
     let found = shards.iter().filter(|state| **state == Intact).count();
-    if found >= needed {
-        worst.min(Degraded)
-    } else {
-        worst
-    }
+    if found >= needed { worst.min(Degraded) } else { worst }
 }
 
 /// Rebuilds the missing shards of a stripe from the local ones. Blocking.

@@ -62,10 +62,7 @@ fn switch(text: &mut String, places: &Places, number: usize, nodes: &[NodeMachin
     let own = &places.switches[number];
     let beside = |place: &Place| place.site == own.site;
     let first = places.switches.iter().position(beside).unwrap_or(number);
-    let plugged = nodes
-        .iter()
-        .zip(&places.spots)
-        .filter(|(_, spot)| spot.switch == number);
+    let plugged = nodes.iter().zip(&places.spots).filter(|(_, spot)| spot.switch == number);
     let below = match first == number {
         true => places.switches.iter().filter(|place| beside(place)).count(),
         false => 1,

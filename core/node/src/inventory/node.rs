@@ -21,10 +21,7 @@ pub fn part(machine: &Machine) -> Option<&'static str> {
 /// The most that a machine draws while it starts and when it runs, in watts: by the catalogue, or the bound of all
 /// machines where that does not have it.
 pub fn watts(machine: &Machine) -> Option<(f64, f64)> {
-    let node = NodeMachine {
-        machine: Some(machine.clone()),
-        ..NodeMachine::default()
-    };
+    let node = NodeMachine { machine: Some(machine.clone()), ..NodeMachine::default() };
     let lab = Lab::read(&super::text(&[node])).ok()?.resolve().ok()?;
     let (id, _) = lab.members().next()?;
     let figures = lab.thing(id).figures.as_ref()?;
@@ -55,10 +52,7 @@ pub(super) fn write(text: &mut String, node: &NodeMachine, (spot, places): (&Loc
     let unknown = Machine::default();
     let machine = node.machine.as_ref().unwrap_or(&unknown);
     model(machine, &mut line);
-    line(format_args!(
-        "power = [{}]",
-        quoted(&places.outlets[spot.circuit])
-    ));
+    line(format_args!("power = [{}]", quoted(&places.outlets[spot.circuit])));
     line(format_args!("rack = {}", quoted(&places.racks[spot.rack].name)));
     if let Some(memory) = machine.memory_gb {
         line(format_args!("memory_gb = {memory}"));
@@ -67,20 +61,12 @@ pub(super) fn write(text: &mut String, node: &NodeMachine, (spot, places): (&Loc
         line(format_args!("cores = {cores}"));
     }
     for card in &machine.cards {
-        let speed = card
-            .mbit_per_second
-            .map_or(String::new(), |speed| format!(", {speed} Mbit/s"));
+        let speed = card.mbit_per_second.map_or(String::new(), |speed| format!(", {speed} Mbit/s"));
         let linked = if card.linked { "link up" } else { "link down" };
-        line(format_args!(
-            "# Network card {}: {linked}{speed}.",
-            quoted(&card.name)
-        ));
+        line(format_args!("# Network card {}: {linked}{speed}.", quoted(&card.name)));
     }
     let switch = quoted(&places.switches[spot.switch].name);
-    line(format_args!(
-        "network = [{}]",
-        vec![switch.as_str(); cables(node)].join(", ")
-    ));
+    line(format_args!("network = [{}]", vec![switch.as_str(); cables(node)].join(", ")));
     if node.machine.is_none() && node.capacity_bytes > 0 && !node.witness {
         let size = (node.capacity_bytes as f64 / BYTES_PER_GB).round().max(1.0);
         line(format_args!("# Reported capacity: {size} GB."));
@@ -100,10 +86,7 @@ fn model(machine: &Machine, line: &mut impl FnMut(std::fmt::Arguments<'_>)) {
             line(format_args!("part = {}", quoted(part)));
         }
         (Some(product), None) => {
-            line(format_args!(
-                "# Detected model: {} (not in the catalogue).",
-                quoted(product)
-            ));
+            line(format_args!("# Detected model: {} (not in the catalogue).", quoted(product)));
         }
         (None, _) => line(format_args!("# Model not detected. Set part = \"…\"")),
     }
@@ -120,10 +103,7 @@ fn model(machine: &Machine, line: &mut impl FnMut(std::fmt::Arguments<'_>)) {
 }
 
 fn disk_table(disk: &MachineDisk) -> String {
-    let model = disk
-        .model
-        .as_ref()
-        .map_or(String::new(), |model| format!("  # {}", quoted(model)));
+    let model = disk.model.as_ref().map_or(String::new(), |model| format!("  # {}", quoted(model)));
     let size = match disk.kind.as_str() {
         "hdd-3.5" => "  # or \"hdd-2.5\": form factor not detected",
         _ => "",

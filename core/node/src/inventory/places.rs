@@ -59,40 +59,25 @@ impl Places {
                 let outlet = all.unique(&outlet);
                 all.outlets.push(outlet);
             }
-            let rack = all.place(
-                |all| &mut all.racks,
-                node.rack.as_deref().unwrap_or("shelf"),
-                site,
-            );
+            let rack = all.place(|all| &mut all.racks, node.rack.as_deref().unwrap_or("shelf"), site);
             let switch = node.switch.as_deref().unwrap_or("switch");
             let switch = all.place(|all| &mut all.switches, switch, site);
             behind.push((circuit, rack, switch));
         }
         for (node, (circuit, rack, switch)) in nodes.iter().zip(behind) {
             let name = all.unique(&node.name);
-            all.spots.push(Location {
-                name,
-                circuit,
-                rack,
-                switch,
-            });
+            all.spots.push(Location { name, circuit, rack, switch });
         }
         all
     }
 
     /// Finds or adds the domain with this name in a site.
     fn place(&mut self, list: impl Fn(&mut Self) -> &mut Vec<Place>, said: &str, site: usize) -> usize {
-        let known = list(self)
-            .iter()
-            .position(|place| place.said == said && place.site == site);
+        let known = list(self).iter().position(|place| place.said == said && place.site == site);
         known.unwrap_or_else(|| {
             let name = self.unique(said);
             let list = list(self);
-            list.push(Place {
-                said: said.to_owned(),
-                name,
-                site,
-            });
+            list.push(Place { said: said.to_owned(), name, site });
             list.len() - 1
         })
     }
@@ -106,9 +91,7 @@ impl Places {
             name => name.to_owned(),
         };
         let numbered = (2..).map(|number| format!("{first}-{number}"));
-        let free = std::iter::once(first.clone())
-            .chain(numbered)
-            .find(|name| !self.taken.contains(name));
+        let free = std::iter::once(first.clone()).chain(numbered).find(|name| !self.taken.contains(name));
         let name = free.unwrap_or(first);
         self.taken.insert(name.clone());
         name

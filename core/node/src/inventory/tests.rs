@@ -9,16 +9,11 @@ use stead_plan::Budget;
 fn check(nodes: &[NodeMachine]) -> Resolved {
     let text = text(nodes);
     let lab = Lab::read(&text).unwrap_or_else(|error| panic!("{error:?}\n{text}"));
-    lab.resolve()
-        .unwrap_or_else(|errors| panic!("{errors:?}\n{text}"))
+    lab.resolve().unwrap_or_else(|errors| panic!("{errors:?}\n{text}"))
 }
 
 fn node(name: &str, machine: Machine) -> NodeMachine {
-    NodeMachine {
-        name: name.into(),
-        machine: Some(machine),
-        ..NodeMachine::default()
-    }
+    NodeMachine { name: name.into(), machine: Some(machine), ..NodeMachine::default() }
 }
 
 #[test]
@@ -46,10 +41,7 @@ fn the_example_holds_together_whatever_the_machine_says() {
     assert_eq!(part(&machine), Some("Raspberry Pi 5 model B"));
     let (start, run) = watts(&machine).unwrap();
     assert!(start > run && run > 5.0 && start < 60.0, "{start} {run}");
-    let without = Machine {
-        disks: Vec::new(),
-        ..machine
-    };
+    let without = Machine { disks: Vec::new(), ..machine };
     let lab = check(&[node("switch", without)]);
     assert!(Budget::of(&lab).is_within());
     assert_eq!(lab.lab.nodes[0].common.name, "switch-2");
@@ -78,16 +70,8 @@ fn a_cluster_is_where_its_nodes_say() {
         circuit: circuit.map(str::to_owned),
         ..node(name, Machine::default())
     };
-    let away = NodeMachine {
-        machine: None,
-        capacity_bytes: 4_000_000_000_000,
-        ..at("c", "parents", None)
-    };
-    let all = [
-        at("a", "flat", Some("kitchen")),
-        at("b", "flat", Some("hall")),
-        away,
-    ];
+    let away = NodeMachine { machine: None, capacity_bytes: 4_000_000_000_000, ..at("c", "parents", None) };
+    let all = [at("a", "flat", Some("kitchen")), at("b", "flat", Some("hall")), away];
     let lab = check(&all);
     let map = lab.cluster_map();
     let domains: Vec<_> = map
@@ -95,17 +79,11 @@ fn a_cluster_is_where_its_nodes_say() {
         .iter()
         .map(|node| (node.domains.site.as_deref(), node.domains.circuit.as_deref()))
         .collect();
-    let wanted = [
-        (Some("flat"), Some("kitchen")),
-        (Some("flat"), Some("hall")),
-        (Some("parents"), Some("kitchen-2")),
-    ];
+    let wanted =
+        [(Some("flat"), Some("kitchen")), (Some("flat"), Some("hall")), (Some("parents"), Some("kitchen-2"))];
     assert_eq!(domains, wanted);
     let text = text(&all);
-    assert!(
-        text.contains("did not respond") && text.contains("size_gb = 4000 }]"),
-        "{text}"
-    );
+    assert!(text.contains("did not respond") && text.contains("size_gb = 4000 }]"), "{text}");
 }
 
 proptest! {

@@ -16,9 +16,8 @@ stead_module::requests! {
 
 /// Handles members' requests for this machine's description.
 pub(crate) fn serve_peers(registry: &Registry) {
-    registry.handle(crate::CORE, &(), |(), Machine| async {
-        Ok(blocking(|| super::read(Path::new("/"))).await)
-    });
+    registry
+        .handle(crate::CORE, &(), |(), Machine| async { Ok(blocking(|| super::read(Path::new("/"))).await) });
 }
 
 /// All members, with the hardware of those that are online.

@@ -141,10 +141,7 @@ impl Tally {
     /// Adds a lost version. The versions of a bucket must be consecutive.
     pub(super) fn add(&mut self, name: LostName) {
         if self.buckets.last().is_none_or(|last| last.name != name.bucket) {
-            self.buckets.push(LostBucket {
-                name: name.bucket.clone(),
-                lost: Lost::default(),
-            });
+            self.buckets.push(LostBucket { name: name.bucket.clone(), lost: Lost::default() });
         }
         if let Some(LostBucket { lost, .. }) = self.buckets.last_mut() {
             let (count, bytes) = match name.version {
@@ -199,17 +196,8 @@ mod tests {
         tally.add(name("photos", 10, None));
         let mut losses = Losses::default();
         tally.tell(&mut losses);
-        let films = Lost {
-            objects: 3,
-            bytes: 6,
-            older_versions: 3,
-            older_version_bytes: 6,
-        };
-        let all = Lost {
-            objects: 4,
-            bytes: 16,
-            ..films
-        };
+        let films = Lost { objects: 3, bytes: 6, older_versions: 3, older_version_bytes: 6 };
+        let all = Lost { objects: 4, bytes: 16, ..films };
         assert_eq!((losses.buckets[0].lost, losses.lost), (films, all));
         assert_eq!(losses.buckets.len(), 2);
         let current = losses.names.iter().take_while(|name| name.version.is_none());

@@ -53,9 +53,7 @@ async fn journal_losses(
 ) -> Result<Vec<Loss>, ApiError> {
     let is_current = journals::catch_up(node).await;
     let Some(in_use) = InUse::read(node, members).filter(|_| is_current) else {
-        return Err(api_error(ClusterError::NoLeader(
-            "cannot list the current journals".into(),
-        )));
+        return Err(api_error(ClusterError::NoLeader("cannot list the current journals".into())));
     };
     let mut losses = Vec::new();
     for journal in in_use.needing(&member.node) {
@@ -65,10 +63,7 @@ async fn journal_losses(
             tenant: tenant.to_string(),
             resource: format!("{kind}/{name}"),
             part: Part::Data,
-            detail: format!(
-                "the writes since its last checkpoint, whose journal needs {}",
-                member.label
-            ),
+            detail: format!("the writes since its last checkpoint, whose journal needs {}", member.label),
             after: None,
         });
     }
@@ -99,13 +94,7 @@ async fn block_losses(node: &NodeState, member: &NodeStatus) -> Result<Vec<Loss>
             "{content} with blocks that no {others} node has (keep the disks of {} for `stead disk import`)",
             member.label
         );
-        losses.push(Loss {
-            tenant,
-            resource,
-            part,
-            detail,
-            after: None,
-        });
+        losses.push(Loss { tenant, resource, part, detail, after: None });
     }
     Ok(losses)
 }
@@ -155,12 +144,7 @@ mod tests {
         for (module, row, resource, part) in [
             ("volumes", "main/volumes/disk", "volume/disk", Part::Data),
             ("databases", "acme/history/shop@12", "db/shop", Part::History),
-            (
-                "databases",
-                "main/trash-contents/db/shop@7",
-                "db/shop",
-                Part::Trash,
-            ),
+            ("databases", "main/trash-contents/db/shop@7", "db/shop", Part::Trash),
             ("compute", "main/payloads/app/blog@2", "app/blog", Part::Data),
             ("notes", "main/pages/first", "module/notes", Part::Data),
         ] {

@@ -51,10 +51,5 @@ pub(crate) async fn check(node: &NodeState) -> Vec<wire::Check> {
         return vec![fail("journals", error.body.detail, error.body.next)];
     }
     let next = "start the node; it repairs the journal if another member has a replica";
-    Vec::from_iter(
-        found
-            .lost
-            .into_iter()
-            .map(|lost| fail("journals", lost.why, next)),
-    )
+    Vec::from_iter(found.lost.into_iter().map(|lost| fail("journals", lost.why, next)))
 }

@@ -43,11 +43,7 @@ impl ScrubHistory {
     /// Reads the file.
     pub fn load(data: &Path, now: Timestamp) -> Self {
         let kept: Option<Self> = crate::state_file::read_json(&data.join(FILE));
-        kept.unwrap_or(Self {
-            since: now,
-            found: None,
-            part: None,
-        })
+        kept.unwrap_or(Self { since: now, found: None, part: None })
     }
 
     /// Restarts the interval if the saved time is in the future. Returns whether it did.
@@ -67,11 +63,7 @@ impl ScrubHistory {
     /// A complete run ended now.
     pub fn end(&mut self, now: Timestamp, mut found: wire::Scrubbed) {
         found.damaged.truncate(NAMED);
-        *self = Self {
-            since: now,
-            found: Some(found),
-            part: None,
-        };
+        *self = Self { since: now, found: Some(found), part: None };
     }
 
     /// The start of the next scheduled run. `share` delays it, so that the nodes do not all scrub at once.
@@ -126,23 +118,14 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let mut kept = new();
         kept.end(at(1), wire::Scrubbed::default());
-        kept.part = Some(Part {
-            next: 7,
-            ..Part::default()
-        });
+        kept.part = Some(Part { next: 7, ..Part::default() });
         kept.write(data.path(), &Mirror::NONE).unwrap();
         let again = ScrubHistory::load(data.path(), at(2));
         assert_eq!((again.since, again.part.unwrap().next), (at(1), 7));
         assert!(again.found.is_some());
         let mut early = ScrubHistory::load(data.path(), NOW);
-        assert!(
-            !early.correct(NOW, HOUR / 2) && early.since == at(1),
-            "the clock of now may be behind"
-        );
-        assert!(
-            early.correct(NOW, HOUR) && early.since == NOW,
-            "the clock was ahead"
-        );
+        assert!(!early.correct(NOW, HOUR / 2) && early.since == at(1), "the clock of now may be behind");
+        assert!(early.correct(NOW, HOUR) && early.since == NOW, "the clock was ahead");
         std::fs::write(data.path().join(FILE), "rubbish").unwrap();
         assert_eq!(ScrubHistory::load(data.path(), at(9)).since, at(9));
     }

@@ -72,9 +72,7 @@ impl Place {
         ];
         for (name, value) in said {
             if value.as_ref().is_some_and(|text| !fits(text, NAME)) {
-                return Err(format!(
-                    "node.{name} must be 1 to {NAME} bytes long; omit it if unknown"
-                ));
+                return Err(format!("node.{name} must be 1 to {NAME} bytes long; omit it if unknown"));
             }
         }
         Ok(())
@@ -97,21 +95,15 @@ impl Placed {
         for (at, place) in places.iter().enumerate() {
             let node = &place.node;
             if !fits(node, NAMES) {
-                return Err(format!(
-                    "each [[place]] requires a node name of 1 to {NAMES} bytes"
-                ));
+                return Err(format!("each [[place]] requires a node name of 1 to {NAMES} bytes"));
             }
             if places[..at].iter().any(|other| other.node == *node) {
                 return Err(format!("duplicate [[place]] for node {node:?}"));
             }
-            let wrong = place
-                .said()
-                .into_iter()
-                .find(|(_, value)| value.is_some_and(|text| !fits(text, NAMES)));
+            let wrong =
+                place.said().into_iter().find(|(_, value)| value.is_some_and(|text| !fits(text, NAMES)));
             if let Some((name, _)) = wrong {
-                return Err(format!(
-                    "{name} in the [[place]] for {node:?} must be 1 to {NAMES} bytes long"
-                ));
+                return Err(format!("{name} in the [[place]] for {node:?} must be 1 to {NAMES} bytes long"));
             }
         }
         Ok(())
@@ -145,10 +137,7 @@ mod tests {
         )
         .unwrap();
         let attic = settings.domains("attic");
-        assert_eq!(
-            (attic.site.as_deref(), attic.circuit.as_deref()),
-            (Some("home"), Some("own"))
-        );
+        assert_eq!((attic.site.as_deref(), attic.circuit.as_deref()), (Some("home"), Some("own")));
         assert_eq!(settings.domains("shed").switch.as_deref(), Some("left + right"));
         assert_eq!(settings.domains("cellar").site, None);
     }

@@ -27,9 +27,7 @@ impl Proxy {
 
     /// The endpoints as clients reach them: the public URL if one is set, otherwise the listener's.
     pub fn public_endpoints(&self, listening: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-        let public = self
-            .urls()
-            .filter_map(|(name, url)| Some((name.to_owned(), origin(url)?)));
+        let public = self.urls().filter_map(|(name, url)| Some((name.to_owned(), origin(url)?)));
         listening.clone().into_iter().chain(public).collect()
     }
 
@@ -43,13 +41,9 @@ impl Proxy {
     }
 
     fn urls(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        [
-            ("s3", &self.s3_url),
-            ("web", &self.web_url),
-            ("ipfs", &self.ipfs_url),
-        ]
-        .into_iter()
-        .filter_map(|(name, url)| Some((name, url.as_deref()?)))
+        [("s3", &self.s3_url), ("web", &self.web_url), ("ipfs", &self.ipfs_url)]
+            .into_iter()
+            .filter_map(|(name, url)| Some((name, url.as_deref()?)))
     }
 }
 

@@ -29,10 +29,7 @@ settings! {
 impl Storage {
     fn validate(&self) -> Result<(), String> {
         if let Some(relative) = self.blocks.iter().find(|path| !path.is_absolute()) {
-            return Err(format!(
-                "storage.blocks: {} is not an absolute path",
-                relative.display()
-            ));
+            return Err(format!("storage.blocks: {} is not an absolute path", relative.display()));
         }
         if self.blocks.len() > 64 {
             return Err("storage.blocks lists more than 64 directories".into());
@@ -92,9 +89,7 @@ settings! {
 impl LogRetention {
     fn validate(&self) -> Result<(), String> {
         let destination = self.archive.clone().map(Destination::try_from).transpose();
-        destination
-            .map(drop)
-            .map_err(|error| format!("log.archive: {error}"))
+        destination.map(drop).map_err(|error| format!("log.archive: {error}"))
     }
 }
 

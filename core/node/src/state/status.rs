@@ -57,11 +57,7 @@ impl NodeState {
             },
             disks: disks::list(&self.read.store),
             raft: self.raft_status(),
-            tasks: if self.running.is_some() {
-                self.task_list()
-            } else {
-                Vec::new()
-            },
+            tasks: if self.running.is_some() { self.task_list() } else { Vec::new() },
             power: self.power(),
             cluster,
         })
@@ -92,9 +88,6 @@ impl NodeState {
             };
             *counts.entry((kind.to_owned(), task.name)).or_default() += 1;
         }
-        counts
-            .into_iter()
-            .map(|((kind, name), count)| wire::TaskStatus { kind, name, count })
-            .collect()
+        counts.into_iter().map(|((kind, name), count)| wire::TaskStatus { kind, name, count }).collect()
     }
 }

@@ -27,12 +27,7 @@ impl NodeState {
         };
         let ok = logs.iter().all(|log| log.damage.is_none())
             && checkpoint.as_ref().is_none_or(|verdict| verdict.ok);
-        Ok(wire::LogsVerified {
-            ok,
-            logs,
-            checkpoint,
-            ..Default::default()
-        })
+        Ok(wire::LogsVerified { ok, logs, checkpoint, ..Default::default() })
     }
 
     /// Verifies one tenant's hash chain. Damage is part of the result, and not an error.
@@ -141,10 +136,7 @@ impl NodeState {
         let (dir, of) = (self.log_dir(), checkpoint.clone());
         let total = of.position;
         let verified = blocking(move || {
-            let expected = ChainHead {
-                seq: of.position,
-                cid: Some(of.head),
-            };
+            let expected = ChainHead { seq: of.position, cid: Some(of.head) };
             let mut tell = |done: Position| {
                 if done.is_multiple_of(4096) {
                     progress(wire::Progress { done, total });
@@ -154,8 +146,6 @@ impl NodeState {
         })
         .await;
         let broken = verified.err()?;
-        Some(format!(
-            "the signed line matches, but the hash chain before it is broken: {broken}"
-        ))
+        Some(format!("the signed line matches, but the hash chain before it is broken: {broken}"))
     }
 }

@@ -72,33 +72,17 @@ async fn enable(node: &Node, names: &[&str]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_shared_setting_starts_and_stops_a_module() {
     let data = tempfile::tempdir().unwrap();
-    let builder = Node::builder(data.path())
-        .module(Greeter)
-        .listen("127.0.0.1:0".parse().unwrap());
+    let builder = Node::builder(data.path()).module(Greeter).listen("127.0.0.1:0".parse().unwrap());
     let node = builder.start().await.unwrap();
     for _ in 0..2 {
         assert!(node.endpoints().is_empty() && node.service::<LeaderSeen>().is_none());
-        assert!(
-            node.context()
-                .tasks
-                .list()
-                .iter()
-                .all(|task| task.name != "greeter")
-        );
+        assert!(node.context().tasks.list().iter().all(|task| task.name != "greeter"));
         enable(&node, &["greeter"]).await;
         eventually(async || !node.endpoints().is_empty() && node.service::<LeaderSeen>().is_some()).await;
-        let address: SocketAddr = node.endpoints()["greeter"]
-            .trim_start_matches("tcp://")
-            .parse()
-            .unwrap();
+        let address: SocketAddr = node.endpoints()["greeter"].trim_start_matches("tcp://").parse().unwrap();
         assert_ne!(address.port(), 7390);
         let mut greeting = String::new();
-        TcpStream::connect(address)
-            .await
-            .unwrap()
-            .read_to_string(&mut greeting)
-            .await
-            .unwrap();
+        TcpStream::connect(address).await.unwrap().read_to_string(&mut greeting).await.unwrap();
         assert_eq!(greeting, "hello");
         enable(&node, &[]).await;
         eventually(async || node.endpoints().is_empty()).await;
@@ -116,12 +100,7 @@ async fn a_failing_module_stops_the_start_only_if_the_builder_enabled_it() {
     let node = builder.start().await.unwrap();
     enable(&node, &["broken"]).await;
     eventually(async || {
-        node.status()
-            .await
-            .unwrap()
-            .warnings
-            .iter()
-            .any(|warning| warning.what.contains("no engine"))
+        node.status().await.unwrap().warnings.iter().any(|warning| warning.what.contains("no engine"))
     })
     .await;
     node.stop().await.unwrap();

@@ -48,29 +48,19 @@ impl Module for Files {
 async fn start(data: &std::path::Path) -> (Node, Arc<State>, Caller) {
     let node = Node::builder(data).module(Files).start().await.unwrap();
     let state = node.service().unwrap();
-    (
-        node,
-        state,
-        Caller::new(Identity::local("ana"), Default::default()),
-    )
+    (node, state, Caller::new(Identity::local("ana"), Default::default()))
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn events_link_only_to_protected_blocks() {
     let dir = tempfile::tempdir().unwrap();
     let (node, state, caller) = start(dir.path()).await;
-    let gc = stead_client::wire::Collect {
-        grace_secs: Some(0),
-        ..Default::default()
-    };
+    let gc = stead_client::wire::Collect { grace_secs: Some(0), ..Default::default() };
     let content = "abcdefg".repeat(200_000).into_bytes();
     let mut transaction = state.transaction(&caller);
     let small = transaction.put_blob(&b"small"[..]).await.unwrap();
     let blob = transaction.put_blob(&content[..]).await.unwrap();
-    let put = |blob| Put {
-        blob,
-        note: Value::Null,
-    };
+    let put = |blob| Put { blob, note: Value::Null };
     transaction.append("small", &put(Some(small))).unwrap();
     transaction.append("a", &put(Some(blob))).unwrap();
     assert_eq!(node.collect_garbage(gc.clone()).await.unwrap().deleted, 0);
@@ -78,19 +68,8 @@ async fn events_link_only_to_protected_blocks() {
 
     let mut copy = state.transaction(&caller);
     assert!(copy.append("c", &put(Some(blob))).is_err());
-    assert!(
-        copy.put_block(Block::dag_pb(state.read_block(blob.cid).await.unwrap()))
-            .await
-            .is_err()
-    );
-    assert!(
-        copy.put_block(Block {
-            cid: small.cid,
-            bytes: "other".into()
-        })
-        .await
-        .is_err()
-    );
+    assert!(copy.put_block(Block::dag_pb(state.read_block(blob.cid).await.unwrap())).await.is_err());
+    assert!(copy.put_block(Block { cid: small.cid, bytes: "other".into() }).await.is_err());
     copy.reuse("a", revision, [blob.cid]);
     copy.append("c", &put(Some(blob))).unwrap();
 
@@ -120,26 +99,16 @@ async fn invalid_events_are_refused_and_a_failed_fold_is_reported() {
     };
     let nested = |levels| (0..levels).fold(json!("x"), |inner, _| json!([inner]));
     let revision = commit("a", nested(15)).await.unwrap();
-    for note in [
-        nested(16),
-        json!("x".repeat(256 << 10)),
-        json!({ "/": "not a link" }),
-    ] {
+    for note in [nested(16), json!("x".repeat(256 << 10)), json!({ "/": "not a link" })] {
         assert!(matches!(commit("a", note).await, Err(StateError::Invalid(_))));
     }
     assert!(commit(&"a".repeat(1025), Value::Null).await.is_err());
     assert!(state.transaction(&caller).append("a", &Undeclared {}).is_err());
     assert!(state.transaction(&caller).commit().await.is_err());
-    assert_eq!(
-        state.read(&caller).await.unwrap().revision("a").unwrap(),
-        revision
-    );
+    assert_eq!(state.read(&caller).await.unwrap().revision("a").unwrap(), revision);
     assert!(node.rebuild_views().await.unwrap().equal);
 
-    assert!(matches!(
-        commit("fail", Value::Null).await,
-        Err(StateError::Unavailable(_))
-    ));
+    assert!(matches!(commit("fail", Value::Null).await, Err(StateError::Unavailable(_))));
     let refused = node.collect_garbage(Default::default()).await.unwrap_err();
     assert!(refused.message.contains("a bug in the fold"), "{refused}");
     node.stop().await.unwrap();
@@ -166,11 +135,7 @@ async fn combined_transactions_keep_their_own_positions_and_conflicts() {
     let results = futures::future::join_all((0..200_u64).map(|number| match number {
         _ if number % 4 == 0 => commit("contested".into(), 1, Some(0)),
         _ if number % 7 == 0 => commit(format!("stale-{number}"), 1, Some(u64::MAX >> 12)),
-        _ => commit(
-            format!("own-{number}"),
-            1 + number % 3,
-            (number % 2 == 0).then_some(0),
-        ),
+        _ => commit(format!("own-{number}"), 1 + number % 3, (number % 2 == 0).then_some(0)),
     }))
     .await;
     let mut winners = 0;

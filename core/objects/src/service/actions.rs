@@ -64,12 +64,9 @@ impl Objects {
         let request = |action| AccessRequest::object(who, action, bucket, key).version(version);
         let put = request(Action::PutObjectTagging);
         if tags.is_empty() && !put.has_permit(Requirement::Allowed) {
-            return self
-                .context
-                .authorize_action(&request(Action::DeleteObjectTagging));
+            return self.context.authorize_action(&request(Action::DeleteObjectTagging));
         }
-        self.context
-            .authorize_action(&put.values(&RequestTags(who, tags)))
+        self.context.authorize_action(&put.values(&RequestTags(who, tags)))
     }
 
     /// Authorizes bypassing governance retention, in addition to the action itself.
@@ -122,9 +119,7 @@ impl Objects {
             }
             super::TYPE_DOCUMENT => return require(Permission::BindSchema),
             snapshot if snapshot.starts_with(stead_view::names::SNAPSHOT_DOCUMENT) => {
-                return Err(ObjectError::Invalid(
-                    "snapshots cannot be changed as documents".into(),
-                ));
+                return Err(ObjectError::Invalid("snapshots cannot be changed as documents".into()));
             }
             _ => {
                 self.context.check_caller(who)?;

@@ -30,8 +30,7 @@ impl Objects {
         blocks: Vec<(Cid, Bytes)>,
     ) -> Result<Appended, ObjectError> {
         require.extend(self.fence.as_ref().map(Fence::precondition));
-        self.append_to(self.context().tenant.clone(), require, events, blocks)
-            .await
+        self.append_to(self.context().tenant.clone(), require, events, blocks).await
     }
 
     /// Appends `draft` as the last event, after what is attached to it.
@@ -44,10 +43,7 @@ impl Objects {
     ) -> Result<Appended, ObjectError> {
         let mut events = attached.events;
         let (record, _upload) = attached.external.unzip();
-        events.extend(record.map(|record| Draft {
-            at: draft.at,
-            ..self.draft(who, record)
-        }));
+        events.extend(record.map(|record| Draft { at: draft.at, ..self.draft(who, record) }));
         events.push(draft);
         self.append(require, events, attached.blocks).await
     }
@@ -62,23 +58,8 @@ impl Objects {
     ) -> BoxFuture<'_, Result<Appended, ObjectError>> {
         Box::pin(async move {
             let context = self.context();
-            let has_packs = matches!(
-                &events[..],
-                [
-                    Draft {
-                        body: Body::Ext(_),
-                        ..
-                    },
-                    _
-                ]
-            );
-            let append = Append {
-                node: None,
-                tenant,
-                require,
-                events,
-                blocks,
-            };
+            let has_packs = matches!(&events[..], [Draft { body: Body::Ext(_), .. }, _]);
+            let append = Append { node: None, tenant, require, events, blocks };
             super::quota::check_log_quota(context, &append)?;
             let appended = match context.log().append(append).await {
                 Err(LogError::Rejected(Rejection(Precondition::LogAt(_)))) if has_packs => {

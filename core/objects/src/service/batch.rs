@@ -47,33 +47,20 @@ impl Objects {
 impl Batch {
     /// Requires the state of a key before the batch.
     pub fn expect(&mut self, key: &str, expect: Expect) {
-        self.require.push(Precondition::Object {
-            bucket: self.bucket.clone(),
-            key: key.to_owned(),
-            expect,
-        });
+        self.require.push(Precondition::Object { bucket: self.bucket.clone(), key: key.to_owned(), expect });
     }
 
     /// Adds a version, with the bucket's default retention. An ACL that the caller may not set is dropped.
     pub fn put(&mut self, key: &str, version: Version) -> Result<(), ObjectError> {
         let (objects, who, bucket) = (&self.objects, &*self.caller.identity, &self.bucket);
-        let Version {
-            content,
-            headers,
-            metadata,
-            source,
-            tags,
-            acl,
-        } = version;
+        let Version { content, headers, metadata, source, tags, acl } = version;
         rules::path(key)?;
         let authorize = |acl: &AclSpec| {
             objects.authorize_put(who, bucket, key, &tags, Lock::default(), acl)?;
             objects.context().access().new_object_acl(who, bucket, acl)
         };
         let with_acl = (!acl.is_empty()).then(|| authorize(&AclSpec::Grants(acl)).ok());
-        let object_acl = with_acl
-            .flatten()
-            .map_or_else(|| authorize(&AclSpec::Unspecified), Ok)?;
+        let object_acl = with_acl.flatten().map_or_else(|| authorize(&AclSpec::Unspecified), Ok)?;
         let (at, inline) = (objects.context().now(), content.inline_blocks());
         let put = ObjectPut {
             acl: object_acl.acl,
@@ -96,10 +83,7 @@ impl Batch {
             upload: None,
             via: self.caller.via.clone(),
         };
-        self.events.push(Draft {
-            at,
-            ..objects.draft(who, put)
-        });
+        self.events.push(Draft { at, ..objects.draft(who, put) });
         let new = inline.into_iter().filter(|(cid, _)| self.inline.insert(*cid));
         self.blocks.extend(new);
         self.sizes.push((key.to_owned(), Some(content.size)));
@@ -109,9 +93,7 @@ impl Batch {
     /// Deletes a key's current version, or adds a delete marker in a versioned bucket.
     pub fn delete(&mut self, key: &str) -> Result<(), ObjectError> {
         let who = &self.caller.identity;
-        self.objects
-            .context()
-            .authorize_object(who, Action::DeleteObject, &self.bucket, key, None)?;
+        self.objects.context().authorize_object(who, Action::DeleteObject, &self.bucket, key, None)?;
         let deleted = ObjectDeleted {
             bucket: self.bucket.clone(),
             bypass: false,
@@ -139,9 +121,7 @@ impl Batch {
                     // File protocols create an empty file before they write to it, but must not empty a valid one.
                     if let Body::ObjectPut(put) = &mut draft.body
                         && (put.size > 0
-                            || names
-                                .object(&self.bucket, &put.key)?
-                                .is_some_and(|old| old.size > 0))
+                            || names.object(&self.bucket, &put.key)?.is_some_and(|old| old.size > 0))
                     {
                         puts.push(put);
                     }
@@ -154,10 +134,6 @@ impl Batch {
         }
         let sizes = self.sizes.iter().map(|(key, size)| (key.as_str(), *size));
         self.objects.check_quota(&self.bucket, sizes)?;
-        Ok(self
-            .objects
-            .append(self.require, self.events, self.blocks)
-            .await?
-            .first)
+        Ok(self.objects.append(self.require, self.events, self.blocks).await?.first)
     }
 }

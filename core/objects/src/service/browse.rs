@@ -53,11 +53,7 @@ impl Reader {
             };
             let segment = &folder[..=query.prefix.len() + slash];
             let previous = page.prefixes.last().or(query.after.as_ref());
-            let first_key = ListQuery {
-                prefix: (*folder).to_owned(),
-                max: 1,
-                ..ListQuery::default()
-            };
+            let first_key = ListQuery { prefix: (*folder).to_owned(), max: 1, ..ListQuery::default() };
             if previous.is_some_and(|previous| segment <= previous.as_str())
                 || names.list(bucket, &first_key)?.objects.is_empty()
             {

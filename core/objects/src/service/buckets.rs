@@ -21,21 +21,13 @@ impl Objects {
         caller: Caller,
     ) -> Result<(), ObjectError> {
         let Caller { identity, via } = caller;
-        self.context
-            .authorize_bucket(&identity, Action::CreateBucket, bucket)?;
+        self.context.authorize_bucket(&identity, Action::CreateBucket, bucket)?;
         rules::bucket(bucket)?;
-        self.context.check_tenant_quota(Usage {
-            buckets: 1,
-            ..Usage::default()
-        })?;
+        self.context.check_tenant_quota(Usage { buckets: 1, ..Usage::default() })?;
         let require = vec![Precondition::BucketAbsent(bucket.to_owned())];
         // A bucket without an owner belongs to the administrator.
         let owner = (!Permission::CreateForTenant.allows(&identity)).then(|| identity.canonical_id.clone());
-        let created = BucketCreated {
-            owner,
-            bucket: bucket.to_owned(),
-            via: via.clone(),
-        };
+        let created = BucketCreated { owner, bucket: bucket.to_owned(), via: via.clone() };
         let mut events = vec![self.draft(&identity, created)];
         if options.locks {
             let (versioned, configured) = Self::locking(bucket, LockConfig::default(), &via);
@@ -89,18 +81,14 @@ impl Objects {
     /// Removes an empty bucket. Uploads that are open in it are given up.
     pub async fn delete_bucket(&self, bucket: &str, caller: Caller) -> Result<(), ObjectError> {
         let Caller { identity, via } = caller;
-        self.context
-            .authorize_bucket(&identity, Action::DeleteBucket, bucket)?;
+        self.context.authorize_bucket(&identity, Action::DeleteBucket, bucket)?;
         if !self.context().views.names()?.snapshots(bucket)?.is_empty() {
             return Err(ObjectError::BucketHasSnapshots(bucket.to_owned()));
         }
         let bucket = bucket.to_owned();
-        let require = vec![
-            Precondition::BucketExists(bucket.clone()),
-            Precondition::BucketEmpty(bucket.clone()),
-        ];
-        self.append_one(&identity, require, BucketDeleted { bucket, via })
-            .await?;
+        let require =
+            vec![Precondition::BucketExists(bucket.clone()), Precondition::BucketEmpty(bucket.clone())];
+        self.append_one(&identity, require, BucketDeleted { bucket, via }).await?;
         Ok(())
     }
 
@@ -112,16 +100,14 @@ impl Objects {
         caller: Caller,
     ) -> Result<(), ObjectError> {
         let Caller { identity, via } = caller;
-        self.context
-            .authorize_bucket(&identity, Action::PutBucketVersioning, bucket)?;
+        self.context.authorize_bucket(&identity, Action::PutBucketVersioning, bucket)?;
         let bucket = bucket.to_owned();
         if state == Versioning::Off {
             let why = "versioning can be suspended but not disabled";
             return Err(ObjectError::Invalid(why.into()));
         }
         let require = vec![Precondition::BucketExists(bucket.clone())];
-        self.append_one(&identity, require, BucketVersioned { bucket, state, via })
-            .await?;
+        self.append_one(&identity, require, BucketVersioned { bucket, state, via }).await?;
         Ok(())
     }
 
@@ -135,26 +121,13 @@ impl Objects {
     ) -> Result<(), ObjectError> {
         let Caller { identity, via } = caller;
         self.authorize_document(&identity, bucket, name, document.is_none())?;
-        if let Some(size) = document
-            .as_ref()
-            .map(String::len)
-            .filter(|size| *size > DOCUMENT_MAX)
-        {
+        if let Some(size) = document.as_ref().map(String::len).filter(|size| *size > DOCUMENT_MAX) {
             let (size, max) = (size as u64, DOCUMENT_MAX as u64);
-            return Err(ObjectError::TooLarge {
-                what: SizeLimit::Document,
-                size,
-                max,
-            });
+            return Err(ObjectError::TooLarge { what: SizeLimit::Document, size, max });
         }
         let bucket = bucket.to_owned();
         let require = vec![Precondition::BucketExists(bucket.clone())];
-        let configured = BucketConfigured {
-            bucket,
-            name: name.to_owned(),
-            document,
-            via,
-        };
+        let configured = BucketConfigured { bucket, name: name.to_owned(), document, via };
         self.append_one(&identity, require, configured).await?;
         Ok(())
     }

@@ -70,10 +70,7 @@ impl Expected {
     pub(super) fn read(algorithm: Algorithm, text: String) -> Result<Self, ObjectError> {
         match read_sum(algorithm, &text) {
             Some(sum) => Ok(Self::Sum(sum, text)),
-            None => Err(ObjectError::ChecksumText {
-                algorithm,
-                value: text.chars().take(100).collect(),
-            }),
+            None => Err(ObjectError::ChecksumText { algorithm, value: text.chars().take(100).collect() }),
         }
     }
 }

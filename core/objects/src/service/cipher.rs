@@ -92,11 +92,7 @@ impl Secret {
             Self::Customer(_) => KeyHolder::Customer,
         };
         let bytes = hex::decode(&salt).unwrap_or_default();
-        Encryption {
-            check: self.check(&bytes),
-            holder,
-            salt,
-        }
+        Encryption { check: self.check(&bytes), holder, salt }
     }
 }
 
@@ -104,9 +100,7 @@ impl Secret {
 fn derive(key: &[u8], salt: &[u8], info: &[u8]) -> [u8; 32] {
     let mut out = [0; 32];
     // The only limit is 255 blocks of output.
-    Hkdf::<Sha256>::new(Some(salt), key)
-        .expand(info, &mut out)
-        .expect("one block can be had");
+    Hkdf::<Sha256>::new(Some(salt), key).expand(info, &mut out).expect("one block can be had");
     out
 }
 
@@ -135,13 +129,7 @@ impl Runs {
         secrets: &SecretBox,
         key: Option<&CustomerKey>,
     ) -> Result<Option<Self>, ObjectError> {
-        Self::new(
-            record.encryption.as_ref(),
-            &record.parts,
-            record.size,
-            secrets,
-            key,
-        )
+        Self::new(record.encryption.as_ref(), &record.parts, record.size, secrets, key)
     }
 
     /// Like [`Self::of`], for an object that is not committed yet.
@@ -190,9 +178,7 @@ impl Runs {
 
     /// Decrypts the next bytes.
     pub(super) fn next(&mut self, bytes: Bytes) -> Bytes {
-        let mut bytes = bytes
-            .try_into_mut()
-            .unwrap_or_else(|shared| BytesMut::from(&shared[..]));
+        let mut bytes = bytes.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
         let mut rest = &mut bytes[..];
         let first = self.runs.partition_point(|(range, _)| range.end <= self.at);
         for (range, cipher) in &self.runs[first..] {
@@ -220,19 +206,12 @@ impl Rekey {
         to: &SecretBox,
     ) -> Result<Option<Self>, ObjectError> {
         let is_foreign = |own: &&Encryption| own.holder == KeyHolder::Node && open(own, to, None).is_err();
-        let Some(salt) = record
-            .encryption
-            .as_ref()
-            .filter(is_foreign)
-            .map(|own| own.salt.clone())
-        else {
+        let Some(salt) = record.encryption.as_ref().filter(is_foreign).map(|own| own.salt.clone()) else {
             return Ok(None);
         };
         let old = Runs::of(record, from, None)?;
         record.encryption = Some(Secret::Node(to.newest()).describe(salt));
-        Ok(old
-            .zip(Runs::of(record, to, None)?)
-            .map(|(old, new)| Self(old, new)))
+        Ok(old.zip(Runs::of(record, to, None)?).map(|(old, new)| Self(old, new)))
     }
 
     /// Converts the next bytes.
@@ -263,22 +242,13 @@ pub(super) fn open(
         (KeyHolder::Customer, None) => return Err(ObjectError::CustomerKeyRequired),
     };
     let salt = hex::decode(&encryption.salt).unwrap_or_default();
-    let is_right = |secret: &Secret| {
-        secret
-            .check(&salt)
-            .as_bytes()
-            .ct_eq(encryption.check.as_bytes())
-            .into()
-    };
-    candidates
-        .into_iter()
-        .find(is_right)
-        .ok_or_else(|| match encryption.holder {
-            KeyHolder::Customer => ObjectError::WrongKey,
-            KeyHolder::Node => {
-                ObjectError::Behind("this node lacks the object's encryption key; see `stead doctor`".into())
-            }
-        })
+    let is_right = |secret: &Secret| secret.check(&salt).as_bytes().ct_eq(encryption.check.as_bytes()).into();
+    candidates.into_iter().find(is_right).ok_or_else(|| match encryption.holder {
+        KeyHolder::Customer => ObjectError::WrongKey,
+        KeyHolder::Node => {
+            ObjectError::Behind("this node lacks the object's encryption key; see `stead doctor`".into())
+        }
+    })
 }
 
 #[cfg(test)]
@@ -313,14 +283,8 @@ mod tests {
         let encryption = secret.describe(secret.begin(&Rng::seeded(1)).1);
         assert!(open(&encryption, &secrets, Some(&key)).is_ok());
         let other = CustomerKey::new([8; 32]);
-        assert!(matches!(
-            open(&encryption, &secrets, Some(&other)),
-            Err(ObjectError::WrongKey)
-        ));
-        assert!(matches!(
-            open(&encryption, &secrets, None),
-            Err(ObjectError::CustomerKeyRequired)
-        ));
+        assert!(matches!(open(&encryption, &secrets, Some(&other)), Err(ObjectError::WrongKey)));
+        assert!(matches!(open(&encryption, &secrets, None), Err(ObjectError::CustomerKeyRequired)));
         let own = Secret::Node(secrets.clone());
         let encryption = own.describe(own.begin(&Rng::seeded(2)).1);
         assert!(open(&encryption, &secrets, None).is_ok());

@@ -24,8 +24,7 @@ impl Objects {
     /// because the client may have lost the first response.
     pub async fn complete_upload(&self, request: CompleteRequest) -> Result<PutOutput, ObjectError> {
         let who = &request.caller.identity;
-        self.context
-            .authorize_object(who, Action::PutObject, &request.bucket, &request.key, None)?;
+        self.context.authorize_object(who, Action::PutObject, &request.bucket, &request.key, None)?;
         let upload = match self.upload_record(&request.bucket, &request.key, &request.upload) {
             Err(error @ ObjectError::NoSuchUpload { .. }) => {
                 return self.completed_before(&request).ok_or(error);
@@ -33,11 +32,7 @@ impl Objects {
             upload => upload?,
         };
         let limits = self.context().limits;
-        let known = self
-            .context()
-            .views
-            .names()?
-            .parts(&request.upload, 0, limits.parts as usize)?;
+        let known = self.context().views.names()?.parts(&request.upload, 0, limits.parts as usize)?;
         let parts = choose(&request.parts, known, &limits)?;
         let size: u64 = parts.iter().map(|part| part.size).sum();
         check_size(&request, size, &limits)?;
@@ -47,9 +42,7 @@ impl Objects {
         let roots: Vec<(Cid, u64)> = parts.iter().map(|part| (part.cid, part.size)).collect();
         let lists: Vec<Cid> = parts.iter().filter_map(|part| part.stripes).collect();
         let (cid, stripes, pin) = join(&self.context().store, roots, lists).await?;
-        let done = self
-            .append_complete(request, upload, parts, (cid, stripes), size, etag, checksum)
-            .await;
+        let done = self.append_complete(request, upload, parts, (cid, stripes), size, etag, checksum).await;
         drop(pin);
         done
     }
@@ -66,43 +59,21 @@ impl Objects {
         checksum: Option<Checksum>,
     ) -> BoxFuture<'_, Result<PutOutput, ObjectError>> {
         Box::pin(async move {
-            let CompleteRequest {
-                bucket,
-                key,
-                upload: id,
-                expect,
-                caller,
-                ..
-            } = request;
+            let CompleteRequest { bucket, key, upload: id, expect, caller, .. } = request;
             let Caller { identity, via } = caller;
             let require = vec![
-                Precondition::UploadOpen {
-                    bucket: bucket.clone(),
-                    key: key.clone(),
-                    upload: id.clone(),
-                },
+                Precondition::UploadOpen { bucket: bucket.clone(), key: key.clone(), upload: id.clone() },
                 Precondition::UploadParts {
                     upload: id.clone(),
-                    parts: parts
-                        .iter()
-                        .map(|part| (part.number, part.etag.clone()))
-                        .collect(),
+                    parts: parts.iter().map(|part| (part.number, part.etag.clone())).collect(),
                 },
             ];
-            let parts = parts.into_iter().map(
-                |PartRecord {
-                     number,
-                     size,
-                     checksum,
-                     salt,
-                     ..
-                 }| Part {
-                    salt,
-                    number,
-                    size,
-                    checksum,
-                },
-            );
+            let parts = parts.into_iter().map(|PartRecord { number, size, checksum, salt, .. }| Part {
+                salt,
+                number,
+                size,
+                checksum,
+            });
             let put = ObjectPut {
                 encryption: upload.encryption,
                 acl: upload.acl,
@@ -124,8 +95,7 @@ impl Objects {
                 upload: Some(id),
                 via,
             };
-            self.append_put(&identity, put, require, expect, Default::default())
-                .await
+            self.append_put(&identity, put, require, expect, Default::default()).await
         })
     }
 
@@ -167,10 +137,7 @@ fn choose(
     if listed.is_empty() {
         return Err(ObjectError::NoParts);
     }
-    if let Some(part) = listed
-        .iter()
-        .find(|part| !(1..=limits.parts).contains(&part.number))
-    {
+    if let Some(part) = listed.iter().find(|part| !(1..=limits.parts).contains(&part.number)) {
         return Err(ObjectError::PartNumber(part.number));
     }
     if listed.windows(2).any(|pair| pair[0].number >= pair[1].number) {
@@ -178,12 +145,7 @@ fn choose(
     }
     let mut known: HashMap<u32, PartRecord> = known.into_iter().map(|part| (part.number, part)).collect();
     let mut parts = Vec::with_capacity(listed.len());
-    for CompletedPart {
-        number,
-        etag,
-        checksum,
-    } in listed
-    {
+    for CompletedPart { number, etag, checksum } in listed {
         let missing = ObjectError::NoSuchPart { number: *number };
         let Some(part) = known.remove(number) else {
             return Err(missing);
@@ -199,27 +161,21 @@ fn choose(
     }
     let but_last = &parts[..parts.len() - 1];
     match but_last.iter().find(|part| part.size < limits.part_bytes) {
-        Some(part) => Err(ObjectError::PartTooSmall {
-            number: part.number,
-            size: part.size,
-            min: limits.part_bytes,
-        }),
+        Some(part) => {
+            Err(ObjectError::PartTooSmall { number: part.number, size: part.size, min: limits.part_bytes })
+        }
         None => Ok(parts),
     }
 }
 
 fn check_size(request: &CompleteRequest, size: u64, limits: &Limits) -> Result<(), ObjectError> {
     if size > limits.object_bytes {
-        return Err(ObjectError::TooLarge {
-            what: SizeLimit::Object,
-            size,
-            max: limits.object_bytes,
-        });
+        return Err(ObjectError::TooLarge { what: SizeLimit::Object, size, max: limits.object_bytes });
     }
     match request.size {
-        Some(expected) if expected != size => Err(ObjectError::Invalid(format!(
-            "the parts have {size} bytes, {expected} were expected"
-        ))),
+        Some(expected) if expected != size => {
+            Err(ObjectError::Invalid(format!("the parts have {size} bytes, {expected} were expected")))
+        }
         _ => Ok(()),
     }
 }
@@ -239,31 +195,17 @@ fn object_checksum(upload: &UploadRecord, parts: &[PartRecord]) -> Option<Checks
     let sums: Vec<Sum> = parts
         .iter()
         .map(|part| {
-            let checksum = part
-                .checksum
-                .as_ref()
-                .filter(|checksum| checksum.algorithm == algorithm.name())?;
+            let checksum =
+                part.checksum.as_ref().filter(|checksum| checksum.algorithm == algorithm.name())?;
             read_sum(algorithm, &checksum.value)
         })
         .collect::<Option<_>>()?;
     let value = if is_composite {
-        format!(
-            "{}-{}",
-            composite(algorithm, sums.into_iter()).text(),
-            parts.len()
-        )
+        format!("{}-{}", composite(algorithm, sums.into_iter()).text(), parts.len())
     } else {
-        joined(
-            algorithm,
-            sums.into_iter().zip(parts.iter().map(|part| part.size)),
-        )?
-        .text()
+        joined(algorithm, sums.into_iter().zip(parts.iter().map(|part| part.size)))?.text()
     };
-    Some(Checksum {
-        algorithm: algorithm.name().into(),
-        composite: is_composite,
-        value,
-    })
+    Some(Checksum { algorithm: algorithm.name().into(), composite: is_composite, value })
 }
 
 /// Fails if the client's checksum of the whole object is wrong or cannot be verified.
@@ -342,11 +284,7 @@ fn join_blocking(
         for leaf in Leaves::new(|cid: &Cid| store.read(cid), root, size, None) {
             let leaf = leaf?;
             // Only the last part can be empty, and it adds no link.
-            let full = if leaf.size > 0 {
-                dag.push(leaf.cid, leaf.size)
-            } else {
-                Vec::new()
-            };
+            let full = if leaf.size > 0 { dag.push(leaf.cid, leaf.size) } else { Vec::new() };
             for node in full {
                 writer.write_blocking(&node)?;
             }

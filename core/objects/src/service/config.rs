@@ -22,16 +22,10 @@ impl Objects {
         self.context.check_caller(&identity)?;
         Permission::AdministerCluster.require(&identity)?;
         let revision = over + 1;
-        let set = ConfigSet {
-            document,
-            message,
-            revision,
-            via,
-        };
+        let set = ConfigSet { document, message, revision, via };
         let require = vec![Precondition::ConfigAt(over)];
         let draft = self.draft(&identity, set);
-        self.append_to(Tenant::system(), require, vec![draft], Vec::new())
-            .await?;
+        self.append_to(Tenant::system(), require, vec![draft], Vec::new()).await?;
         Ok(revision)
     }
 }

@@ -55,14 +55,7 @@ impl Objects {
         let external = stores.map(|stores| stores.upload(bucket)).transpose()?.flatten();
         let durability = self.durability_for(bucket, length)?;
         let keep = durability.redundancy.filter(|_| external.is_none());
-        Ok(StorageOptions {
-            cipher,
-            durability: Durability {
-                redundancy: keep,
-                ..durability
-            },
-            external,
-        })
+        Ok(StorageOptions { cipher, durability: Durability { redundancy: keep, ..durability }, external })
     }
 
     /// The durability of a new body. A small one is stored in the log, so it uses the default.

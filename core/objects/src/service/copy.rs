@@ -91,8 +91,7 @@ impl Objects {
             if tags.is_none() && !record.tags.is_empty() && source_at.is_none() {
                 let ask =
                     AccessRequest::object(&identity, Action::GetObjectTagging, &source_bucket, &source_key);
-                self.context
-                    .authorize_action(&ask.version(source_version.as_deref()))?;
+                self.context.authorize_action(&ask.version(source_version.as_deref()))?;
             }
             check_source_etag(source_etag.as_deref(), &record.etag)?;
             if let Some((_, metadata)) = &metadata {
@@ -104,15 +103,8 @@ impl Objects {
 
             check_tags(&self.context().limits, &tags)?;
             let secret = self.secret_for(&bucket, mode)?;
-            let stored = self
-                .stored_as(
-                    &record,
-                    secret,
-                    source_customer_key.as_ref(),
-                    algorithm,
-                    single_part,
-                )
-                .await?;
+            let stored =
+                self.stored_as(&record, secret, source_customer_key.as_ref(), algorithm, single_part).await?;
             // Each leaf has one replica, so the copy needs the parity until it is converted to its bucket's redundancy.
             let stripes = record.stripes.filter(|_| record.cid == Some(stored.cid));
             let source = source_name(&source_bucket, &source_key, record.version.as_deref());
@@ -137,9 +129,7 @@ impl Objects {
                 upload: None,
                 via,
             };
-            let done = self
-                .append_put(&identity, put, Vec::new(), expect, stored.attached)
-                .await;
+            let done = self.append_put(&identity, put, Vec::new(), expect, stored.attached).await;
             drop((pin, stored.pin));
             done
         })
@@ -158,10 +148,7 @@ impl Objects {
         Runs::of(record, &self.context().secrets, key)?;
         let holder = record.encryption.as_ref().map(|encryption| encryption.holder);
         let joins = single_part && !record.parts.is_empty();
-        let same = matches!(
-            (&secret, holder),
-            (None, None) | (Some(Secret::Node(_)), Some(KeyHolder::Node))
-        );
+        let same = matches!((&secret, holder), (None, None) | (Some(Secret::Node(_)), Some(KeyHolder::Node)));
         // Each encrypted part has its own salt, so merging parts requires re-encryption.
         if !same || (joins && holder.is_some()) {
             return self.reencrypt(record, secret, key, algorithm).await;
@@ -173,9 +160,7 @@ impl Objects {
                 (record.etag.clone(), checksum, parts)
             }
         };
-        let cid = record
-            .cid
-            .ok_or_else(|| ObjectError::Damaged("an object without a CID".into()))?;
+        let cid = record.cid.ok_or_else(|| ObjectError::Damaged("an object without a CID".into()))?;
         Ok(Stored {
             cid,
             etag,
@@ -207,20 +192,8 @@ impl Objects {
         let (cipher, encryption) = self.begin(secret).unzip();
         let max = self.context().limits.object_bytes;
         // Repair adds replicas later if the destination bucket requires more.
-        let storage_options = StorageOptions {
-            cipher,
-            durability: Durability::default(),
-            external: None,
-        };
-        let taken = ingest(
-            self.context(),
-            &self.hashers,
-            pin!(body),
-            verify,
-            max,
-            storage_options,
-        )
-        .await?;
+        let storage_options = StorageOptions { cipher, durability: Durability::default(), external: None };
+        let taken = ingest(self.context(), &self.hashers, pin!(body), verify, max, storage_options).await?;
         Ok(Stored {
             cid: taken.cid,
             etag: hex::encode(taken.md5),
@@ -247,10 +220,7 @@ impl Objects {
             return Ok((record.checksum.clone(), record.parts.clone()));
         };
         let (_, checksum) = self.digests_of(record, algorithm).await?;
-        let bare = |part: &Part| Part {
-            checksum: None,
-            ..part.clone()
-        };
+        let bare = |part: &Part| Part { checksum: None, ..part.clone() };
         Ok((Some(checksum), record.parts.iter().map(bare).collect()))
     }
 
@@ -262,9 +232,7 @@ impl Objects {
     ) -> Result<(String, Option<Checksum>, Vec<Part>), ObjectError> {
         let before = record.checksum.as_ref();
         let algorithm = algorithm.or_else(|| before.and_then(|checksum| checksum.algorithm.parse().ok()));
-        let (md5, checksum) = self
-            .digests_of(record, algorithm.unwrap_or(Algorithm::Crc64Nvme))
-            .await?;
+        let (md5, checksum) = self.digests_of(record, algorithm.unwrap_or(Algorithm::Crc64Nvme)).await?;
         Ok((hex::encode(md5), Some(checksum), Vec::new()))
     }
 
@@ -304,9 +272,9 @@ pub(super) fn source_name(bucket: &str, key: &str, version: Option<&str>) -> Str
 
 pub(super) fn check_source_etag(expected: Option<&str>, etag: &str) -> Result<(), ObjectError> {
     match expected {
-        Some(expected) if expected != etag => Err(ObjectError::Precondition(format!(
-            "the source does not match ETag {expected}"
-        ))),
+        Some(expected) if expected != etag => {
+            Err(ObjectError::Precondition(format!("the source does not match ETag {expected}")))
+        }
         _ => Ok(()),
     }
 }

@@ -23,11 +23,7 @@ struct Plan {
 impl Objects {
     /// Deletes the current object or one version. As in S3, deleting a missing key succeeds.
     pub async fn delete(&self, request: DeleteRequest) -> Result<DeleteOutput, ObjectError> {
-        let DeleteRequest {
-            bucket,
-            target,
-            caller,
-        } = request;
+        let DeleteRequest { bucket, target, caller } = request;
         match self.delete_many(&bucket, vec![target], caller).await?.pop() {
             Some(done) => done,
             None => Err(ObjectError::Internal("a delete returned no result".into())),
@@ -46,11 +42,7 @@ impl Objects {
         let max = self.context().limits.delete_many;
         if targets.len() > max {
             let (size, max) = (targets.len() as u64, max as u64);
-            return Err(ObjectError::TooLarge {
-                what: SizeLimit::Keys,
-                size,
-                max,
-            });
+            return Err(ObjectError::TooLarge { what: SizeLimit::Keys, size, max });
         }
         for attempt in 1.. {
             match self.try_delete_many(bucket, &targets, &caller).await {
@@ -88,11 +80,8 @@ impl Objects {
                     }));
                 }
             }
-            let first = if events.is_empty() {
-                0
-            } else {
-                self.append(require, events, Vec::new()).await?.first
-            };
+            let first =
+                if events.is_empty() { 0 } else { self.append(require, events, Vec::new()).await?.first };
             let placed = |(done, at): (DeleteOutput, Option<u64>)| DeleteOutput {
                 position: at.map(|at| first + at),
                 ..done
@@ -108,8 +97,7 @@ impl Objects {
         target: &DeleteTarget,
     ) -> Result<(), ObjectError> {
         let (key, version) = (&target.key, target.version.as_deref());
-        self.context
-            .authorize_object(who, Action::DeleteObject, bucket, key, version)?;
+        self.context.authorize_object(who, Action::DeleteObject, bucket, key, version)?;
         if target.bypass {
             self.authorize_bypass(who, bucket, key)?;
         }
@@ -124,12 +112,7 @@ impl Objects {
         target: &DeleteTarget,
         caller: &Caller,
     ) -> Result<Plan, ObjectError> {
-        let DeleteTarget {
-            key,
-            version,
-            expect,
-            bypass,
-        } = target;
+        let DeleteTarget { key, version, expect, bypass } = target;
         rules::path(key)?;
         let current = match version {
             Some(version) => names.version(bucket, key, version)?,
@@ -143,41 +126,23 @@ impl Objects {
             Some(expect) => check_expect(bucket, key, expect, current.as_ref())?,
             None => {}
         }
-        let nothing = || DeleteOutput {
-            key: key.clone(),
-            version: version.clone(),
-            marker: false,
-            position: None,
-        };
+        let nothing =
+            || DeleteOutput { key: key.clone(), version: version.clone(), marker: false, position: None };
         let makes_marker = version.is_none() && versioning != Versioning::Off;
         if current.is_none() && !makes_marker {
-            return Ok(Plan {
-                done: nothing(),
-                event: None,
-                require: None,
-            });
+            return Ok(Plan { done: nothing(), event: None, require: None });
         }
         if version.is_none() && !makes_marker && current.as_ref().is_some_and(|record| record.marker) {
-            return Ok(Plan {
-                done: nothing(),
-                event: None,
-                require: None,
-            });
+            return Ok(Plan { done: nothing(), event: None, require: None });
         }
         let draft = self.deletion(&caller.identity, caller.via.clone(), bucket, target);
         // Check the lock here, so that a locked key does not fail the other keys of the request.
         let locked = |record: &ObjectRecord| record.hold || self.active_retention(record, *bypass).is_some();
         if !makes_marker && current.as_ref().is_some_and(locked) {
-            return Err(ObjectError::Locked {
-                bucket: bucket.to_owned(),
-                key: key.clone(),
-            });
+            return Err(ObjectError::Locked { bucket: bucket.to_owned(), key: key.clone() });
         }
         let done = match version {
-            Some(_) => DeleteOutput {
-                marker: current.is_some_and(|record| record.marker),
-                ..nothing()
-            },
+            Some(_) => DeleteOutput { marker: current.is_some_and(|record| record.marker), ..nothing() },
             None => DeleteOutput {
                 version: makes_marker.then(|| marker_version(versioning, draft.id)),
                 marker: makes_marker,
@@ -190,38 +155,17 @@ impl Objects {
             expect: expect.clone(),
         };
         let require = expect.as_ref().map(condition);
-        Ok(Plan {
-            done,
-            event: Some(draft),
-            require,
-        })
+        Ok(Plan { done, event: Some(draft), require })
     }
 
     fn deletion(&self, who: &Identity, via: Via, bucket: &str, target: &DeleteTarget) -> Draft {
-        let DeleteTarget {
-            key, version, bypass, ..
-        } = target.clone();
-        self.draft(
-            who,
-            ObjectDeleted {
-                bypass,
-                bucket: bucket.to_owned(),
-                key,
-                version,
-                via,
-            },
-        )
+        let DeleteTarget { key, version, bypass, .. } = target.clone();
+        self.draft(who, ObjectDeleted { bypass, bucket: bucket.to_owned(), key, version, via })
     }
 
     /// Replaces the tags of the current object or one version. Returns the version id.
     pub async fn tag(&self, request: TagRequest) -> Result<Option<String>, ObjectError> {
-        let TagRequest {
-            bucket,
-            key,
-            version,
-            tags,
-            caller,
-        } = request;
+        let TagRequest { bucket, key, version, tags, caller } = request;
         let Caller { identity, via } = caller;
         self.authorize_tagging(&identity, &bucket, &key, version.as_deref(), &tags)?;
         put::check_tags(&self.context().limits, &tags)?;
@@ -247,28 +191,13 @@ impl Objects {
         };
         let require = vec![Precondition::BucketExists(bucket.clone()), exists];
         let answer = version.clone().or(record.version);
-        self.append_one(
-            &identity,
-            require,
-            ObjectTagged {
-                bucket,
-                key,
-                tags,
-                version,
-                via,
-            },
-        )
-        .await?;
+        self.append_one(&identity, require, ObjectTagged { bucket, key, tags, version, via }).await?;
         Ok(answer)
     }
 }
 
 fn marker_version(versioning: Versioning, event: EventId) -> String {
-    if versioning == Versioning::Enabled {
-        event.to_string()
-    } else {
-        "null".into()
-    }
+    if versioning == Versioning::Enabled { event.to_string() } else { "null".into() }
 }
 
 fn check_expect(
@@ -281,10 +210,7 @@ fn check_expect(
     let met = match (expect, current) {
         (Expect::Absent, current) => current.is_none(),
         (_, None) => {
-            return Err(ObjectError::NoSuchKey {
-                bucket: bucket.to_owned(),
-                key: key.to_owned(),
-            });
+            return Err(ObjectError::NoSuchKey { bucket: bucket.to_owned(), key: key.to_owned() });
         }
         (Expect::Present, Some(_)) => true,
         (Expect::ETag(etag), Some(record)) => record.etag == *etag,
@@ -293,8 +219,6 @@ fn check_expect(
     if met {
         Ok(())
     } else {
-        Err(ObjectError::Precondition(format!(
-            "{bucket}/{key} does not match the request's conditions"
-        )))
+        Err(ObjectError::Precondition(format!("{bucket}/{key} does not match the request's conditions")))
     }
 }

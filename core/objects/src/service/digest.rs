@@ -57,12 +57,7 @@ impl Digester {
         let sha256 = (sha256 && algorithm != Algorithm::Sha256).then(|| Context::new(&SHA256));
         Self {
             md5: Md5State::new(),
-            others: SerialDigests {
-                size: 0,
-                sha256,
-                algorithm,
-                running: Hasher::new(algorithm),
-            },
+            others: SerialDigests { size: 0, sha256, algorithm, running: Hasher::new(algorithm) },
         }
     }
 
@@ -90,17 +85,9 @@ impl SerialDigests {
         let sum = self.running.finish(self.algorithm, &md5);
         let sha256 = match self.algorithm {
             Algorithm::Sha256 => sum.as_slice().try_into().ok(),
-            _ => self
-                .sha256
-                .and_then(|sha256| sha256.finish().as_ref().try_into().ok()),
+            _ => self.sha256.and_then(|sha256| sha256.finish().as_ref().try_into().ok()),
         };
-        Digests {
-            size: self.size,
-            md5,
-            sha256,
-            algorithm: self.algorithm,
-            sum,
-        }
+        Digests { size: self.size, md5, sha256, algorithm: self.algorithm, sum }
     }
 }
 
@@ -123,29 +110,14 @@ impl Claims {
             ChecksumSpec::Expect(_, text) => (Expected::read(algorithm, text)?, None),
             ChecksumSpec::Trailer(_, trailer) => (Expected::Nothing, Some(trailer)),
         };
-        let Verify {
-            content_length: length,
-            md5,
-            sha256,
-            ..
-        } = verify;
-        Ok(Self {
-            length,
-            sha256,
-            algorithm,
-            md5,
-            expected,
-            trailer,
-        })
+        let Verify { content_length: length, md5, sha256, .. } = verify;
+        Ok(Self { length, sha256, algorithm, md5, expected, trailer })
     }
 
     /// Verifies all declared values. Returns the checksum to store.
     pub(super) fn check(self, found: &Digests) -> Result<Checksum, ObjectError> {
         if let Some(expected) = self.length.filter(|length| *length != found.size) {
-            return Err(ObjectError::Length {
-                expected,
-                got: found.size,
-            });
+            return Err(ObjectError::Length { expected, got: found.size });
         }
         if let Some(expected) = self.md5.filter(|md5| *md5 != found.md5) {
             let [expected, got] = [expected, found.md5].map(|md5| BASE64.encode(md5));
@@ -166,16 +138,12 @@ impl Claims {
         };
         let algorithm = found.algorithm;
         match expected {
-            Expected::Sum(sum, text) if sum != found.sum => Err(ObjectError::Checksum {
-                algorithm,
-                expected: text,
-                got: found.sum.text(),
-            }),
-            Expected::Sum(..) | Expected::Nothing => Ok(Checksum {
-                algorithm: algorithm.name().into(),
-                composite: false,
-                value: found.sum.text(),
-            }),
+            Expected::Sum(sum, text) if sum != found.sum => {
+                Err(ObjectError::Checksum { algorithm, expected: text, got: found.sum.text() })
+            }
+            Expected::Sum(..) | Expected::Nothing => {
+                Ok(Checksum { algorithm: algorithm.name().into(), composite: false, value: found.sum.text() })
+            }
         }
     }
 }
@@ -206,11 +174,7 @@ pub(super) fn composite(algorithm: Algorithm, parts: impl Iterator<Item = Sum>) 
 /// arithmetic, or without parts.
 pub(super) fn joined(algorithm: Algorithm, parts: impl Iterator<Item = (Sum, u64)>) -> Option<Sum> {
     let kind = crc(algorithm)?;
-    let number = |sum: Sum| {
-        sum.as_slice()
-            .iter()
-            .fold(0_u64, |n, byte| (n << 8) | u64::from(*byte))
-    };
+    let number = |sum: Sum| sum.as_slice().iter().fold(0_u64, |n, byte| (n << 8) | u64::from(*byte));
     let (crc, _) = parts
         .map(|(sum, size)| (number(sum), size))
         .reduce(|(a, before), (b, size)| (crc_fast::checksum_combine(kind, a, b, size), before + size))?;
@@ -236,10 +200,7 @@ mod tests {
             (Algorithm::Crc32c, "e3069283"),
             (Algorithm::Crc64Nvme, "ae8b14860a799888"),
             (Algorithm::Sha1, "f7c3bc1d808e04732adf679965ccc34ca7ae3441"),
-            (
-                Algorithm::Sha256,
-                "15e2b0d3c33891ebb0f1ef609ec419420c20e320ce94c65fbc8c3312448eb225",
-            ),
+            (Algorithm::Sha256, "15e2b0d3c33891ebb0f1ef609ec419420c20e320ce94c65fbc8c3312448eb225"),
             (
                 Algorithm::Sha512,
                 "d9e6762dd1c8eaf6d61b3c6192fc408d4d6d5f1176d0c29169bc24e71c3f274ad27fcd5811b313d681f7e55ec02d73d499c95455b6b5bb503acf574fba8ffe85",
@@ -258,10 +219,7 @@ mod tests {
             assert!(at_once.sum == streamed.sum && at_once.md5 == streamed.md5);
             assert_eq!(at_once.sha256, streamed.sha256);
         }
-        assert_eq!(
-            hex::encode(digest(Algorithm::Sha1, bytes).md5),
-            "25f9e794323b453885f5181f1b624d0b"
-        );
+        assert_eq!(hex::encode(digest(Algorithm::Sha1, bytes).md5), "25f9e794323b453885f5181f1b624d0b");
     }
 
     proptest::proptest! {
@@ -281,13 +239,8 @@ mod tests {
     fn crcs_of_parts_join_to_that_of_the_whole() {
         let whole: Vec<u8> = (0..10_000_u32).map(|n| (n * 7 % 251) as u8).collect();
         for algorithm in [Algorithm::Crc32, Algorithm::Crc32c, Algorithm::Crc64Nvme] {
-            let parts = whole
-                .chunks(3000)
-                .map(|part| (digest(algorithm, part).sum, part.len() as u64));
-            assert!(
-                joined(algorithm, parts) == Some(digest(algorithm, &whole).sum),
-                "{algorithm}"
-            );
+            let parts = whole.chunks(3000).map(|part| (digest(algorithm, part).sum, part.len() as u64));
+            assert!(joined(algorithm, parts) == Some(digest(algorithm, &whole).sum), "{algorithm}");
         }
         assert!(joined(Algorithm::Sha1, std::iter::empty()).is_none());
     }
@@ -299,28 +252,13 @@ mod tests {
         let check = |verify: Verify| Claims::new(verify).and_then(|claims| claims.check(&found));
         let right = found.sum.text();
         assert_eq!(check(Verify::default()).unwrap().value, right);
-        let length = Verify {
-            content_length: Some(5),
-            ..Verify::default()
-        };
-        assert!(matches!(
-            check(length),
-            Err(ObjectError::Length { expected: 5, got: 4 })
-        ));
-        let md5 = Verify {
-            md5: Some([0; 16]),
-            ..Verify::default()
-        };
+        let length = Verify { content_length: Some(5), ..Verify::default() };
+        assert!(matches!(check(length), Err(ObjectError::Length { expected: 5, got: 4 })));
+        let md5 = Verify { md5: Some([0; 16]), ..Verify::default() };
         assert!(matches!(check(md5), Err(ObjectError::Md5 { .. })));
-        let sha = Verify {
-            sha256: Some([0; 32]),
-            ..Verify::default()
-        };
+        let sha = Verify { sha256: Some([0; 32]), ..Verify::default() };
         assert!(matches!(check(sha), Err(ObjectError::Sha256 { .. })));
-        let spec = |checksum| Verify {
-            checksum,
-            ..Verify::default()
-        };
+        let spec = |checksum| Verify { checksum, ..Verify::default() };
         let crc = Algorithm::Crc64Nvme;
         assert!(check(spec(ChecksumSpec::Expect(crc, right.clone()))).is_ok());
         let wrong = BASE64.encode([1; 8]);
@@ -329,16 +267,10 @@ mod tests {
             Err(ObjectError::Checksum { .. })
         ));
         let short = ChecksumSpec::Expect(crc, "AAAA".into());
-        assert!(matches!(
-            check(spec(short)),
-            Err(ObjectError::ChecksumText { .. })
-        ));
+        assert!(matches!(check(spec(short)), Err(ObjectError::ChecksumText { .. })));
         let trailer = |value: Option<String>| spec(ChecksumSpec::Trailer(crc, Box::new(move || value)));
         assert!(check(trailer(Some(right))).is_ok());
-        assert!(matches!(
-            check(trailer(Some(wrong))),
-            Err(ObjectError::Checksum { .. })
-        ));
+        assert!(matches!(check(trailer(Some(wrong))), Err(ObjectError::Checksum { .. })));
         assert!(matches!(check(trailer(None)), Err(ObjectError::NoTrailer(_))));
     }
 }

@@ -51,10 +51,7 @@ impl Objects {
             Some(encryption) => Some(cipher::open(encryption, &self.context().secrets, None)?),
             None => self.secret_for(bucket, EncryptionMode::BucketDefault)?,
         };
-        let (mut storage, base) = (
-            Storage::new(self, bucket),
-            base.and_then(|base| Some((base, base.cid?))),
-        );
+        let (mut storage, base) = (Storage::new(self, bucket), base.and_then(|base| Some((base, base.cid?))));
         if let Some((base, root)) = base {
             check_size(base.size)?;
             storage.pin(root);
@@ -75,11 +72,7 @@ fn etag_prefix(root: &Cid) -> String {
 fn check_size(size: u64) -> Result<(), ObjectError> {
     match size <= Editor::MAX_BYTES {
         true => Ok(()),
-        false => Err(ObjectError::TooLarge {
-            what: SizeLimit::File,
-            size,
-            max: Editor::MAX_BYTES,
-        }),
+        false => Err(ObjectError::TooLarge { what: SizeLimit::File, size, max: Editor::MAX_BYTES }),
     }
 }
 
@@ -89,9 +82,7 @@ impl Editor {
 
     /// Whether an editor wrote the content of this version, and it has several blocks.
     pub fn wrote(record: &ObjectRecord) -> bool {
-        record
-            .cid
-            .is_some_and(|root| record.etag.starts_with(&etag_prefix(&root)))
+        record.cid.is_some_and(|root| record.etag.starts_with(&etag_prefix(&root)))
     }
 
     /// Keeps the parity of the current version, which may have been erasure-coded since it was opened.

@@ -14,8 +14,7 @@ impl Objects {
     pub async fn expire(&self, bucket: &str, due: Vec<Expiry>, caller: &Caller) -> Result<u64, ObjectError> {
         let who = &caller.identity;
         for Expiry { key, version, .. } in &due {
-            self.context
-                .authorize_object(who, Action::DeleteObject, bucket, key, version.as_deref())?;
+            self.context.authorize_object(who, Action::DeleteObject, bucket, key, version.as_deref())?;
         }
         let mut deleted = 0;
         for batch in due.chunks(BATCH) {
@@ -41,13 +40,7 @@ impl Objects {
     async fn expire_batch(&self, bucket: &str, due: &[Expiry], caller: &Caller) -> Result<(), ObjectError> {
         let mut require = vec![Precondition::BucketExists(bucket.to_owned())];
         let mut events: Vec<Draft> = Vec::with_capacity(due.len());
-        for Expiry {
-            key,
-            version,
-            current,
-            rule,
-        } in due
-        {
+        for Expiry { key, version, current, rule } in due {
             require.push(Precondition::Object {
                 bucket: bucket.to_owned(),
                 key: key.clone(),

@@ -9,16 +9,9 @@ use stead_log::{Expect, Precondition};
 impl Objects {
     /// Replaces the ACL of the current object or one version. Returns the version id.
     pub async fn set_object_acl(&self, request: AclRequest) -> Result<Option<String>, ObjectError> {
-        let AclRequest {
-            bucket,
-            key,
-            version,
-            acl: list,
-            caller,
-        } = request;
+        let AclRequest { bucket, key, version, acl: list, caller } = request;
         let Caller { identity, via } = caller;
-        self.context
-            .authorize_object(&identity, Action::PutObjectAcl, &bucket, &key, version.as_deref())?;
+        self.context.authorize_object(&identity, Action::PutObjectAcl, &bucket, &key, version.as_deref())?;
         let record = self.lookup(&GetRequest {
             who: &identity,
             bucket: &bucket,
@@ -44,13 +37,7 @@ impl Objects {
         };
         let require = vec![Precondition::BucketExists(bucket.clone()), exists];
         let answer = version.clone().or(record.version);
-        let granted = ObjectGranted {
-            acl,
-            bucket,
-            key,
-            version,
-            via,
-        };
+        let granted = ObjectGranted { acl, bucket, key, version, via };
         self.append_one(&identity, require, granted).await?;
         Ok(answer)
     }
@@ -65,8 +52,7 @@ impl Objects {
         list: &AclSpec,
         caller: Caller,
     ) -> Result<(), ObjectError> {
-        self.context
-            .authorize_bucket(&caller.identity, Action::PutBucketAcl, bucket)?;
+        self.context.authorize_bucket(&caller.identity, Action::PutBucketAcl, bucket)?;
         let access = self.context().access();
         let known = access.existing(bucket)?;
         let kept = access.bucket_acl(&caller.identity, bucket, &known, list)?;
@@ -79,8 +65,7 @@ impl Objects {
     /// # Errors
     /// [`ObjectError::Policy`] if it is invalid, or [`ObjectError::Denied`] if Block Public Access forbids it.
     pub async fn put_policy(&self, bucket: &str, text: String, caller: Caller) -> Result<(), ObjectError> {
-        self.context
-            .authorize_bucket(&caller.identity, Action::PutBucketPolicy, bucket)?;
+        self.context.authorize_bucket(&caller.identity, Action::PutBucketPolicy, bucket)?;
         let access = self.context().access();
         let known = access.existing(bucket)?;
         let policy = stead_auth::access::policy::Policy::parse(&text, bucket, &*access.users()?)
@@ -89,8 +74,7 @@ impl Objects {
         if policy.is_public() && known.public_access_block().block_public_policy {
             return Err(refused(&caller.identity, "make public", bucket));
         }
-        self.configure_bucket(bucket, document::POLICY, Some(text), caller)
-            .await
+        self.configure_bucket(bucket, document::POLICY, Some(text), caller).await
     }
 
     /// Sets (or with `None` removes) a bucket's public access block.
@@ -104,8 +88,7 @@ impl Objects {
         caller: Caller,
     ) -> Result<(), ObjectError> {
         let text = block.map(|block| buckets::json(&block)).transpose()?;
-        self.configure_bucket(bucket, document::PUBLIC_ACCESS_BLOCK, text, caller)
-            .await
+        self.configure_bucket(bucket, document::PUBLIC_ACCESS_BLOCK, text, caller).await
     }
 
     /// Sets or removes a bucket's Object Ownership.
@@ -118,15 +101,13 @@ impl Objects {
         ownership: Option<Ownership>,
         caller: Caller,
     ) -> Result<(), ObjectError> {
-        self.context
-            .authorize_bucket(&caller.identity, Action::PutBucketOwnershipControls, bucket)?;
+        self.context.authorize_bucket(&caller.identity, Action::PutBucketOwnershipControls, bucket)?;
         let known = self.context().access().existing(bucket)?;
         if ownership.is_some_and(|ownership| !ownership.has_acls()) && opens(&known) {
             return Err(ObjectError::AclsInUse(bucket.to_owned()));
         }
         let text = ownership.map(|ownership| buckets::json(&ownership)).transpose()?;
-        self.configure_bucket(bucket, document::OWNERSHIP, text, caller)
-            .await
+        self.configure_bucket(bucket, document::OWNERSHIP, text, caller).await
     }
 }
 
@@ -137,9 +118,5 @@ fn opens(bucket: &BucketAccess) -> bool {
 }
 
 fn refused(who: &Identity, what: &str, bucket: &str) -> ObjectError {
-    ObjectError::Denied {
-        who: who.principal.0.clone(),
-        what: what.to_owned(),
-        on: bucket.to_owned(),
-    }
+    ObjectError::Denied { who: who.principal.0.clone(), what: what.to_owned(), on: bucket.to_owned() }
 }

@@ -26,10 +26,7 @@ impl Reader {
         values: &dyn Values,
     ) -> Result<ObjectRecord, ObjectError> {
         if !action.reveals_existence() {
-            return Err(ObjectError::Invalid(format!(
-                "{} does not read an object",
-                action.name()
-            )));
+            return Err(ObjectError::Invalid(format!("{} does not read an object", action.name())));
         }
         let ask = AccessRequest::object(request.who, action, request.bucket, request.key).values(values);
         self.find(request, ask, request.at)

@@ -89,17 +89,11 @@ pub(super) fn ingest<'a, 'body: 'a>(
 ) -> BoxFuture<'a, Result<Ingested, ObjectError>> {
     Box::pin(async move {
         let claims = Claims::new(verify)?;
-        let limit = Limit {
-            announced: claims.length,
-            max,
-        };
+        let limit = Limit { announced: claims.length, max };
         limit.admits(claims.length.unwrap_or(0))?;
         let announced_small = claims.length.is_none_or(|length| length <= INLINE_MAX as u64);
-        let start = if announced_small {
-            gather(&mut body, &limit).await?
-        } else {
-            Start::Large(Bytes::new())
-        };
+        let start =
+            if announced_small { gather(&mut body, &limit).await? } else { Start::Large(Bytes::new()) };
         match start {
             Start::Whole(bytes) if context.store.is_pool_full(bytes.len() as u64) => Err(ObjectError::Full),
             Start::Whole(bytes) => small(bytes, claims, storage_options.cipher).await,
@@ -124,11 +118,7 @@ impl Limit {
     /// Fails if `size` received bytes already exceed a limit.
     fn admits(&self, size: u64) -> Result<(), ObjectError> {
         if size > self.max {
-            return Err(ObjectError::TooLarge {
-                what: SizeLimit::Body,
-                size,
-                max: self.max,
-            });
+            return Err(ObjectError::TooLarge { what: SizeLimit::Body, size, max: self.max });
         }
         match self.announced {
             Some(expected) if size > expected => Err(ObjectError::Length { expected, got: size }),
@@ -155,12 +145,7 @@ async fn gather(body: &mut Incoming<'_>, limit: &Limit) -> Result<Start, ObjectE
             first = frame;
         } else {
             if buffer.is_empty() {
-                buffer.reserve(
-                    limit
-                        .announced
-                        .map_or(2 * size, |length| length as usize)
-                        .max(size),
-                );
+                buffer.reserve(limit.announced.map_or(2 * size, |length| length as usize).max(size));
                 buffer.extend_from_slice(&std::mem::take(&mut first));
             }
             buffer.extend_from_slice(&frame);
@@ -189,11 +174,8 @@ async fn small(bytes: Bytes, claims: Claims, cipher: Option<Cipher>) -> Result<I
             }
         }
     };
-    let (cid, bytes, digests) = if bytes.len() <= HASH_IN_PLACE {
-        hash(bytes)
-    } else {
-        blocking(move || hash(bytes)).await
-    };
+    let (cid, bytes, digests) =
+        if bytes.len() <= HASH_IN_PLACE { hash(bytes) } else { blocking(move || hash(bytes)).await };
     let checksum = claims.check(&digests)?;
     let Digests { size, md5, .. } = digests;
     Ok(Ingested {
@@ -201,10 +183,7 @@ async fn small(bytes: Bytes, claims: Claims, cipher: Option<Cipher>) -> Result<I
         size,
         md5,
         checksum,
-        attached: Attached {
-            blocks: vec![(cid, bytes)],
-            ..Attached::default()
-        },
+        attached: Attached { blocks: vec![(cid, bytes)], ..Attached::default() },
         stripes: None,
         pin: None,
     })
@@ -228,14 +207,8 @@ async fn large(
     let (to_store, store_in) = mpsc::channel(1);
     let digester = Digester::new(claims.algorithm, claims.sha256.is_some());
     let budget = context.transfers();
-    let receiver = Receiver {
-        body,
-        frame: head,
-        size: 0,
-        limit,
-        budget,
-        cipher: storage_options.cipher.as_ref(),
-    };
+    let receiver =
+        Receiver { body, frame: head, size: 0, limit, budget, cipher: storage_options.cipher.as_ref() };
     let sink = Sink {
         writer: context.store.writer_for(storage_options.durability),
         dag: DagBuilder::new(),
@@ -244,20 +217,10 @@ async fn large(
     let (received, digests, stored) = tokio::join!(
         receiver.run(to_store),
         digest_stage(digester, &hashers.lanes, digest_in),
-        leaves::store(
-            budget,
-            &hashers.leaves,
-            storage_options.cipher.as_ref(),
-            sink,
-            (store_in, to_digest)
-        ),
+        leaves::store(budget, &hashers.leaves, storage_options.cipher.as_ref(), sink, (store_in, to_digest)),
     );
     // A storage error also stops the receiver, so report it first.
-    let Sink {
-        mut writer,
-        dag,
-        mut external,
-    } = stored?;
+    let Sink { mut writer, dag, mut external } = stored?;
     received?;
     let checksum = claims.check(&digests)?;
     if writer.stripe_memory() > 0 {
@@ -280,10 +243,7 @@ async fn large(
         size,
         md5,
         checksum,
-        attached: Attached {
-            external: event.zip(external),
-            ..Attached::default()
-        },
+        attached: Attached { external: event.zip(external), ..Attached::default() },
         stripes: written.stripes,
         pin: Some(written.pin),
     })
@@ -325,10 +285,7 @@ impl Receiver<'_, '_> {
             slot.send(chunk);
         }
         match self.limit.announced {
-            Some(expected) if expected != self.size => Err(ObjectError::Length {
-                expected,
-                got: self.size,
-            }),
+            Some(expected) if expected != self.size => Err(ObjectError::Length { expected, got: self.size }),
             _ => Ok(()),
         }
     }

@@ -46,17 +46,8 @@ impl Objects {
             via,
         };
         events.push(self.draft(&identity, created));
-        let position = self
-            .append_to(Tenant::system(), require, events, Vec::new())
-            .await?
-            .last;
-        Ok(CreatedKey {
-            access_key,
-            secret_key,
-            canonical_id,
-            name,
-            position,
-        })
+        let position = self.append_to(Tenant::system(), require, events, Vec::new()).await?.last;
+        Ok(CreatedKey { access_key, secret_key, canonical_id, name, position })
     }
 
     /// Revokes an access key. Its next request is refused.
@@ -67,8 +58,7 @@ impl Objects {
         let access_key = access_key.to_owned();
         let require = vec![Precondition::KeyActive(access_key.clone())];
         let draft = self.draft(&identity, KeyRevoked { access_key, via });
-        self.append_to(Tenant::system(), require, vec![draft], Vec::new())
-            .await?;
+        self.append_to(Tenant::system(), require, vec![draft], Vec::new()).await?;
         Ok(())
     }
 }
@@ -80,9 +70,7 @@ pub fn new_key_pair(rng: &Rng) -> (String, String) {
 
 /// `SD` and 18 characters of 5 random bits each.
 fn new_access_key(rng: &Rng) -> String {
-    let random = rng
-        .bytes::<18>()
-        .map(|byte| char::from(ALPHABET[usize::from(byte % 32)]));
+    let random = rng.bytes::<18>().map(|byte| char::from(ALPHABET[usize::from(byte % 32)]));
     ['S', 'D'].into_iter().chain(random).collect()
 }
 
@@ -105,18 +93,14 @@ pub fn check_key_name(name: &str) -> Result<(), ObjectError> {
 }
 
 fn check_given((access_key, secret): (String, String)) -> Result<(String, String), ObjectError> {
-    let legal = access_key
-        .bytes()
-        .all(|b| b.is_ascii_alphanumeric() || b"-_.@".contains(&b));
+    let legal = access_key.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.@".contains(&b));
     if !legal || !(3..=128).contains(&access_key.len()) {
         return Err(ObjectError::Invalid(
             "an access key id must be 3 to 128 letters, digits or characters of `-_.@`".into(),
         ));
     }
     if !(8..=256).contains(&secret.len()) || !secret.bytes().all(|b| b.is_ascii_graphic()) {
-        return Err(ObjectError::Invalid(
-            "a secret must be 8 to 256 printable ASCII characters".into(),
-        ));
+        return Err(ObjectError::Invalid("a secret must be 8 to 256 printable ASCII characters".into()));
     }
     Ok((access_key, secret))
 }

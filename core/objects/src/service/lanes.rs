@@ -62,11 +62,7 @@ pub(super) struct Lanes {
 impl Default for Lanes {
     fn default() -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        Self {
-            queue: Arc::default(),
-            arrived: Arc::default(),
-            threads_max: cores.div_ceil(4),
-        }
+        Self { queue: Arc::default(), arrived: Arc::default(), threads_max: cores.div_ceil(4) }
     }
 }
 
@@ -82,12 +78,7 @@ impl Lanes {
     pub(super) async fn update(&self, body: u64, state: Md5State, chunk: Bytes) -> Md5State {
         let (answer, done) = oneshot::channel();
         let is_bulk = chunk.len() == crate::transfer::BLOCK_BYTES;
-        let job = Job {
-            state,
-            chunk,
-            at: 0,
-            answer,
-        };
+        let job = Job { state, chunk, at: 0, answer };
         let begin = {
             let mut queue = self.queue.lock();
             queue.waiting.push_back(job);
@@ -134,8 +125,7 @@ impl Lanes {
             let repeats = |body: &&u64| queue.recent.iter().filter(|other| other == body).count() > 1;
             let arriving = BTreeSet::from_iter(queue.recent.iter().filter(repeats)).len();
             let is_incomplete = |queue: &mut Queue| arriving >= LANES_FROM && queue.waiting.len() < arriving;
-            self.arrived
-                .wait_while_for(&mut queue, is_incomplete, GATHER_TIMEOUT);
+            self.arrived.wait_while_for(&mut queue, is_incomplete, GATHER_TIMEOUT);
         }
         while jobs.len() < LANES {
             let Some(job) = queue.waiting.pop_front() else {
@@ -206,19 +196,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn every_body_has_its_own_md5_whoever_is_beside_it() {
         let lanes = Lanes::default();
-        let lengths = [
-            0,
-            1,
-            63,
-            64,
-            65,
-            64 * 1024,
-            64 * 1024 + 1,
-            300_000,
-            1 << 20,
-            1 << 20,
-            1 << 20,
-        ];
+        let lengths = [0, 1, 63, 64, 65, 64 * 1024, 64 * 1024 + 1, 300_000, 1 << 20, 1 << 20, 1 << 20];
         let body =
             |seed: usize, length: usize| -> Bytes { (0..length).map(|at| (at * 31 + seed) as u8).collect() };
         let hash = async |seed: usize, length: usize| {
@@ -229,10 +207,7 @@ mod tests {
             let expected = Md5::new().chain_update(&first).chain_update(&second).finalize();
             assert_eq!(hex::encode(state.finalize()), hex::encode(expected), "{length}");
         };
-        let all = lengths
-            .iter()
-            .enumerate()
-            .map(|(seed, length)| hash(seed, *length));
+        let all = lengths.iter().enumerate().map(|(seed, length)| hash(seed, *length));
         futures::future::join_all(all).await;
         hash(7, 100).await;
         // The thread replies before it ends.
@@ -241,8 +216,6 @@ mod tests {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(10), ended)
-            .await
-            .unwrap();
+        tokio::time::timeout(Duration::from_secs(10), ended).await.unwrap();
     }
 }

@@ -51,11 +51,9 @@ pub(super) async fn store(
         cipher.is_none() && hash::lanes() > 1 && budget.fits_batch(hash::lanes().min(WINDOW / 2));
     let queue = async move {
         let mut has_queued = false;
-        while let (Some(slot), Ok(digest), Some(mut chunk)) = (
-            reserve(&window, budget).await,
-            to_digest.clone().reserve_owned().await,
-            chunks.recv().await,
-        ) {
+        while let (Some(slot), Ok(digest), Some(mut chunk)) =
+            (reserve(&window, budget).await, to_digest.clone().reserve_owned().await, chunks.recv().await)
+        {
             if uses_lanes && chunk.len() == BLOCK_BYTES && !chunk.is_spooled() {
                 chunk.move_to_fast_pool(budget);
                 let (bytes, work) = chunk.load(budget, 0).await?;

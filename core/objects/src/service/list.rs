@@ -24,12 +24,7 @@ pub(super) struct Listing<'a> {
 
 impl<'a> Listing<'a> {
     pub(super) fn new(who: &'a Identity, prefix: &'a str, delimiter: Option<&'a str>, max: usize) -> Self {
-        Self {
-            who,
-            prefix,
-            delimiter,
-            max,
-        }
+        Self { who, prefix, delimiter, max }
     }
 
     pub(super) fn ask(&'a self, action: Action, bucket: &'a str) -> AccessRequest<'a> {
@@ -54,11 +49,7 @@ impl Reader {
         self.context.authorize_bucket(who, Action::ListAllMyBuckets, "")?;
         let mut visible = Vec::new();
         for (name, record) in self.context.views.names()?.buckets()? {
-            if self
-                .context
-                .access()
-                .is_listed(who, &name, record.owner_id.as_deref())?
-            {
+            if self.context.access().is_listed(who, &name, record.owner_id.as_deref())? {
                 visible.push((name, record));
             }
         }
@@ -90,8 +81,7 @@ impl Reader {
         at: Position,
     ) -> Result<Page, ObjectError> {
         let listing = Listing::new(who, &query.prefix, query.delimiter.as_deref(), query.max);
-        self.context
-            .authorize_position(&listing.ask(Action::ListBucketVersions, bucket), at)?;
+        self.context.authorize_position(&listing.ask(Action::ListBucketVersions, bucket), at)?;
         let names = self.context.views.names()?;
         check_bucket_kept(&names, bucket, at, &format!("the listing of {bucket}"))?;
         if names.bucket_at(bucket, at)?.is_none() {
@@ -123,11 +113,8 @@ impl Reader {
         bucket: &str,
         query: &UploadQuery,
     ) -> Result<UploadPage, ObjectError> {
-        let names = self.open_bucket(&AccessRequest::bucket(
-            who,
-            Action::ListBucketMultipartUploads,
-            bucket,
-        ))?;
+        let names =
+            self.open_bucket(&AccessRequest::bucket(who, Action::ListBucketMultipartUploads, bucket))?;
         Ok(match query.max {
             0 => UploadPage::default(),
             _ => names.uploads(bucket, query)?,
@@ -149,9 +136,7 @@ impl Reader {
             ..AccessRequest::object(who, Action::ListMultipartUploadParts, bucket, key)
         })?;
         let names = self.context.views.names()?;
-        let record = names
-            .upload(bucket, key, upload)?
-            .ok_or_else(|| no_upload(bucket, key, upload))?;
+        let record = names.upload(bucket, key, upload)?.ok_or_else(|| no_upload(bucket, key, upload))?;
         Ok((record, names.parts(upload, after, max)?))
     }
 

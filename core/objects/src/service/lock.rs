@@ -52,10 +52,7 @@ impl DefaultRetention {
             Period::Days(days) => i64::from(days),
             Period::Years(years) => i64::from(years) * 365,
         };
-        Retention {
-            mode: self.mode,
-            until: at.plus_secs(days * DAY),
-        }
+        Retention { mode: self.mode, until: at.plus_secs(days * DAY) }
     }
 }
 
@@ -83,9 +80,7 @@ impl Reader {
         let period = retention.until.as_secs() - record.at.as_secs();
         if (period + 1) % DAY <= 1 {
             let corrected = self.context().corrected(record.at);
-            retention.until = retention
-                .until
-                .plus_secs(corrected.as_secs() - record.at.as_secs());
+            retention.until = retention.until.plus_secs(corrected.as_secs() - record.at.as_secs());
         }
         Some(retention)
     }
@@ -122,11 +117,8 @@ impl Objects {
         config: LockConfig,
         via: &stead_event::Via,
     ) -> (BucketVersioned, BucketConfigured) {
-        let versioned = BucketVersioned {
-            bucket: bucket.to_owned(),
-            state: Versioning::Enabled,
-            via: via.clone(),
-        };
+        let versioned =
+            BucketVersioned { bucket: bucket.to_owned(), state: Versioning::Enabled, via: via.clone() };
         let configured = BucketConfigured {
             bucket: bucket.to_owned(),
             name: OBJECT_LOCK.to_owned(),
@@ -147,8 +139,7 @@ impl Objects {
         caller: Caller,
     ) -> Result<(), ObjectError> {
         let Caller { identity, via } = caller;
-        self.context
-            .authorize_bucket(&identity, Action::PutBucketObjectLockConfiguration, bucket)?;
+        self.context.authorize_bucket(&identity, Action::PutBucketObjectLockConfiguration, bucket)?;
         let Some(record) = self.context().views.names()?.bucket(bucket)? else {
             return Err(ObjectError::NoSuchBucket(bucket.to_owned()));
         };
@@ -174,21 +165,8 @@ impl Objects {
     /// # Errors
     /// [`ObjectError::Locked`] if the current retention forbids the change.
     pub async fn retain(&self, request: RetainRequest) -> Result<String, ObjectError> {
-        let RetainRequest {
-            bucket,
-            key,
-            version,
-            retention,
-            bypass,
-            caller,
-        } = request;
-        let record = self.lockable(
-            Action::PutObjectRetention,
-            &bucket,
-            &key,
-            version.as_deref(),
-            &caller,
-        )?;
+        let RetainRequest { bucket, key, version, retention, bypass, caller } = request;
+        let record = self.lockable(Action::PutObjectRetention, &bucket, &key, version.as_deref(), &caller)?;
         if bypass {
             self.authorize_bypass(&caller.identity, &bucket, &key)?;
         }
@@ -213,20 +191,8 @@ impl Objects {
 
     /// Sets or removes the legal hold of a version. Returns the version id.
     pub async fn hold(&self, request: HoldRequest) -> Result<String, ObjectError> {
-        let HoldRequest {
-            bucket,
-            key,
-            version,
-            hold,
-            caller,
-        } = request;
-        let record = self.lockable(
-            Action::PutObjectLegalHold,
-            &bucket,
-            &key,
-            version.as_deref(),
-            &caller,
-        )?;
+        let HoldRequest { bucket, key, version, hold, caller } = request;
+        let record = self.lockable(Action::PutObjectLegalHold, &bucket, &key, version.as_deref(), &caller)?;
         let version = record.version_id().to_owned();
         let held = ObjectHeld {
             hold,
@@ -248,17 +214,9 @@ impl Objects {
         version: Option<&str>,
         caller: &Caller,
     ) -> Result<ObjectRecord, ObjectError> {
-        self.context
-            .authorize_object(&caller.identity, action, bucket, key, version)?;
+        self.context.authorize_object(&caller.identity, action, bucket, key, version)?;
         self.require_lock(bucket)?;
-        self.lookup(&GetRequest {
-            who: &caller.identity,
-            bucket,
-            key,
-            version,
-            at: None,
-            range: None,
-        })
+        self.lookup(&GetRequest { who: &caller.identity, bucket, key, version, at: None, range: None })
     }
 
     /// The lock of a version that is created at `at`: the requested one, or else the bucket's default.
@@ -274,21 +232,14 @@ impl Objects {
             Some(self.require_lock(bucket)?)
         };
         let default = || Some(config?.default?.from(at));
-        Ok(Lock {
-            retention: asked.retention.or_else(default),
-            hold: asked.hold,
-        })
+        Ok(Lock { retention: asked.retention.or_else(default), hold: asked.hold })
     }
 }
 
 fn exists(bucket: String, key: String, version: &str) -> Vec<Precondition> {
     vec![
         Precondition::BucketExists(bucket.clone()),
-        Precondition::VersionExists {
-            bucket,
-            key,
-            version: version.to_owned(),
-        },
+        Precondition::VersionExists { bucket, key, version: version.to_owned() },
     ]
 }
 
@@ -299,10 +250,7 @@ mod tests {
     #[test]
     fn a_default_is_kept_as_it_was_given() {
         let config = LockConfig {
-            default: Some(DefaultRetention {
-                mode: LockMode::Compliance,
-                period: Period::Years(2),
-            }),
+            default: Some(DefaultRetention { mode: LockMode::Compliance, period: Period::Years(2) }),
         };
         assert_eq!(config.write(), r#"{"default":{"mode":"compliance","years":2}}"#);
         assert_eq!(LockConfig::read(&config.write()), config);

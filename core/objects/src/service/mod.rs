@@ -125,10 +125,7 @@ impl Objects {
 
     /// A copy whose writes are rejected unless the fence's lock is held with its token when they are applied.
     pub fn fenced(&self, fence: Option<Fence>) -> Self {
-        Self {
-            fence,
-            ..self.clone()
-        }
+        Self { fence, ..self.clone() }
     }
 
     /// The write context.

@@ -99,29 +99,14 @@ impl Objects {
             verify.checksum = part_checksum(&upload, verify.checksum)?;
             let encrypted = upload.encryption.as_ref().map(|encryption| encryption.holder);
             let (cipher, salt) = self.begin_part(&upload, request.customer_key.as_ref())?.unzip();
-            let PartRequest {
-                bucket,
-                key,
-                upload,
-                number,
-                customer_key: _,
-                caller,
-            } = request;
+            let PartRequest { bucket, key, upload, number, customer_key: _, caller } = request;
             let Caller { identity, via } = caller;
             let max = self.context().limits.put_bytes;
             self.check_quota(&bucket, [(&*key, verify.content_length)])?;
             crate::wait_for_budget(&self.context, &bucket, verify.content_length.unwrap_or(0)).await?;
             let storage_options = self.storage_options(&bucket, verify.content_length, cipher)?;
             let taken = ingest(self.context(), &self.hashers, body, verify, max, storage_options).await?;
-            let Ingested {
-                cid,
-                size,
-                md5,
-                checksum,
-                attached,
-                stripes,
-                pin,
-            } = taken;
+            let Ingested { cid, size, md5, checksum, attached, stripes, pin } = taken;
             let etag = hex::encode(md5);
             let require = vec![Precondition::UploadOpen {
                 bucket: bucket.clone(),
@@ -175,16 +160,8 @@ impl Objects {
 
     /// Checks the request for a part against the open upload, before any byte is read.
     fn open_upload(&self, request: &PartRequest) -> Result<UploadRecord, ObjectError> {
-        let PartRequest {
-            bucket,
-            key,
-            upload,
-            number,
-            caller,
-            ..
-        } = request;
-        self.context
-            .authorize_object(&caller.identity, Action::PutObject, bucket, key, None)?;
+        let PartRequest { bucket, key, upload, number, caller, .. } = request;
+        self.context.authorize_object(&caller.identity, Action::PutObject, bucket, key, None)?;
         if !(1..=self.context().limits.parts).contains(number) {
             return Err(ObjectError::PartNumber(*number));
         }
@@ -234,13 +211,8 @@ impl Objects {
             Some(_) => return Err(ObjectError::Range { size: record.size }),
         };
         let opened = self.body(&record, range, source_customer_key.as_ref()).await?;
-        let verify = Verify {
-            content_length: Some(opened.body.remaining()),
-            ..Verify::default()
-        };
-        let body = opened
-            .body
-            .map(|frame| frame.map_err(|error| BodyError::Interrupted(error.to_string())));
+        let verify = Verify { content_length: Some(opened.body.remaining()), ..Verify::default() };
+        let body = opened.body.map(|frame| frame.map_err(|error| BodyError::Interrupted(error.to_string())));
         let done = self.put_part(part, body, verify).await;
         drop(pin);
         done
@@ -261,22 +233,9 @@ impl Objects {
         })?;
         self.upload_record(bucket, key, upload)?;
         let [bucket, key, upload] = [bucket, key, upload].map(str::to_owned);
-        let open = Precondition::UploadOpen {
-            bucket: bucket.clone(),
-            key: key.clone(),
-            upload: upload.clone(),
-        };
-        self.append_one(
-            &identity,
-            vec![open],
-            UploadAborted {
-                bucket,
-                key,
-                upload,
-                via,
-            },
-        )
-        .await?;
+        let open =
+            Precondition::UploadOpen { bucket: bucket.clone(), key: key.clone(), upload: upload.clone() };
+        self.append_one(&identity, vec![open], UploadAborted { bucket, key, upload, via }).await?;
         Ok(())
     }
 }
@@ -297,16 +256,12 @@ fn checksum_kind(
 ) -> Result<Option<&'static str>, ObjectError> {
     let Some(algorithm) = algorithm else {
         return match composite {
-            Some(true) => Err(ObjectError::Invalid(
-                "a checksum type needs a checksum algorithm".into(),
-            )),
+            Some(true) => Err(ObjectError::Invalid("a checksum type needs a checksum algorithm".into())),
             _ => Ok(None),
         };
     };
     let wrong = |kind| {
-        ObjectError::Invalid(format!(
-            "{algorithm} does not support {kind} checksums for multipart objects"
-        ))
+        ObjectError::Invalid(format!("{algorithm} does not support {kind} checksums for multipart objects"))
     };
     match (algorithm, composite) {
         (Algorithm::Crc64Nvme, Some(true)) => Err(wrong("COMPOSITE")),
@@ -320,11 +275,7 @@ fn checksum_kind(
 
 /// A part's checksum is of the upload's algorithm; one that the client does not send is computed.
 fn part_checksum(upload: &UploadRecord, spec: ChecksumSpec) -> Result<ChecksumSpec, ObjectError> {
-    let Some(algorithm) = upload
-        .checksum_algorithm
-        .as_deref()
-        .and_then(|name| name.parse().ok())
-    else {
+    let Some(algorithm) = upload.checksum_algorithm.as_deref().and_then(|name| name.parse().ok()) else {
         return Ok(spec);
     };
     match spec {

@@ -26,18 +26,8 @@ impl Objects {
         S: Stream<Item = Result<Bytes, BodyError>> + Send,
     {
         let who = &request.caller.identity;
-        self.authorize_put(
-            who,
-            &request.bucket,
-            &request.key,
-            &request.tags,
-            request.lock,
-            &request.acl,
-        )?;
-        let object_acl = self
-            .context()
-            .access()
-            .new_object_acl(who, &request.bucket, &request.acl)?;
+        self.authorize_put(who, &request.bucket, &request.key, &request.tags, request.lock, &request.acl)?;
+        let object_acl = self.context().access().new_object_acl(who, &request.bucket, &request.acl)?;
         let body = pin!(body);
         self.put_pinned(request, object_acl, body, verify).await
     }
@@ -70,9 +60,7 @@ impl Objects {
             let limits = &self.context().limits;
             check_metadata(limits, &metadata)?;
             check_tags(limits, &tags)?;
-            let is_large = verify
-                .content_length
-                .is_none_or(|length| length > INLINE_MAX as u64);
+            let is_large = verify.content_length.is_none_or(|length| length > INLINE_MAX as u64);
             if is_large {
                 // The append checks this for all; here it spares a client from sending gigabytes in vain.
                 self.require_bucket(&bucket)?;
@@ -80,33 +68,16 @@ impl Objects {
                 crate::wait_for_budget(&self.context, &bucket, verify.content_length.unwrap_or(0)).await?;
             }
             let (cipher, encryption) = self.begin(self.secret_for(&bucket, mode)?).unzip();
-            let (mut storage_options, mut max_bytes) = (
-                self.storage_options(&bucket, verify.content_length, cipher)?,
-                limits.put_bytes,
-            );
+            let (mut storage_options, mut max_bytes) =
+                (self.storage_options(&bucket, verify.content_length, cipher)?, limits.put_bytes);
             if is_large && self.binding(&bucket)?.is_some() {
                 typed::check_size(verify.content_length.unwrap_or(0))?;
                 // Validation reads the blocks back, which an external store allows only after the commit.
                 (storage_options.external, max_bytes) = (None, typed::MAX_TYPED_BYTES);
             }
-            let taken = ingest(
-                self.context(),
-                &self.hashers,
-                body,
-                verify,
-                max_bytes,
-                storage_options,
-            )
-            .await?;
-            let Ingested {
-                cid,
-                size,
-                md5,
-                checksum,
-                attached,
-                stripes,
-                pin,
-            } = taken;
+            let taken =
+                ingest(self.context(), &self.hashers, body, verify, max_bytes, storage_options).await?;
+            let Ingested { cid, size, md5, checksum, attached, stripes, pin } = taken;
             let put = ObjectPut {
                 encryption,
                 acl: object_acl.acl,
@@ -128,9 +99,7 @@ impl Objects {
                 upload: None,
                 via,
             };
-            let done = self
-                .append_put(&identity, put, Vec::new(), expect, attached)
-                .await;
+            let done = self.append_put(&identity, put, Vec::new(), expect, attached).await;
             drop(pin);
             done
         })
@@ -154,29 +123,19 @@ impl Objects {
             let expected = expect.as_ref().filter(|expect| **expect != Expect::Absent);
             let expected = expected.map(|_| put.key.clone());
             if let Some(expect) = expect {
-                require.push(Precondition::Object {
-                    bucket: bucket.clone(),
-                    key: put.key.clone(),
-                    expect,
-                });
+                require.push(Precondition::Object { bucket: bucket.clone(), key: put.key.clone(), expect });
             }
             // The bucket may have been bound to a type during the upload.
             if let Some(binding) = self.binding(&bucket)? {
                 attached.events = Box::pin(self.check_type(&binding, &mut put, &attached.blocks)).await?;
             }
-            let asked = Lock {
-                retention: put.retention,
-                hold: put.hold,
-            };
+            let asked = Lock { retention: put.retention, hold: put.hold };
             let at = self.context().now();
             put.retention = self.effective_lock(&bucket, asked, at)?.retention;
             self.check_quota(&bucket, [(&*put.key, Some(size))])?;
             // An upload can outlast its access key.
             self.context().check_not_revoked(who)?;
-            let draft = Draft {
-                at,
-                ..self.draft(who, put)
-            };
+            let draft = Draft { at, ..self.draft(who, put) };
             let event = draft.id;
             let appended = match self.append_attached(who, require, draft, attached).await {
                 Err(ObjectError::Precondition(why)) => return Err(self.unmet(&bucket, expected, why)),
@@ -205,10 +164,9 @@ impl Objects {
             Some(found.is_none_or(|record| record.marker))
         };
         match key {
-            Some(key) if missing(&key) == Some(true) => ObjectError::NoSuchKey {
-                bucket: bucket.to_owned(),
-                key,
-            },
+            Some(key) if missing(&key) == Some(true) => {
+                ObjectError::NoSuchKey { bucket: bucket.to_owned(), key }
+            }
             _ => ObjectError::Precondition(why),
         }
     }
@@ -267,11 +225,7 @@ pub(super) fn check_metadata(limits: &Limits, metadata: &TextMap) -> Result<(), 
         .sum();
     if bytes > limits.metadata_bytes {
         let (size, max) = (bytes as u64, limits.metadata_bytes as u64);
-        return Err(ObjectError::TooLarge {
-            what: SizeLimit::Metadata,
-            size,
-            max,
-        });
+        return Err(ObjectError::TooLarge { what: SizeLimit::Metadata, size, max });
     }
     Ok(())
 }
@@ -280,11 +234,7 @@ pub(super) fn check_metadata(limits: &Limits, metadata: &TextMap) -> Result<(), 
 pub(super) fn check_tags(limits: &Limits, tags: &TextMap) -> Result<(), ObjectError> {
     if tags.len() > limits.tags {
         let (size, max) = (tags.len() as u64, limits.tags as u64);
-        return Err(ObjectError::TooLarge {
-            what: SizeLimit::Tags,
-            size,
-            max,
-        });
+        return Err(ObjectError::TooLarge { what: SizeLimit::Tags, size, max });
     }
     for (name, value) in tags {
         if !(1..=128).contains(&name.chars().count()) || value.chars().count() > 256 {

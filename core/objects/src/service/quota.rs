@@ -46,10 +46,8 @@ impl ReadContext {
         let names = self.views.names()?;
         // The events of streams are part of the log, and count once.
         let event_bytes = self.stream_bytes()?.max(self.charged_log_bytes()?);
-        let mut usage = Usage {
-            bytes: self.database_bytes().load(Ordering::Relaxed) + event_bytes,
-            ..Usage::default()
-        };
+        let mut usage =
+            Usage { bytes: self.database_bytes().load(Ordering::Relaxed) + event_bytes, ..Usage::default() };
         for (bucket, _) in names.buckets()? {
             let counts = names.counts(&bucket)?;
             usage.bytes += Quota::used_bytes(&counts);
@@ -69,14 +67,8 @@ impl ReadContext {
     }
 
     fn tenant_quota(&self) -> Result<Option<TenantQuota>, ObjectError> {
-        let row = if self.is_main() {
-            None
-        } else {
-            self.credentials().tenant(&self.tenant)?
-        };
-        Ok(row
-            .map(|row| row.quota)
-            .filter(|quota| *quota != TenantQuota::default()))
+        let row = if self.is_main() { None } else { self.credentials().tenant(&self.tenant)? };
+        Ok(row.map(|row| row.quota).filter(|quota| *quota != TenantQuota::default()))
     }
 
     /// Fails if the tenant may not grow by these amounts.
@@ -133,11 +125,7 @@ pub fn check_log_quota(context: &ReadContext, append: &Append) -> Result<(), Obj
     if is_allowed {
         return Ok(());
     }
-    Err(ObjectError::QuotaExceeded {
-        what: TENANT_LOG,
-        size,
-        max,
-    })
+    Err(ObjectError::QuotaExceeded { what: TENANT_LOG, size, max })
 }
 
 /// The limits of a bucket.
@@ -171,9 +159,8 @@ impl Reader {
         let names = self.context.views.names()?;
         let quota = read(&names, bucket, DOCUMENT)?;
         let is_limited = quota != Quota::default() || self.context.tenant_quota()?.is_some();
-        let keeps_versions = names
-            .bucket(bucket)?
-            .is_some_and(|record| record.versioning == Versioning::Enabled);
+        let keeps_versions =
+            names.bucket(bucket)?.is_some_and(|record| record.versioning == Versioning::Enabled);
         let mut total = Growth::default();
         let mut by_folder = BTreeMap::<&str, Growth>::new();
         for (key, size) in changes {
@@ -181,10 +168,7 @@ impl Reader {
             if !is_limited && folders.is_empty() {
                 continue;
             }
-            let mut growth = Growth {
-                bytes: size.unwrap_or(0).into(),
-                objects: size.is_some().into(),
-            };
+            let mut growth = Growth { bytes: size.unwrap_or(0).into(), objects: size.is_some().into() };
             if let Some(old) = names.object(bucket, key)?.filter(|old| !old.marker) {
                 growth.objects -= 1;
                 if !keeps_versions && old.version.is_none() {
@@ -223,22 +207,13 @@ impl Growth {
     /// Zero for an amount that shrinks.
     fn increase(self) -> Usage {
         let clamp = |amount: i128| amount.clamp(0, u64::MAX.into()) as u64;
-        Usage {
-            bytes: clamp(self.bytes),
-            objects: clamp(self.objects),
-            buckets: 0,
-        }
+        Usage { bytes: clamp(self.bytes), objects: clamp(self.objects), buckets: 0 }
     }
 
     fn check(self, quota: Quota, counts: &Counts, messages: [&'static str; 2]) -> Result<(), ObjectError> {
         let increase = self.increase();
         for (what, limit, used, more) in [
-            (
-                messages[0],
-                quota.bytes,
-                Quota::used_bytes(counts),
-                increase.bytes,
-            ),
+            (messages[0], quota.bytes, Quota::used_bytes(counts), increase.bytes),
             (messages[1], quota.objects, counts.objects, increase.objects),
         ] {
             let size = used.saturating_add(more);
@@ -290,8 +265,7 @@ impl Objects {
     /// Replaces a bucket's quota. Administrators only.
     pub async fn set_quota(&self, bucket: &str, quota: Quota, caller: Caller) -> Result<(), ObjectError> {
         let document = (quota != Quota::default()).then(|| super::buckets::json(&quota));
-        self.configure_bucket(bucket, DOCUMENT, document.transpose()?, caller)
-            .await
+        self.configure_bucket(bucket, DOCUMENT, document.transpose()?, caller).await
     }
 }
 

@@ -52,13 +52,7 @@ pub fn check_kept(names: &Names, at: Position, what: &str) -> Result<(), ObjectE
 impl Reader {
     /// [`Self::head`] without authorization.
     pub(super) fn lookup(&self, request: &GetRequest<'_>) -> Result<ObjectRecord, ObjectError> {
-        let GetRequest {
-            bucket,
-            key,
-            version,
-            at,
-            ..
-        } = *request;
+        let GetRequest { bucket, key, version, at, .. } = *request;
         let names = self.context.views.names()?;
         let found = match (version, at) {
             (Some(version), _) => names.version(bucket, key, version)?,
@@ -66,9 +60,7 @@ impl Reader {
             (None, None) => names.object(bucket, key)?,
         };
         if let (Some(record), None, Some(at)) = (&found, version, at)
-            && names
-                .bucket_at(bucket, at)?
-                .is_some_and(|then| then.versioning != Versioning::Off)
+            && names.bucket_at(bucket, at)?.is_some_and(|then| then.versioning != Versioning::Off)
             && record.seq < at
         {
             // A discarded version may have hidden the one that was found.
@@ -95,10 +87,7 @@ impl Reader {
                 if let Some(at) = at {
                     check_bucket_kept(&names, bucket, at, &format!("{bucket}/{key}"))?;
                 }
-                Err(ObjectError::NoSuchKey {
-                    bucket: bucket.into(),
-                    key: key.into(),
-                })
+                Err(ObjectError::NoSuchKey { bucket: bucket.into(), key: key.into() })
             }
         }
     }
@@ -142,9 +131,7 @@ impl Reader {
             None => 0..size,
             Some(range) => range.resolve(size).ok_or(ObjectError::Range { size })?,
         };
-        let body = self
-            .open_body(extents::root_of(record)?, size, range.clone(), runs)
-            .await?;
+        let body = self.open_body(extents::root_of(record)?, size, range.clone(), runs).await?;
         Ok(Opened { range, size, body })
     }
 
@@ -160,11 +147,7 @@ impl Reader {
         if is_tree(&root) {
             let secret = runs.map(|runs| runs.secret().clone());
             let download = Box::pin(self.open_extents(root, size, range, secret)).await?;
-            return Ok(ObjectBody {
-                download,
-                runs: None,
-                _guard: guard,
-            });
+            return Ok(ObjectBody { download, runs: None, _guard: guard });
         }
         Ok(ObjectBody {
             runs: runs.map(|runs| runs.from(range.start)),
@@ -188,12 +171,7 @@ impl Reader {
         let length = range.end - range.start;
         let source = Source {
             context: context.clone(),
-            leaves: Box::new(Leaves::new(
-                move |cid: &Cid| store.read(cid),
-                cid,
-                size,
-                Some(range),
-            )),
+            leaves: Box::new(Leaves::new(move |cid: &Cid| store.read(cid), cid, size, Some(range))),
             block_bytes: size.min(BLOCK_BYTES as u64) as usize,
             ahead: VecDeque::new(),
         };
@@ -208,9 +186,7 @@ fn slice(cid: &Cid, bytes: Bytes, range: Range<u64>) -> Result<Bytes, ObjectErro
         return Ok(bytes);
     }
     if range.end > bytes.len() as u64 {
-        return Err(ObjectError::Damaged(format!(
-            "block {cid} is shorter than its object"
-        )));
+        return Err(ObjectError::Damaged(format!("block {cid} is shorter than its object")));
     }
     // Both ends lie within the block, whose length is a usize.
     Ok(bytes.slice(range.start as usize..range.end as usize))
@@ -253,10 +229,8 @@ impl Source {
             let budget = context.transfers();
             let mut work = budget.work(self.block_bytes).await;
             let next = blocking(move || {
-                let (leaf, prefetched) = self
-                    .ahead
-                    .pop_front()
-                    .or_else(|| Some((self.leaves.next()?, None)))?;
+                let (leaf, prefetched) =
+                    self.ahead.pop_front().or_else(|| Some((self.leaves.next()?, None)))?;
                 Some(leaf.map(|leaf| {
                     let block = self.context.store.read_local(&leaf.cid);
                     if block.is_err() && self.context.store.stored_size(&leaf.cid).is_some() {
@@ -331,9 +305,7 @@ impl Stream for ObjectBody {
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         // Decryption copies, and the copy is outside the budget.
         let max = self.runs.as_ref().map_or(usize::MAX, |_| FRAME_BYTES);
-        self.download
-            .poll_frame(cx, max)
-            .map_ok(|bytes| self.plain(bytes))
+        self.download.poll_frame(cx, max).map_ok(|bytes| self.plain(bytes))
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {

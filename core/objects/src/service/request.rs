@@ -390,8 +390,6 @@ pub struct CreatedKey {
 
 impl std::fmt::Debug for CreatedKey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("KeyDone")
-            .field("access_key", &self.access_key)
-            .finish_non_exhaustive()
+        f.debug_struct("KeyDone").field("access_key", &self.access_key).finish_non_exhaustive()
     }
 }

@@ -129,10 +129,7 @@ impl Restriping {
     }
 
     async fn bucket(&self, bucket: &str, scheme: Option<Scheme>) -> Result<u64, ObjectError> {
-        let mut query = VersionQuery {
-            max: PAGE,
-            ..VersionQuery::default()
-        };
+        let mut query = VersionQuery { max: PAGE, ..VersionQuery::default() };
         let mut changed = 0;
         loop {
             let names = self.objects.context().views.names()?;
@@ -206,10 +203,7 @@ impl Restriping {
             key: key.to_owned(),
             stripes,
             version: Some(version),
-            via: Via {
-                protocol: "stripes".into(),
-                ..Via::default()
-            },
+            via: Via { protocol: "stripes".into(), ..Via::default() },
         };
         let who = stead_auth::Identity::local(&stead_event::Principal::node().0);
         let appended = self.objects.append_one(&who, require, striped).await;
@@ -227,15 +221,10 @@ impl Restriping {
         let Some(list) = record.stripes.filter(|_| Editor::wrote(record) || is_tree(&root)) else {
             return Ok(false);
         };
-        let (store, blocks) = (
-            self.objects.context().store.clone(),
-            self.blocks(root, record.size).await?,
-        );
+        let (store, blocks) = (self.objects.context().store.clone(), self.blocks(root, record.size).await?);
         blocking(move || {
-            let (used, mut striped) = (
-                blocks.coded.iter().map(cids::digest).collect::<HashSet<_>>(),
-                HashSet::new(),
-            );
+            let (used, mut striped) =
+                (blocks.coded.iter().map(cids::digest).collect::<HashSet<_>>(), HashSet::new());
             stripe::each(list, &mut |cid| store.read(cid), &mut |_, stripe| {
                 striped.extend(stripe.data.iter().map(|(leaf, _)| cids::digest(leaf)));
             })?;

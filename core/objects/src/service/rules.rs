@@ -16,10 +16,7 @@ pub const PATH_MAX: usize = 8192;
 pub fn bucket(name: &str) -> Result<(), ObjectError> {
     match bucket_fault(name) {
         None => Ok(()),
-        Some(why) => Err(ObjectError::BucketName {
-            name: name.chars().take(80).collect(),
-            why,
-        }),
+        Some(why) => Err(ObjectError::BucketName { name: name.chars().take(80).collect(), why }),
     }
 }
 
@@ -71,14 +68,10 @@ pub fn path(key: &str) -> Result<(), ObjectError> {
         return Err(ObjectError::KeyTooLong { bytes: key.len() });
     }
     if key.contains('\0') {
-        return Err(ObjectError::KeyName {
-            why: "it contains a NUL character",
-        });
+        return Err(ObjectError::KeyName { why: "it contains a NUL character" });
     }
     if climbs(key) {
-        return Err(ObjectError::KeyName {
-            why: "its `..` segments escape the bucket",
-        });
+        return Err(ObjectError::KeyName { why: "its `..` segments escape the bucket" });
     }
     Ok(())
 }
@@ -105,15 +98,7 @@ mod tests {
 
     #[test]
     fn bucket_names() {
-        for good in [
-            "abc",
-            "my-bucket",
-            "a.b.c",
-            "0-9",
-            "1.2.3",
-            "300.1.1.1",
-            &"a".repeat(63),
-        ] {
+        for good in ["abc", "my-bucket", "a.b.c", "0-9", "1.2.3", "300.1.1.1", &"a".repeat(63)] {
             assert!(bucket(good).is_ok(), "{good}");
         }
         let bad = [
@@ -131,46 +116,20 @@ mod tests {
             "xn--abc",
             "abc--x-s3",
         ];
-        for bad in bad
-            .into_iter()
-            .chain([&*"a".repeat(64), "bücket", "a b", "sthree-x", "x-s3alias"])
-        {
-            assert!(
-                matches!(bucket(bad), Err(ObjectError::BucketName { .. })),
-                "{bad}"
-            );
+        for bad in bad.into_iter().chain([&*"a".repeat(64), "bücket", "a b", "sthree-x", "x-s3alias"]) {
+            assert!(matches!(bucket(bad), Err(ObjectError::BucketName { .. })), "{bad}");
         }
     }
 
     #[test]
     fn keys() {
-        for good in [
-            "a",
-            "a/../b",
-            "/a//b/",
-            "a/b/../../c",
-            "..a",
-            "a..",
-            "a/.../b",
-            "ü/☃",
-            &"k".repeat(1024),
-        ] {
+        for good in
+            ["a", "a/../b", "/a//b/", "a/b/../../c", "..a", "a..", "a/.../b", "ü/☃", &"k".repeat(1024)]
+        {
             assert!(key(good).is_ok(), "{good}");
         }
-        assert!(matches!(
-            key(&"k".repeat(1025)),
-            Err(ObjectError::KeyTooLong { bytes: 1025 })
-        ));
-        for bad in [
-            "",
-            "..",
-            "../a",
-            "a/../../b",
-            "/../a",
-            "a//../../b",
-            "./../a",
-            "a\0b",
-        ] {
+        assert!(matches!(key(&"k".repeat(1025)), Err(ObjectError::KeyTooLong { bytes: 1025 })));
+        for bad in ["", "..", "../a", "a/../../b", "/../a", "a//../../b", "./../a", "a\0b"] {
             assert!(matches!(key(bad), Err(ObjectError::KeyName { .. })), "{bad:?}");
         }
     }

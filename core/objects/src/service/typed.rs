@@ -43,14 +43,8 @@ impl Objects {
             return Ok(Vec::new());
         }
         check_size(put.size)?;
-        if put
-            .encryption
-            .as_ref()
-            .is_some_and(|own| own.holder == KeyHolder::Customer)
-        {
-            return Err(ObjectError::Invalid(
-                "a typed bucket does not accept customer-provided keys".into(),
-            ));
+        if put.encryption.as_ref().is_some_and(|own| own.holder == KeyHolder::Customer) {
+            return Err(ObjectError::Invalid("a typed bucket does not accept customer-provided keys".into()));
         }
         let types = self.context().content_types().ok_or_else(|| {
             ObjectError::Behind(format!(
@@ -58,13 +52,7 @@ impl Objects {
                 put.bucket
             ))
         })?;
-        let runs = Runs::new(
-            put.encryption.as_ref(),
-            &put.parts,
-            put.size,
-            &self.context().secrets,
-            None,
-        )?;
+        let runs = Runs::new(put.encryption.as_ref(), &put.parts, put.size, &self.context().secrets, None)?;
         let is_whole = |(cid, _): &&(Cid, Bytes)| *cid == put.cid && cid.codec() == stead_event::cids::RAW;
         let content = match (inline.iter().find(is_whole), runs) {
             (Some((_, bytes)), Some(mut runs)) => runs.next(bytes.clone()),
@@ -78,10 +66,6 @@ impl Objects {
 pub(super) fn check_size(size: u64) -> Result<(), ObjectError> {
     match size <= MAX_TYPED_BYTES {
         true => Ok(()),
-        false => Err(ObjectError::TooLarge {
-            what: SizeLimit::TypedObject,
-            size,
-            max: MAX_TYPED_BYTES,
-        }),
+        false => Err(ObjectError::TooLarge { what: SizeLimit::TypedObject, size, max: MAX_TYPED_BYTES }),
     }
 }

@@ -34,11 +34,7 @@ impl Chunk {
             }
             None => Storage::File(Spool::create(budget, capacity).await?),
         };
-        Ok(Self {
-            storage,
-            len: 0,
-            capacity,
-        })
+        Ok(Self { storage, len: 0, capacity })
     }
 
     /// Whether nothing was received yet.

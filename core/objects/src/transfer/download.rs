@@ -77,10 +77,7 @@ impl Producer {
             },
         };
         let lease = Arc::new(lease);
-        Ok(pieces
-            .into_iter()
-            .map(|piece| leased(piece, lease.clone()))
-            .collect())
+        Ok(pieces.into_iter().map(|piece| leased(piece, lease.clone())).collect())
     }
 
     async fn read_spool(&mut self, mut spool: Spool) -> Frames {
@@ -162,17 +159,9 @@ impl Download {
                     () = out.closed() => {}
                 }
             });
-            Feed {
-                frames,
-                requested,
-                received: 0,
-            }
+            Feed { frames, requested, received: 0 }
         });
-        Ok(Self {
-            remaining: length,
-            ready: ready.into(),
-            feed,
-        })
+        Ok(Self { remaining: length, ready: ready.into(), feed })
     }
 
     /// The number of remaining bytes, if the length is known.
@@ -219,8 +208,7 @@ impl Download {
                 return Poll::Ready(None);
             };
             let next = feed.received + 1;
-            feed.requested
-                .send_if_modified(|count| std::mem::replace(count, next) != next);
+            feed.requested.send_if_modified(|count| std::mem::replace(count, next) != next);
             match ready!(feed.frames.poll_recv(cx)) {
                 Some(Ok(frames)) => (feed.received, self.ready) = (next, frames.into()),
                 Some(Err(error)) => return self.fail(error),

@@ -79,11 +79,7 @@ pub struct Lease {
 impl Pool {
     fn new(bytes: usize, used: Gauge) -> Self {
         let total_kib = (bytes >> 10).max(1);
-        Self {
-            free: Arc::new(Semaphore::new(total_kib)),
-            total_kib,
-            used,
-        }
+        Self { free: Arc::new(Semaphore::new(total_kib)), total_kib, used }
     }
 
     /// A request larger than the pool takes the whole pool instead of waiting forever.
@@ -93,10 +89,7 @@ impl Pool {
 
     fn lease(&self, permit: OwnedSemaphorePermit) -> Lease {
         self.used.inc_by(permit.num_permits() as i64 * 1024);
-        Lease {
-            permit,
-            used: self.used.clone(),
-        }
+        Lease { permit, used: self.used.clone() }
     }
 
     fn try_acquire(&self, bytes: usize) -> Option<Lease> {
@@ -191,8 +184,7 @@ impl Budget {
 
     /// Leases memory for a block that no client has asked for yet, if there is plenty.
     pub fn try_read_ahead(&self, bytes: usize) -> Option<Lease> {
-        self.allows_read_ahead()
-            .then(|| self.0.client.try_acquire(bytes))?
+        self.allows_read_ahead().then(|| self.0.client.try_acquire(bytes))?
     }
 
     /// Whether the budget is large enough for uploads to queue this many blocks.

@@ -62,16 +62,11 @@ impl Spool {
         let (file, start) = (self.file.clone(), self.written);
         let write = move || {
             pieces.iter().try_fold(start, |offset, piece| {
-                file.write_all_at(piece, offset as u64)
-                    .map(|()| offset + piece.len())
+                file.write_all_at(piece, offset as u64).map(|()| offset + piece.len())
             })
         };
         self.written = THREADS.run(write).await.map_err(failed)?;
-        self.budget
-            .0
-            .metrics
-            .spooled
-            .inc_by((self.written - start) as u64);
+        self.budget.0.metrics.spooled.inc_by((self.written - start) as u64);
         Ok(())
     }
 

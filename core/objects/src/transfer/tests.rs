@@ -6,38 +6,21 @@ use stead_runtime::Tasks;
 
 fn budget(mib: usize, disk_reserve: u64) -> Budget {
     let directory = std::env::temp_dir();
-    Budget::new(
-        mib << 20,
-        &directory,
-        Space::new(&directory, disk_reserve),
-        &Metrics::new(),
-    )
+    Budget::new(mib << 20, &directory, Space::new(&directory, disk_reserve), &Metrics::new())
 }
 
 /// Block `n` consists of the byte `n`.
 async fn download(budget: &Budget, blocks: u8) -> Download {
-    let source = stream::iter(0..blocks)
-        .zip(stream::repeat(budget.clone()))
-        .then(|(n, budget)| async move {
-            let work = budget.work(BLOCK_BYTES).await;
-            Ok(Batch {
-                pieces: vec![vec![n; BLOCK_BYTES].into()],
-                memory: BLOCK_BYTES,
-                work,
-            })
-        });
+    let source = stream::iter(0..blocks).zip(stream::repeat(budget.clone())).then(|(n, budget)| async move {
+        let work = budget.work(BLOCK_BYTES).await;
+        Ok(Batch { pieces: vec![vec![n; BLOCK_BYTES].into()], memory: BLOCK_BYTES, work })
+    });
     let length = u64::from(blocks) << 20;
-    Download::start(source.boxed(), Some(length), budget, &Tasks::new())
-        .await
-        .unwrap()
+    Download::start(source.boxed(), Some(length), budget, &Tasks::new()).await.unwrap()
 }
 
 async fn verify(download: Download, blocks: u8) {
-    let frames: Vec<_> = download
-        .map_ok(|frame| frame.to_vec())
-        .try_collect()
-        .await
-        .unwrap();
+    let frames: Vec<_> = download.map_ok(|frame| frame.to_vec()).try_collect().await.unwrap();
     let expected: Vec<_> = (0..blocks).map(|n| vec![n; BLOCK_BYTES]).collect();
     assert!(frames.concat() == expected.concat());
 }
@@ -70,10 +53,7 @@ async fn stalled_downloads_block_nobody_and_return_their_memory() {
     assert_eq!(budget.0.metrics.used.get(), 3 << 20);
     let before = budget.0.metrics.spooled.get();
     verify(download(&budget, 20).await, 20).await;
-    assert!(
-        budget.0.metrics.spooled.get() - before < 20 << 20,
-        "a fast download returns to memory"
-    );
+    assert!(budget.0.metrics.spooled.get() - before < 20 << 20, "a fast download returns to memory");
     drop(stalled);
     until(|| budget.0.metrics.used.get() == 0).await;
 }
@@ -82,10 +62,7 @@ async fn stalled_downloads_block_nobody_and_return_their_memory() {
 async fn on_a_full_disk_downloads_wait_and_uploads_fail() {
     let budget = budget(2, u64::MAX);
     let stalled = download(&budget, 1).await;
-    assert!(matches!(
-        Chunk::new(&budget, BLOCK_BYTES).await,
-        Err(ObjectError::Full)
-    ));
+    assert!(matches!(Chunk::new(&budget, BLOCK_BYTES).await, Err(ObjectError::Full)));
     let release = async {
         until(|| budget.0.metrics.waits.get() > 0).await;
         drop(stalled);

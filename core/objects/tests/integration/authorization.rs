@@ -55,12 +55,7 @@ async fn reads(node: &Node, caller: &Caller, upload: &str) {
     let (objects, who, now) = (&node.objects, &*caller.identity, node.position());
     for key in ["a", "missing"] {
         for (version, at) in [(None, None), (Some("null"), None), (None, Some(now))] {
-            let get = GetRequest {
-                who,
-                version,
-                at,
-                ..node.request("box", key)
-            };
+            let get = GetRequest { who, version, at, ..node.request("box", key) };
             assert_denied(objects.head(&get));
             assert_denied(objects.head_for(&get, Action::GetObjectTagging, who));
             assert_denied(objects.head_since(&get, objects.snapshot()));
@@ -78,49 +73,27 @@ async fn reads(node: &Node, caller: &Caller, upload: &str) {
 
 async fn object_writes(node: &Node, caller: &Caller) {
     let objects = &node.objects;
-    let put = PutRequest {
-        caller: caller.clone(),
-        ..node.put_request("box", "a")
-    };
+    let put = PutRequest { caller: caller.clone(), ..node.put_request("box", "a") };
     assert_denied(objects.put(put, unread(), Verify::default()).await);
     assert_denied(objects.copy(copy("box", caller.clone())).await);
     assert_denied(objects.copy(copy("own", caller.clone())).await);
-    let target = DeleteTarget {
-        key: "a".into(),
-        version: None,
-        expect: None,
-        bypass: false,
-    };
+    let target = DeleteTarget { key: "a".into(), version: None, expect: None, bypass: false };
     assert_denied(
         objects
             .delete_many("box", vec![target.clone()], caller.clone())
             .await
             .and_then(|mut each| each.remove(0)),
     );
-    let delete = DeleteRequest {
-        bucket: "box".into(),
-        target,
-        caller: caller.clone(),
-    };
+    let delete = DeleteRequest { bucket: "box".into(), target, caller: caller.clone() };
     assert_denied(objects.delete(delete).await);
-    let due = Expiry {
-        key: "a".into(),
-        version: None,
-        current: None,
-        rule: "rule".into(),
-    };
+    let due = Expiry { key: "a".into(), version: None, current: None, rule: "rule".into() };
     assert_denied(objects.expire("box", vec![due], caller).await);
 }
 
 async fn attribute_writes(objects: &Objects, caller: &Caller) {
     for tags in [TextMap::new(), TextMap::from([("k".into(), "v".into())])] {
-        let tag = TagRequest {
-            bucket: "box".into(),
-            key: "a".into(),
-            version: None,
-            tags,
-            caller: caller.clone(),
-        };
+        let tag =
+            TagRequest { bucket: "box".into(), key: "a".into(), version: None, tags, caller: caller.clone() };
         assert_denied(objects.tag(tag).await);
     }
     let grant = AclRequest {
@@ -190,38 +163,18 @@ async fn configuration_writes(objects: &Objects, caller: &Caller) {
         assert_denied(objects.configure_bucket("box", name, None, caller.clone()).await);
     }
     assert_denied(objects.delete_bucket("box", caller.clone()).await);
-    assert_denied(
-        objects
-            .set_versioning("box", Versioning::Enabled, caller.clone())
-            .await,
-    );
-    assert_denied(
-        objects
-            .configure_lock("box", LockConfig::default(), caller.clone())
-            .await,
-    );
-    assert_denied(
-        objects
-            .set_bucket_acl("box", &AclSpec::Unspecified, caller.clone())
-            .await,
-    );
+    assert_denied(objects.set_versioning("box", Versioning::Enabled, caller.clone()).await);
+    assert_denied(objects.configure_lock("box", LockConfig::default(), caller.clone()).await);
+    assert_denied(objects.set_bucket_acl("box", &AclSpec::Unspecified, caller.clone()).await);
     assert_denied(objects.put_policy("box", "{}".into(), caller.clone()).await);
     assert_denied(objects.set_public_access_block("box", None, caller.clone()).await);
     assert_denied(objects.set_ownership("box", None, caller.clone()).await);
     assert_denied(objects.set_redundancy("box", None, caller.clone()).await);
     assert_denied(objects.set_quorum("box", Quorum::default(), caller.clone()).await);
     assert_denied(objects.set_config(0, Default::default(), caller.clone()).await);
-    let key = KeyRequest {
-        name: "new".into(),
-        scope: Scope::default(),
-        given: None,
-    };
+    let key = KeyRequest { name: "new".into(), scope: Scope::default(), given: None };
     assert_denied(objects.create_key(key, caller.clone()).await);
-    assert_denied(
-        objects
-            .revoke_key(&caller.identity.access_key, caller.clone())
-            .await,
-    );
+    assert_denied(objects.revoke_key(&caller.identity.access_key, caller.clone()).await);
 }
 
 #[tokio::test]
@@ -232,29 +185,16 @@ async fn unauthorized_callers_are_refused_and_change_nothing() {
     let (upload, _) = objects.start_upload(start(node.caller())).await.unwrap();
     let outsiders = node.outsiders().await;
     let other_user = node.user("bob", false, &[]).await;
-    objects
-        .create_bucket("own", Default::default(), other_user.clone())
-        .await
-        .unwrap();
+    objects.create_bucket("own", Default::default(), other_user.clone()).await.unwrap();
     let read_only = node.user("reader", true, &["box"]).await;
-    let state = || {
-        (
-            node.position(),
-            context.views.position(&Tenant::system()),
-            context.store.stat().blocks,
-        )
-    };
+    let state = || (node.position(), context.views.position(&Tenant::system()), context.store.stat().blocks);
     let before = state();
 
     for caller in outsiders.iter().chain([&other_user]) {
         reads(&node, caller, &upload).await;
     }
     for caller in outsiders.iter().chain([&read_only]) {
-        assert_denied(
-            objects
-                .create_bucket("new", BucketOptions::default(), caller.clone())
-                .await,
-        );
+        assert_denied(objects.create_bucket("new", BucketOptions::default(), caller.clone()).await);
     }
     for caller in outsiders.iter().chain([&other_user, &read_only]) {
         object_writes(&node, caller).await;
@@ -264,9 +204,6 @@ async fn unauthorized_callers_are_refused_and_change_nothing() {
     }
 
     assert_eq!(state(), before);
-    let get = GetRequest {
-        who: &read_only.identity,
-        ..node.request("box", "a")
-    };
+    let get = GetRequest { who: &read_only.identity, ..node.request("box", "a") };
     assert_eq!(objects.head(&get).unwrap().size, 7);
 }

@@ -16,34 +16,17 @@ async fn with_policy() -> Node {
     let node = Node::with_bucket("box").await;
     node.put("box", "a", b"1").await;
     node.put("box", "b", b"2").await;
-    node.objects
-        .put_policy("box", TLS_FROM_LAN.into(), node.caller())
-        .await
-        .unwrap();
+    node.objects.put_policy("box", TLS_FROM_LAN.into(), node.caller()).await.unwrap();
     node
 }
 
 fn visitor(remote: &str, secure: bool) -> Caller {
-    let via = Via {
-        remote: Some(remote.into()),
-        ..Via::default()
-    };
-    Caller::for_request(
-        &Identity::anonymous(),
-        via,
-        Conditions {
-            secure,
-            keys: Vec::new(),
-        },
-    )
+    let via = Via { remote: Some(remote.into()), ..Via::default() };
+    Caller::for_request(&Identity::anonymous(), via, Conditions { secure, keys: Vec::new() })
 }
 
 fn read(node: &Node, caller: &Caller, key: &str, at: Option<u64>) -> Result<(), ObjectError> {
-    let get = GetRequest {
-        who: &caller.identity,
-        at,
-        ..node.request("box", key)
-    };
+    let get = GetRequest { who: &caller.identity, at, ..node.request("box", key) };
     node.objects.head(&get).map(drop)
 }
 
@@ -63,25 +46,12 @@ async fn a_permit_covers_one_action_on_one_object_in_one_request() {
     let session = Caller::new(request.identity.clone(), request.via.clone());
     for caller in [&request, &session] {
         let ask = |action| AccessRequest::object(&caller.identity, action, "box", "a");
-        context
-            .access()
-            .permit(&ask(Action::GetObject), Requirement::Allowed)
-            .unwrap();
-        context
-            .access()
-            .permit(&ask(Action::PutObject), Requirement::NotDenied)
-            .unwrap();
-        assert_denied(
-            context
-                .access()
-                .permit(&ask(Action::PutObject), Requirement::Allowed),
-        );
+        context.access().permit(&ask(Action::GetObject), Requirement::Allowed).unwrap();
+        context.access().permit(&ask(Action::PutObject), Requirement::NotDenied).unwrap();
+        assert_denied(context.access().permit(&ask(Action::PutObject), Requirement::Allowed));
         assert_denied(context.authorize_action(&ask(Action::PutObject)));
     }
-    node.objects
-        .configure_bucket("box", "policy", None, node.caller())
-        .await
-        .unwrap();
+    node.objects.configure_bucket("box", "policy", None, node.caller()).await.unwrap();
     read(&node, &request, "a", None).expect("the policy is not evaluated again");
     assert_denied(read(&node, &request, "b", None));
     assert_denied(read(&node, &request, "a", Some(node.position())));
@@ -96,20 +66,14 @@ async fn a_scoped_key_reads_no_history_from_before_its_creation() {
     let caller = node.user("app", false, &["box"]).await;
     read(&node, &caller, "a", Some(new)).unwrap();
     assert_denied(read(&node, &caller, "a", Some(old)));
-    assert_denied(
-        node.objects
-            .list_at(&caller.identity, "box", &Default::default(), old),
-    );
+    assert_denied(node.objects.list_at(&caller.identity, "box", &Default::default(), old));
 }
 
 #[tokio::test]
 async fn module_actions_follow_the_access_key() {
     let node = Node::new();
     let context = node.objects.context();
-    let (get, set) = (
-        Operation::read("kv:Get", "box/a"),
-        Operation::write("kv:Set", "box/a"),
-    );
+    let (get, set) = (Operation::read("kv:Get", "box/a"), Operation::write("kv:Set", "box/a"));
     let flush = Operation::administer("kv:Flush", "box");
     for caller in node.outsiders().await {
         for operation in [get, set, flush] {

@@ -17,14 +17,8 @@ fn key(byte: u8) -> CustomerKey {
 }
 
 async fn put(node: &Node, name: &str, bytes: &[u8], encryption: EncryptionMode) -> PutOutput {
-    let request = PutRequest {
-        encryption,
-        ..node.put_request("bucket", name)
-    };
-    node.objects
-        .put(request, frames(bytes, 60_000), Verify::default())
-        .await
-        .unwrap()
+    let request = PutRequest { encryption, ..node.put_request("bucket", name) };
+    node.objects.put(request, frames(bytes, 60_000), Verify::default()).await.unwrap()
 }
 
 async fn read(
@@ -70,10 +64,9 @@ async fn bytes_are_stored_encrypted_and_read_back_in_any_range() {
     for size in [0, 1, 30_000, 70_000, 3 * MIB + 7] {
         let bytes = noise(size, size as u64);
         let plain = put(&node, "plain", &bytes, EncryptionMode::BucketDefault).await;
-        for (encryption, key) in [
-            (EncryptionMode::Node, None),
-            (EncryptionMode::Customer(key(1)), Some(key(1))),
-        ] {
+        for (encryption, key) in
+            [(EncryptionMode::Node, None), (EncryptionMode::Customer(key(1)), Some(key(1)))]
+        {
             let mut done = put(&node, "k", &bytes, encryption.clone()).await;
             // Counter mode leaves a single byte unchanged for one key in 256. Each upload has a new key.
             for _ in 0..4 {
@@ -82,11 +75,7 @@ async fn bytes_are_stored_encrypted_and_read_back_in_any_range() {
                 }
             }
             assert_eq!((&done.etag, done.checksum), (&plain.etag, plain.checksum.clone()));
-            assert_eq!(
-                done.cid == plain.cid,
-                size == 0,
-                "what is stored is something else"
-            );
+            assert_eq!(done.cid == plain.cid, size == 0, "what is stored is something else");
             assert!(read(&node, "k", None, key.as_ref()).await.unwrap() == bytes);
             for start in [0, 5, 65_535, MIB - 1, MIB, 2 * MIB + 3] {
                 let end = (start + 100_000).min(size);
@@ -121,10 +110,7 @@ async fn without_the_right_key_nothing_is_read() {
 #[tokio::test]
 async fn a_bucket_can_encrypt_what_does_not_ask() {
     let node = Node::with_bucket("bucket").await;
-    node.objects
-        .configure_bucket("bucket", ENCRYPTION, Some("{}".into()), node.caller())
-        .await
-        .unwrap();
+    node.objects.configure_bucket("bucket", ENCRYPTION, Some("{}".into()), node.caller()).await.unwrap();
     let done = node.put("bucket", "k", b"secret").await;
     assert_eq!(done.encrypted, Some(KeyHolder::Node));
     assert_eq!(node.get("bucket", "k", None).await.unwrap(), b"secret");
@@ -143,16 +129,10 @@ async fn copies_change_keys() {
     let done = node.objects.copy(again).await.unwrap();
     assert_eq!(done.encrypted, Some(KeyHolder::Customer));
     assert!(read(&node, "b", None, Some(&key(2))).await.unwrap() == bytes);
-    let plain = CopyRequest {
-        source_customer_key: Some(key(2)),
-        ..copy(&node, "b", "c")
-    };
+    let plain = CopyRequest { source_customer_key: Some(key(2)), ..copy(&node, "b", "c") };
     assert_eq!(node.objects.copy(plain).await.unwrap().encrypted, None);
     assert!(read(&node, "c", None, None).await.unwrap() == bytes);
-    let own = |from, to| CopyRequest {
-        encryption: EncryptionMode::Node,
-        ..copy(&node, from, to)
-    };
+    let own = |from, to| CopyRequest { encryption: EncryptionMode::Node, ..copy(&node, from, to) };
     let first = node.objects.copy(own("c", "d")).await.unwrap();
     let second = node.objects.copy(own("d", "e")).await.unwrap();
     assert_eq!(first.cid, second.cid, "no byte moves between objects of one key");
@@ -162,10 +142,8 @@ async fn copies_change_keys() {
 #[tokio::test]
 async fn every_part_is_a_run_of_its_own() {
     let node = Node::with_bucket("bucket").await;
-    for (encryption, key) in [
-        (EncryptionMode::Node, None),
-        (EncryptionMode::Customer(key(1)), Some(key(1))),
-    ] {
+    for (encryption, key) in [(EncryptionMode::Node, None), (EncryptionMode::Customer(key(1)), Some(key(1)))]
+    {
         let request = StartUploadRequest {
             bucket: "bucket".into(),
             key: "k".into(),
@@ -197,10 +175,8 @@ async fn every_part_is_a_run_of_its_own() {
                 None => vec![Some(CustomerKey::new([9; 32]))],
             };
             for wrong in wrong {
-                let refused = node
-                    .objects
-                    .put_part(part(wrong), frames(content, 300_000), Verify::default())
-                    .await;
+                let refused =
+                    node.objects.put_part(part(wrong), frames(content, 300_000), Verify::default()).await;
                 assert!(refused.is_err());
             }
             let done = node
@@ -208,11 +184,7 @@ async fn every_part_is_a_run_of_its_own() {
                 .put_part(part(key.clone()), frames(content, 300_000), Verify::default())
                 .await
                 .unwrap();
-            parts.push(CompletedPart {
-                number,
-                etag: done.etag,
-                checksum: None,
-            });
+            parts.push(CompletedPart { number, etag: done.etag, checksum: None });
         }
         let complete = CompleteRequest {
             bucket: "bucket".into(),

@@ -14,14 +14,8 @@ const K: &str = "k";
 
 async fn locking() -> Node {
     let node = Node::new();
-    let options = BucketOptions {
-        locks: true,
-        ..BucketOptions::default()
-    };
-    node.objects
-        .create_bucket(B, options, node.caller())
-        .await
-        .unwrap();
+    let options = BucketOptions { locks: true, ..BucketOptions::default() };
+    node.objects.create_bucket(B, options, node.caller()).await.unwrap();
     node
 }
 
@@ -30,28 +24,14 @@ fn in_days(node: &Node, days: i64) -> Timestamp {
 }
 
 async fn put(node: &Node, lock: Lock) -> Result<PutOutput, ObjectError> {
-    let request = PutRequest {
-        lock,
-        ..node.put_request(B, K)
-    };
+    let request = PutRequest { lock, ..node.put_request(B, K) };
     // Behind the event, in a pack: something for the collector.
-    node.objects
-        .put(request, frames(&[7; 100_000], 50_000), Verify::default())
-        .await
+    node.objects.put(request, frames(&[7; 100_000], 50_000), Verify::default()).await
 }
 
 async fn delete(node: &Node, version: Option<&str>, bypass: bool) -> Result<DeleteOutput, ObjectError> {
-    let target = DeleteTarget {
-        key: K.into(),
-        version: version.map(str::to_owned),
-        expect: None,
-        bypass,
-    };
-    let mut all = node
-        .objects
-        .delete_many(B, vec![target], node.caller())
-        .await
-        .unwrap();
+    let target = DeleteTarget { key: K.into(), version: version.map(str::to_owned), expect: None, bypass };
+    let mut all = node.objects.delete_many(B, vec![target], node.caller()).await.unwrap();
     all.pop().unwrap()
 }
 
@@ -74,96 +54,47 @@ fn is_locked<T: std::fmt::Debug>(outcome: &Result<T, ObjectError>) -> bool {
 #[tokio::test]
 async fn a_bucket_that_locks_keeps_versions_from_its_first_moment() {
     let node = locking().await;
-    let record = node
-        .objects
-        .context()
-        .views
-        .names()
-        .unwrap()
-        .bucket(B)
-        .unwrap()
-        .unwrap();
+    let record = node.objects.context().views.names().unwrap().bucket(B).unwrap().unwrap();
     assert_eq!(record.versioning, Versioning::Enabled);
     assert_eq!(node.objects.lock_config(B).unwrap(), Some(LockConfig::default()));
     assert_eq!(node.position(), 3, "one append of three events");
-    let suspended = node
-        .objects
-        .set_versioning(B, Versioning::Suspended, node.caller())
-        .await;
+    let suspended = node.objects.set_versioning(B, Versioning::Suspended, node.caller()).await;
     assert!(is_locked(&suspended));
 }
 
 #[tokio::test]
 async fn a_lock_takes_a_bucket_that_locks() {
     let node = Node::with_bucket(B).await;
-    let lock = Lock {
-        hold: true,
-        retention: None,
-    };
-    assert!(matches!(
-        put(&node, lock).await,
-        Err(ObjectError::ObjectLockDisabled(_))
-    ));
-    let configured = node
-        .objects
-        .configure_lock(B, LockConfig::default(), node.caller())
-        .await;
+    let lock = Lock { hold: true, retention: None };
+    assert!(matches!(put(&node, lock).await, Err(ObjectError::ObjectLockDisabled(_))));
+    let configured = node.objects.configure_lock(B, LockConfig::default(), node.caller()).await;
     assert!(matches!(configured, Err(ObjectError::BucketState(_))));
-    node.objects
-        .set_versioning(B, Versioning::Enabled, node.caller())
-        .await
-        .unwrap();
-    node.objects
-        .configure_lock(B, LockConfig::default(), node.caller())
-        .await
-        .unwrap();
+    node.objects.set_versioning(B, Versioning::Enabled, node.caller()).await.unwrap();
+    node.objects.configure_lock(B, LockConfig::default(), node.caller()).await.unwrap();
     put(&node, lock).await.unwrap();
 }
 
 #[tokio::test]
 async fn the_default_is_for_what_brings_no_retention() {
     let node = locking().await;
-    let default = DefaultRetention {
-        mode: LockMode::Governance,
-        period: Period::Days(2),
-    };
-    let config = LockConfig {
-        default: Some(default),
-    };
-    node.objects
-        .configure_lock(B, config, node.caller())
-        .await
-        .unwrap();
+    let default = DefaultRetention { mode: LockMode::Governance, period: Period::Days(2) };
+    let config = LockConfig { default: Some(default) };
+    node.objects.configure_lock(B, config, node.caller()).await.unwrap();
     let before = in_days(&node, 2);
     put(&node, Lock::default()).await.unwrap();
     let kept = node.objects.head(&node.request(B, K)).unwrap().retention.unwrap();
     assert!(kept.mode == LockMode::Governance && kept.until >= before && kept.until <= in_days(&node, 2));
-    let own = Retention {
-        mode: LockMode::Compliance,
-        until: in_days(&node, 1),
-    };
-    let lock = Lock {
-        retention: Some(own),
-        hold: false,
-    };
+    let own = Retention { mode: LockMode::Compliance, until: in_days(&node, 1) };
+    let lock = Lock { retention: Some(own), hold: false };
     put(&node, lock).await.unwrap();
-    assert_eq!(
-        node.objects.head(&node.request(B, K)).unwrap().retention,
-        Some(own)
-    );
+    assert_eq!(node.objects.head(&node.request(B, K)).unwrap().retention, Some(own));
 }
 
 #[tokio::test]
 async fn what_is_locked_is_neither_deleted_nor_collected() {
     let node = locking().await;
-    let governed = Retention {
-        mode: LockMode::Governance,
-        until: in_days(&node, 1),
-    };
-    let lock = Lock {
-        retention: Some(governed),
-        hold: true,
-    };
+    let governed = Retention { mode: LockMode::Governance, until: in_days(&node, 1) };
+    let lock = Lock { retention: Some(governed), hold: true };
     let done = put(&node, lock).await.unwrap();
     let version = done.version.clone().unwrap();
     assert!(is_locked(&delete(&node, Some(&version), false).await));
@@ -174,10 +105,7 @@ async fn what_is_locked_is_neither_deleted_nor_collected() {
     let mut reachable = names.reachable(Some(in_days(&node, 1000))).unwrap();
     assert!(reachable.any(|cid| cid.unwrap() == done.cid));
     let emptied = node.objects.delete_bucket(B, node.caller()).await;
-    assert!(matches!(
-        emptied,
-        Err(ObjectError::BucketNotEmpty(_) | ObjectError::Locked { .. })
-    ));
+    assert!(matches!(emptied, Err(ObjectError::BucketNotEmpty(_) | ObjectError::Locked { .. })));
     let hold = HoldRequest {
         bucket: B.into(),
         key: K.into(),
@@ -186,10 +114,7 @@ async fn what_is_locked_is_neither_deleted_nor_collected() {
         caller: node.caller(),
     };
     node.objects.hold(hold).await.unwrap();
-    assert!(
-        is_locked(&delete(&node, Some(&version), false).await),
-        "governance"
-    );
+    assert!(is_locked(&delete(&node, Some(&version), false).await), "governance");
     delete(&node, Some(&version), true).await.unwrap();
 }
 
@@ -197,20 +122,12 @@ async fn what_is_locked_is_neither_deleted_nor_collected() {
 async fn retention_grows_and_shrinks_only_with_a_bypass() {
     let node = locking().await;
     put(&node, Lock::default()).await.unwrap();
-    let until = |mode, days| {
-        Some(Retention {
-            mode,
-            until: in_days(&node, days),
-        })
-    };
+    let until = |mode, days| Some(Retention { mode, until: in_days(&node, days) });
     let (governance, compliance) = (LockMode::Governance, LockMode::Compliance);
     retain(&node, until(governance, 5), false).await.unwrap();
     retain(&node, until(governance, 6), false).await.unwrap();
     assert!(is_locked(&retain(&node, until(governance, 5), false).await));
-    assert!(
-        is_locked(&retain(&node, until(compliance, 9), false).await),
-        "a change of mode"
-    );
+    assert!(is_locked(&retain(&node, until(compliance, 9), false).await), "a change of mode");
     retain(&node, until(governance, 4), true).await.unwrap();
     retain(&node, None, true).await.unwrap();
     retain(&node, until(compliance, 3), false).await.unwrap();
@@ -238,10 +155,7 @@ async fn open_uploads_go_with_their_bucket() {
     };
     let upload = node.objects.start_upload(request).await.unwrap().0;
     node.objects.delete_bucket(B, node.caller()).await.unwrap();
-    node.objects
-        .create_bucket(B, Default::default(), node.caller())
-        .await
-        .unwrap();
+    node.objects.create_bucket(B, Default::default(), node.caller()).await.unwrap();
     let names = node.objects.context().views.names().unwrap();
     assert!(names.upload(B, K, &upload).unwrap().is_none());
 }
@@ -249,10 +163,7 @@ async fn open_uploads_go_with_their_bucket() {
 #[tokio::test]
 async fn a_rule_deletes_only_what_is_still_what_it_saw() {
     let node = locking().await;
-    let held = Lock {
-        hold: true,
-        retention: None,
-    };
+    let held = Lock { hold: true, retention: None };
     let first = put(&node, held).await.unwrap();
     let second = put(&node, Lock::default()).await.unwrap();
     let due = |version: Option<&str>, current: stead_event::EventId| Expiry {

@@ -15,11 +15,7 @@ use stead_objects::{
 const MIB: usize = 1 << 20;
 
 fn runtime() -> tokio::runtime::Runtime {
-    tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build()
-        .unwrap()
+    tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap()
 }
 
 fn lengths() -> impl Strategy<Value = usize> {
@@ -82,10 +78,7 @@ async fn etag_cid_and_checksum_are_the_known_ones() {
     assert_eq!(done.checksum.unwrap().value, crc);
     assert_eq!(done.version, None);
     let empty = node.put("bucket", "empty", b"").await;
-    assert_eq!(
-        empty.cid.to_string(),
-        "bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku"
-    );
+    assert_eq!(empty.cid.to_string(), "bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku");
     assert!(node.get("bucket", "empty", None).await.unwrap().is_empty());
 }
 
@@ -99,45 +92,18 @@ async fn nothing_is_stored_when_a_claim_is_false() {
         let zeros = BASE64.encode([0; 4]);
         let trailer = |value: Option<String>| ChecksumSpec::Trailer(crc, Box::new(move || value));
         let verifies = [
-            Verify {
-                md5: Some([0; 16]),
-                ..Verify::default()
-            },
-            Verify {
-                sha256: Some([0; 32]),
-                ..Verify::default()
-            },
-            Verify {
-                content_length: Some(length as u64 + 1),
-                ..Verify::default()
-            },
-            Verify {
-                content_length: Some(length as u64 - 1),
-                ..Verify::default()
-            },
-            Verify {
-                checksum: ChecksumSpec::Expect(crc, zeros.clone()),
-                ..Verify::default()
-            },
-            Verify {
-                checksum: ChecksumSpec::Expect(crc, "nonsense".into()),
-                ..Verify::default()
-            },
-            Verify {
-                checksum: trailer(Some(zeros)),
-                ..Verify::default()
-            },
-            Verify {
-                checksum: trailer(None),
-                ..Verify::default()
-            },
+            Verify { md5: Some([0; 16]), ..Verify::default() },
+            Verify { sha256: Some([0; 32]), ..Verify::default() },
+            Verify { content_length: Some(length as u64 + 1), ..Verify::default() },
+            Verify { content_length: Some(length as u64 - 1), ..Verify::default() },
+            Verify { checksum: ChecksumSpec::Expect(crc, zeros.clone()), ..Verify::default() },
+            Verify { checksum: ChecksumSpec::Expect(crc, "nonsense".into()), ..Verify::default() },
+            Verify { checksum: trailer(Some(zeros)), ..Verify::default() },
+            Verify { checksum: trailer(None), ..Verify::default() },
         ];
         for verify in verifies {
             let what = format!("{verify:?}");
-            let put = node
-                .objects
-                .put(node.put_request("bucket", "k"), frames(&bytes, 50_000), verify)
-                .await;
+            let put = node.objects.put(node.put_request("bucket", "k"), frames(&bytes, 50_000), verify).await;
             assert!(put.is_err(), "{length}: {what}");
         }
     }
@@ -154,14 +120,8 @@ async fn a_body_that_breaks_leaves_nothing() {
         let frames = (0..good).map(|_| Ok(Bytes::from(vec![1; 100_000])));
         let broken = frames.chain([Err(BodyError::Interrupted("gone".into()))]);
         let body = futures::stream::iter(broken.collect::<Vec<_>>());
-        let put = node
-            .objects
-            .put(node.put_request("bucket", "k"), body, Verify::default())
-            .await;
-        assert!(
-            matches!(put, Err(ObjectError::Body(BodyError::Interrupted(_)))),
-            "{good}"
-        );
+        let put = node.objects.put(node.put_request("bucket", "k"), body, Verify::default()).await;
+        assert!(matches!(put, Err(ObjectError::Body(BodyError::Interrupted(_)))), "{good}");
     }
     assert_eq!(node.position(), before);
 }
@@ -179,15 +139,9 @@ async fn names_limits_and_missing_things_have_their_errors() {
     assert!(matches!(put(chatty).await, Err(ObjectError::TooLarge { .. })));
     let missing = node.get("nowhere", "k", None).await;
     assert!(matches!(missing, Err(ObjectError::NoSuchBucket(_))));
-    let again = node
-        .objects
-        .create_bucket("bucket", Default::default(), node.caller())
-        .await;
+    let again = node.objects.create_bucket("bucket", Default::default(), node.caller()).await;
     assert!(matches!(again, Err(ObjectError::BucketExists(_))));
-    let bad = node
-        .objects
-        .create_bucket("Bucket", Default::default(), node.caller())
-        .await;
+    let bad = node.objects.create_bucket("Bucket", Default::default(), node.caller()).await;
     assert!(matches!(bad, Err(ObjectError::BucketName { .. })));
     node.put("bucket", "k", b"x").await;
     let full = node.objects.delete_bucket("bucket", node.caller()).await;
@@ -195,10 +149,7 @@ async fn names_limits_and_missing_things_have_their_errors() {
 }
 
 fn expecting(node: &Node, expect: Expect) -> PutRequest {
-    PutRequest {
-        expect: Some(expect),
-        ..node.put_request("bucket", "k")
-    }
+    PutRequest { expect: Some(expect), ..node.put_request("bucket", "k") }
 }
 
 #[tokio::test]
@@ -216,12 +167,7 @@ async fn conditional_puts() {
 }
 
 fn target(key: &str, version: Option<String>) -> DeleteTarget {
-    DeleteTarget {
-        key: key.into(),
-        version,
-        expect: None,
-        bypass: false,
-    }
+    DeleteTarget { key: key.into(), version, expect: None, bypass: false }
 }
 
 /// The conflicting object may be deleted concurrently, before the conflict is reported.
@@ -236,11 +182,7 @@ fn a_put_that_wants_nothing_there_is_never_told_that_nothing_is() {
                 node.put("bucket", "k", b"x").await;
                 let (bucket, caller) = ("bucket".to_owned(), node.caller());
                 let target = target("k", None);
-                let request = DeleteRequest {
-                    bucket,
-                    target,
-                    caller,
-                };
+                let request = DeleteRequest { bucket, target, caller };
                 node.objects.delete(request).await.unwrap();
             });
         }
@@ -249,9 +191,7 @@ fn a_put_that_wants_nothing_there_is_never_told_that_nothing_is() {
         scope.spawn(come_and_go);
         let put = || async {
             let request = expecting(&node, Expect::Absent);
-            node.objects
-                .put(request, frames(b"y", 1), Verify::default())
-                .await
+            node.objects.put(request, frames(b"y", 1), Verify::default()).await
         };
         let wrong = (0..2_000).find_map(|_| match runtime.block_on(put()) {
             Ok(_) | Err(ObjectError::Precondition(_)) => None,
@@ -269,22 +209,12 @@ async fn deletes_without_versions() {
         node.put("bucket", key, b"x").await;
     }
     let targets = ["a", "none", "b", "../b"].map(|key| target(key, None)).to_vec();
-    let done = node
-        .objects
-        .delete_many("bucket", targets, node.caller())
-        .await
-        .unwrap();
-    let positions: Vec<_> = done
-        .iter()
-        .map(|d| d.as_ref().ok().and_then(|d| d.position))
-        .collect();
+    let done = node.objects.delete_many("bucket", targets, node.caller()).await.unwrap();
+    let positions: Vec<_> = done.iter().map(|d| d.as_ref().ok().and_then(|d| d.position)).collect();
     assert_eq!(positions, [Some(4), None, Some(5), None]);
     assert!(matches!(done[3], Err(ObjectError::KeyName { .. })));
     assert!(node.get("bucket", "a", None).await.is_err());
-    let nowhere = node
-        .objects
-        .delete_many("nowhere", vec![target("a", None)], node.caller())
-        .await;
+    let nowhere = node.objects.delete_many("nowhere", vec![target("a", None)], node.caller()).await;
     assert!(matches!(nowhere, Err(ObjectError::NoSuchBucket(_))));
     node.objects.delete_bucket("bucket", node.caller()).await.unwrap();
 }
@@ -292,48 +222,29 @@ async fn deletes_without_versions() {
 #[tokio::test]
 async fn versions_markers_and_tags() {
     let node = Node::with_bucket("bucket").await;
-    node.objects
-        .set_versioning("bucket", Versioning::Enabled, node.caller())
-        .await
-        .unwrap();
+    node.objects.set_versioning("bucket", Versioning::Enabled, node.caller()).await.unwrap();
     let one = node.put("bucket", "k", b"one").await.version.unwrap();
     let two = node.put("bucket", "k", b"two").await.version.unwrap();
     assert_ne!(one, two);
     let delete = |version| {
         let (bucket, caller) = ("bucket".to_owned(), node.caller());
-        node.objects.delete(DeleteRequest {
-            bucket,
-            target: target("k", version),
-            caller,
-        })
+        node.objects.delete(DeleteRequest { bucket, target: target("k", version), caller })
     };
     let marker = delete(None).await.unwrap();
     assert!(marker.marker && marker.position.is_some());
     let get = node.get("bucket", "k", None).await;
     assert!(matches!(get, Err(ObjectError::DeleteMarker { named: false, .. })));
-    let of = |version| GetRequest {
-        version: Some(version),
-        ..node.request("bucket", "k")
-    };
+    let of = |version| GetRequest { version: Some(version), ..node.request("bucket", "k") };
     let (record, _) = node.objects.get(&of(&one)).await.unwrap();
     assert_eq!((record.size, record.version.as_deref()), (3, Some(&*one)));
     let named = node.objects.head(&of(marker.version.as_deref().unwrap()));
-    assert!(matches!(
-        named,
-        Err(ObjectError::DeleteMarker { named: true, .. })
-    ));
+    assert!(matches!(named, Err(ObjectError::DeleteMarker { named: true, .. })));
     let gone = delete(marker.version.clone()).await.unwrap();
     assert!(gone.marker);
     assert_eq!(node.get("bucket", "k", None).await.unwrap(), b"two");
     let tags = [("a".to_owned(), "b".to_owned())].into();
     let (bucket, key) = ("bucket".to_owned(), "k".to_owned());
-    let tag = TagRequest {
-        bucket,
-        key,
-        version: Some(one.clone()),
-        tags,
-        caller: node.caller(),
-    };
+    let tag = TagRequest { bucket, key, version: Some(one.clone()), tags, caller: node.caller() };
     assert_eq!(node.objects.tag(tag).await.unwrap(), Some(one.clone()));
     assert_eq!(node.objects.head(&of(&one)).unwrap().tags["a"], "b");
     let missing = node.objects.head(&of("00000000000000000000000000000000"));
@@ -368,36 +279,14 @@ async fn copies_move_no_bytes_and_time_travel_restores() {
     assert_eq!((copied.cid, &copied.etag), (source.cid, &source.etag));
     let record = node.objects.head(&node.request("bucket", "b")).unwrap();
     assert_eq!(record.source.as_deref(), Some("bucket/a"));
-    assert!(matches!(
-        node.objects.copy(copy("a")).await,
-        Err(ObjectError::Invalid(_))
-    ));
-    let stale = CopyRequest {
-        source_etag: Some("x".into()),
-        ..copy("c")
-    };
-    assert!(matches!(
-        node.objects.copy(stale).await,
-        Err(ObjectError::Precondition(_))
-    ));
+    assert!(matches!(node.objects.copy(copy("a")).await, Err(ObjectError::Invalid(_))));
+    let stale = CopyRequest { source_etag: Some("x".into()), ..copy("c") };
+    assert!(matches!(node.objects.copy(stale).await, Err(ObjectError::Precondition(_))));
     node.put("bucket", "a", b"overwritten").await;
     let at = Some(source.position);
-    let then = node
-        .objects
-        .get(&GetRequest {
-            at,
-            ..node.request("bucket", "a")
-        })
-        .await
-        .unwrap();
+    let then = node.objects.get(&GetRequest { at, ..node.request("bucket", "a") }).await.unwrap();
     assert_eq!(then.1.size, bytes.len() as u64);
-    node.objects
-        .copy(CopyRequest {
-            source_at: at,
-            ..copy("a")
-        })
-        .await
-        .unwrap();
+    node.objects.copy(CopyRequest { source_at: at, ..copy("a") }).await.unwrap();
     assert!(node.get("bucket", "a", None).await.unwrap() == bytes);
 }
 

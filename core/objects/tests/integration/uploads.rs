@@ -29,22 +29,12 @@ async fn start(node: &Node, algorithm: Option<Algorithm>, composite: Option<bool
 
 fn part_request(node: &Node, upload: &str, number: u32) -> PartRequest {
     let (bucket, key, upload) = ("bucket".into(), "k".into(), upload.into());
-    PartRequest {
-        customer_key: None,
-        bucket,
-        key,
-        upload,
-        number,
-        caller: node.caller(),
-    }
+    PartRequest { customer_key: None, bucket, key, upload, number, caller: node.caller() }
 }
 
 async fn part(node: &Node, upload: &str, number: u32, bytes: &[u8]) -> PartOutput {
     let request = part_request(node, upload, number);
-    node.objects
-        .put_part(request, frames(bytes, 300_000), Verify::default())
-        .await
-        .unwrap()
+    node.objects.put_part(request, frames(bytes, 300_000), Verify::default()).await.unwrap()
 }
 
 fn complete(node: &Node, upload: &str, parts: &[(u32, &PartOutput)]) -> CompleteRequest {
@@ -79,10 +69,7 @@ async fn whole_mib_parts_give_the_cid_and_the_checksum_of_the_whole() {
     let one = part(&node, &upload, 1, head).await;
     let two = part(&node, &upload, 7, middle).await;
     let parts = [(1, &one), (7, &two), (30, &three)];
-    let request = CompleteRequest {
-        size: Some(bytes.len() as u64),
-        ..complete(&node, &upload, &parts)
-    };
+    let request = CompleteRequest { size: Some(bytes.len() as u64), ..complete(&node, &upload, &parts) };
     let done = node.objects.complete_upload(request).await.unwrap();
     assert_eq!(done.cid, whole.cid);
     assert_eq!(done.checksum, whole.checksum);
@@ -90,57 +77,30 @@ async fn whole_mib_parts_give_the_cid_and_the_checksum_of_the_whole() {
     assert!(node.get("bucket", "k", None).await.unwrap() == bytes);
     let record = node.objects.head(&node.request("bucket", "k")).unwrap();
     assert_eq!(record.headers["content-type"], "text/x");
-    assert_eq!(
-        record.parts.iter().map(|part| part.number).collect::<Vec<_>>(),
-        [1, 7, 30]
-    );
-    let again = node
-        .objects
-        .complete_upload(complete(&node, &upload, &parts))
-        .await
-        .unwrap();
+    assert_eq!(record.parts.iter().map(|part| part.number).collect::<Vec<_>>(), [1, 7, 30]);
+    let again = node.objects.complete_upload(complete(&node, &upload, &parts)).await.unwrap();
     assert_eq!((again.position, again.etag), (done.position, done.etag));
     let late = part_request(&node, &upload, 2);
-    let late = node
-        .objects
-        .put_part(late, frames(b"x", 1), Verify::default())
-        .await;
+    let late = node.objects.put_part(late, frames(b"x", 1), Verify::default()).await;
     assert!(matches!(late, Err(ObjectError::NoSuchUpload { .. })));
 }
 
 #[tokio::test]
 async fn uneven_parts_read_back_in_order() {
-    let node = Node::with_limits(Limits {
-        part_bytes: 1,
-        ..Limits::default()
-    });
-    node.objects
-        .create_bucket("bucket", Default::default(), node.caller())
-        .await
-        .unwrap();
+    let node = Node::with_limits(Limits { part_bytes: 1, ..Limits::default() });
+    node.objects.create_bucket("bucket", Default::default(), node.caller()).await.unwrap();
     let upload = start(&node, Some(Algorithm::Sha256), None).await;
     let sizes = [1, 70_000, MIB, MIB + 1, 3, 2 * MIB + 9, 0];
-    let pieces: Vec<Vec<u8>> = sizes
-        .iter()
-        .enumerate()
-        .map(|(n, size)| noise(*size, n as u64))
-        .collect();
+    let pieces: Vec<Vec<u8>> = sizes.iter().enumerate().map(|(n, size)| noise(*size, n as u64)).collect();
     let mut done = Vec::new();
     for (at, piece) in pieces.iter().enumerate() {
         done.push((at as u32 + 1, part(&node, &upload, at as u32 + 1, piece).await));
     }
     let parts: Vec<_> = done.iter().map(|(number, part)| (*number, part)).collect();
     // The last may be empty; then the others are large enough by this test's limit.
-    let finished = node
-        .objects
-        .complete_upload(complete(&node, &upload, &parts))
-        .await
-        .unwrap();
+    let finished = node.objects.complete_upload(complete(&node, &upload, &parts)).await.unwrap();
     let checksum = finished.checksum.unwrap();
-    assert!(
-        checksum.composite && checksum.value.ends_with("-7"),
-        "{checksum:?}"
-    );
+    assert!(checksum.composite && checksum.value.ends_with("-7"), "{checksum:?}");
     let bytes: Vec<u8> = pieces.concat();
     assert!(node.get("bucket", "k", None).await.unwrap() == bytes);
     let range = stead_objects::ByteRange::From(69_990, Some(70_020 + MIB as u64));
@@ -152,70 +112,33 @@ async fn uneven_parts_read_back_in_order() {
 async fn what_cannot_be_completed_is_refused_with_its_error() {
     let node = Node::with_bucket("bucket").await;
     let upload = start(&node, Some(Algorithm::Crc32), None).await;
-    let (one, two) = (
-        part(&node, &upload, 1, b"small").await,
-        part(&node, &upload, 2, b"last").await,
-    );
+    let (one, two) = (part(&node, &upload, 1, b"small").await, part(&node, &upload, 2, b"last").await);
     let before = node.position();
     let both = [(1, &one), (2, &two)];
     let refused = |request| node.objects.complete_upload(request);
     let small = refused(complete(&node, &upload, &both)).await;
-    assert!(matches!(
-        small,
-        Err(ObjectError::PartTooSmall {
-            number: 1,
-            size: 5,
-            ..
-        })
-    ));
+    assert!(matches!(small, Err(ObjectError::PartTooSmall { number: 1, size: 5, .. })));
     let order = refused(complete(&node, &upload, &[(2, &two), (1, &one)])).await;
     assert!(matches!(order, Err(ObjectError::PartOrder)));
     let swapped = refused(complete(&node, &upload, &[(1, &two)])).await;
     assert!(matches!(swapped, Err(ObjectError::NoSuchPart { number: 1 })));
-    assert!(matches!(
-        refused(complete(&node, &upload, &[])).await,
-        Err(ObjectError::NoParts)
-    ));
-    let size = CompleteRequest {
-        size: Some(9),
-        ..complete(&node, &upload, &[(2, &two)])
-    };
+    assert!(matches!(refused(complete(&node, &upload, &[])).await, Err(ObjectError::NoParts)));
+    let size = CompleteRequest { size: Some(9), ..complete(&node, &upload, &[(2, &two)]) };
     assert!(matches!(refused(size).await, Err(ObjectError::Invalid(_))));
     let checksum = Some((Algorithm::Crc32, "AAAAAA==-1".into()));
-    let checksum = CompleteRequest {
-        checksum,
-        ..complete(&node, &upload, &[(2, &two)])
-    };
-    assert!(matches!(
-        refused(checksum).await,
-        Err(ObjectError::Checksum { .. })
-    ));
+    let checksum = CompleteRequest { checksum, ..complete(&node, &upload, &[(2, &two)]) };
+    assert!(matches!(refused(checksum).await, Err(ObjectError::Checksum { .. })));
     for number in [0, 10_001] {
         let request = part_request(&node, &upload, number);
-        let put = node
-            .objects
-            .put_part(request, frames(b"x", 1), Verify::default())
-            .await;
+        let put = node.objects.put_part(request, frames(b"x", 1), Verify::default()).await;
         assert!(matches!(put, Err(ObjectError::PartNumber(_))));
     }
-    let sha = Verify {
-        checksum: ChecksumSpec::Compute(Algorithm::Sha1),
-        ..Verify::default()
-    };
-    let other = node
-        .objects
-        .put_part(part_request(&node, &upload, 3), frames(b"x", 1), sha)
-        .await;
+    let sha = Verify { checksum: ChecksumSpec::Compute(Algorithm::Sha1), ..Verify::default() };
+    let other = node.objects.put_part(part_request(&node, &upload, 3), frames(b"x", 1), sha).await;
     assert!(matches!(other, Err(ObjectError::Invalid(_))));
     assert_eq!(node.position(), before);
-    node.objects
-        .abort_upload("bucket", "k", &upload, node.caller())
-        .await
-        .unwrap();
-    let aborted = node
-        .objects
-        .complete_upload(complete(&node, &upload, &[(2, &two)]))
-        .await;
+    node.objects.abort_upload("bucket", "k", &upload, node.caller()).await.unwrap();
+    let aborted = node.objects.complete_upload(complete(&node, &upload, &[(2, &two)])).await;
     assert!(matches!(aborted, Err(ObjectError::NoSuchUpload { .. })));
 }
 
@@ -238,10 +161,7 @@ async fn parts_are_copied_from_objects_and_their_ranges() {
     let two = node.objects.copy_part(copy(2, Some((3, 99)))).await.unwrap();
     let outside = node.objects.copy_part(copy(3, Some((3, 7 * MIB as u64)))).await;
     assert!(matches!(outside, Err(ObjectError::Range { .. })));
-    node.objects
-        .complete_upload(complete(&node, &upload, &[(1, &one), (2, &two)]))
-        .await
-        .unwrap();
+    node.objects.complete_upload(complete(&node, &upload, &[(1, &one), (2, &two)])).await.unwrap();
     let got = node.get("bucket", "k", None).await.unwrap();
     assert!(got[..7 * MIB] == bytes && got[7 * MIB..] == bytes[3..=99]);
 }
@@ -254,10 +174,7 @@ async fn a_checksum_of_the_whole_is_never_taken_unchecked() {
     let upload = start(&node, None, None).await;
     let mut sent = Vec::new();
     for (number, piece) in [(1, &bytes[..5 * MIB]), (2, &bytes[5 * MIB..])] {
-        let verify = Verify {
-            checksum: ChecksumSpec::Compute(Algorithm::Crc32),
-            ..Verify::default()
-        };
+        let verify = Verify { checksum: ChecksumSpec::Compute(Algorithm::Crc32), ..Verify::default() };
         let request = part_request(&node, &upload, number);
         let put = node.objects.put_part(request, frames(piece, 300_000), verify);
         sent.push((number, put.await.unwrap()));
@@ -275,8 +192,5 @@ async fn a_checksum_of_the_whole_is_never_taken_unchecked() {
     assert!(matches!(unknown, Err(ObjectError::Invalid(_))));
     let done = claiming(Algorithm::Crc32, &bytes).await.unwrap();
     let checksum = done.checksum.unwrap();
-    assert_eq!(
-        (checksum.value, checksum.composite),
-        (Algorithm::Crc32.of(&bytes), false)
-    );
+    assert_eq!((checksum.value, checksum.composite), (Algorithm::Crc32.of(&bytes), false));
 }

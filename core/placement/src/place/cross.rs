@@ -31,11 +31,7 @@ impl<'a> DomainBudget<'a> {
             .filter(|(kind, cap)| **cap < copies && **kind != DomainKind::Disk)
             .map(|(kind, cap)| (*kind, *cap))
             .collect();
-        Self {
-            tree,
-            kinds,
-            used: BTreeMap::new(),
-        }
+        Self { tree, kinds, used: BTreeMap::new() }
     }
 
     fn has(&self, leaf: usize) -> bool {

@@ -40,11 +40,7 @@ pub fn descend(tree: &Tree, key: u64, at: usize, copies: usize, chosen: &mut Vec
 /// A draw's rank, the lowest first. With one winner the lowest of exponential clocks gives exactly the wanted
 /// probabilities; with more, a ratio of odds does nearly so (Pareto sampling).
 fn score(draw: f64, chance: f64, winners: usize) -> f64 {
-    if winners == 1 {
-        -ln(draw) / chance
-    } else {
-        (draw / (1.0 - draw)) / (chance / (1.0 - chance))
-    }
+    if winners == 1 { -ln(draw) / chance } else { (draw / (1.0 - draw)) / (chance / (1.0 - chance)) }
 }
 
 /// Gives each chosen leaf a number that it mostly keeps when another leaf takes one's place: number and leaf find

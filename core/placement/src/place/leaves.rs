@@ -35,9 +35,8 @@ pub type Hashes = BTreeMap<(DomainKind, usize), u64>;
 /// The leaves of a map in the order of their names, how many domains of each kind they are in, and the hashes of
 /// the domains' names.
 pub fn leaves(map: &ClusterMap) -> (Vec<Leaf>, BTreeMap<DomainKind, usize>, Hashes) {
-    let mut order: Vec<usize> = (0..map.nodes.len())
-        .filter(|index| map.nodes[*index].takes_copies())
-        .collect();
+    let mut order: Vec<usize> =
+        (0..map.nodes.len()).filter(|index| map.nodes[*index].takes_copies()).collect();
     order.sort_by(|one, other| map.nodes[*one].id.cmp(&map.nodes[*other].id));
     let mut numbers: BTreeMap<(DomainKind, Option<&str>, Option<&str>), usize> = BTreeMap::new();
     let mut counts: BTreeMap<DomainKind, usize> = BTreeMap::new();
@@ -66,13 +65,7 @@ pub fn leaves(map: &ClusterMap) -> (Vec<Leaf>, BTreeMap<DomainKind, usize>, Hash
                 let mut domains = domains;
                 domains[DomainKind::Disk as usize] = leaves.len();
                 hashes.insert((DomainKind::Disk, leaves.len()), hash);
-                leaves.push(Leaf {
-                    node: index,
-                    disk,
-                    weight: weight as f64,
-                    hash,
-                    domains,
-                });
+                leaves.push(Leaf { node: index, disk, weight: weight as f64, hash, domains });
             }
         };
         if node.disks.is_empty() {
@@ -92,10 +85,8 @@ pub fn leaves(map: &ClusterMap) -> (Vec<Leaf>, BTreeMap<DomainKind, usize>, Hash
 
 /// Whether every domain of `fine` lies in one domain of `coarse`.
 pub fn nests(leaves: &[Leaf], fine: DomainKind, coarse: DomainKind) -> bool {
-    let pairs: BTreeSet<(usize, usize)> = leaves
-        .iter()
-        .map(|leaf| (leaf.domain(fine), leaf.domain(coarse)))
-        .collect();
+    let pairs: BTreeSet<(usize, usize)> =
+        leaves.iter().map(|leaf| (leaf.domain(fine), leaf.domain(coarse))).collect();
     let fines: BTreeSet<usize> = pairs.iter().map(|(fine, _)| *fine).collect();
     fines.len() == pairs.len()
 }

@@ -76,12 +76,7 @@ impl Placer {
     pub fn new(map: &ClusterMap, policy: Policy) -> Self {
         let mut tree = tree::Tree::new(map, policy.stored());
         let odds = cross::prepare(&mut tree);
-        Self {
-            map: map.clone(),
-            policy,
-            tree,
-            odds,
-        }
+        Self { map: map.clone(), policy, tree, odds }
     }
 
     /// The placer's policy.
@@ -98,11 +93,7 @@ impl Placer {
     pub fn place(&self, key: &[u8]) -> Placed {
         let chosen = self.choose(hash::hash(key));
         let copies: Vec<Copy> = chosen.iter().map(|leaf| self.copy(*leaf)).collect();
-        Placed {
-            missing: self.policy.stored() - copies.len(),
-            shared: self.shared(&chosen),
-            copies,
-        }
+        Placed { missing: self.policy.stored() - copies.len(), shared: self.shared(&chosen), copies }
     }
 
     /// Bytes of data that fit before the first disk is full, if every block had this policy. Where domains cross
@@ -127,18 +118,13 @@ impl Placer {
     /// The average number of copies of a block on each disk.
     pub fn expected(&self) -> Vec<(Copy, f64)> {
         let shares = self.tree.expected();
-        (0..self.tree.leaves.len())
-            .map(|leaf| (self.copy(leaf), shares[leaf]))
-            .collect()
+        (0..self.tree.leaves.len()).map(|leaf| (self.copy(leaf), shares[leaf])).collect()
     }
 
     fn copy(&self, leaf: usize) -> Copy {
         let leaf = &self.tree.leaves[leaf];
         let node = &self.map.nodes[leaf.node];
-        Copy {
-            node: node.id.clone(),
-            disk: leaf.disk.map(|disk| node.disks[disk].id.clone()),
-        }
+        Copy { node: node.id.clone(), disk: leaf.disk.map(|disk| node.disks[disk].id.clone()) }
     }
 
     /// The leaves for a key, by the copy's number.
@@ -168,11 +154,7 @@ impl Placer {
                     DomainKind::Node => Some(node.id.0.as_str()),
                     kind => node.domains.get(kind),
                 };
-                shared.push(Shared {
-                    kind,
-                    name: name.map(str::to_owned),
-                    copies,
-                });
+                shared.push(Shared { kind, name: name.map(str::to_owned), copies });
             }
         }
         shared

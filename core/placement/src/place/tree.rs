@@ -73,18 +73,8 @@ impl Tree {
             DomainKind::Disk => 1,
             kind => copies.div_ceil(domains.get(kind).copied().unwrap_or(1).max(1)),
         };
-        let caps = levels
-            .iter()
-            .chain(&crossing)
-            .map(|kind| (*kind, cap(kind)))
-            .collect();
-        let mut tree = Self {
-            leaves,
-            groups: Vec::new(),
-            caps,
-            crossing,
-            levels,
-        };
+        let caps = levels.iter().chain(&crossing).map(|kind| (*kind, cap(kind))).collect();
+        let mut tree = Self { leaves, groups: Vec::new(), caps, crossing, levels };
         tree.grow(&hashes);
         tree.relax(copies);
         tree.share();
@@ -228,9 +218,8 @@ fn shares(copies: usize, parts: &[(f64, usize)]) -> Vec<Share> {
         if weight <= 0.0 {
             break;
         }
-        let (full, rest): (Vec<usize>, Vec<usize>) = open
-            .iter()
-            .partition(|part| left * parts[**part].0 / weight >= parts[**part].1 as f64);
+        let (full, rest): (Vec<usize>, Vec<usize>) =
+            open.iter().partition(|part| left * parts[**part].0 / weight >= parts[**part].1 as f64);
         if full.is_empty() {
             for part in rest {
                 share[part] = left * parts[part].0 / weight;
@@ -249,10 +238,7 @@ fn shares(copies: usize, parts: &[(f64, usize)]) -> Vec<Share> {
         .map(|share| {
             let base = (share + EPSILON).floor();
             let extra = share - base;
-            Share {
-                base: base as usize,
-                extra: if extra < EPSILON { 0.0 } else { extra },
-            }
+            Share { base: base as usize, extra: if extra < EPSILON { 0.0 } else { extra } }
         })
         .collect()
 }

@@ -21,16 +21,9 @@ pub struct MemberInfo<'a> {
 
 /// The cluster map of these members. A member without a capacity gets the average of the others.
 pub fn cluster_map<'a>(members: impl Iterator<Item = MemberInfo<'a>> + Clone) -> ClusterMap {
-    let said: Vec<u64> = members
-        .clone()
-        .map(|member| member.capacity)
-        .filter(|capacity| *capacity > 0)
-        .collect();
-    let usual = said
-        .iter()
-        .sum::<u64>()
-        .checked_div(said.len() as u64)
-        .unwrap_or(1);
+    let said: Vec<u64> =
+        members.clone().map(|member| member.capacity).filter(|capacity| *capacity > 0).collect();
+    let usual = said.iter().sum::<u64>().checked_div(said.len() as u64).unwrap_or(1);
     let node = |member: MemberInfo<'_>| {
         let capacity = match member.capacity {
             0 => usual,
@@ -48,9 +41,7 @@ pub fn cluster_map<'a>(members: impl Iterator<Item = MemberInfo<'a>> + Clone) ->
             },
         }
     };
-    ClusterMap {
-        nodes: members.map(node).collect(),
-    }
+    ClusterMap { nodes: members.map(node).collect() }
 }
 
 /// Whether a member's replicas are reassigned: from the offline timeout until it is online again.
@@ -79,16 +70,9 @@ mod tests {
             draining: false,
             out: false,
         };
-        let members = [
-            member("a", 10, false),
-            member("b", 0, false),
-            member("c", 30, true),
-        ];
-        let weights: Vec<u64> = cluster_map(members.into_iter())
-            .nodes
-            .iter()
-            .map(|node| node.weight)
-            .collect();
+        let members = [member("a", 10, false), member("b", 0, false), member("c", 30, true)];
+        let weights: Vec<u64> =
+            cluster_map(members.into_iter()).nodes.iter().map(|node| node.weight).collect();
         assert_eq!(weights, [10, 20, 0]);
     }
 }

@@ -13,11 +13,7 @@ use std::collections::BTreeSet;
 pub fn may_sleep(now: &ClusterState<'_>, asleep: &BTreeSet<NodeId>) -> bool {
     let awake = |of: &BTreeSet<NodeId>| of.difference(asleep).cloned().collect::<BTreeSet<_>>();
     let (up, in_sync) = (awake(now.up), awake(now.in_sync));
-    let left = ClusterState {
-        up: &up,
-        in_sync: &in_sync,
-        ..now.clone()
-    };
+    let left = ClusterState { up: &up, in_sync: &in_sync, ..now.clone() };
     let spare = |now: &ClusterState<'_>| {
         let (votes, copies) = now.spare();
         votes.unwrap_or(0).min(copies)
@@ -43,9 +39,7 @@ mod tests {
     /// every single further failure that nothing depends on a sleeping node.
     fn sleepers(nodes: u8, voters: u8, copies: u8, order: &[u8]) -> BTreeSet<NodeId> {
         let name = |n: u8| NodeId::from(format!("n{n}").as_str());
-        let map = ClusterMap {
-            nodes: (0..nodes).map(|n| Node::new(name(n).0.as_str(), 100)).collect(),
-        };
+        let map = ClusterMap { nodes: (0..nodes).map(|n| Node::new(name(n).0.as_str(), 100)).collect() };
         let sets = CopySets::of(&map, &BTreeSet::from([Policy::replicas(copies).unwrap()]));
         let all: BTreeSet<NodeId> = (0..nodes).map(name).collect();
         let voters: BTreeSet<NodeId> = (0..voters).map(name).collect();
@@ -64,16 +58,9 @@ mod tests {
             }
             asleep = with;
             let awake: BTreeSet<NodeId> = all.difference(&asleep).cloned().collect();
-            let left = ClusterState {
-                up: &awake,
-                in_sync: &awake,
-                ..now.clone()
-            };
+            let left = ClusterState { up: &awake, in_sync: &awake, ..now.clone() };
             for loss in left.losses().iter().filter(|loss| awake.contains(&loss.nodes[0])) {
-                assert!(
-                    loss.data_stays && loss.service_goes_on,
-                    "{loss:?} while {asleep:?} sleep"
-                );
+                assert!(loss.data_stays && loss.service_goes_on, "{loss:?} while {asleep:?} sleep");
             }
             assert!(left.spare().0 >= now.spare().0.map(|votes| votes.min(now.spare().1)));
         }
@@ -99,9 +86,7 @@ mod tests {
                 node.domains.circuit = Some(circuit.to_owned());
                 node
             };
-            let map = ClusterMap {
-                nodes: (0u8..).zip(circuits).map(node).collect(),
-            };
+            let map = ClusterMap { nodes: (0u8..).zip(circuits).map(node).collect() };
             let sets = CopySets::of(&map, &BTreeSet::from([Policy::replicas(3).unwrap()]));
             let all: BTreeSet<NodeId> = (0..4).map(name).collect();
             let voters: BTreeSet<NodeId> = (0..3).map(name).collect();

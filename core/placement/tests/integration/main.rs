@@ -19,9 +19,7 @@ fn key(number: u32) -> [u8; 4] {
 
 fn map(weights: &[u64]) -> ClusterMap {
     let node = |(number, weight): (usize, &u64)| Node::new(format!("n{number:02}"), *weight);
-    ClusterMap {
-        nodes: weights.iter().enumerate().map(node).collect(),
-    }
+    ClusterMap { nodes: weights.iter().enumerate().map(node).collect() }
 }
 
 fn placer(map: &ClusterMap, copies: u8) -> Placer {
@@ -61,11 +59,7 @@ fn check_balance(map: &ClusterMap, copies: u8) {
         let got = counts.get(copy.node.0.as_str()).copied().unwrap_or(0.0);
         // Five percent, and room for the lot: four standard deviations of so many draws.
         let room = wanted * 0.05 + 4.0 * wanted.sqrt();
-        assert!(
-            (got - wanted).abs() <= room,
-            "{}: {got} instead of {wanted} ({copies} copies)",
-            copy.node
-        );
+        assert!((got - wanted).abs() <= room, "{}: {got} instead of {wanted} ({copies} copies)", copy.node);
     }
     let total: f64 = counts.values().sum();
     let each = usize::from(copies).min(map.nodes.len());
@@ -94,12 +88,9 @@ fn what_is_expected_is_by_capacity_where_that_can_be() {
 
 #[test]
 fn a_new_node_takes_its_share_and_nothing_else_moves() {
-    for (weights, copies) in [
-        (vec![100; 4], 1),
-        (vec![100; 4], 3),
-        (vec![100; 9], 3),
-        (vec![100, 200, 300], 1),
-    ] {
+    for (weights, copies) in
+        [(vec![100; 4], 1), (vec![100; 4], 3), (vec![100; 9], 3), (vec![100, 200, 300], 1)]
+    {
         let before = all(&placer(&map(&weights), copies));
         let grown = [weights.clone(), vec![100]].concat();
         let after = all(&placer(&map(&grown), copies));
@@ -150,13 +141,7 @@ fn where_a_key_is_placed_stays_what_it_was() {
 }
 
 /// Data lies where these say: they never change.
-const GOLDEN: [&str; 5] = [
-    "n01 n03 n04",
-    "n01 n04 n02",
-    "n04 n03 n01",
-    "n04 n03 n01",
-    "n02 n01 n04",
-];
+const GOLDEN: [&str; 5] = ["n01 n03 n04", "n01 n04 n02", "n04 n03 n01", "n04 n03 n01", "n02 n01 n04"];
 
 fn domains() -> impl Strategy<Value = ClusterMap> {
     let domain = || proptest::option::of(0_u8..3);
@@ -168,9 +153,7 @@ fn domains() -> impl Strategy<Value = ClusterMap> {
             node.domains.switch = switch.map(|switch| format!("s{switch}"));
             node
         };
-        ClusterMap {
-            nodes: nodes.into_iter().enumerate().map(node).collect(),
-        }
+        ClusterMap { nodes: nodes.into_iter().enumerate().map(node).collect() }
     })
 }
 

@@ -5,22 +5,9 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 /// Directories whose whole content is essential.
-const TREES: [&str; 5] = [
-    "raft",
-    "journal",
-    "counters",
-    "unfinished-restores",
-    "upgrade-keys",
-];
+const TREES: [&str; 5] = ["raft", "journal", "counters", "unfinished-restores", "upgrade-keys"];
 /// Files at the top that describe one run or one disk. All others are copied, so that a new key file is never missed.
-const TRANSIENT: [&str; 6] = [
-    "lock",
-    "ballast",
-    "pool",
-    "file-verifiers",
-    "recent-log",
-    "outage",
-];
+const TRANSIENT: [&str; 6] = ["lock", "ballast", "pool", "file-verifiers", "recent-log", "outage"];
 /// A larger file at the top is the operator's, such as a GeoIP database.
 const MAX_TOP_FILE_BYTES: u64 = 16 << 20;
 
@@ -44,9 +31,7 @@ fn matches(parts: &[&str]) -> bool {
 }
 
 fn has_essential_content(name: &Path) -> bool {
-    ["0.jsonl", "directories.json"]
-        .iter()
-        .any(|file| is_essential(&name.join(file)))
+    ["0.jsonl", "directories.json"].iter().any(|file| is_essential(&name.join(file)))
 }
 
 /// Whether a path below the data directory names a sealed log segment.
@@ -90,9 +75,7 @@ fn list(root: &Path, directory: &Path, names: &mut BTreeSet<PathBuf>) -> io::Res
 pub(super) fn check_complete(root: &Path) -> io::Result<()> {
     for name in ["node.key", "raft", "log"] {
         if !root.join(name).try_exists()? {
-            return Err(io::Error::other(format!(
-                "{name} is missing from the data directory"
-            )));
+            return Err(io::Error::other(format!("{name} is missing from the data directory")));
         }
     }
     Ok(())

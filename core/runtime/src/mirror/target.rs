@@ -139,9 +139,7 @@ pub(super) fn apply<T>(
         let root = target.root.clone();
         let name = name.to_owned();
         // A copy that missed one change must not get later ones.
-        let pending = target
-            .check()
-            .map(|()| target.owner.submit(move || change.make(&root, &name)));
+        let pending = target.check().map(|()| target.owner.submit(move || change.make(&root, &name)));
         running.push((target, pending));
     }
     let result = meanwhile();

@@ -17,13 +17,7 @@ const ESSENTIAL: [&str; 6] = [
     "log/main/9.jsonl",
     "tenants/acme/journal/db/1/0.v1",
 ];
-const OTHER: [&str; 5] = [
-    "lock",
-    "pool.json",
-    "state/views.redb",
-    "blocks/1.pack",
-    "journal/db/1/synced",
-];
+const OTHER: [&str; 5] = ["lock", "pool.json", "state/views.redb", "blocks/1.pack", "journal/db/1/synced"];
 
 fn data_directory() -> TempDir {
     let data = tempdir().unwrap();
@@ -40,18 +34,13 @@ fn attach(mirror: &Mirror, previous: Option<&Path>) -> io::Result<(TempDir, Arc<
     let retired = Arc::new(AtomicBool::new(false));
     let flag = retired.clone();
     let on_retire = move || flag.store(true, Ordering::SeqCst);
-    mirror.attach(
-        &Target::new(copy.path().into(), Owner::new(Duration::MAX), on_retire),
-        previous,
-    )?;
+    mirror.attach(&Target::new(copy.path().into(), Owner::new(Duration::MAX), on_retire), previous)?;
     Ok((copy, retired))
 }
 
 fn content(root: &TempDir) -> Vec<(Option<Vec<u8>>, PathBuf)> {
     let names = essential_files(root.path()).unwrap().into_iter();
-    names
-        .map(|name| (fs::read(root.path().join(&name)).ok(), name))
-        .collect()
+    names.map(|name| (fs::read(root.path().join(&name)).ok(), name)).collect()
 }
 
 #[test]
@@ -108,11 +97,7 @@ fn losing_the_original_does_not_harm_the_copy() {
     let (copy, retired) = attach(&mirror, None).unwrap();
     let before = content(&copy);
     fs::remove_dir_all(data.path().join("log")).unwrap();
-    assert!(
-        mirror
-            .changed_from(&data.path().join("log/main/9.jsonl"), 0)
-            .is_err()
-    );
+    assert!(mirror.changed_from(&data.path().join("log/main/9.jsonl"), 0).is_err());
     assert!(attach(&mirror, None).is_err());
     assert!(!retired.load(Ordering::SeqCst));
     assert_eq!(content(&copy), before);

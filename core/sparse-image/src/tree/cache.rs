@@ -19,10 +19,7 @@ struct Generations<T> {
 
 impl<T: Clone + Default> Cache<T> {
     pub fn new(bytes: usize) -> Self {
-        Self {
-            generations: Mutex::default(),
-            generation_bytes: bytes / 2,
-        }
+        Self { generations: Mutex::default(), generation_bytes: bytes / 2 }
     }
 
     pub fn get(&self, cid: &Cid) -> Option<T> {

@@ -63,9 +63,7 @@ struct Page {
 
 impl Node {
     fn child(&self, index: usize) -> Option<Link> {
-        let at = self
-            .children
-            .binary_search_by_key(&index, |(index, _)| usize::from(*index));
+        let at = self.children.binary_search_by_key(&index, |(index, _)| usize::from(*index));
         at.ok().map(|at| self.children[at].1)
     }
 
@@ -79,10 +77,8 @@ impl Node {
 /// The index and range of each child or page of a node at `level` and offset `base` that overlaps `bounds`.
 fn slots(level: u32, base: u64, bounds: &Range<u64>) -> impl Iterator<Item = (usize, Range<u64>)> + use<> {
     let step = span(level) / FANOUT as u64;
-    let (first, end) = (
-        bounds.start.saturating_sub(base) / step,
-        bounds.end.saturating_sub(base).div_ceil(step),
-    );
+    let (first, end) =
+        (bounds.start.saturating_sub(base) / step, bounds.end.saturating_sub(base).div_ceil(step));
     (first..end.min(FANOUT as u64))
         .map(move |index| (index as usize, base + index * step..base + (index + 1) * step))
 }
@@ -102,11 +98,7 @@ impl Tree {
 
     /// Nodes and data get half of the cache each.
     pub fn with_cache(store: BlockStore, bytes: usize) -> Self {
-        Self {
-            store,
-            nodes: Cache::new(bytes / 2),
-            blocks: Cache::new(bytes / 2),
-        }
+        Self { store, nodes: Cache::new(bytes / 2), blocks: Cache::new(bytes / 2) }
     }
 
     fn node(&self, link: Option<Link>) -> Result<Arc<Node>, BlockError> {
@@ -123,22 +115,11 @@ impl Tree {
         })
     }
 
-    fn page(
-        &self,
-        Page {
-            block: (cid, _),
-            index,
-        }: Page,
-    ) -> Result<Bytes, BlockError> {
+    fn page(&self, Page { block: (cid, _), index }: Page) -> Result<Bytes, BlockError> {
         let load = || self.store.read(&cid).map(|bytes| (bytes.clone(), bytes.len()));
-        let (block, start) = (
-            self.blocks.get_or_load(cid, load)?,
-            usize::from(index) * PAGE_BYTES,
-        );
+        let (block, start) = (self.blocks.get_or_load(cid, load)?, usize::from(index) * PAGE_BYTES);
         let why = "it is shorter than the image's page map";
-        let page = block
-            .get(start..start + PAGE_BYTES)
-            .ok_or(BlockError::NotAFile { cid, why })?;
+        let page = block.get(start..start + PAGE_BYTES).ok_or(BlockError::NotAFile { cid, why })?;
         Ok(block.slice_ref(page))
     }
 

@@ -6,10 +6,7 @@ use stead_block::MemoryBackend;
 use stead_runtime::{Clock, Rng};
 
 fn tree() -> Tree {
-    Tree::new(BlockStore::new(
-        Arc::new(MemoryBackend::new(1 << 30)),
-        Clock::system(),
-    ))
+    Tree::new(BlockStore::new(Arc::new(MemoryBackend::new(1 << 30)), Clock::system()))
 }
 
 /// Returns the new root and the bytes written.
@@ -51,11 +48,7 @@ fn reads_allocation_and_diffs_match_a_flat_array() {
                 let longest = [9000, 90_000, 1_500_000][rng.below(3) as usize];
                 let end = SIZE.min(start + (1 + rng.below(longest) as usize).next_multiple_of(unit));
                 let kind = rng.below(5);
-                let data = if kind < 2 {
-                    vec![0; end - start]
-                } else {
-                    noise(&rng, end - start)
-                };
+                let data = if kind < 2 { vec![0; end - start] } else { noise(&rng, end - start) };
                 model[start..end].copy_from_slice(&data);
                 extents.push(Extent::new(
                     base + start as u64..base + end as u64,
@@ -69,23 +62,15 @@ fn reads_allocation_and_diffs_match_a_flat_array() {
             assert!(content == model[start..], "seed {seed}");
             let (start, mut part) = (rng.below(SIZE as u64 / 64) as usize * 64, [0; 64]);
             let (offset, cold) = (base + start as u64, Tree::new(tree.store.clone()));
-            assert_eq!(
-                cold.read_cached(root, offset, &mut part).is_none(),
-                root.is_some()
-            );
+            assert_eq!(cold.read_cached(root, offset, &mut part).is_none(), root.is_some());
             cold.read(root, offset, &mut [0; 64]).unwrap();
             cold.read_cached(root, offset, &mut part).unwrap();
             assert_eq!(part, model[start..start + 64], "seed {seed}");
-            let allocated = model
-                .chunks(PAGE_BYTES)
-                .filter(|page| *page != [0; PAGE_BYTES])
-                .count();
+            let allocated = model.chunks(PAGE_BYTES).filter(|page| *page != [0; PAGE_BYTES]).count();
             assert_eq!(root.map_or(0, |root| root.bytes), (allocated * PAGE_BYTES) as u64);
 
-            let pages = model
-                .chunks(PAGE_BYTES)
-                .zip(before.chunks(PAGE_BYTES))
-                .zip((base..).step_by(PAGE_BYTES));
+            let pages =
+                model.chunks(PAGE_BYTES).zip(before.chunks(PAGE_BYTES)).zip((base..).step_by(PAGE_BYTES));
             let expected: Vec<_> = pages.filter(|((a, b), _)| a != b).map(|(_, at)| at).collect();
             let (mut changed, mut offset) = (Vec::new(), 0);
             while let ranges = tree.diff([previous, root], offset, 2).unwrap()
@@ -96,10 +81,7 @@ fn reads_allocation_and_diffs_match_a_flat_array() {
             }
             assert_eq!(changed, expected, "seed {seed}");
         }
-        assert_eq!(
-            merge(&tree, root, [Extent::new(1..MAX_SIZE - 1, None)]),
-            (None, 0)
-        );
+        assert_eq!(merge(&tree, root, [Extent::new(1..MAX_SIZE - 1, None)]), (None, 0));
     }
 }
 
@@ -121,13 +103,6 @@ fn small_overwrites_write_little_and_leave_bounded_garbage() {
 
 #[test]
 fn the_format_is_stable() {
-    let (root, _) = merge(
-        &tree(),
-        None,
-        [write(5000, b"stead".to_vec()), write(MAX_SIZE - 1, vec![1])],
-    );
-    assert_eq!(
-        root.unwrap().cid.to_string(),
-        "bafyreifznevb5nadk4oykmokg3zoimf5ejkyrae4txm6fc34fxhjnfuqce"
-    );
+    let (root, _) = merge(&tree(), None, [write(5000, b"stead".to_vec()), write(MAX_SIZE - 1, vec![1])]);
+    assert_eq!(root.unwrap().cid.to_string(), "bafyreifznevb5nadk4oykmokg3zoimf5ejkyrae4txm6fc34fxhjnfuqce");
 }

@@ -117,18 +117,14 @@ impl Tree {
         }
         let encoded = serde_ipld_dagcbor::to_vec(&node).expect("links, numbers and bytes encode");
         let cid = cids::dag_cbor(&encoded);
-        sink(Block {
-            cid,
-            bytes: encoded.into(),
-        })?;
+        sink(Block { cid, bytes: encoded.into() })?;
         Ok(Some(Link { cid, bytes }))
     }
 
     /// The pages of a region after the overlay's changes.
     fn apply(&self, old: &Node, base: u64, overlay: &Overlay) -> Result<Vec<Content>, BlockError> {
-        let mut pages: Vec<_> = (0..FANOUT)
-            .map(|index| old.page(index).map_or(Content::Zero, Content::Stored))
-            .collect();
+        let mut pages: Vec<_> =
+            (0..FANOUT).map(|index| old.page(index).map_or(Content::Zero, Content::Stored)).collect();
         for extent in overlay.within(base..base + span(0)) {
             for (index, range) in slots(0, base, &extent.range) {
                 let part = extent.clip(&range);
@@ -147,9 +143,8 @@ impl Tree {
                     }
                     Some(page.into())
                 };
-                pages[index] = data
-                    .filter(|data| data[..] != [0; PAGE_BYTES])
-                    .map_or(Content::Zero, Content::New);
+                pages[index] =
+                    data.filter(|data| data[..] != [0; PAGE_BYTES]).map_or(Content::Zero, Content::New);
             }
         }
         Ok(pages)
@@ -182,13 +177,10 @@ impl Tree {
 
 /// Packs the new pages into blocks, and maps all pages.
 fn leaf(mut pages: Vec<Content>, sink: &mut Sink<'_>) -> Result<Node, BlockError> {
-    let new = pages
-        .iter()
-        .enumerate()
-        .filter_map(|(at, content)| match content {
-            Content::New(data) => Some((at, data.clone())),
-            _ => None,
-        });
+    let new = pages.iter().enumerate().filter_map(|(at, content)| match content {
+        Content::New(data) => Some((at, data.clone())),
+        _ => None,
+    });
     for group in new.collect::<Vec<_>>().chunks(BLOCK_PAGES) {
         let data: Vec<&[u8]> = group.iter().map(|(_, data)| &data[..]).collect();
         let raw = Block::raw(data.concat().into());
@@ -204,14 +196,10 @@ fn leaf(mut pages: Vec<Content>, sink: &mut Sink<'_>) -> Result<Node, BlockError
             map.extend([0, 0]);
             continue;
         };
-        let at = node
-            .blocks
-            .iter()
-            .rposition(|known| *known == block)
-            .unwrap_or_else(|| {
-                node.blocks.push(block);
-                node.blocks.len() - 1
-            });
+        let at = node.blocks.iter().rposition(|known| *known == block).unwrap_or_else(|| {
+            node.blocks.push(block);
+            node.blocks.len() - 1
+        });
         map.extend([at as u8 + 1, index]);
     }
     node.pages = map.into();

@@ -73,10 +73,7 @@ fn load(database: &Database, modules: &Modules, log: &Path, to: &Points) -> Resu
     if file.manifest().format != database::FORMAT {
         usable = Err(file.invalid("the checkpoint's views have the format of another release"));
     }
-    if to
-        .iter()
-        .any(|(tenant, point)| point.head.seq < file.span(tenant).head.seq)
-    {
+    if to.iter().any(|(tenant, point)| point.head.seq < file.span(tenant).head.seq) {
         usable = Err(file.invalid("the checkpoint is ahead of the log"));
     }
     match (usable, is_whole) {
@@ -110,22 +107,15 @@ fn load(database: &Database, modules: &Modules, log: &Path, to: &Points) -> Resu
     drop(tables);
     transaction.commit()?;
 
-    let point = |head| LogPoint {
-        head,
-        ..LogPoint::default()
-    };
-    Ok(logs
-        .iter()
-        .map(|(tenant, span)| (tenant.clone(), point(span.head)))
-        .collect())
+    let point = |head| LogPoint { head, ..LogPoint::default() };
+    Ok(logs.iter().map(|(tenant, span)| (tenant.clone(), point(span.head))).collect())
 }
 
 fn remove_rows(tables: &mut Tables<'_>, table: AnyTable, prefix: &[u8]) -> Result<(), ViewError> {
     while let keys = tables.keys(table, prefix, BATCH)?
         && !keys.is_empty()
     {
-        keys.iter()
-            .try_for_each(|key| tables.remove(table, key).map(drop))?;
+        keys.iter().try_for_each(|key| tables.remove(table, key).map(drop))?;
     }
     Ok(())
 }
@@ -191,9 +181,7 @@ pub fn install_checkpoint(views: &Views, store: &BlockStore, record: &Record) ->
         .map_err(unreadable)?;
     if !is_sufficient(&file, &views.shared.modules) {
         std::fs::remove_file(file.path()).map_err(ViewError::io("remove", file.path()))?;
-        return Err(unreadable(
-            file.invalid("another release made it; upgrade all members"),
-        ));
+        return Err(unreadable(file.invalid("another release made it; upgrade all members")));
     }
     // A repair of the views holds this lock while it reads the segments.
     let locked = core.lock();
@@ -201,9 +189,7 @@ pub fn install_checkpoint(views: &Views, store: &BlockStore, record: &Record) ->
     archive::reload(tail).map_err(unreadable)?;
     drop(locked);
     if tail.checkpoint().is_none_or(|used| used.path() != file.path()) {
-        return Err(unreadable(
-            file.invalid("it does not match this node's log; run `stead log verify`"),
-        ));
+        return Err(unreadable(file.invalid("it does not match this node's log; run `stead log verify`")));
     }
     archive::remove_archived(tail, &mirror).map_err(unreadable)?;
     Ok(true)

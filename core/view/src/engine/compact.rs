@@ -64,10 +64,7 @@ pub fn compact(views: &Views, erase: bool) -> Result<Option<Compacted>, ViewErro
             return Ok(None);
         }
     }
-    Ok(Some(Compacted {
-        before_bytes,
-        after_bytes: disk_bytes(&path)?,
-    }))
+    Ok(Some(Compacted { before_bytes, after_bytes: disk_bytes(&path)? }))
 }
 
 fn copy(

@@ -69,19 +69,12 @@ struct Batch<'t> {
 impl Core {
     /// The end of each tenant's log.
     pub(super) fn points(&self) -> Points {
-        self.writers
-            .iter()
-            .map(|(tenant, writer)| (tenant.clone(), writer.point()))
-            .collect()
+        self.writers.iter().map(|(tenant, writer)| (tenant.clone(), writer.point())).collect()
     }
 
     /// The applied progress.
     pub(super) fn progress(&self) -> Progress {
-        Progress {
-            marker: self.marker.clone(),
-            points: self.points(),
-            purged: self.purged.clone(),
-        }
+        Progress { marker: self.marker.clone(), points: self.points(), purged: self.purged.clone() }
     }
 
     /// Applies entries in order, all or (on error) none.
@@ -90,10 +83,7 @@ impl Core {
         let empty = entries.iter().all(|entry| entry.appends.is_empty());
         if !empty && !self.options.space.has(MIN_FREE_BYTES) {
             let source = Error::from(ErrorKind::StorageFull);
-            return Err(ViewError::Io {
-                what: "apply".into(),
-                source,
-            });
+            return Err(ViewError::Io { what: "apply".into(), source });
         }
         self.ready()?;
         self.check_order(entries)?;
@@ -116,10 +106,7 @@ impl Core {
         let mut last = self.marker.index;
         for entry in entries {
             if entry.marker.index <= last {
-                let what = format!(
-                    "received entry {} out of order after entry {last}",
-                    entry.marker.index
-                );
+                let what = format!("received entry {} out of order after entry {last}", entry.marker.index);
                 return Err(ViewError::Diverged(what));
             }
             last = entry.marker.index;
@@ -193,10 +180,7 @@ impl Core {
         };
         let mut outcomes = Vec::with_capacity(entries.len());
         for entry in entries {
-            let each = entry
-                .appends
-                .iter()
-                .map(|append| self.append(&mut batch, entry.term, append));
+            let each = entry.appends.iter().map(|append| self.append(&mut batch, entry.term, append));
             outcomes.push(each.collect::<Result<_, _>>()?);
         }
         batch.projections.finish(&mut batch.tables)?;
@@ -225,11 +209,7 @@ impl Core {
 
     /// One append: rejected without a trace, or in lines and views.
     fn append(&mut self, batch: &mut Batch<'_>, term: u64, append: &Append) -> Result<Outcome, ViewError> {
-        let before = self
-            .writers
-            .get(&append.tenant)
-            .map(SegmentWriter::point)
-            .unwrap_or_default();
+        let before = self.writers.get(&append.tenant).map(SegmentWriter::point).unwrap_or_default();
         batch.projections.select(&mut batch.tables, &append.tenant)?;
         let failed = preconditions::first_failing(&batch.tables, (before.head.seq, term), append)?;
         if let Some(failed) = failed {
@@ -268,10 +248,7 @@ impl Core {
         if !batch.touched.contains(&append.tenant) {
             batch.touched.insert(append.tenant.clone());
         }
-        Ok(Ok(Appended {
-            first: before.head.seq + 1,
-            last,
-        }))
+        Ok(Ok(Appended { first: before.head.seq + 1, last }))
     }
 
     pub(super) fn writer(&mut self, tenant: &Tenant) -> Result<&mut SegmentWriter, ViewError> {
@@ -283,9 +260,7 @@ impl Core {
     }
 
     pub(super) fn open_writer(&self, tenant: &Tenant, at: LogPoint) -> Result<SegmentWriter, ViewError> {
-        let options = SegmentOptions {
-            rotate_bytes: self.options.rotate_bytes,
-        };
+        let options = SegmentOptions { rotate_bytes: self.options.rotate_bytes };
         SegmentWriter::open(&self.paths.log, tenant, at, options, &self.options.mirror)
             .map_err(ViewError::log(tenant))
     }
@@ -293,10 +268,7 @@ impl Core {
     /// Syncs the lines and blocks, which must precede making the views durable.
     pub(super) fn sync_log_and_blocks(&mut self) -> Result<(), ViewError> {
         for (tenant, writer) in &mut self.writers {
-            writer
-                .flush()
-                .and_then(|()| writer.sync())
-                .map_err(ViewError::log(tenant))?;
+            writer.flush().and_then(|()| writer.sync()).map_err(ViewError::log(tenant))?;
         }
         Ok(self.store.checkpoint()?)
     }
@@ -310,10 +282,7 @@ impl Core {
             return Ok(self.marker.clone());
         }
         if !self.options.space.has(CHECKPOINT_ROOM) {
-            return Err(ViewError::Io {
-                what: "checkpoint".into(),
-                source: ErrorKind::StorageFull.into(),
-            });
+            return Err(ViewError::Io { what: "checkpoint".into(), source: ErrorKind::StorageFull.into() });
         }
         self.sync_log_and_blocks()?;
         let database = self.shared.database()?;

@@ -88,18 +88,12 @@ impl Core {
             return Ok(false);
         };
         let record = Tail::open(&self.paths.log).and_then(|tail| archive::last_record(&tail));
-        let head = record
-            .map_err(ViewError::log(tenant))?
-            .map(|record| record.span(tenant).archived);
+        let head = record.map_err(ViewError::log(tenant))?.map(|record| record.span(tenant).archived);
         // The writer refuses any other gap.
         let Some(head) = head.filter(|head| head.seq + 1 == first) else {
             return Ok(false);
         };
-        let start = LogPoint {
-            head,
-            segment: first,
-            offset: 0,
-        };
+        let start = LogPoint { head, segment: first, offset: 0 };
         let writer = self.open_writer(tenant, start)?;
         self.writers.insert(tenant.clone(), writer);
         Ok(true)
@@ -108,9 +102,7 @@ impl Core {
     fn store_lines(&mut self, tenant: &Tenant, lines: &[Bytes]) -> Result<(), ViewError> {
         let writer = self.writer(tenant)?;
         let pushed = lines.iter().try_for_each(|line| writer.push_unparsed(line));
-        pushed
-            .and_then(|()| writer.flush())
-            .map_err(ViewError::log(tenant))
+        pushed.and_then(|()| writer.flush()).map_err(ViewError::log(tenant))
     }
 
     fn adopt_lines(&mut self, tenant: &Tenant, lines: &[Bytes]) -> Result<(), ViewError> {
@@ -137,9 +129,7 @@ impl Core {
         self.shared.commit(transaction)?;
         self.shared.tail.publish(tenant, head);
         drop(publication);
-        let purges = events
-            .iter()
-            .filter_map(|event| Purge::decode(tenant, &event.body));
+        let purges = events.iter().filter_map(|event| Purge::decode(tenant, &event.body));
         self.forget(purges.map(|purge| (purge.tenant, purge.position)));
         Ok(())
     }
@@ -177,9 +167,7 @@ mod tests {
                 second.apply(vec![create(number)]).unwrap();
             }
         }
-        second
-            .install_snapshot(&mut lines(&first_tail, 3), marker(40))
-            .unwrap();
+        second.install_snapshot(&mut lines(&first_tail, 3), marker(40)).unwrap();
         assert_eq!(second.applied(), marker(40));
         assert_eq!(second.heads(), first.heads());
         for engine in [&mut first, &mut second] {
@@ -187,10 +175,7 @@ mod tests {
         }
         let main = Tenant::main();
         assert_eq!(second_tail.head(&main), first_tail.head(&main));
-        assert_eq!(
-            second_views.dump_hash().unwrap(),
-            first_views.dump_hash().unwrap()
-        );
+        assert_eq!(second_views.dump_hash().unwrap(), first_views.dump_hash().unwrap());
         assert_eq!(second_views.names().unwrap().buckets().unwrap().len(), 41);
     }
 
@@ -204,14 +189,9 @@ mod tests {
         first.apply(vec![entry]).unwrap();
         let lines = tail.read(&acme, 1, 1).unwrap().into_iter().map(|line| line.bytes);
         let mut chunk = Some((acme, lines.collect()));
-        second
-            .install_snapshot(&mut || Ok(chunk.take()), marker(1))
-            .unwrap();
+        second.install_snapshot(&mut || Ok(chunk.take()), marker(1)).unwrap();
         assert!(second_views.names().unwrap().buckets().unwrap().is_empty());
-        assert_eq!(
-            second_views.dump_hash().unwrap(),
-            first_views.dump_hash().unwrap()
-        );
+        assert_eq!(second_views.dump_hash().unwrap(), first_views.dump_hash().unwrap());
     }
 
     #[test]
@@ -235,10 +215,7 @@ mod tests {
             from()
         };
         assert!(second.install_snapshot(&mut gap, marker(20)).is_err());
-        assert!(
-            second.apply(vec![create(2)]).is_err(),
-            "it must be opened again first"
-        );
+        assert!(second.apply(vec![create(2)]).is_err(), "it must be opened again first");
         drop((second, views));
         let (second, views, tail) = open(two.path(), "bb");
         assert_eq!(second.applied(), marker(1));

@@ -91,17 +91,12 @@ impl Machine for Engine {
 
     fn heads(&self) -> Vec<(Tenant, Position)> {
         let points = self.core.lock().points();
-        points
-            .into_iter()
-            .map(|(tenant, point)| (tenant, point.head.seq))
-            .collect()
+        points.into_iter().map(|(tenant, point)| (tenant, point.head.seq)).collect()
     }
 
     fn export(&self) -> Option<stead_log::StatePages> {
         let pages = self.core.lock().export();
-        pages
-            .inspect_err(|error| tracing::warn!(%error, "cannot export the views for a snapshot"))
-            .ok()
+        pages.inspect_err(|error| tracing::warn!(%error, "cannot export the views for a snapshot")).ok()
     }
 
     fn stage(&mut self, pages: stead_log::StatePages) -> Result<(), MachineError> {

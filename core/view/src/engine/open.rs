@@ -61,20 +61,10 @@ pub(super) fn open(options: EngineOptions, store: BlockStore, modules: Modules) 
         CheckedFile::remove(leftover).map_err(ViewError::io("remove", leftover))?;
     }
     let applied = applied::read(&paths.applied)?;
-    let behind = |progress: &Progress| {
-        applied
-            .as_ref()
-            .is_some_and(|a| a.marker.index > progress.marker.index)
-    };
+    let behind =
+        |progress: &Progress| applied.as_ref().is_some_and(|a| a.marker.index > progress.marker.index);
 
-    let share = |database| {
-        Shared::new(
-            tail.clone(),
-            database,
-            modules.clone(),
-            Some(options.tasks.clone()),
-        )
-    };
+    let share = |database| Shared::new(tail.clone(), database, modules.clone(), Some(options.tasks.clone()));
     if let Some((database, progress, outdated)) = open_views(&paths, &modules, options.cache_bytes)? {
         if behind(&progress) {
             tracing::warn!("the views are older than the last checkpoint; rebuilding them");
@@ -83,9 +73,8 @@ pub(super) fn open(options: EngineOptions, store: BlockStore, modules: Modules) 
                 Ok(writers) => {
                     // After a crash during a checkpoint, the views are ahead. The WAL is then purged up to their position,
                     // so a start without them needs that position too.
-                    let is_ahead = applied
-                        .as_ref()
-                        .is_none_or(|applied| applied.marker.index < progress.marker.index);
+                    let is_ahead =
+                        applied.as_ref().is_none_or(|applied| applied.marker.index < progress.marker.index);
                     if is_ahead && let Err(error) = applied::write(&options.mirror, &paths.applied, &progress)
                     {
                         tracing::warn!(%error, "cannot record the applied position");
@@ -140,9 +129,7 @@ fn core(
 ) -> Result<Core, ViewError> {
     let snapshot = Snapshot::begin(shared.database()?)?;
     let purged = crate::purge::list(&snapshot)?;
-    let has_checkpoint = snapshot
-        .get(TableId::Sealed, CHECKPOINT_ROW, |_| Ok(()))?
-        .is_some();
+    let has_checkpoint = snapshot.get(TableId::Sealed, CHECKPOINT_ROW, |_| Ok(()))?.is_some();
     drop(snapshot);
     let (marker, durable) = (progress.marker.clone(), progress);
     let mut core = Core {
@@ -178,14 +165,12 @@ fn open_views(
     if !paths.database.exists() {
         return Ok(None);
     }
-    let opened = database::open_file(&paths.database, cache_bytes)
-        .map(Arc::new)
-        .and_then(|database| {
-            let progress = database::progress(database.clone())?;
-            let outdated = progress.is_some() && modules.need_rebuild(database.clone())?;
-            let database = Arc::into_inner(database).expect("the snapshot that shared it is gone");
-            Ok(progress.map(|progress| (database, progress, outdated)))
-        });
+    let opened = database::open_file(&paths.database, cache_bytes).map(Arc::new).and_then(|database| {
+        let progress = database::progress(database.clone())?;
+        let outdated = progress.is_some() && modules.need_rebuild(database.clone())?;
+        let database = Arc::into_inner(database).expect("the snapshot that shared it is gone");
+        Ok(progress.map(|progress| (database, progress, outdated)))
+    });
     match opened {
         Ok(Some(found)) => Ok(Some(found)),
         Ok(None) => {
@@ -207,16 +192,10 @@ fn open_writers(
     progress: &Progress,
     options: &EngineOptions,
 ) -> Result<BTreeMap<Tenant, SegmentWriter>, ViewError> {
-    let mut at: Points = tail
-        .tenants()
-        .into_iter()
-        .map(|tenant| (tenant, LogPoint::default()))
-        .collect();
+    let mut at: Points = tail.tenants().into_iter().map(|tenant| (tenant, LogPoint::default())).collect();
     at.extend(progress.points.clone());
     at.retain(|tenant, _| !progress.purged.contains_key(tenant));
-    let segments = SegmentOptions {
-        rotate_bytes: options.rotate_bytes,
-    };
+    let segments = SegmentOptions { rotate_bytes: options.rotate_bytes };
     let mut writers = BTreeMap::new();
     for (tenant, point) in at {
         let writer = SegmentWriter::open(&paths.log, &tenant, point, segments, &options.mirror);

@@ -24,8 +24,7 @@ impl Core {
             self.purged.entry(tenant).or_insert(position);
         }
         if self.purged.len() != before {
-            self.purged_events
-                .store(self.purged.values().sum(), Ordering::SeqCst);
+            self.purged_events.store(self.purged.values().sum(), Ordering::SeqCst);
         }
     }
 }

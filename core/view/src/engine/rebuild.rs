@@ -35,27 +35,16 @@ pub(crate) fn fold(
     progress: OnProgress<'_>,
 ) -> Result<u64, ViewError> {
     let after = |tenant| from.get(tenant).map_or(0, |point| point.head.seq);
-    let total = to
-        .iter()
-        .map(|(tenant, point)| point.head.seq.saturating_sub(after(tenant)))
-        .sum();
+    let total = to.iter().map(|(tenant, point)| point.head.seq.saturating_sub(after(tenant))).sum();
     let mut done = 0;
     let mut logs = Vec::from_iter(to);
     // Its purges must follow the events of the purged tenants.
     logs.sort_by_key(|(tenant, _)| tenant.as_str() == "system");
     for (tenant, point) in logs {
-        database::fold_log(
-            database,
-            modules,
-            log,
-            tenant,
-            after(tenant),
-            point.head,
-            &mut |folded| {
-                done += folded;
-                progress(done, total);
-            },
-        )?;
+        database::fold_log(database, modules, log, tenant, after(tenant), point.head, &mut |folded| {
+            done += folded;
+            progress(done, total);
+        })?;
     }
     Ok(done)
 }
@@ -68,10 +57,9 @@ pub(crate) fn swap_in(paths: &Paths) -> Result<(), ViewError> {
         name.push(".crc");
         PathBuf::from(name)
     };
-    for (from, to) in [
-        (paths.fresh.clone(), paths.database.clone()),
-        (beside(&paths.fresh), beside(&paths.database)),
-    ] {
+    for (from, to) in
+        [(paths.fresh.clone(), paths.database.clone()), (beside(&paths.fresh), beside(&paths.database))]
+    {
         fs::rename(&from, &to).map_err(ViewError::io("rename to", &to))?;
     }
     let directory = fs::File::open(&paths.state).and_then(|directory| directory.sync_all());
@@ -125,13 +113,8 @@ impl Core {
         let progress = self.progress();
         let cache_bytes = self.options.cache_bytes;
         checkpoint::restore_file(&self.paths.log, &self.store, &self.options.mirror);
-        let database = rebuild_in_place(
-            &self.paths,
-            &self.shared.modules,
-            &progress,
-            cache_bytes,
-            &mut |_, _| {},
-        )?;
+        let database =
+            rebuild_in_place(&self.paths, &self.shared.modules, &progress, cache_bytes, &mut |_, _| {})?;
         self.record_durable(progress)?;
         self.shared.replace(database);
         tracing::info!("rebuilt the views from the log");
@@ -140,10 +123,7 @@ impl Core {
 
     /// Reopens the database at its last durable commit, and folds the later events.
     fn reopen(&mut self) -> Result<Database, ViewError> {
-        let database = Arc::new(database::open_file(
-            &self.paths.database,
-            self.options.cache_bytes,
-        )?);
+        let database = Arc::new(database::open_file(&self.paths.database, self.options.cache_bytes)?);
         if let Err(error) = self.catch_up(&database) {
             // Closing it would persist the folded events without their marker.
             std::mem::forget(database);
@@ -157,14 +137,7 @@ impl Core {
     fn catch_up(&mut self, database: &Arc<Database>) -> Result<(), ViewError> {
         let damaged = || ViewError::Damaged("it has no applied position".into());
         let then = database::progress(database.clone())?.ok_or_else(damaged)?;
-        fold(
-            database,
-            &self.shared.modules,
-            &self.paths.log,
-            &then.points,
-            &self.points(),
-            &mut |_, _| {},
-        )?;
+        fold(database, &self.shared.modules, &self.paths.log, &then.points, &self.points(), &mut |_, _| {})?;
         let progress = self.progress();
         database::commit_durably(database, &progress)?;
         self.record_durable(progress)
@@ -202,14 +175,7 @@ impl Replacement {
         let mut core = self.core.lock();
         core.check_writable()?;
         let progress = core.progress();
-        fold(
-            &database,
-            &shared.modules,
-            &self.paths.log,
-            &self.points,
-            &progress.points,
-            &mut |_, _| {},
-        )?;
+        fold(&database, &shared.modules, &self.paths.log, &self.points, &progress.points, &mut |_, _| {})?;
         core.sync_log_and_blocks()?;
         database::commit_durably(&database, &progress)?;
         swap_in(&self.paths)?;
@@ -225,13 +191,8 @@ pub(crate) fn rebuild(shared: &Arc<Shared>, on_progress: OnProgress<'_>) -> Resu
     let _one = shared.rebuild.lock();
     let (snapshot, replacement) = Replacement::start(shared)?;
     let database = Arc::new(begin(&replacement.paths, replacement.options.cache_bytes)?);
-    let events = fold_all(
-        &database,
-        &shared.modules,
-        &replacement.paths.log,
-        &replacement.points,
-        on_progress,
-    )?;
+    let events =
+        fold_all(&database, &shared.modules, &replacement.paths.log, &replacement.points, on_progress)?;
     let report = compare(&snapshot, &Snapshot::begin(database.clone())?, events)?;
     drop(snapshot);
     let database = Arc::into_inner(database).expect("the snapshots that shared it are gone");
@@ -249,12 +210,7 @@ pub(crate) fn compare(old: &Snapshot, new: &Snapshot, events: u64) -> Result<Reb
         .filter(|(name, hash)| stood.get(*name) != Some(hash))
         .map(|(name, _)| name.clone())
         .collect();
-    Ok(RebuildReport {
-        equal: different.is_empty(),
-        different,
-        events,
-        tables,
-    })
+    Ok(RebuildReport { equal: different.is_empty(), different, events, tables })
 }
 
 #[cfg(test)]
@@ -276,20 +232,13 @@ mod tests {
             let core = engine.core.lock();
             // Lose the commits that are not durable, as an I/O error would.
             std::mem::forget(core.shared.database().unwrap());
-            core.shared
-                .remember(&ViewError::from(redb::Error::Io(std::io::Error::other(
-                    "injected",
-                ))));
+            core.shared.remember(&ViewError::from(redb::Error::Io(std::io::Error::other("injected"))));
         }
         engine.apply(vec![create(3)]).unwrap();
         assert_eq!(views.names().unwrap().buckets().unwrap().len(), 3);
         let later = views.dump_hash().unwrap();
         assert_ne!(later, hash);
-        engine
-            .core
-            .lock()
-            .shared
-            .remember(&ViewError::Damaged("injected".into()));
+        engine.core.lock().shared.remember(&ViewError::Damaged("injected".into()));
         engine.checkpoint().unwrap();
         assert_eq!(views.dump_hash().unwrap(), later);
     }

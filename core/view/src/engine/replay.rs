@@ -55,10 +55,6 @@ impl PendingReplay {
             .map_err(ViewError::log(&tenant))?;
             last_events.extend(last.map(|id| (tenant, id)));
         }
-        Ok((events > 0).then_some(Self {
-            checkpoint: checkpoint.marker,
-            events,
-            last_events,
-        }))
+        Ok((events > 0).then_some(Self { checkpoint: checkpoint.marker, events, last_events }))
     }
 }

@@ -31,12 +31,7 @@ pub fn create(number: u8) -> Committed {
     let draft = Draft {
         actor: Principal("ana".into()),
         at: Timestamp::from_micros(i64::from(number)),
-        body: BucketCreated {
-            owner: None,
-            bucket: format!("bucket{number}"),
-            via: Via::default(),
-        }
-        .into(),
+        body: BucketCreated { owner: None, bucket: format!("bucket{number}"), via: Via::default() }.into(),
         cause: None,
         id: EventId::new(u64::from(number), [number; 10]),
     };
@@ -55,8 +50,5 @@ pub fn create(number: u8) -> Committed {
 
 /// A driver's marker.
 pub fn marker(index: u64) -> Marker {
-    Marker {
-        index,
-        driver: Bytes::from_static(b"driver"),
-    }
+    Marker { index, driver: Bytes::from_static(b"driver") }
 }

@@ -22,10 +22,7 @@ fn put_field(page: &mut Vec<u8>, field: &[u8]) {
 }
 
 fn take_field<'a>(page: &mut &'a [u8]) -> Result<&'a [u8], ViewError> {
-    let field = page
-        .try_get_u32()
-        .ok()
-        .and_then(|length| page.split_off(..length as usize));
+    let field = page.try_get_u32().ok().and_then(|length| page.split_off(..length as usize));
     field.ok_or_else(|| ViewError::Diverged("a page of the view snapshot is truncated".into()))
 }
 
@@ -38,19 +35,13 @@ pub(super) struct Export {
 
 impl Export {
     fn new(snapshot: Snapshot) -> Self {
-        Self {
-            snapshot,
-            tables: AnyTable::all().collect(),
-            from: Vec::new(),
-        }
+        Self { snapshot, tables: AnyTable::all().collect(), from: Vec::new() }
     }
 
     /// Omits the tables that say how far this node has applied the log.
     pub(super) fn projected(snapshot: Snapshot) -> Self {
         let mut export = Self::new(snapshot);
-        export
-            .tables
-            .retain(|table| !matches!(table, AnyTable::BuiltIn(id) if !id.is_projected()));
+        export.tables.retain(|table| !matches!(table, AnyTable::BuiltIn(id) if !id.is_projected()));
         export
     }
 
@@ -81,9 +72,7 @@ fn other_release() -> ViewError {
 /// Writes the rows of a page, and returns their table.
 pub(super) fn store_page(database: &Database, mut page: &[u8]) -> Result<AnyTable, ViewError> {
     let name = take_field(&mut page)?;
-    let table = AnyTable::all()
-        .find(|table| table.name().as_bytes() == name)
-        .ok_or_else(other_release)?;
+    let table = AnyTable::all().find(|table| table.name().as_bytes() == name).ok_or_else(other_release)?;
     let mut transaction = database.begin_write()?;
     transaction.set_durability(Durability::None)?;
     let mut tables = Tables::new(&transaction);
@@ -151,9 +140,7 @@ impl Core {
             Vec::from_iter(heads.map(|(tenant, point)| (tenant.clone(), point.head)))
         };
         if heads(&database::points(&snapshot)?) != heads(&progress.points) {
-            return Err(ViewError::Diverged(
-                "the view snapshot does not match the log".into(),
-            ));
+            return Err(ViewError::Diverged("the view snapshot does not match the log".into()));
         }
         if !self.shared.modules.status(&snapshot)?.is_empty() {
             self.shared.modules.prepare()?;

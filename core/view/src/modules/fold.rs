@@ -28,10 +28,7 @@ struct OpenModule {
 
 impl ModulesFold {
     pub(crate) fn new(modules: Modules) -> Self {
-        Self {
-            modules,
-            open: Vec::new(),
-        }
+        Self { modules, open: Vec::new() }
     }
 
     /// Returns the module's index in `open`.
@@ -54,12 +51,7 @@ impl ModulesFold {
         });
         tables.flush()?;
         let roots = tables.keys(AnyTable::Modules, &scope.key(Section::Roots, &[]), 1)?;
-        self.open.push(OpenModule {
-            scope,
-            stored,
-            status,
-            has_roots: !roots.is_empty(),
-        });
+        self.open.push(OpenModule { scope, stored, status, has_roots: !roots.is_empty() });
         Ok(self.open.len() - 1)
     }
 }
@@ -74,12 +66,7 @@ impl Projection for ModulesFold {
             _ => return Ok(()),
         };
         let index = self.open(tables, &ext.owner, tenant)?;
-        let OpenModule {
-            scope,
-            status,
-            has_roots,
-            ..
-        } = &mut self.open[index];
+        let OpenModule { scope, status, has_roots, .. } = &mut self.open[index];
         let envelope = ext.envelope();
         if let Some(envelope) = &envelope {
             if !status.kinds.contains(&envelope.kind) {

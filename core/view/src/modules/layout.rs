@@ -48,10 +48,7 @@ impl Scope {
     }
 
     pub fn revision(&self, read: &impl Read, subject: &str) -> Result<Position, ViewError> {
-        let stored = read.value(
-            AnyTable::Modules,
-            &self.key(Section::Revisions, subject.as_bytes()),
-        )?;
+        let stored = read.value(AnyTable::Modules, &self.key(Section::Revisions, subject.as_bytes()))?;
         Ok(stored.map_or(0, |Revision(position)| position))
     }
 }
@@ -82,11 +79,7 @@ pub(crate) fn root_rows<'a>(
     from: Option<&[u8]>,
 ) -> Result<Rows<'a>, ViewError> {
     let prefix = Scope::new(&status.module, &status.tenant).key(Section::Roots, &[]);
-    read.rows(
-        AnyTable::Modules,
-        from.unwrap_or_default().max(&prefix),
-        successor(&prefix).as_deref(),
-    )
+    read.rows(AnyTable::Modules, from.unwrap_or_default().max(&prefix), successor(&prefix).as_deref())
 }
 
 /// Returns a root row's `TENANT/TABLE/KEY` and its links.

@@ -53,10 +53,7 @@ impl Schema {
     /// A schema without events. Change `version` whenever a fold or a row type changes: the next start then rebuilds
     /// the tables. A new version must not link to blocks that an earlier one released, because GC may have freed them.
     pub fn new(version: u32) -> Self {
-        Self {
-            version,
-            folds: Vec::new(),
-        }
+        Self { version, folds: Vec::new() }
     }
 
     /// Declares an event kind. The fold must depend only on its arguments. It cannot reject the event: an error or a

@@ -66,10 +66,7 @@ impl Modules {
             };
             return Err(StateError::Invalid(format!("module {name} {problem}")));
         }
-        Ok(Self {
-            schemas: Arc::new(modules),
-            ..Self::default()
-        })
+        Ok(Self { schemas: Arc::new(modules), ..Self::default() })
     }
 
     /// Runs `prepare` before the first event of each module is folded. If it fails, the event is not applied.
@@ -86,10 +83,7 @@ impl Modules {
 
     pub(crate) fn prepare(&self) -> Result<(), ViewError> {
         let prepared = self.on_first_event.as_ref().map_or(Ok(()), |prepare| prepare());
-        prepared.map_err(|source| ViewError::Io {
-            what: "prepare for module state".into(),
-            source,
-        })
+        prepared.map_err(|source| ViewError::Io { what: "prepare for module state".into(), source })
     }
 
     /// Sorted by module and tenant, like the rows of every section.
@@ -116,23 +110,15 @@ impl Modules {
     /// Whether this program has a module whose tables are incomplete or have another version.
     pub(crate) fn need_rebuild(&self, database: Arc<Database>) -> Result<bool, ViewError> {
         let status = self.status(&Snapshot::begin(database)?)?;
-        Ok(status
-            .iter()
-            .any(|status| status.problem.is_some() && self.schemas.contains_key(&*status.module)))
+        Ok(status.iter().any(|status| status.problem.is_some() && self.schemas.contains_key(&*status.module)))
     }
 
     fn describe(&self, stored: StoredStatus) -> ModuleStatus {
-        let StoredStatus {
-            module,
-            tenant,
-            kinds,
-            version,
-            failure,
-        } = stored;
+        let StoredStatus { module, tenant, kinds, version, failure } = stored;
         let problem = match self.schemas.get(&*module) {
-            None => Some(format!(
-                "module {module} has state in the log, but this program does not include it"
-            )),
+            None => {
+                Some(format!("module {module} has state in the log, but this program does not include it"))
+            }
             Some(schema)
                 if version == Some(schema.version)
                     && kinds.iter().all(|kind| schema.kinds().any(|known| known == kind)) =>
@@ -143,11 +129,6 @@ impl Modules {
                 Some(failure.unwrap_or_else(|| format!("the tables of module {module} are out of date")))
             }
         };
-        ModuleStatus {
-            module,
-            tenant,
-            kinds,
-            problem,
-        }
+        ModuleStatus { module, tenant, kinds, problem }
     }
 }

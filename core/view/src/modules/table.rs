@@ -27,11 +27,7 @@ pub struct Table<V> {
 impl<V> Table<V> {
     /// Declares a table. The name must be unique within the module and contain no NUL.
     pub const fn new(name: &'static str) -> Self {
-        Self {
-            name,
-            rewritten: false,
-            row: PhantomData,
-        }
+        Self { name, rewritten: false, row: PhantomData }
     }
 
     /// Frees the blocks of replaced and removed rows within minutes, without a grace period. A long read of them needs a
@@ -43,11 +39,7 @@ impl<V> Table<V> {
     }
 
     fn untyped(&self) -> Table<()> {
-        Table {
-            name: self.name,
-            rewritten: self.rewritten,
-            row: PhantomData,
-        }
+        Table { name: self.name, rewritten: self.rewritten, row: PhantomData }
     }
 }
 
@@ -61,11 +53,7 @@ type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> Result<(), StateError>;
 
 enum Keys<'a> {
     One(&'a [u8]),
-    Range {
-        prefix: &'a [u8],
-        after: Option<&'a [u8]>,
-        limit: usize,
-    },
+    Range { prefix: &'a [u8], after: Option<&'a [u8]>, limit: usize },
 }
 
 impl Keys<'_> {
@@ -80,8 +68,7 @@ impl Keys<'_> {
                 let (from, to) = (full_key(prefix.max(&next)), successor(&full_key(prefix)));
                 let skip = full_key(&[]).len();
                 let rows = read.rows(AnyTable::Modules, &from, to.as_deref())?.take(limit);
-                rows.map(|row| row.map(|row| visit(&row.key()[skip..], row.bytes())))
-                    .collect()
+                rows.map(|row| row.map(|row| visit(&row.key()[skip..], row.bytes()))).collect()
             }
         }
     }
@@ -125,11 +112,7 @@ impl Reader {
         let status = modules.status_of(&snapshot, &scope)?;
         match status.as_ref().and_then(|status| status.problem.clone()) {
             Some(problem) => Err(StateError::Unavailable(problem)),
-            None => Ok(Self {
-                snapshot,
-                scope,
-                status,
-            }),
+            None => Ok(Self { snapshot, scope, status }),
         }
     }
 
@@ -164,9 +147,7 @@ impl Reader {
 
     /// Whether the tenant's log has an event of this kind.
     pub fn has_kind(&self, kind: &str) -> bool {
-        self.status
-            .as_ref()
-            .is_some_and(|status| status.kinds.contains(kind))
+        self.status.as_ref().is_some_and(|status| status.kinds.contains(kind))
     }
 }
 
@@ -189,13 +170,7 @@ impl<'a, 't> Writer<'a, 't> {
         released: &'a ReleasedRoots,
         has_roots: &'a mut bool,
     ) -> Self {
-        Self {
-            tables: RefCell::new(tables),
-            scope,
-            released,
-            has_roots,
-            failure: OnceCell::new(),
-        }
+        Self { tables: RefCell::new(tables), scope, released, has_roots, failure: OnceCell::new() }
     }
 
     pub(super) fn finish(self) -> Result<(), ViewError> {

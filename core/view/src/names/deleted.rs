@@ -22,12 +22,7 @@ pub fn deleted_bucket_body(bucket: &str, id: u64, new_name: Option<&str>) -> Bod
         .into_iter()
         .chain(new_name.map(|name| (NEW_NAME, name.into())));
     let body = Ipld::Map(fields.map(|(key, value)| (key.to_owned(), value)).collect());
-    Ext {
-        body,
-        owner: OWNER.to_owned(),
-        version: 1,
-    }
-    .into()
+    Ext { body, owner: OWNER.to_owned(), version: 1 }.into()
 }
 
 pub(super) fn is_event(ext: &Ext) -> bool {
@@ -55,9 +50,7 @@ pub(super) fn fold(tables: &mut Tables<'_>, ext: &Ext) -> Result<(), ViewError> 
         if states.is_empty() {
             return Ok(());
         }
-        states
-            .iter()
-            .try_for_each(|state| tables.remove(TableId::History, state).map(drop))?;
+        states.iter().try_for_each(|state| tables.remove(TableId::History, state).map(drop))?;
     }
 }
 
@@ -79,10 +72,7 @@ impl Names {
         let all = self.snapshot.rows(TableId::GoneBuckets, &[], None)?.map(|row| {
             let row = row?;
             let name = row.key().split(|byte| *byte == 0).next().unwrap_or_default();
-            Ok((
-                String::from_utf8_lossy(name).into_owned(),
-                row.value::<StoredBucket>()?.record(),
-            ))
+            Ok((String::from_utf8_lossy(name).into_owned(), row.value::<StoredBucket>()?.record()))
         });
         all.collect()
     }
@@ -99,20 +89,11 @@ impl Names {
         let Some(bucket) = read::bucket(&*self.snapshot, bucket)? else {
             return Ok((found, None));
         };
-        let (layout, start) = (
-            Layout::new(&*self.snapshot, &bucket),
-            listing::start(prefix, after, None),
-        );
+        let (layout, start) = (Layout::new(&*self.snapshot, &bucket), listing::start(prefix, after, None));
         let mut merge = Merge::begin(layout, &[TableId::Versions, TableId::History], prefix, &start)?;
         for location in layout.replaced_directories()? {
             let key = layout.key(&location)?.into_owned();
-            let scan = Scan::below(
-                Directory { key, location },
-                layout,
-                TableId::History,
-                prefix,
-                &start,
-            )?;
+            let scan = Scan::below(Directory { key, location }, layout, TableId::History, prefix, &start)?;
             merge.add(TableId::History, scan)?;
         }
         for _ in 0..max {
@@ -126,29 +107,19 @@ impl Names {
                 let state = state.record(table == TableId::Versions);
                 deleted = deleted.max(state.superseded.map_or(state.at, |(_, at)| at));
                 if !state.marker
-                    && last
-                        .as_ref()
-                        .is_none_or(|last| (last.listed, last.seq) < (state.listed, state.seq))
+                    && last.as_ref().is_none_or(|last| (last.listed, last.seq) < (state.listed, state.seq))
                 {
                     last = Some(state);
                 }
             }
             if self
                 .snapshot
-                .get(
-                    TableId::Current,
-                    &rows::current(bucket.id, &layout.locate(&key)?),
-                    |_| Ok(()),
-                )?
+                .get(TableId::Current, &rows::current(bucket.id, &layout.locate(&key)?), |_| Ok(()))?
                 .is_none()
                 && let Some(last) = last
                 && !is_outdated(self, last.seq)?
             {
-                found.push(DeletedObject {
-                    key: key.clone(),
-                    deleted,
-                    last,
-                });
+                found.push(DeletedObject { key: key.clone(), deleted, last });
             }
             examined = Some(key);
         }

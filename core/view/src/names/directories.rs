@@ -188,10 +188,8 @@ fn removed(
         let layout = Layout::new(&*tables, bucket);
         let row = time_row(bucket.id, &layout.locate(directory)?);
         let start = Start::At(directory.to_owned());
-        let remains = directory.is_empty()
-            || Scan::new(layout, TableId::Current, directory, &start)?
-                .next()?
-                .is_some();
+        let remains =
+            directory.is_empty() || Scan::new(layout, TableId::Current, directory, &start)?.next()?.is_some();
         if !remains {
             tables.remove(TableId::Retention, &row)?;
             continue;

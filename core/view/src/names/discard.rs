@@ -148,11 +148,7 @@ pub fn has_gaps(names: &Names, bucket: &str) -> Result<bool, ViewError> {
     let Some(bucket) = names.id(bucket)? else {
         return Ok(false);
     };
-    Ok(names
-        .snapshot
-        .prefixed(TableId::Retention, &gaps_of(bucket))?
-        .next()
-        .is_some())
+    Ok(names.snapshot.prefixed(TableId::Retention, &gaps_of(bucket))?.next().is_some())
 }
 
 /// The row in `names.retention` that marks a state as outdated.
@@ -162,9 +158,7 @@ fn outdated_mark(written: Position) -> Vec<u8> {
 
 /// Whether a state was erased, or a later state of the same key was discarded. An undelete must not return it.
 pub fn is_outdated(names: &Names, written: Position) -> Result<bool, ViewError> {
-    let mark = names
-        .snapshot
-        .get(TableId::Retention, &outdated_mark(written), |_| Ok(()))?;
+    let mark = names.snapshot.get(TableId::Retention, &outdated_mark(written), |_| Ok(()))?;
     Ok(mark.is_some())
 }
 
@@ -181,18 +175,9 @@ pub(super) fn remove_state(tables: &mut Tables<'_>, row: &[u8]) -> Result<(), Vi
 impl Discard {
     /// The event's body.
     pub fn body(self) -> Body {
-        let fields = [
-            ("discard_bucket", self.bucket),
-            ("exempt", self.exempt),
-            ("through", self.through),
-        ];
+        let fields = [("discard_bucket", self.bucket), ("exempt", self.exempt), ("through", self.through)];
         let fields = fields.map(|(name, value)| (name.to_owned(), Ipld::Integer(value.into())));
-        Ext {
-            body: Ipld::Map(fields.into()),
-            owner: OWNER.to_owned(),
-            version: 1,
-        }
-        .into()
+        Ext { body: Ipld::Map(fields.into()), owner: OWNER.to_owned(), version: 1 }.into()
     }
 
     pub(super) fn of(ext: &Ext) -> Option<Self> {
@@ -203,11 +188,7 @@ impl Discard {
             Ok(Some(Ipld::Integer(value))) => u64::try_from(*value).ok(),
             _ => None,
         };
-        Some(Self {
-            bucket: field("discard_bucket")?,
-            exempt: field("exempt")?,
-            through: field("through")?,
-        })
+        Some(Self { bucket: field("discard_bucket")?, exempt: field("exempt")?, through: field("through")? })
     }
 
     pub(super) fn fold(self, tables: &mut Tables<'_>, released: &ReleasedRoots) -> Result<(), ViewError> {
@@ -272,11 +253,7 @@ impl Discard {
         if known.is_some_and(|known| known.end >= end) {
             return Ok(());
         }
-        let gap = Gap {
-            exempt: self.exempt,
-            end,
-            end_micros: time.as_micros(),
-        };
+        let gap = Gap { exempt: self.exempt, end, end_micros: time.as_micros() };
         tables.set(TableId::Retention, &row, &gap)
     }
 }

@@ -129,11 +129,7 @@ impl Projection for NamesFold {
 
 impl NamesFold {
     pub(crate) fn new(released: Arc<ReleasedRoots>) -> Self {
-        Self {
-            buckets: BTreeMap::new(),
-            counts: BTreeMap::new(),
-            released,
-        }
+        Self { buckets: BTreeMap::new(), counts: BTreeMap::new(), released }
     }
 
     pub(super) fn bucket(
@@ -183,11 +179,7 @@ impl NamesFold {
             return Ok(());
         }
         self.buckets.remove(name);
-        tables.set(
-            TableId::Buckets,
-            name.as_bytes(),
-            &StoredBucket::new(event, created.owner.clone()),
-        )
+        tables.set(TableId::Buckets, name.as_bytes(), &StoredBucket::new(event, created.owner.clone()))
     }
 
     fn set_versioning(
@@ -311,11 +303,7 @@ impl NamesFold {
         if tables.get(TableId::Uploads, &row, |_| Ok(()))?.is_none() {
             return Ok(());
         }
-        tables.set(
-            TableId::Parts,
-            &rows::part(&upload, part.number),
-            &StoredPart::new(event, part),
-        )
+        tables.set(TableId::Parts, &rows::part(&upload, part.number), &StoredPart::new(event, part))
     }
 }
 
@@ -342,9 +330,7 @@ fn prune(tables: &mut Tables<'_>, before: Timestamp, now: Timestamp) -> Result<(
     let mut retained = snapshots::Retained::default();
     loop {
         let due = tables.rows(TableId::Superseded, &[], Some(&end))?.take(CHUNK);
-        let due: Vec<Vec<u8>> = due
-            .map(|row| Ok(row?.key().to_vec()))
-            .collect::<Result<_, ViewError>>()?;
+        let due: Vec<Vec<u8>> = due.map(|row| Ok(row?.key().to_vec())).collect::<Result<_, ViewError>>()?;
         for row in &due {
             if !retained.contains(tables, &row[8..])? {
                 remove_state(tables, &row[8..])?;
@@ -359,10 +345,7 @@ fn prune(tables: &mut Tables<'_>, before: Timestamp, now: Timestamp) -> Result<(
     for row in tables.rows(TableId::GoneBuckets, &[], None)? {
         let row = row?;
         let bucket = row.value::<StoredBucket>()?;
-        if bucket
-            .deleted
-            .is_some_and(|(_, micros)| micros < before.as_micros())
-        {
+        if bucket.deleted.is_some_and(|(_, micros)| micros < before.as_micros()) {
             gone.push((row.key().to_vec(), bucket.id));
         }
     }
@@ -375,11 +358,7 @@ fn prune(tables: &mut Tables<'_>, before: Timestamp, now: Timestamp) -> Result<(
     let reset = before == Timestamp::default() && pruned.is_some_and(|pruned| pruned > now);
     let before = if reset { now } else { before };
     if reset || pruned.is_none_or(|pruned| pruned < before) {
-        tables.put(
-            TableId::Retention,
-            super::PRUNED_KEY,
-            &before.as_micros().to_be_bytes(),
-        )?;
+        tables.put(TableId::Retention, super::PRUNED_KEY, &before.as_micros().to_be_bytes())?;
     }
     Ok(())
 }

@@ -15,10 +15,8 @@ const TABLES: [TableId; 3] = [TableId::Current, TableId::Versions, TableId::Hist
 
 fn states(snapshot: &Snapshot, bucket: u64, key: &str) -> Result<Vec<(TableId, StoredObject)>, ViewError> {
     let current = snapshot.value(TableId::Current, &rows::current(bucket, key))?;
-    let mut states: Vec<(TableId, StoredObject)> = current
-        .map(|state| (TableId::Current, state))
-        .into_iter()
-        .collect();
+    let mut states: Vec<(TableId, StoredObject)> =
+        current.map(|state| (TableId::Current, state)).into_iter().collect();
     for table in [TableId::Versions, TableId::History] {
         for row in snapshot.prefixed(table, &rows::of_key(bucket, key))? {
             states.push((table, row?.value()?));
@@ -124,10 +122,7 @@ impl Names {
         };
         let location = Layout::new(&*self.snapshot, &bucket).at(position).locate(key)?;
         let states = states(&self.snapshot, bucket.id, &location)?;
-        Ok(states
-            .into_iter()
-            .find(|(_, state)| state.stood_at(position))
-            .and_then(shown))
+        Ok(states.into_iter().find(|(_, state)| state.stood_at(position)).and_then(shown))
     }
 
     /// Like [`Self::list`], as of `position`.

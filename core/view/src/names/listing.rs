@@ -53,8 +53,7 @@ impl Names {
                 scan = seek(Start::AfterPrefix(last.clone()))?;
             } else {
                 last.clone_from(&key);
-                page.objects
-                    .push((key, row.value::<StoredObject>()?.record(true)));
+                page.objects.push((key, row.value::<StoredObject>()?.record(true)));
             }
         }
         Ok(page)
@@ -77,9 +76,7 @@ impl Names {
         let mut before = match &begin {
             Start::Within(key, seq) => {
                 let newest = Merge::begin(layout, &TABLES, &query.prefix, &Start::At(key.clone()))?.next()?;
-                newest
-                    .filter(|(found, _, state)| found == key && state.seq >= *seq)
-                    .map(|(found, ..)| found)
+                newest.filter(|(found, _, state)| found == key && state.seq >= *seq).map(|(found, ..)| found)
             }
             _ => None,
         };
@@ -111,11 +108,7 @@ impl Names {
     }
 
     fn versions_start(&self, bucket: &StoredBucket, query: &VersionQuery) -> Result<Start, ViewError> {
-        let begin = start(
-            &query.prefix,
-            query.key_marker.as_deref(),
-            query.delimiter.as_deref(),
-        );
+        let begin = start(&query.prefix, query.key_marker.as_deref(), query.delimiter.as_deref());
         let (Start::After(key), Some(version)) = (&begin, &query.version_marker) else {
             return Ok(begin);
         };
@@ -138,10 +131,7 @@ impl Names {
         version: &str,
     ) -> Result<Option<u64>, ViewError> {
         let location = Layout::new(&*self.snapshot, bucket).locate(key)?;
-        for row in self
-            .snapshot
-            .prefixed(TableId::History, &rows::of_key(bucket.id, &location))?
-        {
+        for row in self.snapshot.prefixed(TableId::History, &rows::of_key(bucket.id, &location))? {
             let state: StoredObject = row?.value()?;
             if state.is_version(version) {
                 return Ok(Some(state.seq));

@@ -69,12 +69,7 @@ impl<R> Copy for Layout<'_, R> {}
 impl<'a, R: Read> Layout<'a, R> {
     /// The current layout.
     pub fn new(read: &'a R, bucket: &StoredBucket) -> Self {
-        Self {
-            read,
-            bucket: bucket.id,
-            at: Position::MAX,
-            is_redirected: bucket.redirected,
-        }
+        Self { read, bucket: bucket.id, at: Position::MAX, is_redirected: bucket.redirected }
     }
 
     pub fn at(self, at: Position) -> Self {
@@ -89,18 +84,13 @@ impl<'a, R: Read> Layout<'a, R> {
             return Ok(None);
         };
         let row = row?;
-        let position = row
-            .key()
-            .last_chunk()
-            .map_or(0, |bytes| !u64::from_be_bytes(*bytes));
+        let position = row.key().last_chunk().map_or(0, |bytes| !u64::from_be_bytes(*bytes));
         Ok(Some((text(row.bytes())?, position)))
     }
 
     /// The directory that an entry names.
     pub fn follow(&self, entry: String) -> Result<String, ViewError> {
-        Ok(self
-            .find(Index::Redirects, &entry)?
-            .map_or(entry, |(directory, _)| directory))
+        Ok(self.find(Index::Redirects, &entry)?.map_or(entry, |(directory, _)| directory))
     }
 
     pub fn locate<'k>(&self, key: &'k str) -> Result<Cow<'k, str>, ViewError> {
@@ -126,9 +116,7 @@ impl<'a, R: Read> Layout<'a, R> {
         let (directory, name) = location.split_at(location.rfind('/').map_or(0, |slash| slash + 1));
         let (mut directory, mut key) = (directory.to_owned(), name.to_owned());
         while !directory.is_empty() {
-            let entry = self
-                .find(Index::Entries, &directory)?
-                .map_or(directory, |(entry, _)| entry);
+            let entry = self.find(Index::Entries, &directory)?.map_or(directory, |(entry, _)| entry);
             let (parent, name) = split_last(&entry);
             key.insert_str(0, name);
             directory = parent.to_owned();
@@ -139,10 +127,7 @@ impl<'a, R: Read> Layout<'a, R> {
     /// The first redirected entry below `directory` that sorts after the location `after`.
     pub fn next_redirect(&self, directory: &str, after: &[u8]) -> Result<Option<String>, ViewError> {
         let row = |location: &[u8]| Index::Redirects.row(&rows::escaped(self.bucket, location));
-        let (mut from, to) = (
-            row(&[after, &[0]].concat()),
-            successor(&row(directory.as_bytes())),
-        );
+        let (mut from, to) = (row(&[after, &[0]].concat()), successor(&row(directory.as_bytes())));
         while let Some(found) = self.read.rows(TableId::Retention, &from, to.as_deref())?.next() {
             let entry = rows::key_of_escaped(&found?.key()[1..], 8)?;
             if self.at == Position::MAX || self.find(Index::Redirects, &entry)?.is_some() {
@@ -155,9 +140,7 @@ impl<'a, R: Read> Layout<'a, R> {
 
     /// The replaced directories of the rows that start with `prefix`.
     fn replaced(&self, prefix: &[u8]) -> Result<Vec<String>, ViewError> {
-        let rows = self
-            .read
-            .prefixed(TableId::Retention, &Index::Replaced.row(prefix))?;
+        let rows = self.read.prefixed(TableId::Retention, &Index::Replaced.row(prefix))?;
         rows.map(|row| text(row?.bytes())).collect()
     }
 
@@ -214,12 +197,7 @@ impl Names {
 
 impl Locations {
     fn layout(&self) -> Layout<'_, Snapshot> {
-        Layout {
-            read: &self.snapshot,
-            bucket: self.bucket,
-            at: self.at,
-            is_redirected: self.is_redirected,
-        }
+        Layout { read: &self.snapshot, bucket: self.bucket, at: self.at, is_redirected: self.is_redirected }
     }
 
     /// The same bucket at another position.
@@ -247,10 +225,7 @@ impl Locations {
     pub fn renames(&self, directory: &str, key: &str) -> Result<Vec<Position>, ViewError> {
         let (layout, mut positions) = (self.layout(), Vec::new());
         let mut location = self.locate(directory)?;
-        let segments = key
-            .strip_prefix(directory)
-            .unwrap_or_default()
-            .split_inclusive('/');
+        let segments = key.strip_prefix(directory).unwrap_or_default().split_inclusive('/');
         for segment in segments.filter(|segment| self.is_redirected && segment.ends_with('/')) {
             location.push_str(segment);
             if let Some((target, position)) = layout.find(Index::Redirects, &location)? {

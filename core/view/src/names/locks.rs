@@ -27,10 +27,7 @@ pub(crate) fn lock_against(read: &impl Read, draft: &Draft) -> Result<Option<Pre
                 (_, Some(bucket)) => state(read, &bucket, on.1, on.2.as_deref())?,
                 (_, None) => None,
             };
-            (
-                on,
-                state.is_some_and(|state| state.is_locked(draft.at, deleted.bypass)),
-            )
+            (on, state.is_some_and(|state| state.is_locked(draft.at, deleted.bypass)))
         }
         Body::ObjectRetained(retained) => {
             let on = (&retained.bucket, &retained.key, &retained.version);
@@ -57,12 +54,11 @@ fn on_bucket(read: &impl Read, body: &Body) -> Result<Option<Precondition>, View
         Body::BucketVersioned(BucketVersioned { bucket, state, .. }) if *state != Versioning::Enabled => {
             bucket
         }
-        Body::BucketConfigured(BucketConfigured {
-            bucket,
-            name,
-            document: None,
-            ..
-        }) if name == OBJECT_LOCK => bucket,
+        Body::BucketConfigured(BucketConfigured { bucket, name, document: None, .. })
+            if name == OBJECT_LOCK =>
+        {
+            bucket
+        }
         Body::BucketDeleted(BucketDeleted { bucket, .. }) => bucket,
         _ => return Ok(None),
     };
@@ -72,11 +68,7 @@ fn on_bucket(read: &impl Read, body: &Body) -> Result<Option<Precondition>, View
     let row = rows::config(found.id, OBJECT_LOCK);
     let locks = read.get(TableId::Configs, &row, |_| Ok(()))?.is_some();
     let forbids = locks && !(matches!(body, Body::BucketDeleted(_)) && is_empty(read, found.id)?);
-    Ok(forbids.then(|| Precondition::Unlocked {
-        bucket: name.clone(),
-        key: String::new(),
-        version: None,
-    }))
+    Ok(forbids.then(|| Precondition::Unlocked { bucket: name.clone(), key: String::new(), version: None }))
 }
 
 fn state(

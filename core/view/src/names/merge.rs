@@ -55,11 +55,7 @@ impl<'a> Merge<'a> {
         mut scan: Scan<'a, Snapshot>,
     ) -> Result<Option<usize>, ViewError> {
         let Some(head) = scan.next()? else { return Ok(None) };
-        self.sources.push(Source {
-            table,
-            scan,
-            head: Some(head),
-        });
+        self.sources.push(Source { table, scan, head: Some(head) });
         Ok(Some(self.sources.len() - 1))
     }
 

@@ -64,12 +64,7 @@ const PRUNED_KEY: &[u8] = b"pruned_before";
 /// pruned states, so split a large range over several events.
 pub fn prune_body(before: Timestamp) -> Body {
     let body = Ipld::Map([(PRUNE_BEFORE.to_owned(), Ipld::String(before.to_string()))].into());
-    Ext {
-        body,
-        owner: OWNER.to_owned(),
-        version: PRUNE_VERSION,
-    }
-    .into()
+    Ext { body, owner: OWNER.to_owned(), version: PRUNE_VERSION }.into()
 }
 
 /// The moment that a prune event names; `None` for any other event.
@@ -86,9 +81,7 @@ fn prune_moment(ext: &Ext) -> Option<Timestamp> {
 
 fn pruned_before(read: &impl Read) -> Result<Option<Timestamp>, ViewError> {
     let micros = read.get(TableId::Retention, PRUNED_KEY, |bytes| {
-        let bytes = bytes
-            .try_into()
-            .map_err(|_| ViewError::Damaged("the row of names.retention".into()))?;
+        let bytes = bytes.try_into().map_err(|_| ViewError::Damaged("the row of names.retention".into()))?;
         Ok(i64::from_be_bytes(bytes))
     })?;
     Ok(micros.map(Timestamp::from_micros))
@@ -101,9 +94,7 @@ mod tests {
     #[test]
     fn a_prune_event_is_understood_and_others_are_not() {
         let before = Timestamp::from_micros(1_700_000_000_000_001);
-        let Body::Ext(mut ext) = prune_body(before) else {
-            panic!("it is an ext event")
-        };
+        let Body::Ext(mut ext) = prune_body(before) else { panic!("it is an ext event") };
         assert_eq!(prune_moment(&ext), Some(before));
         ext.version = 2;
         assert_eq!(prune_moment(&ext), None);

@@ -18,19 +18,11 @@ pub(crate) fn holds(read: &impl Read, precondition: &Precondition) -> Result<boo
             None => true,
         },
         Precondition::Object { bucket, key, expect } => object(read, bucket, key, expect)?,
-        Precondition::VersionExists {
-            bucket: name,
-            key,
-            version: id,
-        } => match bucket(read, name)? {
+        Precondition::VersionExists { bucket: name, key, version: id } => match bucket(read, name)? {
             Some(bucket) => version(read, &bucket, key, id)?.is_some(),
             None => false,
         },
-        Precondition::UploadOpen {
-            bucket: name,
-            key,
-            upload,
-        } => match bucket(read, name)? {
+        Precondition::UploadOpen { bucket: name, key, upload } => match bucket(read, name)? {
             Some(bucket) => uploads::upload(read, bucket.id, key, upload)?.is_some(),
             None => false,
         },
@@ -42,11 +34,9 @@ pub(crate) fn holds(read: &impl Read, precondition: &Precondition) -> Result<boo
 /// The failed precondition of a directory's rename, if the event is one and the directories have changed.
 pub(crate) fn rename_conflict(read: &impl Read, body: &Body) -> Result<Option<Precondition>, ViewError> {
     Ok(match DirectoryRename::decode(body) {
-        Some(rename) if !rename.holds(read)? => Some(Precondition::Object {
-            bucket: rename.bucket,
-            key: rename.from,
-            expect: Expect::Present,
-        }),
+        Some(rename) if !rename.holds(read)? => {
+            Some(Precondition::Object { bucket: rename.bucket, key: rename.from, expect: Expect::Present })
+        }
         _ => None,
     })
 }
@@ -54,12 +44,7 @@ pub(crate) fn rename_conflict(read: &impl Read, body: &Body) -> Result<Option<Pr
 /// Open uploads do not count: they go with their bucket.
 pub(super) fn is_empty(read: &impl Read, bucket: u64) -> Result<bool, ViewError> {
     for table in [TableId::Current, TableId::Versions] {
-        if read
-            .prefixed(table, &bucket.to_be_bytes())?
-            .next()
-            .transpose()?
-            .is_some()
-        {
+        if read.prefixed(table, &bucket.to_be_bytes())?.next().transpose()?.is_some() {
             return Ok(false);
         }
     }

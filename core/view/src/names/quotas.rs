@@ -102,12 +102,7 @@ fn count(read: &impl Read, bucket: &StoredBucket, folder: &str) -> Result<Stored
     };
     let (objects, bytes) = total(TableId::Current)?;
     let (versions, version_bytes) = total(TableId::Versions)?;
-    Ok(StoredCounts {
-        objects,
-        bytes,
-        versions,
-        version_bytes,
-    })
+    Ok(StoredCounts { objects, bytes, versions, version_bytes })
 }
 
 /// The folders with a quota that contain a key or equal it, outermost first.
@@ -217,12 +212,7 @@ fn move_counts(
     for row in tables.keys(TableId::Retention, &destination, usize::MAX)? {
         tables.remove(TableId::Retention, &row)?;
     }
-    move_rows(
-        tables,
-        TableId::Retention,
-        &counts_row(bucket.id, from),
-        &destination,
-    )?;
+    move_rows(tables, TableId::Retention, &counts_row(bucket.id, from), &destination)?;
 
     let mut left = limited_above(&*tables, bucket.id, from)?;
     left.retain(|folder| *folder != from && !to.starts_with(*folder));
@@ -259,12 +249,7 @@ pub(super) fn follow(tables: &mut Tables<'_>, body: &Body) -> Result<(), ViewErr
     // Otherwise a member could shed the quota of a home by moving it into a shared folder.
     let leaves_home = rename.bucket == HOME_BUCKET && from.split('/').next() != to.split('/').next();
     if !leaves_home {
-        move_rows(
-            tables,
-            TableId::Configs,
-            &document_row(bucket.id, from),
-            &document_row(bucket.id, to),
-        )?;
+        move_rows(tables, TableId::Configs, &document_row(bucket.id, from), &document_row(bucket.id, to))?;
     }
     reconcile(tables, &bucket, from)?;
     reconcile(tables, &bucket, to)

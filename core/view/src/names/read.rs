@@ -59,11 +59,7 @@ pub(super) fn version(
 
 impl Names {
     pub(crate) fn new(snapshot: Snapshot, tail: Tail, modules: Modules) -> Self {
-        Self {
-            snapshot: Arc::new(snapshot),
-            tail,
-            modules,
-        }
+        Self { snapshot: Arc::new(snapshot), tail, modules }
     }
 
     pub(super) fn id(&self, bucket_name: &str) -> Result<Option<u64>, ViewError> {
@@ -101,12 +97,10 @@ impl Names {
         let Some(bucket) = self.id(bucket)? else {
             return Ok(None);
         };
-        self.snapshot
-            .get(TableId::Configs, &rows::config(bucket, name), |document| {
-                let text = std::str::from_utf8(document);
-                text.map(str::to_owned)
-                    .map_err(|_| ViewError::Damaged("a document is not UTF-8".into()))
-            })
+        self.snapshot.get(TableId::Configs, &rows::config(bucket, name), |document| {
+            let text = std::str::from_utf8(document);
+            text.map(str::to_owned).map_err(|_| ViewError::Damaged("a document is not UTF-8".into()))
+        })
     }
 
     /// The names of a bucket's configuration documents.
@@ -116,8 +110,7 @@ impl Names {
         };
         let prefix = rows::config(bucket, "");
         let rows = self.snapshot.prefixed(TableId::Configs, &prefix)?;
-        rows.map(|row| Ok(String::from_utf8_lossy(&row?.key()[prefix.len()..]).into_owned()))
-            .collect()
+        rows.map(|row| Ok(String::from_utf8_lossy(&row?.key()[prefix.len()..]).into_owned())).collect()
     }
 
     /// A bucket's totals. They are zero for a missing bucket.
@@ -125,9 +118,7 @@ impl Names {
         let Some(bucket) = self.id(bucket)? else {
             return Ok(Counts::default());
         };
-        let counts = self
-            .snapshot
-            .value::<StoredCounts>(TableId::Counts, &bucket.to_be_bytes())?;
+        let counts = self.snapshot.value::<StoredCounts>(TableId::Counts, &bucket.to_be_bytes())?;
         Ok(counts.unwrap_or_default().record())
     }
 

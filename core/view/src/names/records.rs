@@ -81,10 +81,7 @@ pub struct ObjectRecord {
 impl ObjectRecord {
     /// Whether Object Lock forbids its deletion at `now`. `bypass` overrides only governance retention.
     pub fn is_locked(&self, now: Timestamp, bypass: bool) -> bool {
-        self.hold
-            || self
-                .retention
-                .is_some_and(|retention| retention.is_in_force(now, bypass))
+        self.hold || self.retention.is_some_and(|retention| retention.is_in_force(now, bypass))
     }
 
     /// The version id as S3 writes it: `null` for the null version.

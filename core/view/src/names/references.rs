@@ -105,14 +105,9 @@ impl Reference {
 
     /// The tenant, unless it is `main`, and the id of an object's bucket in that tenant.
     pub fn origin(&self) -> (Option<&Tenant>, Option<u64>) {
-        let is_object = matches!(
-            self.kind,
-            ReferenceKind::Object | ReferenceKind::Version | ReferenceKind::History
-        );
-        (
-            self.tenant.as_ref(),
-            rows::bucket_of(&self.source.1).filter(|_| is_object),
-        )
+        let is_object =
+            matches!(self.kind, ReferenceKind::Object | ReferenceKind::Version | ReferenceKind::History);
+        (self.tenant.as_ref(), rows::bucket_of(&self.source.1).filter(|_| is_object))
     }
 
     /// When an object was overwritten or deleted, unless a snapshot retains it.
@@ -156,10 +151,7 @@ impl ReferenceCursor {
     /// The inverse of [`Self::to_bytes`]. No bytes mean the start.
     pub fn from_bytes(bytes: &[u8]) -> Self {
         let (table, from) = bytes.split_first().unwrap_or((&0, &[]));
-        Self {
-            table: usize::from(*table),
-            from: from.to_vec(),
-        }
+        Self { table: usize::from(*table), from: from.to_vec() }
     }
 }
 
@@ -177,18 +169,13 @@ impl Names {
             MODULES => self
                 .module_references(Some(&cursor.from), max, &mut page)?
                 .map(|from| ReferenceCursor { table: MODULES, from }),
-            _ => self
-                .of(&crate::DATA_TENANT)
-                .own_references(cursor, max, &mut page)?,
+            _ => self.of(&crate::DATA_TENANT).own_references(cursor, max, &mut page)?,
         };
         let following = if cursor.table < MODULES { MODULES } else { TENANTS };
         if next.is_some() || cursor.table == TENANTS {
             return Ok((page, next));
         }
-        let start = ReferenceCursor {
-            table: following,
-            from: Vec::new(),
-        };
+        let start = ReferenceCursor { table: following, from: Vec::new() };
         let (rest, next) = self.references(&start, max.saturating_sub(page.len()))?;
         page.extend(rest);
         Ok((page, next))
@@ -210,10 +197,7 @@ impl Names {
             }
             let cursor = ReferenceCursor::from_bytes(if name == first { cursor } else { &[] });
             let next = names.own_references(&cursor, max.saturating_sub(page.len()), &mut own)?;
-            page.extend(
-                own.into_iter()
-                    .map(|reference| reference.in_tenant(names.tenant())),
-            );
+            page.extend(own.into_iter().map(|reference| reference.in_tenant(names.tenant())));
             if let Some(next) = next {
                 return Ok(Some(ReferenceCursor {
                     table: TENANTS,
@@ -248,22 +232,21 @@ impl Names {
                 let bucket = bucket.map_or("", |(name, _)| name);
                 match kind {
                     ReferenceKind::Upload => page.extend(self.upload_references(bucket, &row)?),
-                    ReferenceKind::Segment => match archive::destination(&*self.snapshot, row.key())? {
-                        Some(Destination::Backup(_)) => {}
-                        destination => {
-                            let segment = decode((table, kind), bucket, layout, &row)?;
-                            page.extend(segment.map(|segment| Reference {
-                                is_in_store: destination.is_some(),
-                                ..segment
-                            }));
+                    ReferenceKind::Segment => {
+                        match archive::destination(&*self.snapshot, row.key())? {
+                            Some(Destination::Backup(_)) => {}
+                            destination => {
+                                let segment = decode((table, kind), bucket, layout, &row)?;
+                                page.extend(segment.map(|segment| Reference {
+                                    is_in_store: destination.is_some(),
+                                    ..segment
+                                }));
+                            }
                         }
-                    },
+                    }
                     ReferenceKind::History if retained.contains(&*self.snapshot, row.key())? => {
                         let history = decode((table, kind), bucket, layout, &row)?;
-                        page.extend(history.map(|history| Reference {
-                            superseded: None,
-                            ..history
-                        }));
+                        page.extend(history.map(|history| Reference { superseded: None, ..history }));
                     }
                     _ => page.extend(decode((table, kind), bucket, layout, &row)?),
                 }
@@ -345,12 +328,7 @@ impl Names {
                 id: Some(id.to_string()),
                 position: Some(part.seq),
                 stripes: part.stripes,
-                ..reference(
-                    (TableId::Parts, ReferenceKind::Upload),
-                    &row,
-                    name.clone(),
-                    part.cid,
-                )
+                ..reference((TableId::Parts, ReferenceKind::Upload), &row, name.clone(), part.cid)
             })
         });
         parts.collect()
@@ -368,10 +346,7 @@ fn decode(
         ReferenceKind::Publication => published::root_of(row)?.map(|root| new(split_key(row), root)),
         ReferenceKind::Pin => {
             let pin = published::pin_record(row)?;
-            Some(Reference {
-                partial: pin.partial,
-                ..new((pin.bucket, pin.key), pin.cid)
-            })
+            Some(Reference { partial: pin.partial, ..new((pin.bucket, pin.key), pin.cid) })
         }
         ReferenceKind::Segment => {
             let segment = row.value::<StoredSegment>()?.0;
@@ -392,9 +367,7 @@ fn decode(
                 None => key,
             };
             let stored = row.value::<StoredObject>()?;
-            let superseded = stored
-                .superseded
-                .map(|(_, micros)| Timestamp::from_micros(micros));
+            let superseded = stored.superseded.map(|(_, micros)| Timestamp::from_micros(micros));
             let object = stored.record(kind != ReferenceKind::History);
             object.cid.map(|root| Reference {
                 id: object.version,

@@ -61,20 +61,14 @@ impl DirectoryRename {
 
     /// The body of the event.
     pub fn into_body(self) -> Result<Body, ipld_core::serde::SerdeError> {
-        let ext = Ext {
-            body: ipld_core::serde::to_ipld(self)?,
-            owner: OWNER.to_owned(),
-            version: 1,
-        };
+        let ext = Ext { body: ipld_core::serde::to_ipld(self)?, owner: OWNER.to_owned(), version: 1 };
         Ok(ext.into())
     }
 
     /// The bucket, if the rename is valid and the destination has `replaced` keys.
     fn check(&self, read: &impl Read, replaced: u64) -> Result<Option<StoredBucket>, ViewError> {
         let (from, to) = (&self.from, &self.to);
-        let is_valid = [from, to]
-            .iter()
-            .all(|prefix| prefix.ends_with('/') && !prefix.contains('\0'))
+        let is_valid = [from, to].iter().all(|prefix| prefix.ends_with('/') && !prefix.contains('\0'))
             && !from.starts_with(to)
             && !to.starts_with(from);
         let Some(bucket) = read::bucket(read, &self.bucket)?.filter(|_| is_valid) else {
@@ -82,10 +76,8 @@ impl DirectoryRename {
         };
         let count = |prefix: &str, max: u64| {
             let start = Start::At(prefix.to_owned());
-            let (mut scan, mut count) = (
-                Scan::new(Layout::new(read, &bucket), TableId::Current, prefix, &start)?,
-                0,
-            );
+            let (mut scan, mut count) =
+                (Scan::new(Layout::new(read, &bucket), TableId::Current, prefix, &start)?, 0);
             while count < max && scan.next()?.is_some() {
                 count += 1;
             }

@@ -31,9 +31,7 @@ impl Names {
         &self,
         since: Option<Timestamp>,
     ) -> Result<impl Iterator<Item = Result<(Option<u64>, Cid), ViewError>> + Send + use<>, ViewError> {
-        let unknown = self
-            .unknown_roots()?
-            .map(|reason| Err(ViewError::Diverged(reason)));
+        let unknown = self.unknown_roots()?.map(|reason| Err(ViewError::Diverged(reason)));
         Ok(self.known_roots(since).chain(unknown))
     }
 
@@ -42,14 +40,9 @@ impl Names {
         &self,
         since: Option<Timestamp>,
     ) -> Result<impl Iterator<Item = Result<Reference, ViewError>> + Send + use<>, ViewError> {
-        let unknown = self
-            .unknown_roots()?
-            .map(|reason| Err(ViewError::Diverged(reason)));
+        let unknown = self.unknown_roots()?.map(|reason| Err(ViewError::Diverged(reason)));
         let is_expired = move |reference: &Reference| {
-            reference
-                .superseded
-                .zip(since)
-                .is_some_and(|(at, since)| at < since)
+            reference.superseded.zip(since).is_some_and(|(at, since)| at < since)
         };
         Ok(self
             .all_references()
@@ -60,11 +53,7 @@ impl Names {
     /// Whether the tenant still stores history that was superseded before `time`.
     pub fn has_history_before(&self, time: Timestamp) -> Result<bool, ViewError> {
         let end = super::rows::superseded_before(time);
-        Ok(self
-            .snapshot
-            .rows(TableId::Superseded, &[], Some(&end))?
-            .next()
-            .is_some())
+        Ok(self.snapshot.rows(TableId::Superseded, &[], Some(&end))?.next().is_some())
     }
 
     /// Like [`Self::reachable_by_bucket`], but ignores unknown roots.
@@ -74,12 +63,7 @@ impl Names {
     ) -> impl Iterator<Item = Result<(Option<u64>, Cid), ViewError>> + Send + use<> {
         self.all_references().flat_map(move |reference| {
             let roots = match reference {
-                Ok(reference)
-                    if reference
-                        .superseded
-                        .zip(since)
-                        .is_some_and(|(at, since)| at < since) =>
-                {
+                Ok(reference) if reference.superseded.zip(since).is_some_and(|(at, since)| at < since) => {
                     [None, None]
                 }
                 Ok(reference) => {

@@ -111,10 +111,7 @@ pub(super) fn key_of_current(row: &[u8]) -> Result<&str, ViewError> {
 
 /// Decodes the object key of a row key that has a suffix of `follows` bytes.
 pub(super) fn key_of_escaped(row: &[u8], follows: usize) -> Result<String, ViewError> {
-    let end = row
-        .len()
-        .checked_sub(follows + END.len())
-        .ok_or_else(|| damaged(row))?;
+    let end = row.len().checked_sub(follows + END.len()).ok_or_else(|| damaged(row))?;
     let escaped = row.get(8..end).ok_or_else(|| damaged(row))?;
     let mut key = Vec::with_capacity(escaped.len());
     let mut bytes = escaped.iter();

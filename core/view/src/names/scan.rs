@@ -125,11 +125,9 @@ impl<'a, R: Read> Scan<'a, R> {
             _ => rows::escaped(bucket, location),
         };
         let start = match before.filter(|_| self.table != TableId::Current) {
-            Some(position) => [
-                &rows::state(bucket, &String::from_utf8_lossy(&first), position)[..],
-                &[0],
-            ]
-            .concat(),
+            Some(position) => {
+                [&rows::state(bucket, &String::from_utf8_lossy(&first), position)[..], &[0]].concat()
+            }
             None => row(&first),
         };
         let end;
@@ -138,10 +136,7 @@ impl<'a, R: Read> Scan<'a, R> {
                 Some(row(entry.as_bytes())),
                 Some([&base.key, &entry[base.location.len()..]].concat().into_bytes()),
             ),
-            None => (
-                successor(&row(base.location.as_bytes())),
-                successor(base.key.as_bytes()),
-            ),
+            None => (successor(&row(base.location.as_bytes())), successor(base.key.as_bytes())),
         };
         self.rows = Some(self.layout.read.rows(self.table, &start, end.as_deref())?);
         self.base = base;

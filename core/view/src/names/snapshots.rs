@@ -27,8 +27,7 @@ pub struct SnapshotRecord {
 impl Names {
     /// A bucket's snapshots, oldest first.
     pub fn snapshots(&self, bucket: &str) -> Result<Vec<SnapshotRecord>, ViewError> {
-        self.id(bucket)?
-            .map_or(Ok(Vec::new()), |id| list(&*self.snapshot, id))
+        self.id(bucket)?.map_or(Ok(Vec::new()), |id| list(&*self.snapshot, id))
     }
 }
 

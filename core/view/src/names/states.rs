@@ -182,10 +182,7 @@ impl NamesFold {
         let counts = self.counts(tables, bucket)?;
         counts.versions = counts.versions.saturating_sub(1);
         counts.version_bytes = counts.version_bytes.saturating_sub(state.size);
-        tables.remove(
-            TableId::VersionIds,
-            &rows::version_id(bucket, key, state.indexed_id()),
-        )?;
+        tables.remove(TableId::VersionIds, &rows::version_id(bucket, key, state.indexed_id()))?;
         tables.remove(TableId::Versions, &rows::state(bucket, key, state.seq))?;
         Ok(())
     }
@@ -227,10 +224,7 @@ pub(super) fn newest_version(
     bucket: u64,
     key: &str,
 ) -> Result<Option<StoredObject>, ViewError> {
-    match read
-        .prefixed(TableId::Versions, &rows::of_key(bucket, key))?
-        .next()
-    {
+    match read.prefixed(TableId::Versions, &rows::of_key(bucket, key))?.next() {
         Some(row) => row?.value().map(Some),
         None => Ok(None),
     }
@@ -250,16 +244,10 @@ pub(super) fn find_version(
             Err(_) => return Ok(None),
         },
     };
-    let seq = read.get(
-        TableId::VersionIds,
-        &rows::version_id(bucket, key, id.as_ref()),
-        |bytes| {
-            let bytes = bytes
-                .try_into()
-                .map_err(|_| ViewError::Damaged("a row of names.version_ids".into()))?;
-            Ok(u64::from_be_bytes(bytes))
-        },
-    )?;
+    let seq = read.get(TableId::VersionIds, &rows::version_id(bucket, key, id.as_ref()), |bytes| {
+        let bytes = bytes.try_into().map_err(|_| ViewError::Damaged("a row of names.version_ids".into()))?;
+        Ok(u64::from_be_bytes(bytes))
+    })?;
     match seq {
         Some(seq) => read.value(TableId::Versions, &rows::state(bucket, key, seq)),
         None => Ok(None),
@@ -290,9 +278,5 @@ fn add_tombstone(
     let row = rows::state(bucket, key, event.seq);
     // A tombstone is useless once all earlier states are pruned, so it expires by its own time.
     tables.put(TableId::Superseded, &rows::superseded(event.at, &row), &[])?;
-    tables.set(
-        TableId::History,
-        &row,
-        &StoredObject::marker(event, deleted, true),
-    )
+    tables.set(TableId::History, &row, &StoredObject::marker(event, deleted, true))
 }

@@ -70,9 +70,7 @@ impl StoredBucket {
             owner: self.owner,
             owner_id: self.owner_id,
             versioning: self.versioning,
-            deleted: self
-                .deleted
-                .map(|(seq, micros)| (seq, Timestamp::from_micros(micros))),
+            deleted: self.deleted.map(|(seq, micros)| (seq, Timestamp::from_micros(micros))),
         }
     }
 }
@@ -193,10 +191,7 @@ impl StoredObject {
 
     /// A delete marker, or the tombstone of an unversioned delete.
     pub(super) fn marker(event: &Event, deleted: &ObjectDeleted, null: bool) -> Self {
-        Self {
-            marker: true,
-            ..Self::blank(event, &deleted.via, null)
-        }
+        Self { marker: true, ..Self::blank(event, &deleted.via, null) }
     }
 
     /// Places or lifts a legal hold.
@@ -210,8 +205,7 @@ impl StoredObject {
     }
 
     fn is_retained(&self, now: Timestamp, bypass: bool) -> bool {
-        self.retention
-            .is_some_and(|retention| retention.is_in_force(now, bypass))
+        self.retention.is_some_and(|retention| retention.is_in_force(now, bypass))
     }
 
     /// Whether the retention may change to `new` at `now`. Extending it in the same mode is always allowed,
@@ -252,16 +246,9 @@ impl StoredObject {
             version: (!self.null).then(|| self.event.to_string()),
             marker: self.marker,
             listed,
-            superseded: self
-                .superseded
-                .map(|(seq, micros)| (seq, Timestamp::from_micros(micros))),
+            superseded: self.superseded.map(|(seq, micros)| (seq, Timestamp::from_micros(micros))),
             actor: self.actor,
-            via: Via {
-                protocol: self.protocol,
-                remote: self.remote,
-                agent: None,
-                request: None,
-            },
+            via: Via { protocol: self.protocol, remote: self.remote, agent: None, request: None },
             cid: self.cid,
             etag: self.etag,
             size: self.size,

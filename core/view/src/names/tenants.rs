@@ -14,12 +14,7 @@ const CLOSED: &str = "closed";
 /// The last event of a deleted tenant. Its log then refuses appends, and its rows are no longer GC roots.
 pub fn close_body() -> Body {
     let body = Ipld::Map([(CLOSED.to_owned(), true.into())].into());
-    Ext {
-        body,
-        owner: OWNER.to_owned(),
-        version: 1,
-    }
-    .into()
+    Ext { body, owner: OWNER.to_owned(), version: 1 }.into()
 }
 
 pub(super) fn is_close(ext: &Ext) -> bool {
@@ -31,9 +26,7 @@ pub(crate) fn close(tables: &mut Tables<'_>) -> Result<(), ViewError> {
 }
 
 pub(crate) fn is_closed(read: &impl Read) -> Result<bool, ViewError> {
-    Ok(read
-        .get(TableId::Retention, CLOSED.as_bytes(), |_| Ok(()))?
-        .is_some())
+    Ok(read.get(TableId::Retention, CLOSED.as_bytes(), |_| Ok(()))?.is_some())
 }
 
 impl Names {

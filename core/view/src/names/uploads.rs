@@ -37,13 +37,8 @@ impl Names {
             return Ok(Vec::new());
         };
         let end = successor(id.as_bytes());
-        let parts = self
-            .snapshot
-            .rows(TableId::Parts, &rows::part(&id, from), end.as_deref())?;
-        parts
-            .take(max)
-            .map(|row| Ok(row?.value::<StoredPart>()?.record()))
-            .collect()
+        let parts = self.snapshot.rows(TableId::Parts, &rows::part(&id, from), end.as_deref())?;
+        parts.take(max).map(|row| Ok(row?.value::<StoredPart>()?.record())).collect()
     }
 
     /// Open uploads, by key, then by id.
@@ -83,11 +78,7 @@ impl Names {
 }
 
 fn uploads_start(bucket: u64, query: &UploadQuery) -> Option<Vec<u8>> {
-    match start(
-        &query.prefix,
-        query.key_marker.as_deref(),
-        query.delimiter.as_deref(),
-    ) {
+    match start(&query.prefix, query.key_marker.as_deref(), query.delimiter.as_deref()) {
         Start::AfterPrefix(prefix) => successor(&rows::escaped(bucket, prefix.as_bytes())),
         Start::After(key) | Start::Within(key, _) => {
             match query.upload_marker.as_deref().map(str::parse::<EventId>) {

@@ -163,13 +163,7 @@ impl Index {
             return Ok(None);
         };
         let StoredDirectory(cid, total_size, entries, basic_bytes, left_out) = decode(value.value())?;
-        Ok(Some(Directory {
-            cid,
-            total_size,
-            entries,
-            basic_bytes,
-            left_out,
-        }))
+        Ok(Some(Directory { cid, total_size, entries, basic_bytes, left_out }))
     }
 
     /// Roots that ceased to be current within the grace before `now`: the collector keeps them, too.
@@ -233,10 +227,7 @@ impl Index {
             }
             for (id, (applied, changed)) in &update.moved {
                 references.add(&applied.root, 1)?;
-                done.insert(
-                    id,
-                    encode(&StoredApplied(applied.position, applied.root))?.as_slice(),
-                )?;
+                done.insert(id, encode(&StoredApplied(applied.position, applied.root))?.as_slice())?;
                 for (prefix, directory) in changed {
                     match directory {
                         Some(d) => {

@@ -213,9 +213,7 @@ pub struct Published {
 impl Published {
     /// The position of the main tenant's log that this is the state at.
     pub fn position(&self) -> Result<Position, ViewError> {
-        Ok(crate::database::point(&self.snapshot, self.snapshot.tenant())?
-            .head
-            .seq)
+        Ok(crate::database::point(&self.snapshot, self.snapshot.tenant())?.head.seq)
     }
 
     /// The active publications, by bucket and prefix.
@@ -225,17 +223,13 @@ impl Published {
             let row = row?;
             publication(row.key(), row.value()?)
         });
-        all.filter(|found| found.as_ref().map_or(true, |found| found.active))
-            .collect()
+        all.filter(|found| found.as_ref().map_or(true, |found| found.active)).collect()
     }
 
     /// A bucket's prefix, public or not any more.
     pub fn find(&self, bucket: &str, prefix: &str) -> Result<Option<Publication>, ViewError> {
         let key = row_key(bucket, prefix);
-        match self
-            .snapshot
-            .value::<StoredPublication>(TableId::Published, &key)?
-        {
+        match self.snapshot.value::<StoredPublication>(TableId::Published, &key)? {
             Some(stored) => publication(&key, stored).map(Some),
             None => Ok(None),
         }
@@ -243,14 +237,9 @@ impl Published {
 
     /// The publication that has an IPNS name, even if it is no longer active.
     pub fn named(&self, ipns: &str) -> Result<Option<Publication>, ViewError> {
-        let key = self
-            .snapshot
-            .get(TableId::IpnsNames, ipns.as_bytes(), |key| Ok(key.to_vec()))?;
+        let key = self.snapshot.get(TableId::IpnsNames, ipns.as_bytes(), |key| Ok(key.to_vec()))?;
         let Some(key) = key else { return Ok(None) };
-        match self
-            .snapshot
-            .value::<StoredPublication>(TableId::Published, &key)?
-        {
+        match self.snapshot.value::<StoredPublication>(TableId::Published, &key)? {
             Some(stored) => publication(&key, stored).map(Some),
             None => Ok(None),
         }

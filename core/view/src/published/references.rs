@@ -102,18 +102,14 @@ impl References<'_, '_> {
         let stored = self.counts.get(key.as_slice())?.map_or(0, |value| value.value());
         let (count, open) = ((stored >> 1) as i64 + delta, stored & 1 == 1);
         if count < 0 {
-            return Err(ViewError::Damaged(format!(
-                "negative reference count for {}",
-                cid_of(key)
-            )));
+            return Err(ViewError::Damaged(format!("negative reference count for {}", cid_of(key))));
         }
         let turns = if (count > 0) != open { turn(open) } else { None };
         let open = turns.unwrap_or(open);
         if count == 0 {
             self.counts.remove(key.as_slice())?;
         } else {
-            self.counts
-                .insert(key.as_slice(), (count as u64) << 1 | u64::from(open))?;
+            self.counts.insert(key.as_slice(), (count as u64) << 1 | u64::from(open))?;
         }
         Ok(turns)
     }

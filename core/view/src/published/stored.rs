@@ -27,11 +27,8 @@ first_version!(StoredPublication, "publication");
 
 impl StoredPublication {
     pub(super) fn record(self, bucket: &str, prefix: &str) -> Publication {
-        let root = self.root.map(|(cid, position, at)| Root {
-            cid,
-            position,
-            at: Timestamp::from_micros(at),
-        });
+        let root =
+            self.root.map(|(cid, position, at)| Root { cid, position, at: Timestamp::from_micros(at) });
         Publication {
             id: self.id,
             bucket: bucket.to_owned(),

@@ -78,18 +78,12 @@ impl Keys<'_> {
             _ if extents::is_tree(&cid) => {
                 let file = extents::flatten(|cid: &Cid| self.store.read(cid), cid, size, out);
                 let warn = |error: &DirError| tracing::warn!(%error, name, "cannot publish a file");
-                file.inspect_err(warn)
-                    .map(|file| (file.cid, file.total_size))
-                    .ok()?
+                file.inspect_err(warn).map(|file| (file.cid, file.total_size)).ok()?
             }
             cids::DAG_PB => (cid, self.total_size(&cid, size)),
             _ => (cid, size),
         };
-        Some(Entry {
-            name,
-            cid,
-            total_size,
-        })
+        Some(Entry { name, cid, total_size })
     }
 
     /// The total size of a file's blocks. If its root is unreadable, it uses the file's size, so that one damaged file
@@ -124,15 +118,8 @@ pub fn build(
     out: Out<'_>,
 ) -> Result<Directories, TreeError> {
     let mut done = Directories::new();
-    let mut stack = vec![Open {
-        prefix: String::new(),
-        entries: DirectoryBuilder::new(temporary),
-    }];
-    let mut query = ListQuery {
-        prefix: keys.prefix.to_owned(),
-        max: PAGE,
-        ..ListQuery::default()
-    };
+    let mut stack = vec![Open { prefix: String::new(), entries: DirectoryBuilder::new(temporary) }];
+    let mut query = ListQuery { prefix: keys.prefix.to_owned(), max: PAGE, ..ListQuery::default() };
     loop {
         let page = keys.names.list(keys.bucket, &query)?;
         for (key, record) in page.objects {
@@ -170,10 +157,7 @@ fn open_until<'a>(stack: &mut Vec<Open<'a>>, directory: &str, temporary: &'a Pat
     let mut at = stack.last().map_or(0, |open| open.prefix.len());
     while let Some(slash) = directory[at..].find('/') {
         at += slash + 1;
-        stack.push(Open {
-            prefix: directory[..at].to_owned(),
-            entries: DirectoryBuilder::new(temporary),
-        });
+        stack.push(Open { prefix: directory[..at].to_owned(), entries: DirectoryBuilder::new(temporary) });
     }
 }
 
@@ -195,11 +179,7 @@ fn close_until(
             if let Some(file) = keys.file(key, [&name, names::FILE_SUFFIX].concat(), include, out)? {
                 above.entries.insert(file)?;
             }
-            above.entries.insert(Entry {
-                name,
-                cid: closed.cid,
-                total_size: closed.total_size,
-            })?;
+            above.entries.insert(Entry { name, cid: closed.cid, total_size: closed.total_size })?;
         }
         done.insert(top.prefix, Some(closed));
     }
@@ -224,25 +204,14 @@ pub fn update(
     for key in dirty.iter().filter(|key| !key.is_empty()) {
         let (directory, segment) = names::split(key);
         let place = (depth(directory), directory.to_owned());
-        open.entry(place)
-            .or_default()
-            .entry(segment.to_owned())
-            .or_default();
+        open.entry(place).or_default().entry(segment.to_owned()).or_default();
     }
     let mut done = Directories::new();
     while let Some(((_, directory), touched)) = open.pop_last() {
         let before = known(&directory)?;
         let mut changes = Vec::with_capacity(touched.len());
         for (segment, turned) in touched {
-            refresh(
-                keys,
-                include,
-                known,
-                &done,
-                (&directory, &segment, turned),
-                &mut changes,
-                out,
-            )?;
+            refresh(keys, include, known, &done, (&directory, &segment, turned), &mut changes, out)?;
         }
         let after = match before {
             Some(before) => before.change(&read, changes, out)?,
@@ -292,11 +261,7 @@ fn refresh(
         None => Change::Remove(name),
     };
     if let Some(child) = child {
-        let entry = Entry {
-            name,
-            cid: child.cid,
-            total_size: child.total_size,
-        };
+        let entry = Entry { name, cid: child.cid, total_size: child.total_size };
         changes.push(Change::Set(entry));
         changes.push(set(keys.file(&key, beside.clone(), include, out)?, beside));
     } else {

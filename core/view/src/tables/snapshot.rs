@@ -39,11 +39,7 @@ pub(crate) struct Snapshot {
 impl Snapshot {
     /// A snapshot of a database that is not in service.
     pub(crate) fn begin(database: Arc<Database>) -> Result<Self, ViewError> {
-        Ok(Self {
-            version: Version::begin(database)?,
-            tenant: None,
-            shared: None,
-        })
+        Ok(Self { version: Version::begin(database)?, tenant: None, shared: None })
     }
 
     /// A snapshot of the last commit. Its errors make the engine repair the database.
@@ -57,11 +53,7 @@ impl Snapshot {
 
     /// The same moment, with the rows of another tenant.
     pub(crate) fn of(&self, tenant: &Tenant) -> Self {
-        Self {
-            version: self.version.clone(),
-            tenant: scope(tenant).cloned(),
-            shared: self.shared.clone(),
-        }
+        Self { version: self.version.clone(), tenant: scope(tenant).cloned(), shared: self.shared.clone() }
     }
 
     pub(crate) fn statuses(&self) -> &StatusCache {
@@ -140,10 +132,7 @@ impl Read for Snapshot {
         let Some(table) = self.table(at.table)? else {
             return Ok(None);
         };
-        match table
-            .get(&*at.key(key))
-            .map_err(|error| note(self.shared.as_ref(), error))?
-        {
+        match table.get(&*at.key(key)).map_err(|error| note(self.shared.as_ref(), error))? {
             Some(value) => decode(value.value()).map(Some),
             None => Ok(None),
         }

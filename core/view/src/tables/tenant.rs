@@ -21,10 +21,7 @@ impl Location {
                 table: AnyTable::Tenants,
                 prefix: [tenant.as_str().as_bytes(), &[0], table.name().as_bytes(), &[0]].concat(),
             },
-            None => Self {
-                table,
-                prefix: Vec::new(),
-            },
+            None => Self { table, prefix: Vec::new() },
         }
     }
 
@@ -37,8 +34,7 @@ impl Location {
 
     /// The end of a range, which never reaches the next table.
     pub fn end<'a>(&self, to: Option<&'a [u8]>) -> Option<Cow<'a, [u8]>> {
-        to.map(|to| self.key(to))
-            .or_else(|| successor(&self.prefix).map(Cow::Owned))
+        to.map(|to| self.key(to)).or_else(|| successor(&self.prefix).map(Cow::Owned))
     }
 }
 

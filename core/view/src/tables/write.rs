@@ -119,10 +119,7 @@ impl<'t> Tables<'t> {
         prefix: &[u8],
         max: usize,
     ) -> Result<Vec<Vec<u8>>, ViewError> {
-        self.prefixed(table, prefix)?
-            .take(max)
-            .map(|row| Ok(row?.key().to_vec()))
-            .collect()
+        self.prefixed(table, prefix)?.take(max).map(|row| Ok(row?.key().to_vec())).collect()
     }
 }
 
@@ -153,13 +150,7 @@ impl Read for Tables<'_> {
     ) -> Result<Rows<'_>, ViewError> {
         let at = self.locate(table);
         assert!(at.table != AnyTable::Modules || self.buffered.is_empty());
-        let range = self
-            .table(at.table)?
-            .range::<&[u8]>(bounds(&at.key(from), at.end(to).as_deref()))?;
-        Ok(Rows {
-            range: Some(range),
-            skip: at.prefix.len(),
-            shared: None,
-        })
+        let range = self.table(at.table)?.range::<&[u8]>(bounds(&at.key(from), at.end(to).as_deref()))?;
+        Ok(Rows { range: Some(range), skip: at.prefix.len(), shared: None })
     }
 }

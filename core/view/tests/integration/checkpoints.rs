@@ -77,13 +77,7 @@ fn announce(node: &mut Node, rules: &LineRules, drop: bool) -> Record {
     let logs = create_checkpoint(&node.views, &archived, rules, None, &path, &mut |_, _| {}).unwrap();
     let bytes = Bytes::from(fs::read(path).unwrap());
     let root = cids::raw(&bytes);
-    let record = Record::sign(
-        &SigningKey::from_bytes(&[7; 32]),
-        logs,
-        None,
-        root,
-        bytes.len() as u64,
-    );
+    let record = Record::sign(&SigningKey::from_bytes(&[7; 32]), logs, None, root, bytes.len() as u64);
     let _pin = node.store.append_unsynced(&[(root, bytes)]).unwrap();
     let previous = last_checkpoint(&node.views).unwrap().map_or(0, |file| file.first);
     append_to(node, &Tenant::system(), record.body(previous).unwrap());
@@ -127,19 +121,8 @@ fn only_the_needed_lines_outlast_their_segments() {
     let (mut node, _) = dropped(data.path());
     let main = Tenant::main();
     assert_eq!(local_positions(&node), [1, 2, 34, 35, 36, 37]);
-    assert_eq!(
-        archive::first_point(&data.path().join("log"), &main)
-            .unwrap()
-            .segment,
-        36
-    );
-    assert_eq!(
-        stead_log::verify(&data.path().join("log"), &main, None, &mut |_| {})
-            .unwrap()
-            .head
-            .seq,
-        37
-    );
+    assert_eq!(archive::first_point(&data.path().join("log"), &main).unwrap().segment, 36);
+    assert_eq!(stead_log::verify(&data.path().join("log"), &main, None, &mut |_| {}).unwrap().head.seq, 37);
 
     // A follower gets no line after a gap.
     assert_eq!(node.tail.read(&main, 1, 9).unwrap().len(), 2);
@@ -187,11 +170,7 @@ fn every_kind_of_rebuild_starts_from_the_checkpoint() {
 
     remove_views(data.path());
     assert_eq!(
-        Views::offline(data.path(), 1 << 20, modules(schema()))
-            .unwrap()
-            .0
-            .dump_hash()
-            .unwrap(),
+        Views::offline(data.path(), 1 << 20, modules(schema())).unwrap().0.dump_hash().unwrap(),
         expected
     );
     assert_eq!(open(data.path()).views.dump_hash().unwrap(), expected);
@@ -220,17 +199,12 @@ fn a_missing_damaged_or_foreign_checkpoint_is_never_used() {
         let copy = tempdir().unwrap();
         copy_tree(&data.path().join("log"), &copy.path().join("log"));
         let file = copy.path().join("log").join(file.file_name().unwrap());
-        content
-            .map_or_else(|| fs::remove_file(&file), |bytes| fs::write(&file, bytes))
-            .unwrap();
+        content.map_or_else(|| fs::remove_file(&file), |bytes| fs::write(&file, bytes)).unwrap();
         let error = Engine::open(options(copy.path()), store(copy.path()), Default::default())
             .err()
             .unwrap()
             .to_string();
-        assert!(
-            error.contains("the state checkpoint cannot replace them"),
-            "{error}"
-        );
+        assert!(error.contains("the state checkpoint cannot replace them"), "{error}");
     }
 }
 
@@ -274,10 +248,7 @@ fn a_crash_at_any_step_of_the_removal_loses_nothing() {
         }
         remove_views(copy.path());
         let restarted = open(copy.path());
-        assert_eq!(
-            restarted.views.dump_hash().unwrap(),
-            node.views.dump_hash().unwrap()
-        );
+        assert_eq!(restarted.views.dump_hash().unwrap(), node.views.dump_hash().unwrap());
         archive::remove_archived(&restarted.tail, &stead_runtime::Mirror::NONE).unwrap();
         assert_eq!(restarted.lines(), node.lines());
     }
@@ -318,11 +289,7 @@ fn a_tenant_that_was_purged_since_does_not_return_with_the_checkpoint() {
     append_to(&mut node, &tenant, create("own"));
     checkpoint(&mut node, &LineRules::default(), true);
     append_to(&mut node, &tenant, close_body());
-    append_to(
-        &mut node,
-        &Tenant::system(),
-        Purge { tenant, position: 2 }.body().unwrap(),
-    );
+    append_to(&mut node, &Tenant::system(), Purge { tenant, position: 2 }.body().unwrap());
     stead_view::remove_purged_logs(&node.views).unwrap();
     check_replay(&node.views, None, &mut |_, _| {}).unwrap();
     let file = checkpoint(&mut node, &LineRules::default(), false);
@@ -338,29 +305,19 @@ fn a_member_behind_the_local_log_continues_after_the_checkpoint() {
         let mut member = open(data.path());
         member.engine.apply(source.entries[..entries].to_vec()).unwrap();
         let bytes = Bytes::from(fs::read(&file).unwrap());
-        let _pin = member
-            .store
-            .append_unsynced(&[(cids::raw(&bytes), bytes)])
-            .unwrap();
+        let _pin = member.store.append_unsynced(&[(cids::raw(&bytes), bytes)]).unwrap();
         if with_views {
             member.engine.stage(source.engine.export().unwrap()).unwrap();
         }
         let system = member.tail.head(&Tenant::system()).seq + 1;
-        let mut chunks = [(Tenant::system(), system), (Tenant::main(), 36)]
-            .into_iter()
-            .map(|(tenant, from)| {
+        let mut chunks =
+            [(Tenant::system(), system), (Tenant::main(), 36)].into_iter().map(|(tenant, from)| {
                 let lines = source.tail.read(&tenant, from, 99).unwrap();
                 (tenant, lines.into_iter().map(|line| line.bytes).collect())
             });
-        member
-            .engine
-            .install_snapshot(&mut || Ok(chunks.next()), source.engine.applied())
-            .unwrap();
+        member.engine.install_snapshot(&mut || Ok(chunks.next()), source.engine.applied()).unwrap();
 
-        assert_eq!(
-            member.views.dump_hash().unwrap(),
-            source.views.dump_hash().unwrap()
-        );
+        assert_eq!(member.views.dump_hash().unwrap(), source.views.dump_hash().unwrap());
         assert_eq!(local_positions(&member), local_positions(&source));
         assert_eq!(member.lines(), source.lines());
         drop(member);

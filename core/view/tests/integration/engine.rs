@@ -14,11 +14,7 @@ use stead_view::names::prune_body;
 use stead_view::{Engine, UploadQuery, ViewError, Views, rebuild_offline};
 
 fn present(bucket: &str, key: &str, expect: Expect) -> Precondition {
-    Precondition::Object {
-        bucket: bucket.into(),
-        key: key.into(),
-        expect,
-    }
+    Precondition::Object { bucket: bucket.into(), key: key.into(), expect }
 }
 
 #[test]
@@ -28,20 +24,11 @@ fn a_rejected_append_leaves_nothing_and_does_not_touch_its_neighbours() {
     node.append(create("b"));
     let absent = present("b", "k", Expect::Absent);
     let first = node.compose(vec![absent.clone()], vec![put("b", "k", "first")]);
-    let mut second = node.compose(
-        vec![absent.clone()],
-        vec![put("b", "k", "second"), put("b", "x", "x")],
-    );
+    let mut second = node.compose(vec![absent.clone()], vec![put("b", "k", "second"), put("b", "x", "x")]);
     second.blocks = vec![(cids::raw(b"second"), Bytes::from_static(b"second"))];
-    let empty = Append {
-        node: None,
-        events: Vec::new(),
-        ..second.clone()
-    };
-    let third = node.compose(
-        vec![present("b", "k", Expect::ETag("etag-first".into()))],
-        vec![put("b", "y", "y")],
-    );
+    let empty = Append { node: None, events: Vec::new(), ..second.clone() };
+    let third =
+        node.compose(vec![present("b", "k", Expect::ETag("etag-first".into()))], vec![put("b", "y", "y")]);
     let outcomes = node.batch(vec![first, second, empty, third]);
     assert_eq!(outcomes[0].as_ref().unwrap().first, 2);
     assert_eq!(outcomes[1], Err(Rejection(absent)));
@@ -73,21 +60,11 @@ fn every_precondition_holds_when_it_should_and_only_then() {
     assert!(!holds(&mut node, P::BucketAbsent("b".into())));
     assert!(holds(&mut node, P::BucketEmpty("b".into())));
     let (upload, _) = node.append(start_upload("b", "u"));
-    assert!(
-        holds(&mut node, P::BucketEmpty("b".into())),
-        "an open upload goes with it"
-    );
-    let open = P::UploadOpen {
-        bucket: "b".into(),
-        key: "u".into(),
-        upload: upload.to_string(),
-    };
+    assert!(holds(&mut node, P::BucketEmpty("b".into())), "an open upload goes with it");
+    let open = P::UploadOpen { bucket: "b".into(), key: "u".into(), upload: upload.to_string() };
     assert!(holds(&mut node, open.clone()));
     node.append(part("b", "u", &upload, 2, "two"));
-    let parts = |etag: &str| P::UploadParts {
-        upload: upload.to_string(),
-        parts: vec![(2, etag.into())],
-    };
+    let parts = |etag: &str| P::UploadParts { upload: upload.to_string(), parts: vec![(2, etag.into())] };
     assert!(holds(&mut node, parts("etag-two")));
     assert!(!holds(&mut node, parts("etag-one")));
     node.append(abort("b", "u", &upload));
@@ -100,11 +77,7 @@ fn every_precondition_holds_when_it_should_and_only_then() {
     assert!(holds(&mut node, present("b", "k", Expect::Event(made))));
     assert!(!holds(&mut node, present("b", "k", Expect::Event(upload))));
     assert!(!holds(&mut node, present("b", "k", Expect::ETag("other".into()))));
-    let version = |id: &str| P::VersionExists {
-        bucket: "b".into(),
-        key: "k".into(),
-        version: id.into(),
-    };
+    let version = |id: &str| P::VersionExists { bucket: "b".into(), key: "k".into(), version: id.into() };
     assert!(holds(&mut node, version("null")));
     assert!(!holds(&mut node, version(&made.to_string())));
     node.append(versioned("b", Versioning::Enabled));
@@ -125,31 +98,17 @@ fn access_keys_and_sealed_segments_are_folded() {
         access_key: "AK".into(),
         canonical_id: "ca".into(),
         name: "ana".into(),
-        scope: Scope {
-            read_only: true,
-            buckets: vec!["b".into()],
-        },
+        scope: Scope { read_only: true, buckets: vec!["b".into()] },
         sealed_secret: "c2VjcmV0".into(),
         via: via(),
     };
     let absent = Precondition::KeyAbsent("AK".into());
-    node.try_append(vec![absent.clone()], vec![created.clone().into()])
-        .unwrap();
-    assert_eq!(
-        node.try_append(vec![absent.clone()], vec![created.into()]),
-        Err(Rejection(absent))
-    );
+    node.try_append(vec![absent.clone()], vec![created.clone().into()]).unwrap();
+    assert_eq!(node.try_append(vec![absent.clone()], vec![created.into()]), Err(Rejection(absent)));
     let active = Precondition::KeyActive("AK".into());
-    let revoked = KeyRevoked {
-        access_key: "AK".into(),
-        via: via(),
-    };
-    node.try_append(vec![active.clone()], vec![revoked.clone().into()])
-        .unwrap();
-    assert_eq!(
-        node.try_append(vec![active.clone()], vec![revoked.into()]),
-        Err(Rejection(active))
-    );
+    let revoked = KeyRevoked { access_key: "AK".into(), via: via() };
+    node.try_append(vec![active.clone()], vec![revoked.clone().into()]).unwrap();
+    assert_eq!(node.try_append(vec![active.clone()], vec![revoked.into()]), Err(Rejection(active)));
     let key = node.views.keys().unwrap().key("AK").unwrap().unwrap();
     assert_eq!((key.created.0, key.revoked.unwrap().0), (1, 2));
     assert!(key.scope.read_only);
@@ -166,18 +125,12 @@ fn access_keys_and_sealed_segments_are_folded() {
         size: 7,
         tenant: Tenant::main(),
     };
-    let unsealed = Precondition::SegmentUnsealed {
-        tenant: Tenant::main(),
-        first: 1,
-    };
+    let unsealed = Precondition::SegmentUnsealed { tenant: Tenant::main(), first: 1 };
     let mut append = node.compose(vec![unsealed.clone()], vec![sealed.clone().into()]);
     append.tenant = Tenant::system();
     assert!(node.batch(vec![append.clone()])[0].is_ok());
     assert_eq!(node.batch(vec![append])[0], Err(Rejection(unsealed)));
-    assert_eq!(
-        node.views.segments().unwrap().sealed(&Tenant::main()).unwrap(),
-        vec![sealed.clone()]
-    );
+    assert_eq!(node.views.segments().unwrap().sealed(&Tenant::main()).unwrap(), vec![sealed.clone()]);
     let names = node.views.names().unwrap();
     let roots: Vec<_> = names.reachable(None).unwrap().map(Result::unwrap).collect();
     assert_eq!(roots, vec![sealed.cid]);
@@ -197,11 +150,7 @@ fn views_that_are_gone_or_damaged_are_folded_anew_at_the_start() {
     let directory = tempfile::tempdir().unwrap();
     let mut node = filled(directory.path());
     node.engine.checkpoint().unwrap();
-    let (entries, hash, lines) = (
-        node.entries.clone(),
-        node.views.dump_hash().unwrap(),
-        node.lines(),
-    );
+    let (entries, hash, lines) = (node.entries.clone(), node.views.dump_hash().unwrap(), node.lines());
     // Behind the checkpoint, so lost with the state, and brought again by the driver.
     node.append(put("b", "late", "late"));
     let after = node.entries.clone();
@@ -239,18 +188,13 @@ fn a_log_from_elsewhere_is_folded_and_a_lost_record_is_not_guessed() {
     std::fs::remove_file(to.path().join("log/applied")).unwrap();
     std::fs::remove_dir_all(to.path().join("state")).unwrap();
     std::fs::create_dir_all(to.path().join("raft/wal")).unwrap();
-    let refused = Engine::open(options(to.path()), store(to.path()), Default::default())
-        .map(|_| ())
-        .unwrap_err();
+    let refused =
+        Engine::open(options(to.path()), store(to.path()), Default::default()).map(|_| ()).unwrap_err();
     assert!(matches!(refused, ViewError::Diverged(_)), "{refused}");
 }
 
 fn flip_all(path: &Path, from: u64) {
-    let file = std::fs::File::options()
-        .read(true)
-        .write(true)
-        .open(path)
-        .unwrap();
+    let file = std::fs::File::options().read(true).write(true).open(path).unwrap();
     let length = file.metadata().unwrap().len();
     for at in (from..length).step_by(512) {
         let mut byte = [0];
@@ -263,10 +207,7 @@ fn flip_all(path: &Path, from: u64) {
 fn damage_found_while_running_is_repaired_under_way() {
     let directory = tempfile::tempdir().unwrap();
     // So little memory that pages are read again and again.
-    let mut node = Node::open_with(stead_view::EngineOptions {
-        cache_bytes: 1,
-        ..options(directory.path())
-    });
+    let mut node = Node::open_with(stead_view::EngineOptions { cache_bytes: 1, ..options(directory.path()) });
     node.append(create("b"));
     for number in 0..2000 {
         node.append(put("b", &format!("k{number:04}"), &number.to_string()));
@@ -291,22 +232,9 @@ fn damage_found_while_running_is_repaired_under_way() {
     node.engine.checkpoint().unwrap();
     flip_all(&directory.path().join("state/views.redb"), 0);
     node.append(put("b", "k0001", "anew"));
-    assert_eq!(
-        node.views
-            .names()
-            .unwrap()
-            .object("b", "k0001")
-            .unwrap()
-            .unwrap()
-            .etag,
-        "etag-anew"
-    );
+    assert_eq!(node.views.names().unwrap().object("b", "k0001").unwrap().unwrap().etag, "etag-anew");
     drop(node);
-    assert!(
-        rebuild_offline(directory.path(), &Default::default(), &mut |_, _| {})
-            .unwrap()
-            .equal
-    );
+    assert!(rebuild_offline(directory.path(), &Default::default(), &mut |_, _| {}).unwrap().equal);
 }
 
 #[tokio::test]
@@ -352,11 +280,7 @@ fn a_directory_without_a_node_is_read_and_not_changed() {
         }
         let (views, _) = Views::offline(killed.path(), 4 << 20, Default::default()).unwrap();
         assert_eq!(views.dump_hash().unwrap(), node.views.dump_hash().unwrap());
-        assert_eq!(
-            *views.applied(),
-            durable,
-            "the driver brings again what came later"
-        );
+        assert_eq!(*views.applied(), durable, "the driver brings again what came later");
         drop(views);
         if !without_state {
             assert!(std::fs::read(killed.path().join("state/views.redb")).unwrap() == before);
@@ -375,14 +299,7 @@ fn pruning_drops_old_history_only_and_is_itself_an_event() {
     let (_, three) = node.append(put("b", "k", "three"));
     node.append(delete("b", "k", None));
     let etags = |node: &Node| -> Vec<String> {
-        node.views
-            .names()
-            .unwrap()
-            .versions("b", "k")
-            .unwrap()
-            .into_iter()
-            .map(|r| r.etag)
-            .collect()
+        node.views.names().unwrap().versions("b", "k").unwrap().into_iter().map(|r| r.etag).collect()
     };
     assert_eq!(etags(&node), ["", "etag-three", "etag-two", "etag-one"]);
     node.append(prune_body(before));
@@ -391,16 +308,9 @@ fn pruning_drops_old_history_only_and_is_itself_an_event() {
     assert_eq!(names.pruned_before().unwrap(), Some(before));
     assert_eq!(names.object_at("b", "k", one).unwrap(), None);
     assert_eq!(names.object_at("b", "k", two).unwrap().unwrap().etag, "etag-two");
-    assert_eq!(
-        names.object_at("b", "k", three).unwrap().unwrap().etag,
-        "etag-three"
-    );
+    assert_eq!(names.object_at("b", "k", three).unwrap().unwrap().etag, "etag-three");
     let roots = |since| -> BTreeSet<String> {
-        names
-            .reachable(since)
-            .unwrap()
-            .map(|cid| cid.unwrap().to_string())
-            .collect()
+        names.reachable(since).unwrap().map(|cid| cid.unwrap().to_string()).collect()
     };
     assert_eq!(roots(None).len(), 2);
     assert_eq!(roots(Some(moment(node.head() as i64 - 1))).len(), 1);
@@ -408,11 +318,7 @@ fn pruning_drops_old_history_only_and_is_itself_an_event() {
     node.append(prune_body(moment(1_000)));
     assert!(etags(&node).is_empty());
     drop(node);
-    assert!(
-        rebuild_offline(directory.path(), &Default::default(), &mut |_, _| {})
-            .unwrap()
-            .equal
-    );
+    assert!(rebuild_offline(directory.path(), &Default::default(), &mut |_, _| {}).unwrap().equal);
 }
 
 #[test]
@@ -421,19 +327,14 @@ fn times_lead_to_positions() {
     let mut node = Node::open(directory.path());
     node.append(create("b"));
     for _ in 0..30 {
-        let bodies = (0..100)
-            .map(|number| put("b", &number.to_string(), "x"))
-            .collect();
+        let bodies = (0..100).map(|number| put("b", &number.to_string(), "x")).collect();
         node.try_append(Vec::new(), bodies).unwrap();
     }
     assert_eq!(node.head(), 3001);
     for position in [1, 2, 1023, 1024, 1025, 1026, 2048, 2049, 3000, 3001] {
         let at = moment(position);
         assert_eq!(node.views.position_at(at).unwrap(), position as u64);
-        assert_eq!(
-            node.views.position_at(at.plus_secs(-1)).unwrap(),
-            position as u64 - 1
-        );
+        assert_eq!(node.views.position_at(at.plus_secs(-1)).unwrap(), position as u64 - 1);
     }
     assert_eq!(node.views.position_at(moment(9999)).unwrap(), 3001);
 }
@@ -455,10 +356,7 @@ fn uploads_are_listed_completed_and_forgotten() {
     sorted.sort();
     let names = node.views.names().unwrap();
     for max in 1..7 {
-        let mut query = UploadQuery {
-            max,
-            ..UploadQuery::default()
-        };
+        let mut query = UploadQuery { max, ..UploadQuery::default() };
         let mut found = Vec::new();
         loop {
             let page = names.uploads("b", &query).unwrap();
@@ -471,24 +369,12 @@ fn uploads_are_listed_completed_and_forgotten() {
         let found: Vec<_> = found.iter().map(|(key, id)| (&key[..], *id)).collect();
         assert_eq!(found, sorted);
     }
-    let rolled = UploadQuery {
-        delimiter: Some("/".into()),
-        max: 9,
-        ..UploadQuery::default()
-    };
+    let rolled = UploadQuery { delimiter: Some("/".into()), max: 9, ..UploadQuery::default() };
     let page = names.uploads("b", &rolled).unwrap();
     assert_eq!((page.prefixes, page.uploads.len()), (vec!["a/".to_owned()], 2));
     let id = uploads[0].1.to_string();
-    let numbers: Vec<_> = names
-        .parts(&id, 0, 9)
-        .unwrap()
-        .into_iter()
-        .map(|p| (p.number, p.etag))
-        .collect();
-    assert_eq!(
-        numbers,
-        [(1, "etag-late".to_owned()), (7, "etag-seven".to_owned())]
-    );
+    let numbers: Vec<_> = names.parts(&id, 0, 9).unwrap().into_iter().map(|p| (p.number, p.etag)).collect();
+    assert_eq!(numbers, [(1, "etag-late".to_owned()), (7, "etag-seven".to_owned())]);
     assert_eq!(names.parts(&id, 1, 9).unwrap().len(), 1);
     let mut put = object("b", "a/1", "whole");
     put.upload = Some(id.clone());
@@ -496,20 +382,10 @@ fn uploads_are_listed_completed_and_forgotten() {
     let names = node.views.names().unwrap();
     assert!(names.parts(&id, 0, 9).unwrap().is_empty());
     assert_eq!(names.upload("b", "a/1", &id).unwrap(), None);
-    assert_eq!(
-        names
-            .upload("b", "a/1", &uploads[1].1.to_string())
-            .unwrap()
-            .unwrap()
-            .key,
-        "a/1"
-    );
+    assert_eq!(names.upload("b", "a/1", &uploads[1].1.to_string()).unwrap().unwrap().key, "a/1");
     assert_eq!(names.config("b", "cors").unwrap(), None);
     node.append(configured("b", "cors", Some("<C/>")));
-    assert_eq!(
-        node.views.names().unwrap().config("b", "cors").unwrap().unwrap(),
-        "<C/>"
-    );
+    assert_eq!(node.views.names().unwrap().config("b", "cors").unwrap().unwrap(), "<C/>");
 }
 
 #[test]
@@ -527,27 +403,11 @@ fn a_discard_keeps_exempt_states_snapshots_and_other_buckets() {
     let (_, lost) = node.append(put("b", "k", "lost"));
     let (_, through) = node.append(put("b", "k", "recent"));
     node.append(put("b", "k", "current"));
-    node.append(
-        Discard {
-            bucket,
-            exempt,
-            through,
-        }
-        .body(),
-    );
+    node.append(Discard { bucket, exempt, through }.body());
 
     let names = node.views.names().unwrap();
-    let etags = Vec::from_iter(
-        names
-            .versions("b", "k")
-            .unwrap()
-            .into_iter()
-            .map(|state| state.etag),
-    );
-    assert_eq!(
-        etags,
-        ["etag-current", "etag-recent", "etag-snapshot", "etag-exempt"]
-    );
+    let etags = Vec::from_iter(names.versions("b", "k").unwrap().into_iter().map(|state| state.etag));
+    assert_eq!(etags, ["etag-current", "etag-recent", "etag-snapshot", "etag-exempt"]);
     assert_eq!(names.versions("other", "k").unwrap().len(), 2);
     let is_incomplete = |at| discarded_until(&names, bucket, at).unwrap().is_some();
     assert_eq!([exempt, lost, through].map(is_incomplete), [false, true, false]);
@@ -569,21 +429,11 @@ fn an_exempt_state_does_not_replace_a_discarded_one_in_the_trash() {
         node.append(delete("b", key, None));
     }
     let (_, through) = node.append(delete("b", "unchanged", None));
-    node.append(
-        Discard {
-            bucket,
-            exempt,
-            through,
-        }
-        .body(),
-    );
+    node.append(Discard { bucket, exempt, through }.body());
 
     let names = node.views.names().unwrap();
     let (deleted, _) = names.list_deleted("b", "", None, 10).unwrap();
-    assert_eq!(
-        Vec::from_iter(deleted.into_iter().map(|object| object.key)),
-        ["unchanged"]
-    );
+    assert_eq!(Vec::from_iter(deleted.into_iter().map(|object| object.key)), ["unchanged"]);
     assert!(is_outdated(&names, exempt).unwrap());
     assert!(names.object_at("b", "recreated", exempt).unwrap().is_some());
 }
@@ -600,18 +450,13 @@ fn an_erasure_spares_other_keys_and_later_deletions() {
         node.append(delete("b", key, None));
     }
     let keys = ["k", "reused"].map(str::to_owned);
-    let erase = Erase::new(&node.views.names().unwrap(), "b", &keys)
-        .unwrap()
-        .unwrap();
+    let erase = Erase::new(&node.views.names().unwrap(), "b", &keys).unwrap().unwrap();
     node.append(put("b", "reused", "new"));
     node.append(delete("b", "reused", None));
     node.append(erase.into_body().unwrap());
 
     let names = node.views.names().unwrap();
     let (deleted, _) = names.list_deleted("b", "", None, 10).unwrap();
-    assert_eq!(
-        Vec::from_iter(deleted.into_iter().map(|object| object.key)),
-        ["k2", "reused"]
-    );
+    assert_eq!(Vec::from_iter(deleted.into_iter().map(|object| object.key)), ["k2", "reused"]);
     assert!(names.object_at("b", "k", written).unwrap().is_none());
 }

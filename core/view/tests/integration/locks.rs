@@ -28,14 +28,8 @@ fn retain(version: EventId, retention: Option<Retention>, bypass: bool) -> Body 
 }
 
 fn hold(version: EventId, hold: bool) -> Body {
-    ObjectHeld {
-        bucket: "b".into(),
-        hold,
-        key: "k".into(),
-        version: Some(version.to_string()),
-        via: via(),
-    }
-    .into()
+    ObjectHeld { bucket: "b".into(), hold, key: "k".into(), version: Some(version.to_string()), via: via() }
+        .into()
 }
 
 fn bypassing(version: EventId) -> Body {
@@ -68,16 +62,11 @@ fn a_retained_version_goes_only_by_a_bypass_of_governance_or_in_time() {
     let version = locking(&mut node);
     let one = version.to_string();
     node.append(retain(version, until(1000, LockMode::Governance), false));
+    assert!(refused(&node.try_append(vec![], vec![delete("b", "k", Some(&one))])));
+    assert!(refused(&node.try_append(vec![], vec![retain(version, None, false)])));
     assert!(refused(
-        &node.try_append(vec![], vec![delete("b", "k", Some(&one))])
+        &node.try_append(vec![], vec![retain(version, until(900, LockMode::Governance), false)])
     ));
-    assert!(refused(
-        &node.try_append(vec![], vec![retain(version, None, false)])
-    ));
-    assert!(refused(&node.try_append(
-        vec![],
-        vec![retain(version, until(900, LockMode::Governance), false)]
-    )));
     node.append(retain(version, until(2000, LockMode::Governance), false));
     // A marker on top hides the version and frees nothing.
     node.append(delete("b", "k", None));
@@ -89,10 +78,7 @@ fn a_retained_version_goes_only_by_a_bypass_of_governance_or_in_time() {
     let second = node.append(put("b", "k", "two")).0;
     node.append(retain(second, until(40, LockMode::Compliance), false));
     assert!(refused(&node.try_append(vec![], vec![bypassing(second)])));
-    assert!(refused(&node.try_append(
-        vec![],
-        vec![retain(second, until(50, LockMode::Governance), true)]
-    )));
+    assert!(refused(&node.try_append(vec![], vec![retain(second, until(50, LockMode::Governance), true)])));
     // Each append of the test is a second later than the one before.
     while node.draft(create("x")).at < moment(40) {}
     node.append(delete("b", "k", Some(&second.to_string())));
@@ -118,12 +104,8 @@ fn a_bucket_that_locks_goes_on_keeping_versions() {
     locking(&mut node);
     let suspended = versioned("b", Versioning::Suspended);
     assert!(refused(&node.try_append(vec![], vec![suspended])));
-    let unlocked = BucketConfigured {
-        bucket: "b".into(),
-        name: OBJECT_LOCK.into(),
-        document: None,
-        via: via(),
-    };
+    let unlocked =
+        BucketConfigured { bucket: "b".into(), name: OBJECT_LOCK.into(), document: None, via: via() };
     assert!(refused(&node.try_append(vec![], vec![unlocked.into()])));
 }
 
@@ -132,10 +114,7 @@ fn locks_and_grants_are_kept_and_folded_anew() {
     let directory = tempfile::tempdir().unwrap();
     let mut node = Node::open(directory.path());
     let version = locking(&mut node);
-    let grant = Grant {
-        permission: Permission::Read,
-        to: Grantee::Everyone,
-    };
+    let grant = Grant { permission: Permission::Read, to: Grantee::Everyone };
     node.append(
         ObjectGranted {
             acl: vec![grant.clone()],

@@ -19,20 +19,7 @@ enum Step {
     Checkpoint,
 }
 
-const KEYS: &[&str] = &[
-    "",
-    "a",
-    "a/",
-    "a/b",
-    "a/b/c",
-    "a\0",
-    "a\0b",
-    "a0",
-    "b",
-    "b/\u{10ffff}",
-    "é",
-    "zz",
-];
+const KEYS: &[&str] = &["", "a", "a/", "a/b", "a/b/c", "a\0", "a\0b", "a0", "b", "b/\u{10ffff}", "é", "zz"];
 
 fn step() -> impl Strategy<Value = Step> {
     // A few keys again and again, so that each has a history; the others for their names.
@@ -75,15 +62,7 @@ impl Model {
             states.retain(|state| state.version != "null");
         }
         let version = if null { "null".to_owned() } else { id };
-        states.insert(
-            0,
-            State {
-                version,
-                marker,
-                etag,
-                colour: None,
-            },
-        );
+        states.insert(0, State { version, marker, etag, colour: None });
     }
 
     fn remove(&mut self, key: &str, version: &str) {
@@ -173,20 +152,13 @@ pub fn every_page(
     max: usize,
 ) -> Vec<(String, Option<String>)> {
     let mut rows = Vec::new();
-    let mut query = ListQuery {
-        prefix: prefix.into(),
-        after: None,
-        delimiter: delimiter.map(str::to_owned),
-        max,
-    };
+    let mut query =
+        ListQuery { prefix: prefix.into(), after: None, delimiter: delimiter.map(str::to_owned), max };
     loop {
         let page = page(&query);
         assert!(page.objects.len() + page.prefixes.len() <= max);
-        let mut found: Vec<(String, Option<String>)> = page
-            .objects
-            .into_iter()
-            .map(|(key, record)| (key, Some(record.etag)))
-            .collect();
+        let mut found: Vec<(String, Option<String>)> =
+            page.objects.into_iter().map(|(key, record)| (key, Some(record.etag))).collect();
         found.extend(page.prefixes.into_iter().map(|prefix| (prefix, None)));
         found.sort();
         rows.extend(found);
@@ -202,10 +174,7 @@ type VersionRow = (String, Option<(bool, State)>);
 
 fn expected_versions(listed: &Listed, prefix: &str, delimiter: Option<&str>) -> Vec<VersionRow> {
     let mut rows: Vec<VersionRow> = Vec::new();
-    for (key, states) in listed
-        .iter()
-        .filter(|(key, states)| key.starts_with(prefix) && !states.is_empty())
-    {
+    for (key, states) in listed.iter().filter(|(key, states)| key.starts_with(prefix) && !states.is_empty()) {
         match delimiter.and_then(|d| key[prefix.len()..].find(d).map(|at| at + d.len())) {
             Some(to) => {
                 let common = (key[..prefix.len() + to].to_owned(), None);
@@ -225,12 +194,7 @@ fn expected_versions(listed: &Listed, prefix: &str, delimiter: Option<&str>) -> 
 fn every_version(names: &Names, prefix: &str, delimiter: Option<&str>, max: usize) -> Vec<VersionRow> {
     let mut rows = Vec::new();
     let delimiter = delimiter.map(str::to_owned);
-    let mut query = VersionQuery {
-        prefix: prefix.into(),
-        delimiter,
-        max,
-        ..VersionQuery::default()
-    };
+    let mut query = VersionQuery { prefix: prefix.into(), delimiter, max, ..VersionQuery::default() };
     loop {
         let page = names.list_versions("b", &query).unwrap();
         assert!(page.versions.len() + page.prefixes.len() <= max);
@@ -260,28 +224,16 @@ fn check_listings(node: &Node, model: &Model, prefix: &str, max: usize) {
     for delimiter in [None, Some("/"), Some("b/")] {
         let now = expected_page(&model.listed, prefix, delimiter);
         let list = |query: &ListQuery| names.list("b", query).unwrap();
-        assert_eq!(
-            every_page(list, prefix, delimiter, max),
-            now,
-            "now, {delimiter:?}"
-        );
+        assert_eq!(every_page(list, prefix, delimiter, max), now, "now, {delimiter:?}");
         for (position, listed) in &model.then {
             let list = |query: &ListQuery| names.list_at("b", query, *position).unwrap();
             let then = expected_page(listed, prefix, delimiter);
-            assert_eq!(
-                every_page(list, prefix, delimiter, max),
-                then,
-                "at {position}, {delimiter:?}"
-            );
+            assert_eq!(every_page(list, prefix, delimiter, max), then, "at {position}, {delimiter:?}");
         }
     }
     for delimiter in [None, Some("/"), Some("b/")] {
         let expected = expected_versions(&model.listed, prefix, delimiter);
-        assert_eq!(
-            every_version(&names, prefix, delimiter, max),
-            expected,
-            "versions, {delimiter:?}"
-        );
+        assert_eq!(every_version(&names, prefix, delimiter, max), expected, "versions, {delimiter:?}");
     }
 }
 
@@ -291,27 +243,14 @@ fn check_objects(node: &Node, model: &Model) {
         let listed = model.listed.get(*key).cloned().unwrap_or_default();
         let object = names.object("b", key).unwrap();
         let found = object.map(|record| (record.version_id().to_owned(), record.marker));
-        assert_eq!(
-            found,
-            listed.first().map(|state| (state.version.clone(), state.marker)),
-            "{key:?}"
-        );
+        assert_eq!(found, listed.first().map(|state| (state.version.clone(), state.marker)), "{key:?}");
         for state in &listed {
             let record = names.version("b", key, &state.version).unwrap().unwrap();
-            assert_eq!(
-                (&record.etag, record.marker, record.listed),
-                (&state.etag, state.marker, true)
-            );
+            assert_eq!((&record.etag, record.marker, record.listed), (&state.etag, state.marker, true));
         }
         let kept = names.versions("b", key).unwrap();
-        let visible = kept
-            .iter()
-            .filter(|record| record.listed)
-            .map(|record| record.version_id());
-        assert_eq!(
-            visible.collect::<Vec<_>>(),
-            listed.iter().map(|s| &s.version[..]).collect::<Vec<_>>()
-        );
+        let visible = kept.iter().filter(|record| record.listed).map(|record| record.version_id());
+        assert_eq!(visible.collect::<Vec<_>>(), listed.iter().map(|s| &s.version[..]).collect::<Vec<_>>());
         for (position, then) in &model.then {
             let then = then.get(*key).and_then(|states| states.first());
             let record = names.object_at("b", key, *position).unwrap();
@@ -322,19 +261,9 @@ fn check_objects(node: &Node, model: &Model) {
     }
     let states: Vec<&State> = model.listed.values().flatten().collect();
     let counts = names.counts("b").unwrap();
-    let objects = model
-        .listed
-        .values()
-        .filter(|s| s.first().is_some_and(|s| !s.marker))
-        .count() as u64;
-    assert_eq!(
-        (counts.objects, counts.objects + counts.versions),
-        (objects, states.len() as u64)
-    );
-    let bytes: usize = states
-        .iter()
-        .map(|state| state.etag.len().saturating_sub("etag-".len()))
-        .sum();
+    let objects = model.listed.values().filter(|s| s.first().is_some_and(|s| !s.marker)).count() as u64;
+    assert_eq!((counts.objects, counts.objects + counts.versions), (objects, states.len() as u64));
+    let bytes: usize = states.iter().map(|state| state.etag.len().saturating_sub("etag-".len())).sum();
     assert_eq!(counts.bytes + counts.version_bytes, bytes as u64);
 }
 
@@ -396,15 +325,8 @@ fn a_bucket_deleted_with_things_in_it_leaves_nothing_listed_but_its_history() {
     assert_eq!(names.counts("b").unwrap(), Default::default());
     let then = names.object_at("b", "k", full).unwrap().unwrap();
     assert_eq!(then.etag, "etag-two");
-    assert_eq!(
-        names.bucket_at("b", full).unwrap().unwrap().deleted.unwrap().0,
-        anew - 1
-    );
-    let cids: BTreeSet<String> = names
-        .reachable(None)
-        .unwrap()
-        .map(|cid| cid.unwrap().to_string())
-        .collect();
+    assert_eq!(names.bucket_at("b", full).unwrap().unwrap().deleted.unwrap().0, anew - 1);
+    let cids: BTreeSet<String> = names.reachable(None).unwrap().map(|cid| cid.unwrap().to_string()).collect();
     assert_eq!(cids.len(), 2);
 }
 
@@ -421,10 +343,7 @@ fn emptying_a_key_page_by_page_leaves_nothing() {
                 node.append(put("b", "k", content));
             }
         }
-        let mut query = VersionQuery {
-            max,
-            ..VersionQuery::default()
-        };
+        let mut query = VersionQuery { max, ..VersionQuery::default() };
         let mut deleted = 0;
         loop {
             let page = node.views.names().unwrap().list_versions("b", &query).unwrap();
@@ -452,24 +371,15 @@ fn a_common_prefix_is_not_listed_behind_a_key_in_it() {
     let names = node.views.names().unwrap();
     for (marker, expected) in [("a", &["a/", "b/"][..]), ("a/1", &["b/"]), ("b/", &[])] {
         let (after, delimiter) = (Some(marker.to_owned()), Some("/".to_owned()));
-        let objects = ListQuery {
-            prefix: String::new(),
-            after: after.clone(),
-            delimiter: delimiter.clone(),
-            max: 9,
-        };
+        let objects =
+            ListQuery { prefix: String::new(), after: after.clone(), delimiter: delimiter.clone(), max: 9 };
         let versions = VersionQuery {
             key_marker: after.clone(),
             delimiter: delimiter.clone(),
             max: 9,
             ..VersionQuery::default()
         };
-        let uploads = UploadQuery {
-            key_marker: after,
-            delimiter,
-            max: 9,
-            ..UploadQuery::default()
-        };
+        let uploads = UploadQuery { key_marker: after, delimiter, max: 9, ..UploadQuery::default() };
         assert_eq!(names.list("b", &objects).unwrap().prefixes, expected);
         assert_eq!(names.list_versions("b", &versions).unwrap().prefixes, expected);
         assert_eq!(names.uploads("b", &uploads).unwrap().prefixes, expected);

@@ -57,30 +57,17 @@ fn event<E: EventKind>(subject: &str, data: E, expect: Option<u64>) -> Body {
 }
 
 pub fn set(key: &str, expect: Option<u64>) -> Body {
-    event(
-        key,
-        Set {
-            text: cids::raw(key.as_bytes()),
-        },
-        expect,
-    )
+    event(key, Set { text: cids::raw(key.as_bytes()) }, expect)
 }
 
 pub fn keys(views: &Views) -> Result<Vec<String>, StateError> {
-    let rows = views
-        .module("notes", &Tenant::main())?
-        .scan(&NOTES, b"", None, 100)?;
-    Ok(rows
-        .into_iter()
-        .map(|(key, _)| String::from_utf8(key).unwrap())
-        .collect())
+    let rows = views.module("notes", &Tenant::main())?.scan(&NOTES, b"", None, 100)?;
+    Ok(rows.into_iter().map(|(key, _)| String::from_utf8(key).unwrap()).collect())
 }
 
 fn roots(views: &Views) -> Result<Vec<Cid>, String> {
     let roots = views.names().unwrap().reachable(None).unwrap();
-    roots
-        .map(|root| root.map_err(|error| error.to_string()))
-        .collect()
+    roots.map(|root| root.map_err(|error| error.to_string())).collect()
 }
 
 #[test]
@@ -97,28 +84,14 @@ fn a_fold_sees_the_earlier_changes_of_its_batch() {
         .on::<Delete>(|tables, event| tables.remove(&NOTES, event.subject));
     let dir = tempdir().unwrap();
     let mut node = open(dir.path(), counting);
-    let (before, delete) = (node.views.module("notes", &Tenant::main()).unwrap(), |key| {
-        event(key, Delete {}, None)
-    });
-    let batch = vec![
-        set("a", None),
-        set("a", None),
-        set("b", None),
-        delete("a"),
-        set("a", None),
-        delete("b"),
-    ];
+    let (before, delete) =
+        (node.views.module("notes", &Tenant::main()).unwrap(), |key| event(key, Delete {}, None));
+    let batch =
+        vec![set("a", None), set("a", None), set("b", None), delete("a"), set("a", None), delete("b")];
     node.try_append(vec![], batch).unwrap();
     let after = node.views.module("notes", &Tenant::main()).unwrap();
-    let counts = after
-        .scan(&COUNTS, b"", None, 100)
-        .unwrap()
-        .into_iter()
-        .map(|(_, row)| row);
-    assert_eq!(
-        Vec::from_iter(counts),
-        [(1, false), (1, true), (2, false), (2, false)]
-    );
+    let counts = after.scan(&COUNTS, b"", None, 100).unwrap().into_iter().map(|(_, row)| row);
+    assert_eq!(Vec::from_iter(counts), [(1, false), (1, true), (2, false), (2, false)]);
     assert_eq!(roots(&node.views).unwrap(), [cids::raw(b"a")]);
     assert!(!before.has_kind("set") && before.scan(&NOTES, b"", None, 1).unwrap().is_empty());
     node.try_append(vec![], vec![delete("a")]).unwrap();
@@ -139,20 +112,12 @@ fn a_node_without_the_module_writes_the_same_log() {
         (vec![set("a", Some(0))], true),
     ] {
         for node in &mut nodes {
-            assert_eq!(
-                node.try_append(vec![], bodies.clone()).is_ok(),
-                accepted,
-                "{bodies:?}"
-            );
+            assert_eq!(node.try_append(vec![], bodies.clone()).is_ok(), accepted, "{bodies:?}");
         }
     }
     assert_eq!(nodes[0].lines(), nodes[1].lines());
     assert_eq!(roots(&nodes[0].views).unwrap(), [cids::raw(b"a")]);
-    assert!(
-        roots(&nodes[1].views)
-            .unwrap_err()
-            .contains("module notes has state")
-    );
+    assert!(roots(&nodes[1].views).unwrap_err().contains("module notes has state"));
 }
 
 #[tokio::test]
@@ -171,10 +136,7 @@ async fn state_survives_a_crash_a_snapshot_install_and_rebuilds() {
     let lines = tail.read(&Tenant::main(), 1, 10).unwrap();
     let mut lines = Some((Tenant::main(), lines.into_iter().map(|line| line.bytes).collect()));
     let mut joiner = open(joined.path(), schema());
-    joiner
-        .engine
-        .install_snapshot(&mut || Ok(lines.take()), node.engine.applied())
-        .unwrap();
+    joiner.engine.install_snapshot(&mut || Ok(lines.take()), node.engine.applied()).unwrap();
     assert_eq!(joiner.views.dump_hash().unwrap(), hash);
 
     let mut replayed = open(crashed.path(), schema());
@@ -183,12 +145,7 @@ async fn state_survives_a_crash_a_snapshot_install_and_rebuilds() {
 
     assert_eq!(node.views.rebuild(|_, _| {}).await.unwrap().tables, hash);
     drop(node);
-    assert_eq!(
-        rebuild_offline(dir.path(), &modules(schema()), &mut |_, _| {})
-            .unwrap()
-            .tables,
-        hash
-    );
+    assert_eq!(rebuild_offline(dir.path(), &modules(schema()), &mut |_, _| {}).unwrap().tables, hash);
 }
 
 #[test]
@@ -215,14 +172,8 @@ fn tables_are_rebuilt_after_another_program_used_the_directory() {
 #[test]
 fn a_failed_fold_blocks_reads_and_gc_until_it_is_corrected() {
     for (broken, cause) in [
-        (
-            Schema::new(1).on::<Set>(|_, _| panic!("bug")),
-            "the fold panicked",
-        ),
-        (
-            Schema::new(1).on::<Set>(|_, _| Err(StateError::invalid("bug"))),
-            "bug",
-        ),
+        (Schema::new(1).on::<Set>(|_, _| panic!("bug")), "the fold panicked"),
+        (Schema::new(1).on::<Set>(|_, _| Err(StateError::invalid("bug"))), "bug"),
         (Schema::new(1), "unknown event kind \"set\""),
     ] {
         let dir = tempdir().unwrap();
@@ -243,13 +194,9 @@ fn a_failed_fold_blocks_reads_and_gc_until_it_is_corrected() {
 fn tenants_have_separate_tables_and_share_the_reference_list() {
     let dir = tempdir().unwrap();
     let mut node = open(dir.path(), schema());
-    for body in [
-        create("photos"),
-        put("photos", "cat", "meow"),
-        set("a", None),
-        set("ab", None),
-        set("b", None),
-    ] {
+    for body in
+        [create("photos"), put("photos", "cat", "meow"), set("a", None), set("ab", None), set("b", None)]
+    {
         node.append(body);
     }
     let mut other = node.compose(vec![], vec![set("a", Some(0)), set("z", None)]);
@@ -257,30 +204,17 @@ fn tenants_have_separate_tables_and_share_the_reference_list() {
     assert!(node.batch(vec![other])[0].is_ok());
     assert_eq!(keys(&node.views).unwrap(), ["a", "ab", "b"]);
     let reader = node.views.module("notes", &Tenant::main()).unwrap();
-    assert_eq!(
-        reader.scan(&NOTES, b"a", Some(b"a"), 9).unwrap(),
-        [(b"ab".to_vec(), cids::raw(b"ab"))]
-    );
+    assert_eq!(reader.scan(&NOTES, b"a", Some(b"a"), 9).unwrap(), [(b"ab".to_vec(), cids::raw(b"ab"))]);
 
     let (mut labels, mut next) = (Vec::new(), Some(ReferenceCursor::default()));
     while let Some(cursor) = next {
         let page;
         (page, next) = node.views.names().unwrap().references(&cursor, 1).unwrap();
-        labels.extend(
-            page.iter()
-                .map(|reference| reference.label().replace("module:notes/", "")),
-        );
+        labels.extend(page.iter().map(|reference| reference.label().replace("module:notes/", "")));
     }
     assert_eq!(
         labels,
-        [
-            "photos/cat",
-            "lab/notes/a",
-            "lab/notes/z",
-            "main/notes/a",
-            "main/notes/ab",
-            "main/notes/b"
-        ]
+        ["photos/cat", "lab/notes/a", "lab/notes/z", "main/notes/a", "main/notes/ab", "main/notes/b"]
     );
 }
 

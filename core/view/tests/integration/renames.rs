@@ -74,19 +74,12 @@ fn play(node: &mut Node, steps: &[Step]) -> Model {
             Step::Rename(from, to) => {
                 let exists = |prefix: &String| keys.keys().any(|key| key.starts_with(prefix));
                 let is_valid = exists(from) && !exists(to) && !to.starts_with(from);
-                assert_eq!(
-                    node.try_append(Vec::new(), vec![rename(from, to)]).is_ok(),
-                    is_valid,
-                    "{step:?}"
-                );
+                assert_eq!(node.try_append(Vec::new(), vec![rename(from, to)]).is_ok(), is_valid, "{step:?}");
                 let moved = |key: String| match key.strip_prefix(from) {
                     Some(rest) if is_valid => format!("{to}{rest}"),
                     _ => key,
                 };
-                *keys = std::mem::take(keys)
-                    .into_iter()
-                    .map(|(key, etag)| (moved(key), etag))
-                    .collect();
+                *keys = std::mem::take(keys).into_iter().map(|(key, etag)| (moved(key), etag)).collect();
             }
         }
         model.past.insert(node.head(), model.keys.clone());
@@ -95,26 +88,19 @@ fn play(node: &mut Node, steps: &[Step]) -> Model {
 }
 
 fn listing(keys: &Keys, prefix: &str, delimiter: Option<&str>) -> Vec<(String, Option<String>)> {
-    let rows = keys
-        .iter()
-        .filter(|(key, _)| key.starts_with(prefix))
-        .map(
-            |(key, etag)| match delimiter.and_then(|delimiter| key[prefix.len()..].find(delimiter)) {
-                Some(at) => (key[..=prefix.len() + at].to_owned(), None),
-                None => (key.clone(), Some(etag.clone())),
-            },
-        );
+    let rows = keys.iter().filter(|(key, _)| key.starts_with(prefix)).map(|(key, etag)| {
+        match delimiter.and_then(|delimiter| key[prefix.len()..].find(delimiter)) {
+            Some(at) => (key[..=prefix.len() + at].to_owned(), None),
+            None => (key.clone(), Some(etag.clone())),
+        }
+    });
     rows.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 fn check_states(names: &Names, model: &Model, prefix: &str, max: usize) {
     for folder in quotas_below(names, "b", "").unwrap() {
         let objects = model.keys.keys().filter(|key| key.starts_with(&folder)).count();
-        assert_eq!(
-            folder_counts(names, "b", &folder).unwrap().objects,
-            objects as u64,
-            "{folder}"
-        );
+        assert_eq!(folder_counts(names, "b", &folder).unwrap().objects, objects as u64, "{folder}");
     }
     let all = BTreeSet::from_iter(model.past.values().flat_map(Keys::keys));
     for delimiter in [None, Some("/"), Some("0")] {
@@ -132,28 +118,16 @@ fn check_states(names: &Names, model: &Model, prefix: &str, max: usize) {
         }
         for key in &all {
             let found = names.object_at("b", key, *position).unwrap();
-            assert_eq!(
-                found.as_ref().map(|record| &record.etag),
-                keys.get(*key),
-                "{key} at {position}"
-            );
+            assert_eq!(found.as_ref().map(|record| &record.etag), keys.get(*key), "{key} at {position}");
         }
     }
     for key in all {
         let found = names.object("b", key).unwrap();
-        assert_eq!(
-            found.as_ref().map(|record| &record.etag),
-            model.keys.get(key),
-            "{key}"
-        );
+        assert_eq!(found.as_ref().map(|record| &record.etag), model.keys.get(key), "{key}");
     }
     let references = names.all_references().map(Result::unwrap);
     let current = references.filter(|reference| reference.kind.name() == "object");
-    assert!(
-        BTreeSet::from_iter(current.map(|reference| reference.key))
-            .iter()
-            .eq(model.keys.keys())
-    );
+    assert!(BTreeSet::from_iter(current.map(|reference| reference.key)).iter().eq(model.keys.keys()));
 }
 
 /// Every state must belong to a current or a deleted key, and be readable under its original key.
@@ -206,56 +180,29 @@ proptest! {
 fn a_rename_is_refused_once_a_directory_has_changed_or_the_bucket_is_versioned() {
     let directory = tempfile::tempdir().unwrap();
     let mut node = Node::open(directory.path());
-    for body in [
-        create("b"),
-        put("b", "a/1", "1"),
-        put("b", "a/2", "2"),
-        rename("a/", "c/"),
-        put("b", "a/3", "3"),
-    ] {
+    for body in
+        [create("b"), put("b", "a/1", "1"), put("b", "a/2", "2"), rename("a/", "c/"), put("b", "a/3", "3")]
+    {
         node.append(body);
     }
     let mut one_key = DirectoryRename::new("b", "c/", "d/", via());
     one_key.keys = Some(1);
-    assert!(
-        node.try_append(Vec::new(), vec![one_key.into_body().unwrap()])
-            .is_err()
-    );
+    assert!(node.try_append(Vec::new(), vec![one_key.into_body().unwrap()]).is_err());
     node.append(versioned("b", Versioning::Enabled));
     assert!(node.try_append(Vec::new(), vec![rename("c/", "d/")]).is_err());
     node.append(put("b", "c/1", "4"));
     let names = node.views.names().unwrap();
-    let (mut query, mut found) = (
-        VersionQuery {
-            max: 1,
-            ..VersionQuery::default()
-        },
-        Vec::new(),
-    );
+    let (mut query, mut found) = (VersionQuery { max: 1, ..VersionQuery::default() }, Vec::new());
     loop {
         let page = names.list_versions("b", &query).unwrap();
-        found.extend(
-            page.versions
-                .iter()
-                .map(|entry| format!("{} {}", entry.key, entry.record.etag)),
-        );
+        found.extend(page.versions.iter().map(|entry| format!("{} {}", entry.key, entry.record.etag)));
         let Some((key, version)) = page.next else { break };
         (query.key_marker, query.version_marker) = (Some(key), version);
     }
     assert_eq!(found, ["a/3 etag-3", "c/1 etag-4", "c/1 etag-1", "c/2 etag-2"]);
     // The location of the new directory is not a key.
     assert_eq!(
-        names
-            .object(
-                "b",
-                &names
-                    .locations("b", None)
-                    .unwrap()
-                    .unwrap()
-                    .locate("a/3")
-                    .unwrap()
-            )
-            .unwrap(),
+        names.object("b", &names.locations("b", None).unwrap().unwrap().locate("a/3").unwrap()).unwrap(),
         None
     );
 }
@@ -284,11 +231,7 @@ fn a_directory_is_modified_only_when_its_entries_change() {
             let location = locations.locate(directory).unwrap();
             let modified = stead_view::names::directory_modified(&names, bucket, &location).unwrap();
             let has_changed = modified.is_some_and(|(changed, _)| changed == position);
-            assert_eq!(
-                has_changed,
-                expected.contains(&directory),
-                "{directory:?} at {position}"
-            );
+            assert_eq!(has_changed, expected.contains(&directory), "{directory:?} at {position}");
         }
     }
 }

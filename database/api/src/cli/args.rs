@@ -237,16 +237,11 @@ impl Action {
             Self::Create(_) | Self::Url(_) | Self::Upgrade { .. } | Self::List => None,
             Self::Sql(Query { name, .. })
             | Self::Import(Transfer { name, .. })
-            | Self::Export {
-                transfer: Transfer { name, .. },
-                ..
-            }
+            | Self::Export { transfer: Transfer { name, .. }, .. }
             | Self::Show { name }
             | Self::Branch { source: name, .. }
             | Self::Set { name, .. }
-            | Self::Recover {
-                name, tenant: None, ..
-            }
+            | Self::Recover { name, tenant: None, .. }
             | Self::Rewind { name, .. }
             | Self::Delete { name } => Some(name),
             Self::Recover { .. } => None,

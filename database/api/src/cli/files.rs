@@ -17,12 +17,7 @@ use tokio_util::io::ReaderStream;
 impl Transfer {
     /// The route for the file, and its table unless it is a SQLite file.
     fn route(&self) -> Result<(Url, Option<String>), Failure> {
-        let extension = self
-            .file
-            .extension()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .to_lowercase();
+        let extension = self.file.extension().unwrap_or_default().to_string_lossy().to_lowercase();
         let format = match (self.format, extension.as_str()) {
             (Some(FileFormat::Csv), _) | (None, "csv" | "tsv" | "txt") => "csv",
             (Some(FileFormat::Jsonl), _) | (None, "jsonl" | "ndjson") => "jsonl",
@@ -33,19 +28,14 @@ impl Transfer {
                 };
             }
             _ => {
-                return Err(
-                    Failure::usage(format!("cannot tell the format of {}", self.file.display()))
-                        .next("use a .sqlite, .csv or .jsonl file, or add --format"),
-                );
+                return Err(Failure::usage(format!("cannot tell the format of {}", self.file.display()))
+                    .next("use a .sqlite, .csv or .jsonl file, or add --format"));
             }
         };
-        let table = self.table.clone().unwrap_or_else(|| {
-            self.file
-                .file_stem()
-                .unwrap_or_default()
-                .to_string_lossy()
-                .into_owned()
-        });
+        let table = self
+            .table
+            .clone()
+            .unwrap_or_else(|| self.file.file_stem().unwrap_or_default().to_string_lossy().into_owned());
         Ok((
             url(&self.name)
                 .segment("tables")
@@ -66,10 +56,7 @@ fn require_closed(path: &Path) -> Result<(), Failure> {
         if std::fs::metadata(&other).is_ok_and(|metadata| metadata.len() > 0) {
             return Err(Failure::new(
                 codes::LOCAL_FILE,
-                format!(
-                    "{} is in use or was not closed: it has a {suffix} file",
-                    path.display()
-                ),
+                format!("{} is in use or was not closed: it has a {suffix} file", path.display()),
             )
             .next("import a copy: sqlite3 FILE \"VACUUM INTO 'copy.sqlite'\""));
         }
@@ -79,34 +66,20 @@ fn require_closed(path: &Path) -> Result<(), Failure> {
 
 pub async fn import(global: &Global, client: &Client, transfer: Transfer) -> Result<(), Failure> {
     let failed = |error| Failure::io(format_args!("cannot read {}", transfer.file.display()), &error);
-    let ((url, table), file) = (
-        transfer.route()?,
-        tokio::fs::File::open(&transfer.file).await.map_err(failed)?,
-    );
+    let ((url, table), file) =
+        (transfer.route()?, tokio::fs::File::open(&transfer.file).await.map_err(failed)?);
     require_closed(&transfer.file)?;
-    let bar = progress::bytes(
-        "importing",
-        file.metadata().await.map_err(failed)?.len(),
-        global.json,
-    );
+    let bar = progress::bytes("importing", file.metadata().await.map_err(failed)?.len(), global.json);
     let counter = bar.clone();
     let content =
         ReaderStream::with_capacity(file, 1 << 20).inspect_ok(move |chunk| counter.inc(chunk.len() as u64));
-    let method = if table.is_some() {
-        Method::POST
-    } else {
-        Method::PUT
-    };
-    let response = client
-        .send(client::request(method, url, client::streamed(content))?)
-        .await;
+    let method = if table.is_some() { Method::POST } else { Method::PUT };
+    let response = client.send(client::request(method, url, client::streamed(content))?).await;
     bar.finish_and_clear();
     match table {
         None => confirm(global, "imported", client::read(response?).await?),
-        Some(table) => print(
-            global,
-            client::read(response?).await?,
-            |ImportedRows { rows, created, notes }| {
+        Some(table) => {
+            print(global, client::read(response?).await?, |ImportedRows { rows, created, notes }| {
                 output::line(format_args!(
                     "imported {} into {}table {table}",
                     count(rows, "row"),
@@ -115,8 +88,8 @@ pub async fn import(global: &Global, client: &Client, transfer: Transfer) -> Res
                 for note in notes {
                     output::line(format_args!("note: {note}"));
                 }
-            },
-        ),
+            })
+        }
     }
     Ok(())
 }
@@ -134,41 +107,28 @@ pub async fn export(
             .next("check the directory and its free space")
     };
     if path.symlink_metadata().is_ok() {
-        return Err(
-            Failure::new(codes::LOCAL_FILE, format!("{} already exists", path.display()))
-                .next("choose another file"),
-        );
+        return Err(Failure::new(codes::LOCAL_FILE, format!("{} already exists", path.display()))
+            .next("choose another file"));
     }
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     let mut file = tempfile::NamedTempFile::new_in(directory.unwrap_or(Path::new("."))).map_err(failed)?;
-    let response = client
-        .send(client::request(Method::GET, url, client::empty())?)
-        .await?;
+    let response = client.send(client::request(Method::GET, url, client::empty())?).await?;
     let (bar, mut bytes) = (progress::spinner("exporting", global.json), 0);
     let mut content = response.into_body().into_data_stream();
-    while let Some(chunk) = content
-        .try_next()
-        .await
-        .map_err(|error| client::interrupted(&error))?
-    {
+    while let Some(chunk) = content.try_next().await.map_err(|error| client::interrupted(&error))? {
         file.write_all(&chunk).map_err(failed)?;
         bytes += chunk.len() as u64;
         progress::message(&bar, &size(bytes));
     }
     bar.finish_and_clear();
     file.as_file().sync_all().map_err(failed)?;
-    file.persist_noclobber(path)
-        .map_err(|error| failed(error.error))?;
+    file.persist_noclobber(path).map_err(|error| failed(error.error))?;
     // The export is complete, and a write-only directory cannot be synced.
     if let Err(error) = stead_runtime::durable::sync_parent(path) {
         output::notice(format_args!("warning: cannot sync the directory: {error}"));
     }
-    print(
-        global,
-        serde_json::json!({ "file": path.display().to_string(), "size_bytes": bytes }),
-        |_| {
-            output::line(format_args!("wrote {} ({})", path.display(), size(bytes)));
-        },
-    );
+    print(global, serde_json::json!({ "file": path.display().to_string(), "size_bytes": bytes }), |_| {
+        output::line(format_args!("wrote {} ({})", path.display(), size(bytes)));
+    });
     Ok(())
 }

@@ -85,48 +85,19 @@ pub async fn list(client: &Client) -> Result<Vec<Value>, Failure> {
 fn show(server: Server) {
     let mut table = Table::new(&[("", Align::Left), ("", Align::Left)]);
     let package = || format!("package postgresql-{}", server.major.unwrap_or_default());
-    let state = [
-        Some(server.phase),
-        Some(server.message).filter(|text| !text.is_empty()),
-    ];
+    let state = [Some(server.phase), Some(server.message).filter(|text| !text.is_empty())];
     let rows = [
         ("Name", Some(server.name)),
-        (
-            "Engine",
-            Some(format!("PostgreSQL, {}", server.image.unwrap_or_else(package))),
-        ),
-        (
-            "State",
-            Some(Vec::from_iter(state.into_iter().flatten()).join(": ")),
-        ),
-        (
-            "Last change",
-            server.rollback.map(|reason| format!("undone: {reason}")),
-        ),
+        ("Engine", Some(format!("PostgreSQL, {}", server.image.unwrap_or_else(package)))),
+        ("State", Some(Vec::from_iter(state.into_iter().flatten()).join(": "))),
+        ("Last change", server.rollback.map(|reason| format!("undone: {reason}"))),
         ("Node", server.node),
         ("Size", Some(size(server.size_bytes))),
         ("Memory limit", server.memory_bytes.map(size)),
         ("Created", Some(moment(server.created))),
-        (
-            "History",
-            Some(format!(
-                "{}, back to {}",
-                duration(server.history_secs),
-                server.oldest
-            )),
-        ),
-        (
-            "WAL",
-            Some(format!(
-                "{} in bucket {}",
-                size(server.history_bytes),
-                server.bucket
-            )),
-        ),
-        (
-            "Used by",
-            Some(server.clients.join(", ")).filter(|text| !text.is_empty()),
-        ),
+        ("History", Some(format!("{}, back to {}", duration(server.history_secs), server.oldest))),
+        ("WAL", Some(format!("{} in bucket {}", size(server.history_bytes), server.bucket))),
+        ("Used by", Some(server.clients.join(", ")).filter(|text| !text.is_empty())),
         ("Logs", Some(format!("stead app logs {}", server.app))),
     ];
     for (label, value) in rows {
@@ -145,23 +116,15 @@ async fn logs(client: &Client, app: &str, cursor: Option<&str>) -> Value {
 
 /// The last errors in a log.
 fn recent_errors(logs: &Value) -> String {
-    let lines = logs["lines"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(|line| line["text"].as_str());
+    let lines = logs["lines"].as_array().into_iter().flatten().filter_map(|line| line["text"].as_str());
     let is_error = |line: &&str| {
-        ["FATAL:", "PANIC:", "error:", "not found", "stead: "]
-            .iter()
-            .any(|mark| line.contains(mark))
+        ["FATAL:", "PANIC:", "error:", "not found", "stead: "].iter().any(|mark| line.contains(mark))
             && !line.contains("the database system is")
     };
     let mut errors = Vec::from_iter(lines.filter(is_error));
     errors.dedup();
     let last = &errors[errors.len().saturating_sub(LOG_LINES)..];
-    last.iter()
-        .map(|line| format!("\n  {}", output::escape_line(line)))
-        .collect()
+    last.iter().map(|line| format!("\n  {}", output::escape_line(line))).collect()
 }
 
 /// Waits until the latest change has finished, and returns the description.
@@ -175,9 +138,9 @@ async fn wait(client: &Client, name: &str) -> Result<Value, Failure> {
         }
         let problem = match (&server.rollback, server.phase.as_str()) {
             (None, _) if server.ready => return Ok(description),
-            (Some(reason), phase) if phase != "pending" => Some(format!(
-                "database {name} keeps its previous state, because the change failed: {reason}"
-            )),
+            (Some(reason), phase) if phase != "pending" => {
+                Some(format!("database {name} keeps its previous state, because the change failed: {reason}"))
+            }
             (_, "failed" | "stopped") => Some(format!("database {name} did not start: {}", server.message)),
             _ => None,
         };
@@ -192,11 +155,7 @@ async fn wait(client: &Client, name: &str) -> Result<Value, Failure> {
             return Err(Failure::new(codes::CONFLICT, message).next(next));
         }
         if started.elapsed() >= QUIET && reported.as_ref() != Some(&server.message) {
-            let reason = if server.message.is_empty() {
-                "it is starting"
-            } else {
-                &server.message
-            };
+            let reason = if server.message.is_empty() { "it is starting" } else { &server.message };
             output::notice(format_args!(
                 "waiting for database {name}: {reason} (it continues if you press Ctrl-C)"
             ));
@@ -207,19 +166,12 @@ async fn wait(client: &Client, name: &str) -> Result<Value, Failure> {
 }
 
 async fn finish(global: &Global, client: &Client, action: &str, name: &str) -> Result<(), Failure> {
-    print(global, wait(client, name).await?, |_| {
-        output::line(format_args!("{action} database {name}"))
-    });
+    print(global, wait(client, name).await?, |_| output::line(format_args!("{action} database {name}")));
     Ok(())
 }
 
 async fn change(client: &Client, name: &str, request: &Value) -> Result<Value, Failure> {
-    client::read(
-        client
-            .send(client::json_request(Method::PUT, url(name), request)?)
-            .await?,
-    )
-    .await
+    client::read(client.send(client::json_request(Method::PUT, url(name), request)?).await?).await
 }
 
 pub async fn create(global: &Global, client: &Client, new: &NewDatabase) -> Result<(), Failure> {
@@ -227,10 +179,7 @@ pub async fn create(global: &Global, client: &Client, new: &NewDatabase) -> Resu
     client.post::<Value>(url(&new.name), &request).await?;
     finish(global, client, "created", &new.name).await?;
     if !global.json {
-        output::notice(format_args!(
-            "Connect with: psql \"$(stead db url {})\"",
-            new.name
-        ));
+        output::notice(format_args!("Connect with: psql \"$(stead db url {})\"", new.name));
     }
     Ok(())
 }
@@ -246,35 +195,24 @@ pub async fn upgrade(
 }
 
 pub async fn print_url(global: &Global, client: &Client, location: &Location) -> Result<(), Failure> {
-    let response = client
-        .post(url(&location.name).segment("credentials"), &json!({}))
-        .await;
+    let response = client.post(url(&location.name).segment("credentials"), &json!({})).await;
     let mut response: Value = response.map_err(|failure| match failure.is(codes::ACCESS_DENIED) {
         true => failure,
         false => failure.next("run `stead db list`; for an embedded database, log in with an access key"),
     })?;
-    let Credentials {
-        user,
-        password,
-        database,
-        mut addresses,
-    } = decode(&response)?;
+    let Credentials { user, password, database, mut addresses } = decode(&response)?;
     let Some(first) = addresses.first().cloned() else {
-        return Err(
-            Failure::new(codes::UNAVAILABLE, "no node forwards connections to PostgreSQL")
-                .next("start the nodes with `--enable apps,postgres`"),
-        );
+        return Err(Failure::new(codes::UNAVAILABLE, "no node forwards connections to PostgreSQL")
+            .next("start the nodes with `--enable apps,postgres`"));
     };
     if !location.all_nodes {
         let host = location.host.clone().unwrap_or(first.host);
         addresses = vec![Address { host, ..first }];
     }
-    let hosts = addresses
-        .iter()
-        .map(|Address { host, port, .. }| match host.contains(':') {
-            true => format!("[{host}]:{port}"),
-            false => format!("{host}:{port}"),
-        });
+    let hosts = addresses.iter().map(|Address { host, port, .. }| match host.contains(':') {
+        true => format!("[{host}]:{port}"),
+        false => format!("{host}:{port}"),
+    });
     let mode = match (&location.root_cert, first.tls) {
         (Some(_), false) => {
             return Err(Failure::new(codes::INVALID, "the nodes do not use TLS")
@@ -298,9 +236,8 @@ pub async fn print_url(global: &Global, client: &Client, location: &Location) ->
 
 /// The error for a command that only the embedded engine has.
 pub fn unsupported(name: &str) -> Failure {
-    Failure::new(codes::INVALID, format!("{name} is a PostgreSQL database")).next(format!(
-        "use PostgreSQL's own tools, such as psql \"$(stead db url {name})\""
-    ))
+    Failure::new(codes::INVALID, format!("{name} is a PostgreSQL database"))
+        .next(format!("use PostgreSQL's own tools, such as psql \"$(stead db url {name})\""))
 }
 
 /// Runs a command on an existing database, whose description is given.
@@ -315,33 +252,18 @@ pub async fn run(
     match action {
         Action::Show { .. } => print(global, description, |_| show(server)),
         Action::Branch { name: branch, at, .. } => {
-            client
-                .post::<Value>(url(&branch), &json!({ "from": name, "at": at.parse()? }))
-                .await?;
+            client.post::<Value>(url(&branch), &json!({ "from": name, "at": at.parse()? })).await?;
             finish(global, client, "created", &branch).await?;
         }
-        Action::Set {
-            history_size: Some(_),
-            ..
-        } => {
+        Action::Set { history_size: Some(_), .. } => {
             return Err(Failure::new(
                 codes::INVALID,
                 "the history of a PostgreSQL database has no size limit",
             )
             .next("use --history"));
         }
-        Action::Set {
-            history,
-            memory,
-            new_password,
-            reset_settings,
-            ..
-        } => {
-            let secs = history
-                .as_deref()
-                .map(when::duration)
-                .transpose()?
-                .map(|history| history.as_secs());
+        Action::Set { history, memory, new_password, reset_settings, .. } => {
+            let secs = history.as_deref().map(when::duration).transpose()?.map(|history| history.as_secs());
             let request = json!({ "history_secs": secs, "memory_bytes": memory, "new_password": new_password,
                 "reset_settings": reset_settings });
             let changed = change(client, &name, &request).await?;
@@ -350,21 +272,15 @@ pub async fn run(
                 || memory.is_some_and(|bytes| bytes != server.memory_bytes.unwrap_or(0))
             {
                 true => finish(global, client, "changed", &name).await?,
-                false => print(global, changed, |_| {
-                    output::line(format_args!("changed database {name}"))
-                }),
+                false => print(global, changed, |_| output::line(format_args!("changed database {name}"))),
             }
             for app in server.clients.iter().filter(|_| new_password) {
-                output::notice(format_args!(
-                    "Run `stead app restart {app}` to give it the new password."
-                ));
+                output::notice(format_args!("Run `stead app restart {app}` to give it the new password."));
             }
         }
         Action::Rewind { at, .. } => {
             let at = when::at(Some(&at))?.unwrap_or_default();
-            let rewound: Value = client
-                .post(url(&name).segment("rewind"), &json!({ "at": at }))
-                .await?;
+            let rewound: Value = client.post(url(&name).segment("rewind"), &json!({ "at": at })).await?;
             wait(client, &name).await?;
             super::report_rewind(global, &name, &at, decode(&rewound)?);
         }

@@ -60,26 +60,19 @@ fn print<T: Serialize>(global: &Global, value: T, text: impl FnOnce(T)) {
 }
 
 fn confirm(global: &Global, action: &str, info: Info) {
-    print(global, info, |info| {
-        output::line(format_args!("{action} database {}", info.name))
-    });
+    print(global, info, |info| output::line(format_args!("{action} database {}", info.name)));
 }
 
 fn report_rewind(global: &Global, name: &str, at: &str, rewound: DatabaseRewound) {
     print(global, rewound, |DatabaseRewound { undo_at }| {
         output::line(format_args!("rewound database {name} to {at}"));
-        output::line(format_args!(
-            "to undo it, run `stead db rewind {name} --at {undo_at}`"
-        ));
+        output::line(format_args!("to undo it, run `stead db rewind {name} --at {undo_at}`"));
     });
 }
 
 fn only_postgres(options: &str) -> Failure {
-    Failure::new(
-        stead_module::codes::USAGE,
-        format!("{options} apply only to PostgreSQL databases"),
-    )
-    .next("create one with `--engine postgres`")
+    Failure::new(stead_module::codes::USAGE, format!("{options} apply only to PostgreSQL databases"))
+        .next("create one with `--engine postgres`")
 }
 
 fn list(databases: &[serde_json::Value]) -> Result<(), Failure> {
@@ -117,19 +110,9 @@ fn show(info: Info) {
         ("Name", info.name),
         ("Size", size(info.size_bytes)),
         ("Created", moment(info.created)),
-        (
-            "History",
-            format!("{}, back to {}", duration(info.history_secs), info.oldest),
-        ),
-        (
-            "History size",
-            format!("{} of {}", size(info.history_bytes), size(info.history_max_bytes)),
-        ),
-        (
-            "Primary",
-            info.node
-                .unwrap_or_else(|| "none while the database is idle".to_owned()),
-        ),
+        ("History", format!("{}, back to {}", duration(info.history_secs), info.oldest)),
+        ("History size", format!("{} of {}", size(info.history_bytes), size(info.history_max_bytes))),
+        ("Primary", info.node.unwrap_or_else(|| "none while the database is idle".to_owned())),
         ("Journal", info.journal_replicas.join(", ")),
     ] {
         table.row([label.to_owned(), value]);
@@ -150,9 +133,7 @@ pub async fn run(global: &Global, Command::Db(action): Command) -> Result<u8, Fa
         };
     }
     match managed::find(&client, &name).await {
-        Some(description) => managed::run(global, &client, action, description)
-            .await
-            .map(|()| failure::OK),
+        Some(description) => managed::run(global, &client, action, description).await.map(|()| failure::OK),
         None => dispatch(global, &client, action).await,
     }
 }
@@ -166,11 +147,9 @@ async fn dispatch(global: &Global, client: &Client, action: Action) -> Result<u8
         Action::Create(new) if new.image.is_some() || new.major.is_some() || new.memory.is_some() => {
             return Err(only_postgres("--image, --major and --memory"));
         }
-        Action::Create(new) => confirm(
-            global,
-            "created",
-            client.post(url(&new.name), &CreateDatabase::default()).await?,
-        ),
+        Action::Create(new) => {
+            confirm(global, "created", client.post(url(&new.name), &CreateDatabase::default()).await?)
+        }
         Action::Url(location) => managed::print_url(global, client, &location).await?,
         Action::Upgrade { name, image } => managed::upgrade(global, client, &name, image.as_deref()).await?,
         Action::List => {
@@ -184,28 +163,17 @@ async fn dispatch(global: &Global, client: &Client, action: Action) -> Result<u8
         Action::Show { name } => print(global, client.get(url(&name)).await?, show),
         Action::Sql(query) => sql::run(global, client, query).await?,
         Action::Branch { source, name, at } => {
-            let request = CreateDatabase {
-                from: Some(source),
-                at: at.parse()?,
-            };
+            let request = CreateDatabase { from: Some(source), at: at.parse()? };
             confirm(global, "created", client.post(url(&name), &request).await?);
         }
         Action::Import(transfer) => files::import(global, client, transfer).await?,
         Action::Export { transfer, at } => files::export(global, client, transfer, at.parse()?).await?,
-        Action::Set {
-            memory,
-            new_password,
-            reset_settings,
-            ..
-        } if memory.is_some() || new_password || reset_settings => {
+        Action::Set { memory, new_password, reset_settings, .. }
+            if memory.is_some() || new_password || reset_settings =>
+        {
             return Err(only_postgres("--memory, --new-password and --reset-settings"));
         }
-        Action::Set {
-            name,
-            history,
-            history_size,
-            ..
-        } => {
+        Action::Set { name, history, history_size, .. } => {
             let request = ConfigureDatabase {
                 history_secs: history
                     .as_deref()
@@ -214,18 +182,14 @@ async fn dispatch(global: &Global, client: &Client, action: Action) -> Result<u8
                     .map(|history| history.as_secs()),
                 history_max_bytes: history_size,
             };
-            let response = client
-                .send(client::json_request(Method::PUT, url(&name), &request)?)
-                .await?;
+            let response = client.send(client::json_request(Method::PUT, url(&name), &request)?).await?;
             confirm(global, "changed", client::read(response).await?);
         }
         Action::Recover { name, force, tenant } => {
             confirm(
                 global,
                 "recovered",
-                client
-                    .post(url(&name).segment("recover"), &RecoverDatabase { force, tenant })
-                    .await?,
+                client.post(url(&name).segment("recover"), &RecoverDatabase { force, tenant }).await?,
             );
             if force {
                 output::notice(
@@ -234,9 +198,7 @@ async fn dispatch(global: &Global, client: &Client, action: Action) -> Result<u8
             }
         }
         Action::Rewind { name, at } => {
-            let request = RewindDatabase {
-                at: when::at(Some(&at))?.unwrap_or_default(),
-            };
+            let request = RewindDatabase { at: when::at(Some(&at))?.unwrap_or_default() };
             let rewound = client.post(url(&name).segment("rewind"), &request).await?;
             report_rewind(global, &name, &request.at, rewound);
         }

@@ -30,29 +30,14 @@ fn print_result(result: &SqlResult) {
         Json::String(text) => escape_line(text),
         number => number.to_string(),
     };
-    let mut lines = vec![
-        result
-            .columns
-            .iter()
-            .map(|name| escape_line(name))
-            .collect::<Vec<_>>(),
-    ];
+    let mut lines = vec![result.columns.iter().map(|name| escape_line(name)).collect::<Vec<_>>()];
     lines.extend(result.rows.iter().map(|row| row.iter().map(cell).collect()));
-    let width = |column: usize| {
-        lines
-            .iter()
-            .map(|cells| cells[column].chars().count())
-            .max()
-            .unwrap_or(0)
-            .min(80)
-    };
+    let width =
+        |column: usize| lines.iter().map(|cells| cells[column].chars().count()).max().unwrap_or(0).min(80);
     let widths: Vec<_> = (0..result.columns.len()).map(width).collect();
     for cells in &lines {
-        let padded: Vec<_> = cells
-            .iter()
-            .zip(&widths)
-            .map(|(cell, width)| format!("{cell:width$}"))
-            .collect();
+        let padded: Vec<_> =
+            cells.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect();
         output::line(padded.join("  ").trim_end());
     }
 }
@@ -64,17 +49,13 @@ async fn send(
     request: &SqlRequest,
 ) -> Result<SqlResponse, Failure> {
     let response: SqlResponse = client.post(super::url(name).segment("sql"), request).await?;
-    super::print(global, &response, |response| {
-        response.results.iter().for_each(print_result)
-    });
+    super::print(global, &response, |response| response.results.iter().for_each(print_result));
     Ok(response)
 }
 
 fn read_script() -> Result<String, Failure> {
     let mut bytes = Vec::new();
-    let read = std::io::stdin()
-        .take(MAX_SCRIPT_BYTES + 1)
-        .read_to_end(&mut bytes);
+    let read = std::io::stdin().take(MAX_SCRIPT_BYTES + 1).read_to_end(&mut bytes);
     if bytes.len() as u64 > MAX_SCRIPT_BYTES {
         return Err(Failure::usage("the script exceeds 1 MiB")
             .next("load it with sqlite3 and use `stead db import`, or use psql"));
@@ -116,16 +97,10 @@ async fn shell(global: &Global, client: &Client, name: &str, mut request: SqlReq
     let mut editor = DefaultEditor::new().map_err(terminal)?;
     loop {
         let state = if in_transaction { "*" } else { "" };
-        let prompt = format!(
-            "{name}{state}{} ",
-            if request.sql.is_empty() { ">" } else { "..." }
-        );
+        let prompt = format!("{name}{state}{} ", if request.sql.is_empty() { ">" } else { "..." });
         let line;
         (line, editor) = blocking(move || (editor.readline(&prompt), editor)).await;
-        match line
-            .as_deref()
-            .map(|line| (line, if request.sql.is_empty() { line.trim() } else { "" }))
-        {
+        match line.as_deref().map(|line| (line, if request.sql.is_empty() { line.trim() } else { "" })) {
             Err(ReadlineError::Interrupted) => request.sql.clear(),
             Err(_) | Ok((_, ".quit" | ".exit" | "\\q")) => break,
             Ok((_, ".tables")) => {

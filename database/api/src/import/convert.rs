@@ -36,12 +36,10 @@ impl Notation {
             return Err(problem("has another unit than the values before it"));
         }
         let plain = match self.mark.filter(|_| self.is_forced) {
-            Some(mark) => number
-                .reading(mark)
-                .ok_or_else(|| format!("is not a number with a decimal {}", mark.name())),
-            None => number
-                .plain(self.mark)
-                .ok_or_else(|| format!("is ambiguous; {CHOOSE_MARK}")),
+            Some(mark) => {
+                number.reading(mark).ok_or_else(|| format!("is not a number with a decimal {}", mark.name()))
+            }
+            None => number.plain(self.mark).ok_or_else(|| format!("is ambiguous; {CHOOSE_MARK}")),
         };
         plain.map(str::to_owned).map_err(|cause| problem(&cause))
     }
@@ -56,21 +54,12 @@ pub enum Rule {
     /// Numbers that determine the type of their column.
     Inferred(Notation),
     /// A declared type of which a blank or `N/A` is not a value.
-    Typed {
-        of: Type,
-        notation: Notation,
-        is_nullable: bool,
-        format: Format,
-    },
+    Typed { of: Type, notation: Notation, is_nullable: bool, format: Format },
 }
 
 /// `plain` is a number in SQL's syntax.
 fn number_value(plain: &str) -> Option<Value> {
-    plain
-        .parse()
-        .map(Value::Integer)
-        .or_else(|_| plain.parse().map(Value::Real))
-        .ok()
+    plain.parse().map(Value::Integer).or_else(|_| plain.parse().map(Value::Real)).ok()
 }
 
 impl Rule {
@@ -85,19 +74,13 @@ impl Rule {
         let rule = match target.map(|target| (target, target.declared.kind.stored())) {
             Some((target, _)) if target.generated => return (Self::Verbatim, Vec::new()),
             Some((_, Some(Type::Text | Type::Json | Type::Jsonb | Type::Bytea))) => Self::Verbatim,
-            Some((target, Some(of))) => Self::Typed {
-                of,
-                notation,
-                is_nullable: !target.not_null && !target.is_key,
-                format,
-            },
+            Some((target, Some(of))) => {
+                Self::Typed { of, notation, is_nullable: !target.not_null && !target.is_key, format }
+            }
             Some(_) if format == Format::Jsonl => Self::Untyped,
             _ if survey.infer(column) != "TEXT" => Self::Inferred(notation),
             _ => {
-                let notes = survey
-                    .text_note(column)
-                    .into_iter()
-                    .chain(survey.row_notes(column));
+                let notes = survey.text_note(column).into_iter().chain(survey.row_notes(column));
                 return (Self::Verbatim, notes.collect());
             }
         };
@@ -121,32 +104,27 @@ impl Rule {
                 .filter(|value| matches!(value, Value::Integer(_)) || text.contains(['.', 'e', 'E']))
                 .unwrap_or(Value::Text(text)),
             (_, Cell::Number(text)) | (Self::Verbatim | Self::Untyped, Cell::Text(text)) => Value::Text(text),
-            (
-                Self::Inferred(_)
-                | Self::Typed {
-                    is_nullable: true, ..
-                },
-                Cell::Text(text),
-            ) if is_missing(&text) => Value::Null,
+            (Self::Inferred(_) | Self::Typed { is_nullable: true, .. }, Cell::Text(text))
+                if is_missing(&text) =>
+            {
+                Value::Null
+            }
             (_, Cell::Text(text)) if text.trim().is_empty() => Value::Null,
             (Self::Inferred(notation), Cell::Text(text)) => {
                 number_value(&notation.plain(&text)?).unwrap_or(Value::Text(text))
             }
-            (
-                Self::Typed {
-                    of, notation, format, ..
-                },
-                Cell::Text(text),
-            ) => Value::Text(typed_text(text.trim(), *of, *notation, *format)?),
+            (Self::Typed { of, notation, format, .. }, Cell::Text(text)) => {
+                Value::Text(typed_text(text.trim(), *of, *notation, *format)?)
+            }
         })
     }
 }
 
 fn typed_text(text: &str, of: Type, notation: Notation, format: Format) -> Result<String, String> {
     match of {
-        _ if is_number_type(of) && text.contains('%') => Err(format!(
-            "\"{text:.40}\" may mean a fraction or a percentage; remove the percent sign"
-        )),
+        _ if is_number_type(of) && text.contains('%') => {
+            Err(format!("\"{text:.40}\" may mean a fraction or a percentage; remove the percent sign"))
+        }
         _ if is_number_type(of) => notation.plain(text),
         // Such as 20300131, or a spreadsheet's count of days.
         Type::Timestamp | Type::Timestamptz
@@ -154,9 +132,7 @@ fn typed_text(text: &str, of: Type, notation: Notation, format: Format) -> Resul
                 && matches!(text.len(), 4..=8 | 14)
                 && text.bytes().all(|byte| byte.is_ascii_digit()) =>
         {
-            Err(format!(
-                "{text:?} is not a plausible Unix time; write it as 2030-01-31 12:00:00"
-            ))
+            Err(format!("{text:?} is not a plausible Unix time; write it as 2030-01-31 12:00:00"))
         }
         _ => Ok(text.to_owned()),
     }
@@ -175,11 +151,8 @@ impl Target {
         if !is_number_type(of) {
             return self.declared.parse(text).map_err(|error| error.message);
         }
-        let notation = Notation {
-            mark: (!text.contains(',')).then_some(Mark::Point),
-            is_forced: false,
-            unit: None,
-        };
+        let notation =
+            Notation { mark: (!text.contains(',')).then_some(Mark::Point), is_forced: false, unit: None };
         let plain = notation.plain(text)?;
         if matches!(of, Type::Int4 | Type::Int8) {
             // Spreadsheets may write an integer as `1.0` or `1e3`.
@@ -189,9 +162,9 @@ impl Target {
             };
         }
         match self.declared.parse(&plain) {
-            Ok(Value::Real(real)) if of == Type::Float8 && !is_faithful(real, &plain) => Err(format!(
-                "\"{plain:.40}\" does not fit a float; use an integer or text column"
-            )),
+            Ok(Value::Real(real)) if of == Type::Float8 && !is_faithful(real, &plain) => {
+                Err(format!("\"{plain:.40}\" does not fit a float; use an integer or text column"))
+            }
             result => result.map_err(|error| error.message),
         }
     }

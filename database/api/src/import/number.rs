@@ -86,10 +86,7 @@ fn is_grouped(whole: &str, separator: char) -> bool {
 }
 
 fn read(body: &str, mark: Mark, sign: &str) -> Option<String> {
-    if ["inf", "infinity"]
-        .iter()
-        .any(|name| name.eq_ignore_ascii_case(body))
-    {
+    if ["inf", "infinity"].iter().any(|name| name.eq_ignore_ascii_case(body)) {
         return Some(format!("{sign}inf"));
     }
     let (mantissa, exponent) = body.split_at(body.find(['e', 'E']).unwrap_or(body.len()));
@@ -215,15 +212,8 @@ impl Storage {
             };
         }
         let mantissa = unsigned.split(['e', 'E']).next().unwrap_or_default();
-        let digits = mantissa
-            .trim_matches(['0', '.'])
-            .bytes()
-            .filter(u8::is_ascii_digit)
-            .count();
-        let is_in_range = digits == 0
-            || plain
-                .parse()
-                .is_ok_and(|real: f64| real.is_finite() && real != 0.0);
+        let digits = mantissa.trim_matches(['0', '.']).bytes().filter(u8::is_ascii_digit).count();
+        let is_in_range = digits == 0 || plain.parse().is_ok_and(|real: f64| real.is_finite() && real != 0.0);
         // An exponent shows that a program has printed a float.
         match is_in_range && (digits <= MAX_FLOAT_DIGITS || mantissa.len() < unsigned.len()) {
             true => Self::Real,

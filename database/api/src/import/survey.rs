@@ -26,9 +26,7 @@ impl Example {
     }
 
     fn describe(&self) -> Option<String> {
-        self.0
-            .as_ref()
-            .map(|(line, text)| format!("{text:?} in line {line}"))
+        self.0.as_ref().map(|(line, text)| format!("{text:?} in line {line}"))
     }
 }
 
@@ -62,15 +60,11 @@ struct Profile {
 
 /// The only mark for which `is_present` holds.
 fn only(is_present: impl Fn(Mark) -> bool) -> Option<Mark> {
-    [Mark::Point, Mark::Comma]
-        .into_iter()
-        .find(|mark| is_present(*mark) && !is_present(mark.other()))
+    [Mark::Point, Mark::Comma].into_iter().find(|mark| is_present(*mark) && !is_present(mark.other()))
 }
 
 fn is_quantity(text: &str) -> bool {
-    let number = text
-        .trim()
-        .trim_end_matches(|last: char| last.is_alphabetic() || "°*²³/".contains(last));
+    let number = text.trim().trim_end_matches(|last: char| last.is_alphabetic() || "°*²³/".contains(last));
     text.trim().len() - number.len() <= 4
         && Number::parse(number.trim_start_matches(['<', '>', '~'])).is_some()
 }
@@ -98,12 +92,10 @@ impl Profile {
             self.ambiguous[mark as usize].offer(number.ambiguous_separator() == Some(mark), line, text);
         }
         self.identifier.offer(number.is_identifier(), line, text);
-        self.plus
-            .offer(number.has_plus && number.unit.is_none(), line, text);
+        self.plus.offer(number.has_plus && number.unit.is_none(), line, text);
         self.spaces.offer(number.has_spaces(), line, text);
         self.unit = self.unit.or(number.unit);
-        self.other_unit
-            .offer(number.unit.is_some() && number.unit != self.unit, line, text);
+        self.other_unit.offer(number.unit.is_some() && number.unit != self.unit, line, text);
         self.without_unit.offer(number.unit.is_none(), line, text);
         self.has_negative |= number.is_negative;
         // An ambiguous number is small, and its fraction depends on the whole column.
@@ -116,8 +108,7 @@ impl Profile {
         self.numbers += 1;
         self.has_fraction |= storage == Storage::Real;
         self.inexact.offer(storage == Storage::Inexact, line, text);
-        self.large_integer
-            .offer(storage == Storage::LargeInteger, line, text);
+        self.large_integer.offer(storage == Storage::LargeInteger, line, text);
     }
 
     fn shows(&self, mark: Mark) -> bool {
@@ -186,9 +177,7 @@ impl Survey {
                         profile.total.offer(is_total && !is_json, line, &text);
                         let is_number = profile.observe_text(line, &text, forced);
                         profile.json_string.offer(is_json && is_number, line, &text);
-                        profile
-                            .json_string
-                            .offer(is_json && text.trim().is_empty(), line, &text);
+                        profile.json_string.offer(is_json && text.trim().is_empty(), line, &text);
                         let swallows =
                             !is_json && swallows_rows(&text, file.delimiter, column, file.columns.len());
                         profile.swallowed_row.offer(swallows, line, &text);
@@ -198,12 +187,7 @@ impl Survey {
         }
         profiles.resize_with(file.columns.len(), Profile::default);
         let is_numeric = |profile: &&Profile| profile.others == 0 && profile.identifier.0.is_none();
-        let file_mark = only(|mark| {
-            profiles
-                .iter()
-                .filter(is_numeric)
-                .any(|profile| profile.shows(mark))
-        });
+        let file_mark = only(|mark| profiles.iter().filter(is_numeric).any(|profile| profile.shows(mark)));
         Ok(Self {
             columns: file.columns,
             renamed: file.renamed,
@@ -235,21 +219,14 @@ impl Survey {
                 _ => self.file_mark,
             }
         };
-        Notation {
-            mark: self.forced.or_else(detect),
-            is_forced: self.forced.is_some(),
-            unit: profile.unit,
-        }
+        Notation { mark: self.forced.or_else(detect), is_forced: self.forced.is_some(), unit: profile.unit }
     }
 
     /// The reason why a column that has numbers cannot be stored as numbers.
     fn obstacle(&self, column: usize) -> Option<String> {
         let (profile, notation) = (&self.profiles[column], self.notation(column));
         let because = |applies: bool, example: &Example, reason: &str| {
-            example
-                .describe()
-                .filter(|_| applies)
-                .map(|example| format!("{example} {reason}"))
+            example.describe().filter(|_| applies).map(|example| format!("{example} {reason}"))
         };
         let is_signed = profile.has_negative || profile.has_fraction;
         let ambiguous = profile.first_ambiguous().filter(|_| notation.mark.is_none());
@@ -258,37 +235,15 @@ impl Survey {
             .or_else(|| because(!is_signed, &profile.plus, "looks like a telephone number"))
             .or_else(|| because(true, &profile.json_string, "is a JSON string"))
             .or_else(|| because(true, &profile.inexact, "cannot be stored exactly"))
-            .or_else(|| {
-                because(
-                    self.has_fraction(column),
-                    &profile.large_integer,
-                    "does not fit a float",
-                )
-            })
-            .or_else(|| {
-                because(
-                    true,
-                    &profile.other_unit,
-                    "has another unit than the values before it",
-                )
-            })
-            .or_else(|| {
-                because(
-                    profile.unit == Some("%"),
-                    &profile.without_unit,
-                    "is not a percentage",
-                )
-            })
+            .or_else(|| because(self.has_fraction(column), &profile.large_integer, "does not fit a float"))
+            .or_else(|| because(true, &profile.other_unit, "has another unit than the values before it"))
+            .or_else(|| because(profile.unit == Some("%"), &profile.without_unit, "is not a percentage"))
             .or_else(|| ambiguous.map(|example| format!("{example} is ambiguous; {CHOOSE_MARK}")))
     }
 
     fn has_fraction(&self, column: usize) -> bool {
         let profile = &self.profiles[column];
-        profile.has_fraction
-            || self
-                .notation(column)
-                .mark
-                .is_some_and(|mark| profile.is_ambiguous_with(mark))
+        profile.has_fraction || self.notation(column).mark.is_some_and(|mark| profile.is_ambiguous_with(mark))
     }
 
     /// The narrowest type that fits all values.
@@ -303,10 +258,7 @@ impl Survey {
     /// The note for a column that looks numeric, but is stored as text.
     pub fn text_note(&self, column: usize) -> Option<String> {
         let profile = &self.profiles[column];
-        let (numeric, all) = (
-            profile.numbers + profile.quantities,
-            profile.numbers + profile.others,
-        );
+        let (numeric, all) = (profile.numbers + profile.quantities, profile.numbers + profile.others);
         let obstacle = self.obstacle(column).filter(|_| numeric * NUMBER_SHARE >= all)?;
         Some(format!("stored as text, because {obstacle}"))
     }
@@ -315,12 +267,7 @@ impl Survey {
     pub fn number_notes(&self, column: usize) -> Vec<String> {
         let (profile, notation, usual) = (&self.profiles[column], self.notation(column), self.usual_mark());
         let mut notes = Vec::from_iter(profile.unit.map(|unit| format!("dropped the unit {unit}")));
-        notes.extend(
-            profile
-                .spaces
-                .describe()
-                .map(|example| format!("read {example} as one number")),
-        );
+        notes.extend(profile.spaces.describe().map(|example| format!("read {example} as one number")));
         if notation.is_forced {
             return notes;
         }
@@ -329,14 +276,12 @@ impl Survey {
             && !profile.is_ambiguous_with(usual.other())
             && self
                 .file_mark
-                .map_or(self.delimiter == b',' || self.format == Format::Jsonl, |mark| {
-                    mark == usual
-                });
+                .map_or(self.delimiter == b',' || self.format == Format::Jsonl, |mark| mark == usual);
         let guess = match (profile.first_ambiguous(), notation.mark) {
             (Some(example), Some(mark)) if !is_proven && !is_usual => Some((example, mark)),
-            _ if usual == Mark::Point => profile.evidence[Mark::Comma as usize]
-                .describe()
-                .zip(Some(Mark::Comma)),
+            _ if usual == Mark::Point => {
+                profile.evidence[Mark::Comma as usize].describe().zip(Some(Mark::Comma))
+            }
             _ => None,
         };
         notes.extend(guess.map(|(example, mark)| {
@@ -363,14 +308,8 @@ impl Survey {
     pub fn row_notes(&self, column: usize) -> Vec<String> {
         let profile = &self.profiles[column];
         let doubts = [
-            (
-                &profile.swallowed_row,
-                "spans lines that look like rows; check for stray quotes",
-            ),
-            (
-                &profile.total,
-                "may label a row of totals, which was imported like the others",
-            ),
+            (&profile.swallowed_row, "spans lines that look like rows; check for stray quotes"),
+            (&profile.total, "may label a row of totals, which was imported like the others"),
         ];
         let note = |(example, doubt): (&Example, &str)| Some(format!("{} {doubt}", example.describe()?));
         doubts.into_iter().filter_map(note).collect()

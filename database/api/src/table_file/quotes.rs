@@ -63,13 +63,8 @@ impl Scanner {
                 State::Start(spaces + 1)
             }
             (State::Start(spaces), _) => {
-                self.output
-                    .extend(std::iter::repeat_n(b' ', if self.is_padded { 0 } else { spaces }));
-                if ends_field {
-                    State::Start(0)
-                } else {
-                    State::Unquoted
-                }
+                self.output.extend(std::iter::repeat_n(b' ', if self.is_padded { 0 } else { spaces }));
+                if ends_field { State::Start(0) } else { State::Unquoted }
             }
             _ if ends_field => State::Start(0),
             (State::Unquoted, _) => State::Unquoted,

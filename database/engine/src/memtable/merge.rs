@@ -39,8 +39,7 @@ impl File for Scratch {
     }
 
     fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), Error> {
-        self.snapshot
-            .read_through(&self.tree, &self.pages, offset, buffer)
+        self.snapshot.read_through(&self.tree, &self.pages, offset, buffer)
     }
 
     fn write(&mut self, offset: u64, data: &[u8]) -> Result<(), Error> {
@@ -95,9 +94,7 @@ pub fn run<T>(
 /// Whether the schema lets every merge succeed. A trigger, an index or a constraint could refuse an acknowledged write.
 pub fn has_plain_schema(tree: &Arc<Tree>, snapshot: &Snapshot) -> Result<bool, Error> {
     let definitions = |db: &Connection| {
-        db.query_row(TABLE_DEFINITION, ["stead_redis_keys"], |row| {
-            row.get::<_, Option<String>>(0)
-        })
+        db.query_row(TABLE_DEFINITION, ["stead_redis_keys"], |row| row.get::<_, Option<String>>(0))
     };
     let expected = Connection::open_in_memory()?;
     expected.execute_batch(KEYS_SCHEMA)?;
@@ -121,13 +118,8 @@ impl Merged {
     /// Its journal records.
     pub fn records(&self, time: Timestamp) -> Vec<Vec<u8>> {
         let record = |content, body: &[u8]| [&Record::header(content, time, self.size), body].concat();
-        let pages = self
-            .ranges
-            .iter()
-            .map(|ranges| record(Content::MergedPages, ranges));
-        pages
-            .chain([record(Content::Merge, &self.included.to_le_bytes())])
-            .collect()
+        let pages = self.ranges.iter().map(|ranges| record(Content::MergedPages, ranges));
+        pages.chain([record(Content::Merge, &self.included.to_le_bytes())]).collect()
     }
 }
 

@@ -46,14 +46,11 @@ impl Primary {
             return None;
         }
         let mut admission = self.admission.lock().await;
-        let _write_lock = self
-            .admit(&mut admission, entries)
-            .await
-            .unwrap_or_else(|error| {
-                tracing::warn!(database = self.name, %error, "cannot use the memtable; will retry");
-                admission.paused_until = Some(Instant::now() + FAILURE_PAUSE);
-                None
-            })?;
+        let _write_lock = self.admit(&mut admission, entries).await.unwrap_or_else(|error| {
+            tracing::warn!(database = self.name, %error, "cannot use the memtable; will retry");
+            admission.paused_until = Some(Instant::now() + FAILURE_PAUSE);
+            None
+        })?;
         let mut record = Record::header(Content::Strings, self.now(), self.head().snapshot.size);
         entries.iter().for_each(|entry| entry.encode(&mut record));
         on_commit(self.version() + 1);
@@ -74,10 +71,7 @@ impl Primary {
         self.hold_space(&mut state);
         self.announce(&state);
         drop(state);
-        self.databases
-            .monitor
-            .memtable_writes
-            .inc_by(entries.len() as u64);
+        self.databases.monitor.memtable_writes.inc_by(entries.len() as u64);
         self.request_checkpoint();
         Some(sequence + 1)
     }
@@ -98,11 +92,7 @@ impl Primary {
         };
         // A merge is never refused, so its space is checked here. Near a limit, the usual path decides exactly.
         let pages = self.state.lock().head.memtable.pages_with(entries);
-        let has_space = self
-            .databases
-            .storage
-            .require_space(self.space_for(pages))
-            .is_ok()
+        let has_space = self.databases.storage.require_space(self.space_for(pages)).is_ok()
             && self.databases.check_quota(pages as u64 * PAGE).is_ok();
         let is_admitted = has_space && self.has_plain_schema(admission).await?;
         Ok(is_admitted.then_some(write_lock))
@@ -157,11 +147,7 @@ impl Primary {
             while self.head().version < wanted {
                 self.finish_merge(&mut admission).await?;
             }
-            admission.small_merges = if is_small {
-                admission.small_merges.saturating_add(1)
-            } else {
-                0
-            };
+            admission.small_merges = if is_small { admission.small_merges.saturating_add(1) } else { 0 };
             if admission.small_merges >= MAX_SMALL_MERGES {
                 admission.paused_until = Some(Instant::now() + PAUSE);
             }
@@ -184,17 +170,9 @@ impl Primary {
     /// The pages cannot change meanwhile, because a transaction first waits for an empty memtable.
     fn start_merge(&self) -> Running {
         let (tree, head) = (self.databases.storage.tree.clone(), self.head());
-        let merge = async move {
-            WRITERS
-                .run(move || merge(&tree, &head.snapshot, &head.memtable))
-                .await
-        };
+        let merge = async move { WRITERS.run(move || merge(&tree, &head.snapshot, &head.memtable)).await };
         Running {
-            task: self
-                .databases
-                .host
-                .tasks()
-                .spawn(TaskKind::Connection, "database-merge", merge),
+            task: self.databases.host.tasks().spawn(TaskKind::Connection, "database-merge", merge),
             later: Memtable::default(),
         }
     }
@@ -211,10 +189,7 @@ impl Primary {
         })?;
         let mut state = self.state.lock();
         // A merge changes no data, so it has the time of the last commit.
-        let time = state
-            .records
-            .last()
-            .map_or_else(|| Ok(self.now()), Record::time)?;
+        let time = state.records.last().map_or_else(|| Ok(self.now()), Record::time)?;
         for record in merged.records(time) {
             let (sequence, record) = self.journal.append(&[&record]);
             state.records.push(record);

@@ -93,22 +93,13 @@ fn a_string_replaces_a_large_collection_in_a_few_pages() {
     assert!(has_plain_schema(&tree, &snapshot).unwrap());
     let mut memtable = Memtable::default();
     let (key, value) = (Bytes::from("a"), Bytes::new());
-    memtable.insert(&[Entry {
-        key,
-        value,
-        expires_ms: None,
-    }]);
+    memtable.insert(&[Entry { key, value, expires_ms: None }]);
     let merged = merge(&tree, &snapshot, &memtable).unwrap();
     assert!(merged.pages.len() <= 4);
     snapshot.apply(merged.size, merged.pages);
-    assert_eq!(
-        keys(&tree, &snapshot),
-        [(b"a".to_vec(), (Vec::new(), None))].into()
-    );
+    assert_eq!(keys(&tree, &snapshot), [(b"a".to_vec(), (Vec::new(), None))].into());
     let expiry = "SELECT expires_ms FROM stead_redis_keys WHERE id = 1";
-    let read = run(&tree, &snapshot, |db| {
-        db.query_row(expiry, [], |row| row.get::<_, i64>(0))
-    });
+    let read = run(&tree, &snapshot, |db| db.query_row(expiry, [], |row| row.get::<_, i64>(0)));
     assert_eq!(read.unwrap().0, 0);
 }
 

@@ -22,10 +22,7 @@ impl Session {
         let (databases, link) = (self.shared.databases.clone(), self.shared.link.lock().clone());
         let route = match link {
             Some(Link::Local(backend, _))
-                if backend
-                    .primary
-                    .as_ref()
-                    .is_some_and(|primary| primary.stopped.is_cancelled()) =>
+                if backend.primary.as_ref().is_some_and(|primary| primary.stopped.is_cancelled()) =>
             {
                 return self.relink().await;
             }
@@ -99,8 +96,7 @@ impl Session {
     /// Takes over the unfinished results of a local link.
     pub(super) fn keep_unfetched(&mut self) {
         if let Some(Link::Local(backend, _)) = &*self.shared.link.lock() {
-            self.unfetched
-                .append(backend.take_unfetched().unwrap_or_default());
+            self.unfetched.append(backend.take_unfetched().unwrap_or_default());
         }
     }
 
@@ -116,17 +112,9 @@ impl Session {
             }
             Some(Link::Remote(node, session)) => {
                 let close = async move {
-                    drop(
-                        databases
-                            .request(&node, &Request::Close { database, session }, MAX_WAIT)
-                            .await,
-                    )
+                    drop(databases.request(&node, &Request::Close { database, session }, MAX_WAIT).await)
                 };
-                self.shared
-                    .databases
-                    .host
-                    .tasks()
-                    .spawn(TaskKind::Connection, "database-close", close);
+                self.shared.databases.host.tasks().spawn(TaskKind::Connection, "database-close", close);
             }
             None => {}
         }
@@ -145,10 +133,7 @@ impl Session {
                 tokio::time::sleep(WATCH_INTERVAL).await;
                 let role = databases.ping(node, id).await;
                 if !matches!(role, Some(Role::Primary | Role::Changing)) {
-                    match databases
-                        .route(&self.name, id, role.is_none().then(|| node.clone()))
-                        .await
-                    {
+                    match databases.route(&self.name, id, role.is_none().then(|| node.clone())).await {
                         Ok(Route::Remote(primary)) if primary == *node => {}
                         Ok(_) => return Error::unavailable("the database's primary has changed"),
                         Err(error) => return error,
@@ -176,15 +161,9 @@ impl Session {
             let error = match self.forward(node, call, options.timeout + COMMIT_TIMEOUT).await {
                 Ok(Response::Called(reply)) => return reply,
                 Err(error) if may_commit => Error::unknown_outcome(error),
-                _ => Error::new(
-                    "40001",
-                    format!("the primary of database {} has changed", self.name),
-                ),
+                _ => Error::new("40001", format!("the primary of database {} has changed", self.name)),
             };
-            Reply {
-                moved: true,
-                ..Reply::refused(error, options)
-            }
+            Reply { moved: true, ..Reply::refused(error, options) }
         })
     }
 }

@@ -19,11 +19,7 @@ pub fn desugar(tokens: &Tokens<'_>, edits: &mut Edits) -> Result<(), Error> {
             return Err(Error::new("0A000", message));
         }
         let start = chain_start(tokens, at)?;
-        edits.replace(
-            tokens,
-            start..start,
-            &format!(" timezone({}, ", tokens.text(at + 3..end)),
-        );
+        edits.replace(tokens, start..start, &format!(" timezone({}, ", tokens.text(at + 3..end)));
         edits.replace(tokens, at..end, ")");
     }
     Ok(())
@@ -36,10 +32,7 @@ fn chain_start(tokens: &Tokens<'_>, mut at: usize) -> Result<usize, Error> {
         let start = tokens.operand_start(at - 1);
         // `zone (name)` looks like a call.
         let candidates = [start.saturating_sub(3), start.saturating_sub(2)];
-        match candidates
-            .into_iter()
-            .find(|&earlier| earlier > 0 && is_operator(tokens, earlier))
-        {
+        match candidates.into_iter().find(|&earlier| earlier > 0 && is_operator(tokens, earlier)) {
             Some(earlier) => at = earlier,
             None => return Ok(start),
         }

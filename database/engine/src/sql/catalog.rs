@@ -174,10 +174,7 @@ impl TableColumn {
     /// not.
     pub(super) fn has_canonical_default(&self) -> bool {
         let (default, kind) = (self.default.as_deref().unwrap_or("null"), self.declared.kind);
-        if let Some(text) = default
-            .strip_prefix('\'')
-            .and_then(|rest| rest.strip_suffix('\''))
-        {
+        if let Some(text) = default.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\'')) {
             let value = Value::Text(text.into());
             return comparable(value.clone(), kind) == Ok(value);
         }

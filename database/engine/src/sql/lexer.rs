@@ -106,17 +106,9 @@ impl<'a> Tokens<'a> {
             next += length;
             let Some(kind) = kind else { continue };
             if index == MAX_TOKENS {
-                return Err(Error::new(
-                    "54001",
-                    format!("a statement may have at most {MAX_TOKENS} tokens"),
-                ));
+                return Err(Error::new("54001", format!("a statement may have at most {MAX_TOKENS} tokens")));
             }
-            let mut token = Token {
-                kind,
-                text: &sql[start..next],
-                start,
-                partner: index,
-            };
+            let mut token = Token { kind, text: &sql[start..next], start, partner: index };
             if token.is("(") || token.is("case") {
                 open.push(index);
             } else if let Some(opener) =
@@ -136,12 +128,7 @@ impl<'a> Tokens<'a> {
 
     /// The token at an index. Outside the statement it is an empty symbol, so callers need no bounds checks.
     pub fn at(&self, index: usize) -> Token<'a> {
-        let outside = Token {
-            kind: Kind::Symbol,
-            text: "",
-            start: self.sql.len(),
-            partner: index,
-        };
+        let outside = Token { kind: Kind::Symbol, text: "", start: self.sql.len(), partner: index };
         self.list.get(index).copied().unwrap_or(outside)
     }
 
@@ -155,9 +142,7 @@ impl<'a> Tokens<'a> {
 
     /// Whether the space-separated words start at an index.
     pub fn matches(&self, index: usize, words: &str) -> bool {
-        (index..)
-            .zip(words.split(' '))
-            .all(|(at, word)| self.at(at).is(word))
+        (index..).zip(words.split(' ')).all(|(at, word)| self.at(at).is(word))
     }
 
     /// The source text of a range of tokens.
@@ -191,8 +176,7 @@ impl<'a> Tokens<'a> {
     pub fn select_list(&self, keyword: usize, end: usize) -> Vec<Range> {
         let start = keyword + 1 + usize::from(self.at(keyword + 1).is_any("distinct all"));
         let stop = self.top_level(start..end).find(|&at| {
-            self.at(at)
-                .is_any("from where group having window order limit union intersect except")
+            self.at(at).is_any("from where group having window order limit union intersect except")
                 && !self.before(at, 1).is("distinct")
         });
         self.items(start..stop.unwrap_or(end))
@@ -256,9 +240,7 @@ fn scan(text: &str) -> Result<(Option<Kind>, usize), Error> {
         [b'[', ..] => (Kind::QuotedName, quoted(bytes, b']')?),
         [b'$' | b'?', b'0'..=b'9', ..] => (Kind::Parameter, run(1, u8::is_ascii_digit)),
         [b'0'..=b'9', ..] | [b'.', b'0'..=b'9', ..] => {
-            let end = run(1, |byte| {
-                byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_')
-            });
+            let end = run(1, |byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_'));
             match bytes[end - 1..] {
                 [b'e' | b'E', b'+' | b'-', b'0'..=b'9', ..] => {
                     (Kind::Number, run(end + 1, u8::is_ascii_digit))

@@ -62,11 +62,7 @@ pub struct Dialect {
 impl Dialect {
     /// PostgreSQL's rules. A parameter without a type is [`Kind::Unknown`].
     pub fn postgres(parameters: Vec<Declared>) -> Self {
-        Self {
-            postgres: true,
-            parameters,
-            ..Self::default()
-        }
+        Self { postgres: true, parameters, ..Self::default() }
     }
 
     /// The comment for an `INSERT` whose parameters were converted with their columns' [`Type`](crate::Type).
@@ -84,25 +80,17 @@ impl Dialect {
 
     fn of(request: &str) -> Self {
         if let Some((zones, rest)) = Zones::split(request) {
-            return Self {
-                zones: zones.into(),
-                ..Self::of(rest)
-            };
+            return Self { zones: zones.into(), ..Self::of(rest) };
         }
         if request.starts_with(Self::CONVERTED) {
-            return Self {
-                converted: true,
-                ..Self::postgres(Vec::new())
-            };
+            return Self { converted: true, ..Self::postgres(Vec::new()) };
         }
         let declared = |name: &str| match Declared::of_cast(name).unwrap_or_default().kind {
             _ if name == REAL_PARAMETER => Declared::REAL,
             Kind::Any => Kind::Unknown.into(),
             kind => kind.into(),
         };
-        let names = request
-            .strip_prefix(MARKER)
-            .and_then(|rest| rest.split_once("*/"));
+        let names = request.strip_prefix(MARKER).and_then(|rest| rest.split_once("*/"));
         names.map_or_else(Self::default, |(names, _)| {
             Self::postgres(names.split_ascii_whitespace().map(declared).collect())
         })
@@ -193,14 +181,8 @@ pub fn fuzz_sql(input: &[u8]) {
     let column = |(name, of): (char, &str)| vec![Value::Text(name.into()), Value::Text(of.into())];
     let rows: Vec<_> = ('a'..).zip(types.split(' ')).map(column).collect();
     let mut catalog = Partial::default();
-    catalog
-        .tables
-        .insert("t".into(), Table::from_rows("t", &rows).map(Arc::new));
-    for dialect in [
-        Dialect::default(),
-        Dialect::postgres(Vec::new()),
-        Dialect::of(&text),
-    ] {
+    catalog.tables.insert("t".into(), Table::from_rows("t", &rows).map(Arc::new));
+    for dialect in [Dialect::default(), Dialect::postgres(Vec::new()), Dialect::of(&text)] {
         let _ = translate(&text, &dialect, &mut catalog);
     }
     let _ = schema::Removal::parse(&text);
@@ -208,12 +190,7 @@ pub fn fuzz_sql(input: &[u8]) {
     let _ = runtime::regex::Pattern::new(&text).and_then(|pattern| pattern.is_match("é"));
     let _ = runtime::text::template(&text, 1);
     let _ = allowed::types::resolve(&text);
-    let variants = [
-        "real pg_real",
-        "char pg_char(3)",
-        "text pg_name",
-        "jsonb pg_strict",
-    ];
+    let variants = ["real pg_real", "char pg_char(3)", "text pg_name", "jsonb pg_strict"];
     for to in types.split(' ').chain(variants).map(Declared::of_column) {
         use runtime::convert::{Purpose, comparable, convert};
         if let Ok(value) = convert(Value::Text(text.to_string()), Kind::Text, to, Purpose::Assign) {

@@ -101,11 +101,7 @@ fn keywords(tokens: &Tokens<'_>, edits: &mut Edits) -> Result<(), Error> {
             Kind::Word
                 if token.is("extract") && tokens.at(at + 1).is("(") && tokens.at(at + 3).is("from") =>
             {
-                edits.replace(
-                    tokens,
-                    at + 2..at + 4,
-                    &(literal(&tokens.at(at + 2).value()) + ","),
-                );
+                edits.replace(tokens, at + 2..at + 4, &(literal(&tokens.at(at + 2).value()) + ","));
             }
             Kind::Word
                 if token.is("default")
@@ -121,15 +117,11 @@ fn keywords(tokens: &Tokens<'_>, edits: &mut Edits) -> Result<(), Error> {
                 edits.replace(tokens, at..at + 1, "LIKE +");
             }
             Kind::Symbol if token.is("~") => {
-                let (start, fold) = (
-                    at - usize::from(tokens.before(at, 1).is("!")),
-                    tokens.at(at + 1).is("*"),
-                );
+                let (start, fold) =
+                    (at - usize::from(tokens.before(at, 1).is("!")), tokens.at(at + 1).is("*"));
                 if follows_operand(start) {
-                    let (not, flags) = (
-                        if start < at { " NOT" } else { "" },
-                        if fold { "'(?i)' || " } else { "" },
-                    );
+                    let (not, flags) =
+                        (if start < at { " NOT" } else { "" }, if fold { "'(?i)' || " } else { "" });
                     edits.replace(
                         tokens,
                         start..at + 1 + usize::from(fold),
@@ -148,9 +140,7 @@ fn typed_literal(tokens: &Tokens<'_>, at: usize, edits: &mut Edits) {
     let end = type_end(tokens, at);
     let (mut value, unit) = (tokens.at(end).value(), tokens.at(end + 1));
     if tokens.at(end).kind == Kind::String
-        && value
-            .trim_start_matches([' ', '+', '-', '.'])
-            .starts_with(|first: char| first.is_ascii_digit())
+        && value.trim_start_matches([' ', '+', '-', '.']).starts_with(|first: char| first.is_ascii_digit())
         && !tokens.before(at, 1).is(".")
     {
         let has_unit = tokens.at(at).is("interval") && unit.is_interval_unit();
@@ -168,19 +158,13 @@ fn casts(tokens: &Tokens<'_>, edits: &mut Edits) -> Result<(), Error> {
             let end = type_end(tokens, at + 1);
             let name: &str = &type_name(tokens, at + 1..end + usize::from(tokens.at(end).is("[]")));
             Declared::of_cast(name)?;
-            let first = if previous.1 == at {
-                previous.0
-            } else {
-                tokens.operand_start(at - 1)
-            };
+            let first = if previous.1 == at { previous.0 } else { tokens.operand_start(at - 1) };
             previous = (first, end);
             edits.replace(tokens, first..first, " pg_cast(");
             edits.replace(tokens, at..end, &format!(", {})", literal(name)));
         } else if token.is("cast") && tokens.at(at + 1).is("(") {
             let inside = tokens.inside(at + 1);
-            let keyword = tokens
-                .top_level(inside.clone())
-                .find(|&at| tokens.at(at).is("as"));
+            let keyword = tokens.top_level(inside.clone()).find(|&at| tokens.at(at).is("as"));
             let name: &str = &type_name(tokens, keyword.map_or(inside.end, |at| at + 1)..inside.end);
             // SQLite would convert these to a number: CAST('2030-01-01' AS date) is 2030.
             let is_foreign = |to: Declared| !to.kind.is_number() && to.kind != types::Kind::Text;
@@ -249,10 +233,6 @@ fn number_parameters(tokens: &Tokens<'_>, edits: &mut Edits) {
             _ => *names.entry(text).or_insert(count),
         };
         count = count.max(index + 1);
-        edits.replace(
-            tokens,
-            at..at + width(at),
-            &format!("?{} ", explicit.unwrap_or(index) + 1),
-        );
+        edits.replace(tokens, at..at + width(at), &format!("?{} ", explicit.unwrap_or(index) + 1));
     }
 }

@@ -6,10 +6,8 @@ use rusqlite::Connection;
 use stead_runtime::Rng;
 
 fn connect() -> (Connection, Translator) {
-    let (mut connection, translator) = (
-        Connection::open_in_memory().unwrap(),
-        Translator::new(Arc::default()),
-    );
+    let (mut connection, translator) =
+        (Connection::open_in_memory().unwrap(), Translator::new(Arc::default()));
     crate::sandbox::configure(&connection).unwrap();
     let observe = translator.attach(&connection, Rng::seeded(1)).unwrap();
     let authorize = move |context: rusqlite::hooks::AuthContext<'_>| {
@@ -22,9 +20,7 @@ fn connect() -> (Connection, Translator) {
 
 /// The column names and the rows.
 fn run(connection: &Connection, sql: &str) -> (Vec<String>, Vec<Vec<Value>>) {
-    let mut statement = connection
-        .prepare(sql)
-        .unwrap_or_else(|error| panic!("{sql}: {error}"));
+    let mut statement = connection.prepare(sql).unwrap_or_else(|error| panic!("{sql}: {error}"));
     let names: Vec<String> = statement.column_names().map(String::from).collect();
     let rows = statement.query_map([], |row| (0..names.len()).map(|index| row.get(index)).collect());
     let rows = rows.unwrap().collect::<Result<_, _>>().unwrap();
@@ -72,24 +68,11 @@ fn untyped_statements_keep_their_text_and_printing_keeps_their_meaning() {
     connection.execute_batch(SCHEMA).unwrap();
     for query in QUERIES {
         let (plain, cast) = (query.replace('@', "(1)"), query.replace('@', "('1'::int8)"));
-        assert_eq!(
-            translator.translate(&connection, &plain, &plain).unwrap().sql,
-            None,
-            "{plain}"
-        );
-        let printed = translator
-            .translate(&connection, &cast, &cast)
-            .unwrap()
-            .sql
-            .clone()
-            .unwrap();
+        assert_eq!(translator.translate(&connection, &plain, &plain).unwrap().sql, None, "{plain}");
+        let printed = translator.translate(&connection, &cast, &cast).unwrap().sql.clone().unwrap();
         let (expected, actual) = (run(&connection, &plain), run(&connection, &printed));
         assert_eq!(expected.1, actual.1, "{printed}");
-        let names: Vec<_> = actual
-            .0
-            .iter()
-            .map(|name| name.replace("('1'::int8)", "(1)"))
-            .collect();
+        let names: Vec<_> = actual.0.iter().map(|name| name.replace("('1'::int8)", "(1)")).collect();
         assert_eq!(expected.0, names, "{printed}");
     }
 }
@@ -103,9 +86,7 @@ fn a_rollback_of_the_schema_clears_the_cache() {
         translator.translate(&connection, sql, sql).unwrap().sql.is_some()
     };
     assert!(!is_translated("create table t (c)"));
-    assert!(is_translated(
-        "begin; savepoint s; drop table t; create table t (c date)"
-    ));
+    assert!(is_translated("begin; savepoint s; drop table t; create table t (c date)"));
     assert!(!is_translated("rollback to s"));
     assert!(is_translated("create temp table t (c date)"));
     assert!(!is_translated("rollback"));
@@ -152,12 +133,7 @@ fn no_statement_panics() {
         "é",
     ];
     for _ in 0..2000 {
-        fuzz_sql(
-            (0..rng.below(6))
-                .map(|_| pick(&rng, &parts))
-                .collect::<String>()
-                .as_bytes(),
-        );
+        fuzz_sql((0..rng.below(6)).map(|_| pick(&rng, &parts)).collect::<String>().as_bytes());
     }
 }
 
@@ -168,40 +144,23 @@ fn large_statements_are_refused_or_translated() {
         .execute_batch("create table t (m numeric); create view v0 as select m * 2 as m from t")
         .unwrap();
     for level in 0..40 {
-        let sql = format!(
-            "create view v{} as select a.m from v{level} a, v{level} b",
-            level + 1
-        );
+        let sql = format!("create view v{} as select a.m from v{level} a, v{level} b", level + 1);
         connection.execute_batch(&sql).unwrap();
     }
-    let mut state = |sql: String| {
-        translator
-            .translate(&connection, &sql, &sql)
-            .err()
-            .map(|error| error.sqlstate)
-    };
+    let mut state =
+        |sql: String| translator.translate(&connection, &sql, &sql).err().map(|error| error.sqlstate);
     for sql in [
         format!("select {}1{}", "(".repeat(100_000), ")".repeat(100_000)),
         format!("select m{} from t", " + m".repeat(100_000)),
         format!("select {}m from t", "not ".repeat(100_000)),
         // Each level needs its first argument twice.
-        format!(
-            "select {}interval '1 day'{}",
-            "nullif(".repeat(100),
-            ", '2 days')".repeat(100)
-        ),
+        format!("select {}interval '1 day'{}", "nullif(".repeat(100), ", '2 days')".repeat(100)),
     ] {
         assert_eq!(state(sql).as_deref(), Some("54001"));
     }
     assert!(state("select * from v40".into()).is_some());
     assert_eq!(state(format!("select m{} from t", " + m".repeat(400))), None);
-    assert_eq!(
-        state(format!(
-            "select 1 from t where m in (0{})",
-            ", '1.5'".repeat(30_000)
-        )),
-        None
-    );
+    assert_eq!(state(format!("select 1 from t where m in (0{})", ", '1.5'".repeat(30_000))), None);
 }
 
 #[test]

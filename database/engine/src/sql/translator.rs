@@ -97,17 +97,12 @@ impl Translator {
     }
 
     fn validate(&mut self, connection: &Connection) -> rusqlite::Result<()> {
-        let (altered, generation) = (
-            self.altered.swap(false, Ordering::Relaxed),
-            self.spellings.generation(),
-        );
+        let (altered, generation) =
+            (self.altered.swap(false, Ordering::Relaxed), self.spellings.generation());
         let mut versions = None;
         if (altered || self.uncommitted.is_some()) && !connection.is_autocommit() {
             let version = |sql| connection.prepare_cached(sql)?.query_row([], |row| row.get(0));
-            versions = Some([
-                version("PRAGMA main.schema_version")?,
-                version("PRAGMA temp.schema_version")?,
-            ]);
+            versions = Some([version("PRAGMA main.schema_version")?, version("PRAGMA temp.schema_version")?]);
         }
         if altered || versions != self.uncommitted || generation != self.generation {
             self.clear();
@@ -123,11 +118,7 @@ impl Translator {
         let (tokens, mut views) = (Tokens::new(sql)?, BTreeSet::new());
         for at in (0..tokens.len()).filter(|&at| tokens.at(at).is("from") && tokens.at(at + 1).is_name()) {
             let name = tokens.at(at + 1).lowercase();
-            if self
-                .catalog(connection)
-                .table(None, &name)?
-                .is_some_and(|table| table.is_view)
-            {
+            if self.catalog(connection).table(None, &name)?.is_some_and(|table| table.is_view) {
                 let query = format!("SELECT * FROM {}", quote(&name));
                 if let Some(query) = &self.translate(connection, &query, &query)?.sql {
                     views.insert(format!("{} AS NOT MATERIALIZED ({query})", quote(&name)));
@@ -141,23 +132,13 @@ impl Translator {
     /// Translates a generated `UPDATE` up to its `WHERE`.
     pub fn with_assignments(&mut self, connection: &Connection, sql: &str) -> Result<Option<String>, Error> {
         let tokens = Tokens::new(sql)?;
-        let filter = tokens
-            .top_level(0..tokens.len())
-            .find(|&at| tokens.at(at).is("where"));
+        let filter = tokens.top_level(0..tokens.len()).find(|&at| tokens.at(at).is("where"));
         let (head, rest) = sql.split_at(filter.map_or(sql.len(), |at| tokens.at(at).start));
-        Ok(self
-            .translate(connection, head, head)?
-            .sql
-            .as_ref()
-            .map(|head| format!("{head} {rest}")))
+        Ok(self.translate(connection, head, head)?.sql.as_ref().map(|head| format!("{head} {rest}")))
     }
 
     fn catalog<'a>(&'a mut self, connection: &'a Connection) -> Live<'a> {
-        Live {
-            connection,
-            tables: &mut self.tables,
-            spellings: &self.spellings,
-        }
+        Live { connection, tables: &mut self.tables, spellings: &self.spellings }
     }
 
     /// The translation of a request, if it is cached and needs no validation.
@@ -205,17 +186,13 @@ impl Translator {
             return Ok(translation.clone());
         }
 
-        let translation = Arc::new(translate(
-            sql,
-            &super::Dialect::of(request),
-            &mut self.catalog(connection),
-        )?);
+        let translation =
+            Arc::new(translate(sql, &super::Dialect::of(request), &mut self.catalog(connection))?);
         if let Some(error) = &translation.unparsed {
             let prepared = connection.prepare(translation.sql.as_deref().unwrap_or(sql));
             // SQLite may stop at another error first, but the gateway recognizes PostgreSQL's syntax by 42601.
-            let is_syntax = ["syntax error", "unknown table option"]
-                .iter()
-                .any(|part| error.message.contains(part));
+            let is_syntax =
+                ["syntax error", "unknown table option"].iter().any(|part| error.message.contains(part));
             let needs_syntax_error = translation.postgres && is_syntax;
             return Err(match prepared.map_err(Error::from) {
                 Err(native) if native.is("42601") || !needs_syntax_error => native,
@@ -247,9 +224,7 @@ impl Catalog for Live<'_> {
         }
         let mut query = self.connection.prepare_cached(&Table::full_query())?;
         let count = query.column_count();
-        let rows = query.query_map((name, schema), |row| {
-            (0..count).map(|index| row.get(index)).collect()
-        })?;
+        let rows = query.query_map((name, schema), |row| (0..count).map(|index| row.get(index)).collect())?;
         let table = Table::from_rows(name, &rows.collect::<Result<Vec<Vec<Value>>, _>>()?).map(Arc::new);
         self.tables.insert(key, table.clone());
         Ok(table)
@@ -270,14 +245,8 @@ impl Catalog for Live<'_> {
         };
         let (schema, source) = (if table.temporary { "temp" } else { "main" }, quote(&table.name));
         let rows = format!("SELECT {name} AS value FROM {schema}.{source} NOT INDEXED LIMIT {SCANNED_ROWS}");
-        let canonical = !self
-            .connection
-            .prepare(&format!("SELECT 1 FROM ({rows}) WHERE {irregular}"))?
-            .exists([])?;
-        Ok(if table.temporary {
-            canonical
-        } else {
-            self.spellings.learn(label, canonical)
-        })
+        let canonical =
+            !self.connection.prepare(&format!("SELECT 1 FROM ({rows}) WHERE {irregular}"))?.exists([])?;
+        Ok(if table.temporary { canonical } else { self.spellings.learn(label, canonical) })
     }
 }

@@ -177,10 +177,7 @@ pub struct Declared {
 
 impl From<Kind> for Declared {
     fn from(kind: Kind) -> Self {
-        Self {
-            kind,
-            ..Self::default()
-        }
+        Self { kind, ..Self::default() }
     }
 }
 
@@ -190,11 +187,7 @@ fn has_zone(name: &str) -> bool {
 
 impl Declared {
     /// PostgreSQL's single-precision `real`.
-    pub const REAL: Self = Self {
-        kind: Kind::Float,
-        size: None,
-        variant: Variant::Real,
-    };
+    pub const REAL: Self = Self { kind: Kind::Float, size: None, variant: Variant::Real };
 
     /// Converts text to the value that a column of this type stores. An integer for a timestamp is a Unix
     /// time.
@@ -219,19 +212,14 @@ impl Declared {
             Some(of) => of.into(),
             None if name.eq_ignore_ascii_case("interval") || name == "interval pg_strict" => Kind::Interval,
             None => {
-                return Err(Error::new(
-                    "42704",
-                    format!("type \"{name:.40}\" is not supported"),
-                ));
+                return Err(Error::new("42704", format!("type \"{name:.40}\" is not supported")));
             }
         };
         let size = name.split(['(', ',', ')']).nth(1);
-        let size = size
-            .and_then(|size| size.trim().parse().ok())
-            .filter(|&size| match kind {
-                Kind::Numeric(_) | Kind::Text => size > 0,
-                _ => kind.is_temporal() && size < 6,
-            });
+        let size = size.and_then(|size| size.trim().parse().ok()).filter(|&size| match kind {
+            Kind::Numeric(_) | Kind::Text => size > 0,
+            _ => kind.is_temporal() && size < 6,
+        });
         let words = name.split('(').next().unwrap_or(name).trim_end();
         let variant = VARIANTS.iter().find(|entry| words.ends_with(entry.1));
         let variant = variant.map_or(Variant::Plain, |entry| entry.0);
@@ -240,12 +228,8 @@ impl Declared {
 
     /// The type of a column. Unknown names follow SQLite's rules for affinity.
     pub fn of_column(name: &str) -> Self {
-        let by_affinity = || {
-            Type::of_column(name)
-                .filter(|_| !has_zone(name))
-                .map_or(Kind::Any, Kind::from)
-                .into()
-        };
+        let by_affinity =
+            || Type::of_column(name).filter(|_| !has_zone(name)).map_or(Kind::Any, Kind::from).into();
         Self::of_cast(name).unwrap_or_else(|_| by_affinity())
     }
 }

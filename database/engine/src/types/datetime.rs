@@ -17,11 +17,7 @@ impl Type {
             }
         };
         let (time, zone) = rest.split_at(rest.find(['+', '-', 'Z', ' ']).unwrap_or(rest.len()));
-        let time = if time.is_empty() && self != Self::Time {
-            Time::midnight()
-        } else {
-            parse_time(time)?
-        };
+        let time = if time.is_empty() && self != Self::Time { Time::midnight() } else { parse_time(time)? };
         let offset = offset(zone.trim())?;
 
         // Values have a resolution of one microsecond.
@@ -29,11 +25,7 @@ impl Type {
         let rounds_up = nanos > 500 || nanos == 500 && time.microsecond() % 2 == 1;
         let rounding = SignedDuration::from_nanos(1000 * i64::from(rounds_up) - i64::from(nanos));
         let moment = date.to_datetime(time).checked_add(rounding).ok()?;
-        let moment = if to_utc {
-            moment.checked_sub(offset).ok()?
-        } else {
-            moment
-        };
+        let moment = if to_utc { moment.checked_sub(offset).ok()? } else { moment };
         (1..=9999).contains(&moment.year()).then_some(moment)
     }
 
@@ -57,12 +49,7 @@ fn fixed_width<T: FromStr>(text: &str, width: usize) -> Option<T> {
 fn parse_date(text: &str) -> Option<Date> {
     let (year, rest) = text.split_once('-')?;
     let (month, day) = rest.split_once('-')?;
-    Date::new(
-        fixed_width(year, 4)?,
-        fixed_width(month, 2)?,
-        fixed_width(day, 2)?,
-    )
-    .ok()
+    Date::new(fixed_width(year, 4)?, fixed_width(month, 2)?, fixed_width(day, 2)?).ok()
 }
 
 /// Parses `HH:MM[:SS[.FRACTION]]`. It ignores digits after the ninth, and refuses a leap second.
@@ -76,13 +63,7 @@ fn parse_time(text: &str) -> Option<Time> {
 
     let digits = fraction.bytes().chain(std::iter::repeat(b'0')).take(9);
     let nanos = digits.fold(0, |nanos, digit| nanos * 10 + i32::from(digit - b'0'));
-    Time::new(
-        fixed_width(hour, 2)?,
-        fixed_width(minute, 2)?,
-        fixed_width(second, 2)?,
-        nanos,
-    )
-    .ok()
+    Time::new(fixed_width(hour, 2)?, fixed_width(minute, 2)?, fixed_width(second, 2)?, nanos).ok()
 }
 
 fn offset(zone: &str) -> Option<SignedDuration> {
@@ -111,10 +92,7 @@ mod tests {
             ("2030-01-31T12:30+01", Some("2030-01-31 11:30:00")),
             ("2030-01-31 12:30:05.120Z", Some("2030-01-31 12:30:05.12")),
             ("2030-01-31 12:30:05.0010005", Some("2030-01-31 12:30:05.001")),
-            (
-                "2030-01-31 12:30:05.0000015009",
-                Some("2030-01-31 12:30:05.000002"),
-            ),
+            ("2030-01-31 12:30:05.0000015009", Some("2030-01-31 12:30:05.000002")),
             ("9999-12-31 23:59:59.999999", Some("9999-12-31 23:59:59.999999")),
             ("9999-12-31 23:59:59.9999999", None),
             ("0001-01-01 00:00+01", None),
@@ -125,9 +103,7 @@ mod tests {
             ("2030-01-31 12:30:05.", None),
             ("2030-01-31 23:59:60", None),
         ] {
-            let stored = of
-                .parse_datetime(text, true)
-                .map(|moment| of.format_datetime(moment));
+            let stored = of.parse_datetime(text, true).map(|moment| of.format_datetime(moment));
             assert_eq!(stored.as_deref(), expected, "{text}");
         }
     }

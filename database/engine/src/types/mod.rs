@@ -50,16 +50,11 @@ impl Type {
     pub fn of_cast(name: &str) -> Option<Self> {
         let name = (name.len() <= MAX_NAME_BYTES).then(|| name.to_ascii_lowercase())?;
         let first = name.split([' ', '(']).next().filter(|_| !name.ends_with(']'))?;
-        let (found, _) = NAMES
-            .iter()
-            .find(|(_, names)| names.split(' ').any(|known| known == first))?;
+        let (found, _) = NAMES.iter().find(|(_, names)| names.split(' ').any(|known| known == first))?;
         Some(match found {
             Self::Timestamp if name.ends_with("with time zone") => Self::Timestamptz,
             Self::Numeric(_) => {
-                let scale = name
-                    .split([',', ')'])
-                    .nth(1)
-                    .and_then(|scale| scale.trim().parse().ok());
+                let scale = name.split([',', ')']).nth(1).and_then(|scale| scale.trim().parse().ok());
                 Self::Numeric(scale.unwrap_or(0))
             }
             found => *found,
@@ -68,11 +63,7 @@ impl Type {
 
     /// The type of a declared column. Unknown names follow SQLite's rules for affinity.
     pub fn of_column(declared: &str) -> Option<Self> {
-        let contains = |parts: &[&str]| {
-            parts
-                .iter()
-                .any(|part| declared.to_ascii_lowercase().contains(part))
-        };
+        let contains = |parts: &[&str]| parts.iter().any(|part| declared.to_ascii_lowercase().contains(part));
         match Self::of_cast(declared) {
             Some(Self::Int4) => Some(Self::Int8),
             Some(known) => Some(known),

@@ -10,10 +10,7 @@ impl Type {
         let trimmed = text.trim_ascii();
         let value = match self {
             Self::Text => Some(Value::Text(text.into())),
-            Self::Int4 => trimmed
-                .parse::<i32>()
-                .ok()
-                .map(|number| Value::Integer(number.into())),
+            Self::Int4 => trimmed.parse::<i32>().ok().map(|number| Value::Integer(number.into())),
             Self::Int8 => trimmed.parse().ok().map(Value::Integer),
             Self::Float8 => trimmed.parse().ok().map(Value::real).transpose()?,
             Self::Numeric(_) => return Declared::from(Kind::Numeric(0)).parse(trimmed),
@@ -39,13 +36,7 @@ impl Type {
 
     /// The error for input that the type cannot represent.
     pub fn invalid(self, input: &str) -> Error {
-        Error::new(
-            "22P02",
-            format!(
-                "invalid input for type {}: \"{input:.60}\"",
-                Kind::from(self).name()
-            ),
-        )
+        Error::new("22P02", format!("invalid input for type {}: \"{input:.60}\"", Kind::from(self).name()))
     }
 }
 
@@ -53,10 +44,7 @@ impl Value {
     /// A float. Rejects NaN.
     pub fn real(number: f64) -> Result<Self, Error> {
         match number.is_nan() {
-            true => Err(Error::new(
-                "22003",
-                "NaN is not supported, because SQLite would store it as NULL",
-            )),
+            true => Err(Error::new("22003", "NaN is not supported, because SQLite would store it as NULL")),
             false => Ok(Self::Real(number)),
         }
     }
@@ -69,12 +57,6 @@ fn is_json(text: &str) -> bool {
 }
 
 fn uuid(text: &str) -> Option<String> {
-    let bytes = hex::decode(text.replace(['-', '{', '}'], ""))
-        .ok()
-        .filter(|bytes| bytes.len() == 16)?;
-    Some(
-        [0..4, 4..6, 6..8, 8..10, 10..16]
-            .map(|part| hex::encode(&bytes[part]))
-            .join("-"),
-    )
+    let bytes = hex::decode(text.replace(['-', '{', '}'], "")).ok().filter(|bytes| bytes.len() == 16)?;
+    Some([0..4, 4..6, 6..8, 8..10, 10..16].map(|part| hex::encode(&bytes[part])).join("-"))
 }

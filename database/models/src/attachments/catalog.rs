@@ -19,19 +19,10 @@ fn object_columns(db: &Connection) -> Result<Vec<(String, String)>, Error> {
     let sql =
         "SELECT name FROM main.sqlite_schema WHERE type = 'table' AND rootpage > 0 AND sql LIKE '%object%'";
     let mut columns = Vec::new();
-    for table in db
-        .prepare_cached(sql)?
-        .query_map([], |row| row.get::<_, String>(0))?
-    {
+    for table in db.prepare_cached(sql)?.query_map([], |row| row.get::<_, String>(0))? {
         let table = table?;
-        for column in db
-            .prepare(&format!("SELECT * FROM main.{}", quote(&table)))?
-            .columns()
-        {
-            if column
-                .decl_type()
-                .is_some_and(|declared| declared.eq_ignore_ascii_case("object"))
-            {
+        for column in db.prepare(&format!("SELECT * FROM main.{}", quote(&table)))?.columns() {
+            if column.decl_type().is_some_and(|declared| declared.eq_ignore_ascii_case("object")) {
                 columns.push((table.clone(), column.name().to_owned()));
             }
         }
@@ -47,10 +38,7 @@ pub fn add_checks(db: &Connection) -> Result<(), Error> {
             "{table}.{column} must be the CID of an attachment of this database; use `stead attachment add`"
         ));
         let (on, value) = (quote(&table), quote(&column));
-        for (verb, event) in [
-            ("insert", "INSERT".to_owned()),
-            ("update", format!("UPDATE OF {value}")),
-        ] {
+        for (verb, event) in [("insert", "INSERT".to_owned()), ("update", format!("UPDATE OF {value}"))] {
             let name = format!("stead_object_{verb}_{table}.{column}");
             let trigger = format!(
                 "CREATE TRIGGER {} BEFORE {event} ON {on}
@@ -81,11 +69,17 @@ pub enum Catalog {
         signature: String,
     },
     /// Returns the entry of `stead_attachments`, if there is one, without counting references.
-    Get { cid: String },
+    Get {
+        cid: String,
+    },
     /// Returns a page of entries.
-    List { after: String },
+    List {
+        after: String,
+    },
     /// Removes the entries without references that were added before this time, in seconds since 1970.
-    Prune { added_before: i64 },
+    Prune {
+        added_before: i64,
+    },
 }
 
 impl Procedure for Catalog {
@@ -107,11 +101,7 @@ impl Procedure for Catalog {
                 db.execute(sql, (cid, size, db.now().as_secs(), signature))?;
             }
             Self::Get { cid } if has_table => {
-                return entries(
-                    db,
-                    "SELECT cid, 0, signature FROM stead_attachments WHERE cid = ?1",
-                    cid,
-                );
+                return entries(db, "SELECT cid, 0, signature FROM stead_attachments WHERE cid = ?1", cid);
             }
             Self::List { after } => {
                 let catalog =
@@ -126,14 +116,9 @@ impl Procedure for Catalog {
                 return entries(db, &sql, after);
             }
             Self::Prune { added_before } if has_table => {
-                let unused = format!(
-                    "FROM stead_attachments WHERE added < ?1 AND cid NOT IN ({})",
-                    references(db)?
-                );
-                if db
-                    .prepare(&format!("SELECT 1 {unused}"))?
-                    .exists([added_before])?
-                {
+                let unused =
+                    format!("FROM stead_attachments WHERE added < ?1 AND cid NOT IN ({})", references(db)?);
+                if db.prepare(&format!("SELECT 1 {unused}"))?.exists([added_before])? {
                     add_checks(db)?;
                     db.execute(&format!("DELETE {unused}"), [added_before])?;
                 }
@@ -150,10 +135,7 @@ fn references(db: &Connection) -> Result<String, Error> {
         let (table, column) = (quote(table), quote(column));
         format!(" UNION ALL SELECT CAST({column} AS TEXT) FROM main.{table} WHERE {column} IS NOT NULL")
     };
-    Ok(format!(
-        "SELECT '' AS cid WHERE 0{}",
-        object_columns(db)?.iter().map(select).collect::<String>()
-    ))
+    Ok(format!("SELECT '' AS cid WHERE 0{}", object_columns(db)?.iter().map(select).collect::<String>()))
 }
 
 fn entries(db: &Connection, sql: &str, parameter: &str) -> Result<Vec<Entry>, Error> {
@@ -161,18 +143,10 @@ fn entries(db: &Connection, sql: &str, parameter: &str) -> Result<Vec<Entry>, Er
     let entries = select.query_map([parameter], |row| {
         // Invalid text in one table must not stop the sweep of the whole cluster.
         let text = |column| {
-            row.get_ref(column).map(|value| {
-                value
-                    .as_bytes()
-                    .ok()
-                    .map(|bytes| String::from_utf8_lossy(bytes).into_owned())
-            })
+            row.get_ref(column)
+                .map(|value| value.as_bytes().ok().map(|bytes| String::from_utf8_lossy(bytes).into_owned()))
         };
-        Ok(Entry {
-            cid: text(0)?.unwrap_or_default(),
-            references: row.get(1)?,
-            signature: text(2)?,
-        })
+        Ok(Entry { cid: text(0)?.unwrap_or_default(), references: row.get(1)?, signature: text(2)? })
     })?;
     Ok(entries.collect::<Result<_, _>>()?)
 }

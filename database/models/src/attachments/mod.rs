@@ -54,11 +54,7 @@ impl Models {
         if !bool::from(signature.as_bytes().ct_eq(self.signature(&entry.cid).as_bytes())) {
             return Ok(None);
         }
-        let content = self
-            .host
-            .state()
-            .read_local(&self.system)?
-            .get(&CONTENTS, &entry.cid)?;
+        let content = self.host.state().read_local(&self.system)?.get(&CONTENTS, &entry.cid)?;
         Ok(content.map(|content| content.blob))
     }
 
@@ -87,10 +83,7 @@ impl Models {
         transaction.keep_blocks_off_witnesses();
         let blob = match (transaction.put_blob(StreamReader::new(content)).await, failure) {
             _ if size > MAX_BYTES => {
-                return Err(Error::new(
-                    "54000",
-                    "limit exceeded: an attachment has at most 5 GiB",
-                ));
+                return Err(Error::new("54000", "limit exceeded: an attachment has at most 5 GiB"));
             }
             (_, Some(failure)) => return Err(Error::invalid(format!("cannot read the content: {failure}"))),
             (blob, None) => blob?,
@@ -101,17 +94,9 @@ impl Models {
         let cid = blob.cid.to_string();
         transaction.append(&cid, &ContentStored { blob })?;
         transaction.commit().await?;
-        let add = Catalog::Add {
-            cid: cid.clone(),
-            size: blob.size as i64,
-            signature: self.signature(&cid),
-        };
+        let add = Catalog::Add { cid: cid.clone(), size: blob.size as i64, signature: self.signature(&cid) };
         self.connect(caller, database, None).await?.call(add).await?;
-        Ok(Attachment {
-            cid,
-            size: Some(blob.size),
-            references: None,
-        })
+        Ok(Attachment { cid, size: Some(blob.size), references: None })
     }
 
     /// The size and content of an attachment of the session's database.
@@ -139,17 +124,8 @@ impl Models {
     ) -> Result<Vec<Attachment>, Error> {
         let describe = |entry: Entry| {
             let size = self.content(&entry)?.map(|blob| blob.size);
-            Ok(Attachment {
-                cid: entry.cid,
-                size,
-                references: Some(entry.references),
-            })
+            Ok(Attachment { cid: entry.cid, size, references: Some(entry.references) })
         };
-        session
-            .call(Catalog::List { after })
-            .await?
-            .into_iter()
-            .map(describe)
-            .collect()
+        session.call(Catalog::List { after }).await?.into_iter().map(describe).collect()
     }
 }

@@ -41,10 +41,7 @@ impl Models {
     /// Marks and releases nothing unless it could scan every database.
     pub(crate) async fn sweep(&self) -> Result<AttachmentSweep, Failure> {
         let (context, mut report) = (self.host.context(), AttachmentSweep::default());
-        let (now, grace_secs) = (
-            context.retention_now(),
-            self.settings()?.attachment_grace_secs as i64,
-        );
+        let (now, grace_secs) = (context.retention_now(), self.settings()?.attachment_grace_secs as i64);
         let mut candidates = self.candidates().await?;
         if candidates.is_empty() {
             return Ok(report);
@@ -52,12 +49,10 @@ impl Models {
         // Read before and after the scan, because a database may enter or leave the trash meanwhile.
         let trashed = self.databases.oldest_in_trash()?;
         for name in self.databases.names(&self.system).await? {
-            self.scan(&name, &mut candidates, now.as_secs() - grace_secs)
-                .await
-                .map_err(|error| {
-                    let message = format!("cannot scan database {name} for attachments: {}", error.message);
-                    Failure::new(MAINTENANCE, message)
-                })?;
+            self.scan(&name, &mut candidates, now.as_secs() - grace_secs).await.map_err(|error| {
+                let message = format!("cannot scan database {name} for attachments: {}", error.message);
+                Failure::new(MAINTENANCE, message)
+            })?;
         }
         let history_secs = self.databases.longest_history_secs()? as i64;
         let trashed = trashed.into_iter().chain(self.databases.oldest_in_trash()?).min();
@@ -79,12 +74,7 @@ impl Models {
                 transaction.expect(cid, candidate.revision);
                 match release {
                     true => transaction.append(cid, &ContentReleased {})?,
-                    false => transaction.append(
-                        cid,
-                        &ContentMarked {
-                            unused: !candidate.used,
-                        },
-                    )?,
+                    false => transaction.append(cid, &ContentMarked { unused: !candidate.used })?,
                 }
             }
             match transaction.commit().await {
@@ -104,20 +94,9 @@ impl Models {
         let candidate = |(_, content): (_, crate::state::Content)| {
             let cid = content.blob.cid.to_string();
             let revision = tables.revision(&cid)?;
-            Ok((
-                cid,
-                Candidate {
-                    revision,
-                    unused_since: content.unused_since,
-                    used: false,
-                },
-            ))
+            Ok((cid, Candidate { revision, unused_since: content.unused_since, used: false }))
         };
-        tables
-            .scan(&CONTENTS, b"", None, usize::MAX)?
-            .into_iter()
-            .map(candidate)
-            .collect()
+        tables.scan(&CONTENTS, b"", None, usize::MAX)?.into_iter().map(candidate).collect()
     }
 
     async fn scan(

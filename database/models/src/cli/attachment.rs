@@ -15,15 +15,9 @@ use tokio_util::io::ReaderStream;
 
 pub async fn run(global: &Global, client: &Client, action: Attachment) -> Result<u8, Failure> {
     match action {
-        Attachment::Add {
-            database,
-            file,
-            object,
-        } => {
-            let source = object
-                .map(|object| path::object(&object))
-                .transpose()?
-                .map(|object| object.to_string());
+        Attachment::Add { database, file, object } => {
+            let source =
+                object.map(|object| path::object(&object)).transpose()?.map(|object| object.to_string());
             let body = match file {
                 Some(path) => {
                     let failed = |error| Failure::io(format_args!("cannot read {}", path.display()), &error);
@@ -40,18 +34,11 @@ pub async fn run(global: &Global, client: &Client, action: Attachment) -> Result
             print(global, &added, |added| show::lines(&added["cid"]))
         }
         Attachment::Get { database, cid, at } => {
-            let url = url(&database, "attachments")
-                .segment(&cid)
-                .maybe("at", when::at(at.as_deref())?.as_deref());
-            let response = client
-                .send(client::request(Method::GET, url, client::empty())?)
-                .await?;
+            let url =
+                url(&database, "attachments").segment(&cid).maybe("at", when::at(at.as_deref())?.as_deref());
+            let response = client.send(client::request(Method::GET, url, client::empty())?).await?;
             let (mut content, mut stdout) = (response.into_body().into_data_stream(), std::io::stdout());
-            while let Some(chunk) = content
-                .try_next()
-                .await
-                .map_err(|error| client::interrupted(&error))?
-            {
+            while let Some(chunk) = content.try_next().await.map_err(|error| client::interrupted(&error))? {
                 match stdout.write_all(&chunk).and_then(|()| stdout.flush()) {
                     Err(error) if error.kind() == ErrorKind::BrokenPipe => break,
                     written => {
@@ -65,9 +52,7 @@ pub async fn run(global: &Global, client: &Client, action: Attachment) -> Result
             let mut all = Vec::<Json>::new();
             loop {
                 let after = all.last().and_then(|last| last["cid"].as_str());
-                let page: Vec<Json> = client
-                    .get(url(&database, "attachments").maybe("after", after))
-                    .await?;
+                let page: Vec<Json> = client.get(url(&database, "attachments").maybe("after", after)).await?;
                 let is_last = page.len() < PAGE;
                 all.extend(page);
                 if is_last {
@@ -76,9 +61,7 @@ pub async fn run(global: &Global, client: &Client, action: Attachment) -> Result
             }
         }
         Attachment::Sweep => {
-            let report = client
-                .post(Url::new("/api/v1/attachments/sweep"), &json!({}))
-                .await?;
+            let report = client.post(Url::new("/api/v1/attachments/sweep"), &json!({})).await?;
             print(global, &report, show::fields)
         }
     }

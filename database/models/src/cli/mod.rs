@@ -34,19 +34,14 @@ fn url(database: &str, endpoint: &str) -> Url {
 /// Reads a file or standard input, without a byte order mark.
 fn read_input(file: Option<PathBuf>) -> Result<String, Failure> {
     let file = file.filter(|path| path.as_os_str() != "-");
-    let name = file
-        .as_ref()
-        .map_or("standard input".into(), |path| path.display().to_string());
+    let name = file.as_ref().map_or("standard input".into(), |path| path.display().to_string());
     let failed = |error| Failure::io(format_args!("cannot read {name}"), &error);
     let source: Box<dyn Read> = match file {
         Some(path) => Box::new(std::fs::File::open(path).map_err(failed)?),
         None => Box::new(std::io::stdin()),
     };
     let mut bytes = Vec::new();
-    source
-        .take(MAX_VALUE_BYTES as u64 + 1)
-        .read_to_end(&mut bytes)
-        .map_err(failed)?;
+    source.take(MAX_VALUE_BYTES as u64 + 1).read_to_end(&mut bytes).map_err(failed)?;
     if bytes.len() > MAX_VALUE_BYTES {
         return Err(Failure::new(codes::INVALID, format!("{name} exceeds 16 MiB"))
             .next("split it into smaller files"));
@@ -86,31 +81,16 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
             let request = client::request(Method::POST, url, client::bytes_body(read_input(file)?.into()))?;
             let response: OperationResults = client::read(client.send(request).await?).await?;
             return print(global, &json!(response), |response| {
-                response["results"]
-                    .as_array()
-                    .into_iter()
-                    .flatten()
-                    .for_each(output::json)
+                response["results"].as_array().into_iter().flatten().for_each(output::json)
             });
         }
         Command::Attachment(action) => return attachment::run(global, &client, action).await,
         Command::Search(Search::Create(arguments)) => split(arguments, show::fields),
         Command::Search(Search::Query(arguments)) => split(arguments, show::matches),
         Command::Search(Search::Drop(arguments)) => split(arguments, show::fields),
-        Command::Doc(Doc::Put {
-            database,
-            collection,
-            file,
-        }) => {
-            let operation = DocPut {
-                collection,
-                documents: parse_documents(&read_input(file)?)?,
-            };
-            (
-                database,
-                operation.into(),
-                (|result| show::lines(&result["ids"])) as fn(&Json),
-            )
+        Command::Doc(Doc::Put { database, collection, file }) => {
+            let operation = DocPut { collection, documents: parse_documents(&read_input(file)?)? };
+            (database, operation.into(), (|result| show::lines(&result["ids"])) as fn(&Json))
         }
         Command::Doc(Doc::Get(arguments)) => split(arguments, show::lines),
         Command::Doc(Doc::Find(arguments)) => split(arguments, show::lines),
@@ -118,19 +98,9 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
         Command::Doc(Doc::Patch(arguments)) => split(arguments, show::fields),
         Command::Doc(Doc::Delete(arguments)) => split(arguments, show::fields),
         Command::Doc(Doc::Index(arguments)) => split(arguments, show::fields),
-        Command::Series(Series::Write {
-            database,
-            file,
-            precision,
-        }) => (
-            database,
-            SeriesWrite {
-                lines: read_input(file)?,
-                precision,
-            }
-            .into(),
-            show::fields as fn(&Json),
-        ),
+        Command::Series(Series::Write { database, file, precision }) => {
+            (database, SeriesWrite { lines: read_input(file)?, precision }.into(), show::fields as fn(&Json))
+        }
         Command::Series(Series::List(arguments)) => split(arguments, show::series),
         Command::Series(Series::Query { mut query, tag }) => {
             query.operation.tags.extend(tag);
@@ -164,15 +134,7 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
         Command::Graph(Graph::Path(arguments)) => split(arguments, show::path),
     };
     let result = send(&client, &database, &operation).await?;
-    if [
-        Json::Null,
-        json!([]),
-        json!(0),
-        json!({ "deleted": 0 }),
-        json!({ "patched": 0 }),
-    ]
-    .contains(&result)
-    {
+    if [Json::Null, json!([]), json!(0), json!({ "deleted": 0 }), json!({ "patched": 0 })].contains(&result) {
         note_unknown_name(&client, &database, json!(operation)).await;
     }
     print(global, &result, show)
@@ -182,22 +144,11 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
 async fn note_unknown_name(client: &Client, database: &str, operation: Json) {
     let (what, found) = if let Some(name) = operation["collection"].as_str() {
         let sql = "SELECT 1 FROM sqlite_schema WHERE name = 'stead_docs_' || ?1";
-        let found = send(
-            client,
-            database,
-            json!({ "op": "sql", "sql": sql, "parameters": [name] }),
-        )
-        .await;
-        (
-            format!("collection {name:?}"),
-            found.map(|found| found["rows"].clone()),
-        )
+        let found = send(client, database, json!({ "op": "sql", "sql": sql, "parameters": [name] })).await;
+        (format!("collection {name:?}"), found.map(|found| found["rows"].clone()))
     } else if let Some(name) = operation["measurement"].as_str() {
         let list = json!({ "op": "series.list", "measurement": name, "limit": 1 });
-        (
-            format!("measurement {name:?}"),
-            send(client, database, list).await,
-        )
+        (format!("measurement {name:?}"), send(client, database, list).await)
     } else {
         return;
     };
@@ -213,9 +164,5 @@ fn print(global: &Global, result: &Json, show: fn(&Json)) -> Result<u8, Failure>
         (false, true) => output::notice("not found"),
         (false, false) => show(result),
     }
-    Ok(if result.is_null() {
-        failure::FAILED
-    } else {
-        failure::OK
-    })
+    Ok(if result.is_null() { failure::FAILED } else { failure::OK })
 }

@@ -14,24 +14,15 @@ fn text(value: &Json) -> String {
 }
 
 fn items(value: &Json) -> &[Json] {
-    value
-        .as_array()
-        .map_or(std::slice::from_ref(value), Vec::as_slice)
+    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
 /// `columns` are headings with JSON pointers.
 fn table(rows: &Json, columns: &[(&'static str, &str)]) {
-    let headings: Vec<_> = columns
-        .iter()
-        .map(|(heading, _)| (*heading, Align::Left))
-        .collect();
+    let headings: Vec<_> = columns.iter().map(|(heading, _)| (*heading, Align::Left)).collect();
     let mut table = Table::new(&headings).or("no results");
     for row in items(rows) {
-        table.row(
-            columns
-                .iter()
-                .map(|(_, pointer)| text(row.pointer(pointer).unwrap_or(&Json::Null))),
-        );
+        table.row(columns.iter().map(|(_, pointer)| text(row.pointer(pointer).unwrap_or(&Json::Null))));
     }
     table.print();
 }
@@ -51,15 +42,7 @@ pub fn matches(result: &Json) {
 }
 
 pub fn series(result: &Json) {
-    table(
-        result,
-        &[
-            ("ID", "/id"),
-            ("MEASUREMENT", "/measurement"),
-            ("FIELD", "/field"),
-            ("TAGS", "/tags"),
-        ],
-    );
+    table(result, &[("ID", "/id"), ("MEASUREMENT", "/measurement"), ("FIELD", "/field"), ("TAGS", "/tags")]);
 }
 
 pub fn points(result: &Json) {
@@ -68,10 +51,7 @@ pub fn points(result: &Json) {
             .iter()
             .map(move |point| json!([series["field"], series["tags"], point[0], point[1]]))
     });
-    table(
-        &rows.collect(),
-        &[("FIELD", "/0"), ("TAGS", "/1"), ("TIME", "/2"), ("VALUE", "/3")],
-    );
+    table(&rows.collect(), &[("FIELD", "/0"), ("TAGS", "/1"), ("TIME", "/2"), ("VALUE", "/3")]);
 }
 
 pub fn promql(response: &Json) {
@@ -79,22 +59,14 @@ pub fn promql(response: &Json) {
     let row = |labels: &Json, sample: &Json| {
         let labels = serde_json::from_value::<Labels>(labels.clone()).unwrap_or_default();
         let millis = (sample[0].as_f64().unwrap_or_default() * 1000.0).round() as i64;
-        json!([
-            labels.to_string(),
-            times::format(millis.saturating_mul(1_000_000)),
-            sample[1]
-        ])
+        json!([labels.to_string(), times::format(millis.saturating_mul(1_000_000)), sample[1]])
     };
     let mut rows = Vec::new();
     if result[0].is_number() {
         rows.push(row(&Json::Null, result));
     }
     for series in items(result) {
-        let samples = series["values"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .chain(series.get("value"));
+        let samples = series["values"].as_array().into_iter().flatten().chain(series.get("value"));
         rows.extend(samples.map(|sample| row(&series["metric"], sample)));
     }
     table(&rows.into(), &[("SERIES", "/0"), ("TIME", "/1"), ("VALUE", "/2")]);
@@ -151,13 +123,7 @@ pub fn path(result: &Json) {
 pub fn attachments(result: &Json) {
     let mut result = result.clone();
     for attachment in result.as_array_mut().into_iter().flatten() {
-        attachment["size"] = attachment["size"]
-            .as_u64()
-            .map_or("missing".into(), output::size)
-            .into();
+        attachment["size"] = attachment["size"].as_u64().map_or("missing".into(), output::size).into();
     }
-    table(
-        &result,
-        &[("CID", "/cid"), ("SIZE", "/size"), ("REFERENCES", "/references")],
-    );
+    table(&result, &[("CID", "/cid"), ("SIZE", "/size"), ("REFERENCES", "/references")]);
 }

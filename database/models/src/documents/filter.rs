@@ -25,24 +25,19 @@ fn json_paths(path: &str) -> Result<Vec<String>, Error> {
     let mut numbers = 0;
     for (position, segment) in path.split('.').enumerate() {
         if segment.is_empty() || segment.contains(|c: char| c.is_control() || c == '"' || c == '\\') {
-            return Err(Error::invalid(format!(
-                "invalid path {path:?}: expected names separated by dots"
-            )));
+            return Err(Error::invalid(format!("invalid path {path:?}: expected names separated by dots")));
         }
         let mut steps = vec![format!(".\"{segment}\"")];
-        let is_index = segment
-            .parse()
-            .is_ok_and(|index: usize| index < MAX_INDEX && index.to_string() == segment);
+        let is_index =
+            segment.parse().is_ok_and(|index: usize| index < MAX_INDEX && index.to_string() == segment);
         // A document is an object, so the first segment names a member.
         if is_index && position > 0 {
             numbers += 1;
             require_at_most(numbers, MAX_PATH_NUMBERS, "numbers in a path")?;
             steps.insert(0, format!("[{segment}]"));
         }
-        paths = paths
-            .iter()
-            .flat_map(|parent| steps.iter().map(move |step| format!("{parent}{step}")))
-            .collect();
+        paths =
+            paths.iter().flat_map(|parent| steps.iter().map(move |step| format!("{parent}{step}"))).collect();
     }
     Ok(paths)
 }
@@ -135,9 +130,7 @@ impl Filter {
                 "$or" => join(self.each(name, operand, depth)?, " OR "),
                 "$nor" => not(join(self.each(name, operand, depth)?, " OR ")),
                 _ if name.starts_with('$') => {
-                    return Err(Error::invalid(format!(
-                        "expected a path, $and, $or or $nor, not {name:?}"
-                    )));
+                    return Err(Error::invalid(format!("expected a path, $and, $or or $nor, not {name:?}")));
                 }
                 path => self.test(&Field::new(path)?, operand, depth)?,
             });
@@ -157,15 +150,11 @@ impl Filter {
 
     /// `operand` is a value to equal, or an object of operators.
     fn test(&mut self, field: &Field, operand: &Json, depth: usize) -> Result<String, Error> {
-        let Some(operators) = operand
-            .as_object()
-            .filter(|map| map.keys().any(|key| key.starts_with('$')))
+        let Some(operators) = operand.as_object().filter(|map| map.keys().any(|key| key.starts_with('$')))
         else {
             return self.operator(field, "$eq", operand, depth);
         };
-        let conditions = operators
-            .iter()
-            .map(|(name, operand)| self.operator(field, name, operand, depth));
+        let conditions = operators.iter().map(|(name, operand)| self.operator(field, name, operand, depth));
         Ok(join(conditions.collect::<Result<_, _>>()?, " AND "))
     }
 
@@ -192,10 +181,7 @@ impl Filter {
             ("$contains", _) if value == "id" => Ok("0".into()),
             ("$contains", _) => {
                 let alias = format!("element{depth}");
-                let element = Field {
-                    value: format!("{alias}.value"),
-                    kind: format!("{alias}.type"),
-                };
+                let element = Field { value: format!("{alias}.value"), kind: format!("{alias}.type") };
                 let condition = self.test(&element, operand, depth + 1)?;
                 let elements = format!("json_each(iif({kind} = 'array', {value}, '[]')) AS {alias}");
                 Ok(format!("EXISTS (SELECT 1 FROM {elements} WHERE {condition})"))
@@ -212,10 +198,7 @@ impl Filter {
     fn one_of(&mut self, Field { value, kind }: &Field, values: &[Json]) -> Result<String, Error> {
         let mut by_type = std::collections::BTreeMap::<_, Vec<_>>::new();
         for candidate in values.iter().filter(|candidate| !candidate.is_null()) {
-            by_type
-                .entry(comparable_types(candidate)?)
-                .or_default()
-                .push(self.bind(candidate)?);
+            by_type.entry(comparable_types(candidate)?).or_default().push(self.bind(candidate)?);
         }
         let group = |(types, bound): (&str, Vec<String>)| {
             format!("({value} IN ({}) AND {kind} IN ({types}))", bound.join(", "))
@@ -229,20 +212,15 @@ impl Filter {
 pub fn fuzz_filter(data: &[u8]) {
     use stead_database::rusqlite::{Connection, params_from_iter};
     let mut filter = Filter::default();
-    let Some(condition) = serde_json::from_slice(data)
-        .ok()
-        .and_then(|object| filter.compile(&object).ok())
+    let Some(condition) = serde_json::from_slice(data).ok().and_then(|object| filter.compile(&object).ok())
     else {
         return;
     };
     let sql = format!(
         r#"SELECT count(*) FROM (SELECT 'x' AS id, '{{"a":[1,{{"b":"c"}}]}}' AS doc) WHERE {condition}"#
     );
-    let count = Connection::open_in_memory().and_then(|db| {
-        db.query_row(&sql, params_from_iter(&filter.parameters), |row| {
-            row.get::<_, i64>(0)
-        })
-    });
+    let count = Connection::open_in_memory()
+        .and_then(|db| db.query_row(&sql, params_from_iter(&filter.parameters), |row| row.get::<_, i64>(0)));
     assert!(count.is_ok(), "{sql}: {count:?}");
 }
 

@@ -58,20 +58,14 @@ impl Selection {
         if let Some(id) = id {
             condition += &format!(" AND id = {}", filter.bind(&json!(id))?);
         }
-        Ok(Self {
-            table: exists(db, &table)?.then_some(table),
-            condition,
-            filter,
-        })
+        Ok(Self { table: exists(db, &table)?.then_some(table), condition, filter })
     }
 
     /// Runs `VERB TABLE ASSIGNMENT WHERE ..`, and returns the number of documents that it changed.
     fn change(&self, db: &Store<'_>, verb: &str, assignment: &str) -> Result<usize, Error> {
         let Some(table) = &self.table else { return Ok(0) };
         let sql = format!("{verb} {table} {assignment} WHERE {}", self.condition);
-        Ok(db
-            .prepare_cached(&sql)?
-            .execute(params_from_iter(&self.filter.parameters))?)
+        Ok(db.prepare_cached(&sql)?.execute(params_from_iter(&self.filter.parameters))?)
     }
 
     fn select(&self, db: &Store<'_>, verb: &str, order: &str) -> Result<Vec<Vec<Value>>, Error> {
@@ -95,19 +89,14 @@ impl Selection {
             };
             Err(at(format_args!("document {id}"), error))
         };
-        self.select(db, "SELECT id, doc", order)?
-            .into_iter()
-            .map(document)
-            .collect()
+        self.select(db, "SELECT id, doc", order)?.into_iter().map(document).collect()
     }
 }
 
 fn require_target(id: &Option<String>, filter: &Option<Object>) -> Result<(), Error> {
     match id.is_some() || filter.is_some() {
         true => Ok(()),
-        false => Err(Error::invalid(
-            "give an id or a filter; the filter {} matches all documents",
-        )),
+        false => Err(Error::invalid("give an id or a filter; the filter {} matches all documents")),
     }
 }
 
@@ -132,9 +121,7 @@ impl DocPut {
                 None => None,
                 Some(Json::String(id)) if (1..=MAX_ID_BYTES).contains(&id.len()) => Some(id),
                 Some(_) => {
-                    return Err(Error::invalid(format!(
-                        "_id must be a string of 1 to {MAX_ID_BYTES} bytes"
-                    )));
+                    return Err(Error::invalid(format!("_id must be a string of 1 to {MAX_ID_BYTES} bytes")));
                 }
             };
             let id: String = insert.query_one((id, to_stored(document)?), |row| row.get(0))?;
@@ -196,25 +183,17 @@ impl DocFind {
         let selection = Selection::new(db, &self.collection, None, self.filter.as_ref())?;
         let mut order = String::from("ORDER BY ");
         for key in &self.sort {
-            let (path, direction) = key
-                .strip_prefix('-')
-                .map_or((key.as_str(), "ASC"), |path| (path, "DESC"));
+            let (path, direction) =
+                key.strip_prefix('-').map_or((key.as_str(), "ASC"), |path| (path, "DESC"));
             order += &format!("{} {direction}, ", Field::new(path)?.value);
         }
         // The plus sign keeps the planner from scanning in id order where an index on a filtered path exists.
-        let by_id = self
-            .filter
-            .as_ref()
-            .is_none_or(|filter| filter.is_empty() || filter.contains_key(ID));
+        let by_id = self.filter.as_ref().is_none_or(|filter| filter.is_empty() || filter.contains_key(ID));
         order += if by_id { "id " } else { "+id " };
         order += &page(self.limit, self.offset)?;
         if self.explain {
             let steps = selection.select(db, "EXPLAIN QUERY PLAN SELECT id, doc", &order)?;
-            return Ok(steps
-                .iter()
-                .filter_map(|step| step.last())
-                .map(Value::to_json)
-                .collect());
+            return Ok(steps.iter().filter_map(|step| step.last()).map(Value::to_json).collect());
         }
         Ok(selection.documents(db, &order)?.into())
     }
@@ -264,10 +243,7 @@ impl DocPatch {
         }
         let mut selection = Selection::new(db, &self.collection, self.id.as_deref(), self.filter.as_ref())?;
         let patch = selection.filter.bind(&to_stored(self.patch.clone())?.into())?;
-        match (
-            selection.change(db, "UPDATE", &format!("SET doc = json_patch(doc, {patch})"))?,
-            &self.id,
-        ) {
+        match (selection.change(db, "UPDATE", &format!("SET doc = json_patch(doc, {patch})"))?, &self.id) {
             (0, Some(id)) if self.filter.is_some() => {
                 Err(not_found(format_args!("a matching document {id:?}")))
             }
@@ -332,11 +308,7 @@ impl DocIndex {
             true => format!("^{c}"),
             false => c.to_string(),
         };
-        let paths: Vec<String> = self
-            .paths
-            .iter()
-            .map(|path| path.chars().map(escape).collect())
-            .collect();
+        let paths: Vec<String> = self.paths.iter().map(|path| path.chars().map(escape).collect()).collect();
         let name = format!("{}({})", table(&self.collection)?, paths.join(","));
         if self.drop && !exists(db, &name)? {
             return Err(not_found(format_args!("index {name}")));
@@ -345,14 +317,8 @@ impl DocIndex {
         if self.drop {
             return Ok(json!({ "deleted": 1 }));
         }
-        let (table, unique) = (
-            create(db, &self.collection)?,
-            if self.unique { "UNIQUE" } else { "" },
-        );
-        db.execute(
-            &format!("CREATE {unique} INDEX {} ON {table}({values})", quote(&name)),
-            [],
-        )?;
+        let (table, unique) = (create(db, &self.collection)?, if self.unique { "UNIQUE" } else { "" });
+        db.execute(&format!("CREATE {unique} INDEX {} ON {table}({values})", quote(&name)), [])?;
         Ok(json!({ "index": name }))
     }
 }

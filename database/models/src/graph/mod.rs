@@ -71,8 +71,7 @@ impl GraphNode {
         let sql = "INSERT INTO stead_nodes(id, label, properties) VALUES (?1, coalesce(?2, ''), coalesce(?3, '{}'))
                    ON CONFLICT (id) DO UPDATE SET label = coalesce(?2, label), properties = coalesce(?3, properties)";
         let written =
-            db.prepare_cached(sql)?
-                .execute((&self.id, &self.label, properties_text(&self.properties)?))?;
+            db.prepare_cached(sql)?.execute((&self.id, &self.label, properties_text(&self.properties)?))?;
         Ok(json!({ "written": written }))
     }
 }
@@ -98,12 +97,7 @@ impl GraphEdge {
         require_node(db, &self.target)?;
         let sql = "INSERT INTO stead_edges(source, label, target, properties) VALUES (?1, ?2, ?3, coalesce(?4, '{}'))
                    ON CONFLICT (source, label, target) DO UPDATE SET properties = coalesce(?4, properties)";
-        let values = (
-            &self.source,
-            &self.label,
-            &self.target,
-            properties_text(&self.properties)?,
-        );
+        let values = (&self.source, &self.label, &self.target, properties_text(&self.properties)?);
         Ok(json!({ "written": db.prepare_cached(sql)?.execute(values)? }))
     }
 }
@@ -142,9 +136,7 @@ impl GraphDelete {
     pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
         let deleted = match (&self.label, &self.target) {
             (Some(_), None) | (None, Some(_)) => {
-                return Err(Error::invalid(
-                    "to delete an edge, give both its label and its target",
-                ));
+                return Err(Error::invalid("to delete an edge, give both its label and its target"));
             }
             _ if !exists(db, "stead_nodes")? => 0,
             (None, None) => db.execute("DELETE FROM stead_nodes WHERE id = ?1", [&self.id])?,
@@ -180,18 +172,9 @@ pub struct GraphNeighbors {
 impl GraphNeighbors {
     pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
         require_node(db, &self.id)?;
-        let edges = edges_sql(
-            self.direction.unwrap_or_default(),
-            "source, label, target, properties",
-        );
-        let sql = format!(
-            "{edges} ORDER BY neighbor, label, source {}",
-            page(self.limit, self.offset)?
-        );
-        let parameters = [
-            Value::Text(self.id.clone()),
-            self.label.clone().map_or(Value::Null, Value::Text),
-        ];
+        let edges = edges_sql(self.direction.unwrap_or_default(), "source, label, target, properties");
+        let sql = format!("{edges} ORDER BY neighbor, label, source {}", page(self.limit, self.offset)?);
+        let parameters = [Value::Text(self.id.clone()), self.label.clone().map_or(Value::Null, Value::Text)];
         let neighbor = |row: &Vec<Value>| {
             let [id, source, label, target] = [0, 1, 2, 3].map(|column| row[column].to_json());
             let properties = properties(&row[4], format_args!("edge {source} {label} {target}"))?;
@@ -222,17 +205,9 @@ pub struct GraphTraverse {
 
 impl GraphTraverse {
     pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
-        let walk = Walk::new(
-            db,
-            self.label.as_deref(),
-            self.direction.unwrap_or_default(),
-            None,
-        );
+        let walk = Walk::new(db, self.label.as_deref(), self.direction.unwrap_or_default(), None);
         let describe = |(id, depth): (String, u32)| Ok(json!({ "depth": depth, "node": node(db, &id)? }));
-        walk.traverse(&self.id, self.depth)?
-            .into_iter()
-            .map(describe)
-            .collect()
+        walk.traverse(&self.id, self.depth)?.into_iter().map(describe).collect()
     }
 }
 
@@ -257,12 +232,8 @@ pub struct GraphPath {
 
 impl GraphPath {
     pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
-        let walk = Walk::new(
-            db,
-            self.label.as_deref(),
-            self.direction.unwrap_or_default(),
-            self.weight.as_deref(),
-        );
+        let walk =
+            Walk::new(db, self.label.as_deref(), self.direction.unwrap_or_default(), self.weight.as_deref());
         let Some(path) = walk.shortest_path(&self.source, &self.target)? else {
             return Ok(Json::Null);
         };

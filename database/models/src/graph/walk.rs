@@ -72,13 +72,7 @@ impl<'a> Walk<'a> {
         direction: Direction,
         weight: Option<&'a str>,
     ) -> Self {
-        Self {
-            db,
-            label,
-            direction,
-            weight,
-            edges_read: 0,
-        }
+        Self { db, label, direction, weight, edges_read: 0 }
     }
 
     /// The neighbors of a node, each with the weight of its edge.
@@ -141,10 +135,7 @@ impl<'a> Walk<'a> {
                 continue;
             }
             for (neighbor, weight) in self.neighbors(&node)? {
-                if best
-                    .get(&neighbor)
-                    .is_none_or(|(known, _)| cost + weight < *known)
-                {
+                if best.get(&neighbor).is_none_or(|(known, _)| cost + weight < *known) {
                     best.insert(neighbor.clone(), (cost + weight, Some(node.clone())));
                     queue.push(Reverse(((cost + weight).to_bits(), neighbor)));
                 }

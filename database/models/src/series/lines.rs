@@ -73,11 +73,7 @@ fn skip(rest: &mut &str, prefix: char) -> bool {
 fn unescape(text: &str, special: &str) -> String {
     let (mut chars, mut plain) = (text.chars().peekable(), String::with_capacity(text.len()));
     while let Some(c) = chars.next() {
-        plain.push(
-            chars
-                .next_if(|next| c == '\\' && special.contains(*next))
-                .unwrap_or(c),
-        );
+        plain.push(chars.next_if(|next| c == '\\' && special.contains(*next)).unwrap_or(c));
     }
     plain
 }
@@ -87,11 +83,7 @@ fn name(text: &str) -> String {
 }
 
 fn parse_key(mut rest: &str) -> Result<Key, Error> {
-    require_at_most(
-        rest.len(),
-        super::MAX_KEY_BYTES,
-        "bytes in a measurement and its tags",
-    )?;
+    require_at_most(rest.len(), super::MAX_KEY_BYTES, "bytes in a measurement and its tags")?;
     let (measurement, mut tags) = (name(take(&mut rest, |byte| byte == b',')), Tags::new());
     if measurement.is_empty() {
         return Err(Error::invalid("the measurement is missing"));
@@ -123,11 +115,9 @@ fn parse_value(rest: &mut &str) -> Result<Value, Error> {
     let value = match (text, text.strip_suffix(['i', 'u'])) {
         ("t" | "T" | "true" | "True" | "TRUE", _) => Some(Value::Integer(1)),
         ("f" | "F" | "false" | "False" | "FALSE", _) => Some(Value::Integer(0)),
-        (_, Some(digits)) => digits
-            .parse()
-            .ok()
-            .filter(|n| *n >= 0 || text.ends_with('i'))
-            .map(Value::Integer),
+        (_, Some(digits)) => {
+            digits.parse().ok().filter(|n| *n >= 0 || text.ends_with('i')).map(Value::Integer)
+        }
         (_, None) => text.parse().ok().filter(|n: &f64| n.is_finite()).map(Value::Real),
     };
     value.ok_or_else(|| {
@@ -161,13 +151,10 @@ impl<'a> Parser<'a> {
         Ok(match self.by_text.entry(text) {
             Entry::Occupied(known) => *known.get(),
             Entry::Vacant(new) => {
-                let index = self
-                    .by_key
-                    .entry(Rc::new(parse_key(text)?))
-                    .or_insert_with_key(|key| {
-                        self.keys.push(key.clone());
-                        self.keys.len() - 1
-                    });
+                let index = self.by_key.entry(Rc::new(parse_key(text)?)).or_insert_with_key(|key| {
+                    self.keys.push(key.clone());
+                    self.keys.len() - 1
+                });
                 *new.insert(*index)
             }
         })
@@ -209,15 +196,9 @@ impl<'a> Parser<'a> {
                 .and_then(|time| time.checked_mul(self.unit)),
         };
         let time = time.ok_or_else(|| {
-            invalid(
-                "timestamp",
-                tail.trim_ascii(),
-                "expected an integer in range for the precision",
-            )
+            invalid("timestamp", tail.trim_ascii(), "expected an integer in range for the precision")
         })?;
-        self.values
-            .drain(..)
-            .try_for_each(|(series, value)| self.batch.push(series, time, value))
+        self.values.drain(..).try_for_each(|(series, value)| self.batch.push(series, time, value))
     }
 }
 
@@ -235,9 +216,7 @@ mod tests {
     use proptest::test_runner::RngSeed;
 
     fn escape(text: &str, special: &str) -> String {
-        text.chars()
-            .flat_map(|c| special.contains(c).then_some('\\').into_iter().chain([c]))
-            .collect()
+        text.chars().flat_map(|c| special.contains(c).then_some('\\').into_iter().chain([c])).collect()
     }
 
     fn values() -> impl Strategy<Value = (String, Value)> {

@@ -96,16 +96,8 @@ impl Batch {
         let tags = serde_json::to_string(tags).map_err(|error| Error::invalid(error.to_string()))?;
         let key_bytes = measurement.len() + field.len() + tags.len();
         self.key_bytes += key_bytes;
-        require_at_most(
-            key_bytes,
-            MAX_KEY_BYTES,
-            "bytes in the measurement, field and tags of a series",
-        )?;
-        require_at_most(
-            self.key_bytes,
-            MAX_BATCH_KEY_BYTES,
-            "bytes of series names and tags in a batch",
-        )?;
+        require_at_most(key_bytes, MAX_KEY_BYTES, "bytes in the measurement, field and tags of a series")?;
+        require_at_most(self.key_bytes, MAX_BATCH_KEY_BYTES, "bytes of series names and tags in a batch")?;
         require_at_most(self.series.len() + 1, MAX_SERIES, "series in a batch")?;
         self.series.push(Series {
             measurement: measurement.into(),

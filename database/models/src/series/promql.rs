@@ -66,9 +66,7 @@ pub async fn evaluate(
 ) -> Result<Json<PromqlResult>, ApiError> {
     let mut session = models.connect(&caller, &name, None).await?;
     let steps = query.steps(times::nanos(models.host.context().now()))?;
-    let outcome = models
-        .read_series(&mut session, Evaluate::new(&query.query, steps, None))
-        .await?;
+    let outcome = models.read_series(&mut session, Evaluate::new(&query.query, steps, None)).await?;
     let (value, warnings) = (outcome.data, outcome.warnings);
     let data = blocking(move || RawValue::from_string(value.to_json())).await;
     let data = data.map_err(|error| Error::new("XX000", error.to_string()))?;

@@ -38,12 +38,8 @@ impl SeriesList {
             "SELECT json_object('id', id, 'measurement', measurement, 'field', field, 'tags', json(tags))
              FROM stead_series WHERE ?1 IS NULL OR measurement = ?1 ORDER BY measurement, field, tags {page}"
         );
-        let rows = db
-            .select(&sql, &[self.measurement.clone().map_or(Value::Null, Value::Text)])?
-            .rows;
-        rows.iter()
-            .map(|row| from_stored(row[0].to_json().as_str().unwrap_or_default()))
-            .collect()
+        let rows = db.select(&sql, &[self.measurement.clone().map_or(Value::Null, Value::Text)])?.rows;
+        rows.iter().map(|row| from_stored(row[0].to_json().as_str().unwrap_or_default())).collect()
     }
 }
 
@@ -83,9 +79,7 @@ type Buckets = BTreeMap<i64, Summary>;
 impl SeriesQuery {
     pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
         let bound = |text: &Option<String>| {
-            text.as_deref()
-                .map(|text| times::bound(text, times::nanos(db.now())))
-                .transpose()
+            text.as_deref().map(|text| times::bound(text, times::nanos(db.now()))).transpose()
         };
         let first = bound(&self.from)?.unwrap_or(i64::MIN);
         let last = bound(&self.to)?.map_or(i64::MAX, |end| end.saturating_sub(1));
@@ -116,10 +110,7 @@ impl SeriesQuery {
             let mut buckets = groups.remove(&key).unwrap_or_default();
             let is_new = buckets.is_empty();
             for source in sources {
-                for summary in db
-                    .prepare_cached(source)?
-                    .query_map((id, first, last), Summary::read)?
-                {
+                for summary in db.prepare_cached(source)?.query_map((id, first, last), Summary::read)? {
                     let summary = summary?;
                     match buckets.entry(bucket(summary.time)) {
                         Entry::Occupied(known) => known.into_mut().merge(summary),
@@ -157,10 +148,7 @@ impl SeriesQuery {
     fn group(&self, tags: &str) -> Result<Option<Tags>, Error> {
         let mut tags: Tags = serde_json::from_str(tags)
             .map_err(|_| Error::invalid("the tags in stead_series must be a JSON object of strings"))?;
-        let matches = self
-            .tags
-            .iter()
-            .all(|(name, value)| tags.get(name) == Some(value));
+        let matches = self.tags.iter().all(|(name, value)| tags.get(name) == Some(value));
         tags.retain(|name, _| self.group_by.as_ref().is_none_or(|names| names.contains(name)));
         Ok(matches.then_some(tags))
     }

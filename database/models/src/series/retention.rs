@@ -44,16 +44,10 @@ pub struct SeriesRetention {
 impl SeriesRetention {
     pub(crate) fn run(&self, db: &Store<'_>) -> Result<Json, Error> {
         let parse = |text: &Option<String>| {
-            text.as_deref()
-                .filter(|text| *text != "forever")
-                .map(times::duration)
-                .transpose()
+            text.as_deref().filter(|text| *text != "forever").map(times::duration).transpose()
         };
-        let (keep, rollup, keep_rollups) = (
-            parse(&self.keep)?,
-            parse(&self.rollup)?,
-            parse(&self.keep_rollups)?,
-        );
+        let (keep, rollup, keep_rollups) =
+            (parse(&self.keep)?, parse(&self.rollup)?, parse(&self.keep_rollups)?);
         if (rollup.is_some() && keep.is_none())
             || (keep_rollups.is_some() && (rollup.is_none() || keep_rollups < keep))
         {
@@ -73,10 +67,7 @@ impl SeriesRetention {
             }
             _ if !exists(db, "stead_retention")? => return Ok(json!([])),
             (false, true) => {
-                _ = db.execute(
-                    "DELETE FROM stead_retention WHERE measurement = ?1",
-                    [measurement],
-                )?
+                _ = db.execute("DELETE FROM stead_retention WHERE measurement = ?1", [measurement])?
             }
             (false, false) => {}
         }
@@ -126,15 +117,8 @@ impl SeriesExpire {
             let due = select.query_map(parameters, |row| row.try_into())?;
             for (series, points_until, width, rollups_until) in due.collect::<Result<Vec<_>, _>>()? {
                 db.check()?;
-                deleted += expire(
-                    db,
-                    series,
-                    points_until,
-                    width,
-                    rollups_until,
-                    has_nans,
-                    MAX_DELETED - deleted,
-                )?;
+                deleted +=
+                    expire(db, series, points_until, width, rollups_until, has_nans, MAX_DELETED - deleted)?;
                 if deleted >= MAX_DELETED {
                     break;
                 }
@@ -189,36 +173,22 @@ fn expire(
 
 fn roll_up(db: &Store<'_>, series: i64, until: i64, width: i64) -> Result<(), Error> {
     let mut select = db.prepare_cached(POINTS)?;
-    let mut points = select
-        .query_map((series, i64::MIN, until), Summary::read)?
-        .peekable();
+    let mut points = select.query_map((series, i64::MIN, until), Summary::read)?.peekable();
     while let Some(first) = points.next() {
         let mut summary = first?;
         let start = times::bucket(width, summary.time);
-        while let Some(point) = points.next_if(|point| {
-            point
-                .as_ref()
-                .is_ok_and(|point| times::bucket(width, point.time) == start)
-        }) {
+        while let Some(point) = points
+            .next_if(|point| point.as_ref().is_ok_and(|point| times::bucket(width, point.time) == start))
+        {
             summary.merge(point?);
         }
-        if let Some(mut stored) = db
-            .prepare_cached(ROLLUPS)?
-            .query_row((series, start, start), Summary::read)
-            .optional()?
+        if let Some(mut stored) =
+            db.prepare_cached(ROLLUPS)?.query_row((series, start, start), Summary::read).optional()?
         {
             stored.merge(summary);
             summary = stored;
         }
-        let Summary {
-            count,
-            sum,
-            min,
-            max,
-            last_time,
-            last,
-            ..
-        } = summary;
+        let Summary { count, sum, min, max, last_time, last, .. } = summary;
         db.prepare_cached("INSERT OR REPLACE INTO stead_rollups VALUES (?, ?, ?, ?, ?, ?, ?, ?)")?
             .execute((series, start, count, sum, min, max, last_time, last))?;
     }

@@ -26,17 +26,13 @@ pub fn parse(text: &str) -> Result<i64, Error> {
         .find_map(|suffix| parse_rfc3339(&format!("{text}{suffix}")).ok())
         .and_then(|nanos| i64::try_from(nanos).ok())
         .ok_or_else(|| {
-            Error::invalid(format!(
-                "invalid time {text:?}: use RFC 3339 between the years 1678 and 2261"
-            ))
+            Error::invalid(format!("invalid time {text:?}: use RFC 3339 between the years 1678 and 2261"))
         })
 }
 
 /// Parses a time, or an age such as `1h`.
 pub fn bound(text: &str, now: i64) -> Result<i64, Error> {
-    duration(text)
-        .map(|age| now.saturating_sub(age))
-        .or_else(|_| parse(text))
+    duration(text).map(|age| now.saturating_sub(age)).or_else(|_| parse(text))
 }
 
 pub fn format(nanos: i64) -> String {
@@ -70,12 +66,7 @@ mod tests {
         assert_eq!(parse("1970-01-01 01:00:01+01:00").unwrap(), 1_000_000_000);
         assert_eq!(parse("1969-12-31T23:59:60Z").unwrap(), -1);
 
-        for text in [
-            "1970-01-01T00:00:00.Z",
-            "1970-01-01T00:00:00,5Z",
-            "1970-01-01T00+01:00",
-            "2263-01-01",
-        ] {
+        for text in ["1970-01-01T00:00:00.Z", "1970-01-01T00:00:00,5Z", "1970-01-01T00+01:00", "2263-01-01"] {
             assert!(parse(text).is_err(), "{text}");
         }
     }

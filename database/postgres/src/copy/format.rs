@@ -129,17 +129,8 @@ impl Reader {
 
     /// Returns whether the byte ends a row.
     fn consume(&mut self, byte: u8) -> Result<bool, Error> {
-        let Options {
-            delimiter,
-            quote,
-            escape,
-            format,
-            ..
-        } = self.options;
-        let (csv, previous) = (
-            format == Format::Csv,
-            std::mem::replace(&mut self.previous, Previous::Other),
-        );
+        let Options { delimiter, quote, escape, format, .. } = self.options;
+        let (csv, previous) = (format == Format::Csv, std::mem::replace(&mut self.previous, Previous::Other));
         if previous == Previous::CarriageReturn && byte == b'\n' {
             return Ok(false);
         }
@@ -153,17 +144,9 @@ impl Reader {
             if previous == Previous::ClosingQuote && escape == quote {
                 self.field.push(quote);
             }
-            self.previous = if self.in_quotes {
-                Previous::ClosingQuote
-            } else {
-                Previous::Other
-            };
+            self.previous = if self.in_quotes { Previous::ClosingQuote } else { Previous::Other };
             (self.in_quotes, self.was_quoted) = (!self.in_quotes, true);
-        } else if if csv {
-            self.in_quotes && byte == escape
-        } else {
-            byte == b'\\'
-        } {
+        } else if if csv { self.in_quotes && byte == escape } else { byte == b'\\' } {
             self.previous = Previous::Escape;
             self.field.push(byte);
         } else if self.in_quotes || ![delimiter, b'\r', b'\n'].contains(&byte) {
@@ -171,29 +154,19 @@ impl Reader {
         } else if byte == delimiter {
             self.end_field()?;
             if self.record.len() >= self.columns && (self.rows > 0 || !self.options.header) {
-                return Err(malformed(format!(
-                    "expected {} columns, but found more",
-                    self.columns
-                )));
+                return Err(malformed(format!("expected {} columns, but found more", self.columns)));
             }
             // A header is skipped, whatever its width.
             self.record.truncate(self.columns);
         } else {
-            self.previous = if byte == b'\r' {
-                Previous::CarriageReturn
-            } else {
-                Previous::Other
-            };
+            self.previous = if byte == b'\r' { Previous::CarriageReturn } else { Previous::Other };
             return Ok(true);
         }
         Ok(false)
     }
 
     fn end_field(&mut self) -> Result<(), Error> {
-        let (field, quoted) = (
-            std::mem::take(&mut self.field),
-            std::mem::take(&mut self.was_quoted),
-        );
+        let (field, quoted) = (std::mem::take(&mut self.field), std::mem::take(&mut self.was_quoted));
         self.record.push(match self.options.format {
             _ if !quoted && field == self.options.null.as_bytes() => None,
             Format::Text if field.contains(&b'\\') => Some(unescape(&field)?),
@@ -223,10 +196,7 @@ impl Reader {
         let fields: Option<Vec<_>> = count.and_then(|count| (0..count).map(&mut field).collect());
         match fields {
             Some(fields) => {
-                let record = fields
-                    .into_iter()
-                    .map(|field| field.map(<[u8]>::to_vec))
-                    .collect();
+                let record = fields.into_iter().map(|field| field.map(<[u8]>::to_vec)).collect();
                 self.input.advance(self.input.len() - rest.len());
                 Ok(Some(record))
             }
@@ -238,10 +208,7 @@ impl Reader {
 }
 
 fn too_long() -> Error {
-    Error::new(
-        "54000",
-        format!("a row may have at most {} MiB", MAX_ROW_BYTES >> 20),
-    )
+    Error::new("54000", format!("a row may have at most {} MiB", MAX_ROW_BYTES >> 20))
 }
 
 /// Resolves the backslash sequences of the text format and of `E'...'` strings.
@@ -252,18 +219,10 @@ pub fn unescape(mut text: &[u8]) -> Result<Vec<u8>, Error> {
             output.push(byte);
             continue;
         }
-        let (radix, skip, most) = if text.starts_with(b"x") {
-            (16, 1, 2)
-        } else {
-            (8, 0, 3)
-        };
-        let digits = text[skip..]
-            .iter()
-            .take(most)
-            .map_while(|&digit| char::from(digit).to_digit(radix));
-        let (count, number) = digits.fold((0, 0), |(count, number), digit| {
-            (count + 1, number * radix + digit)
-        });
+        let (radix, skip, most) = if text.starts_with(b"x") { (16, 1, 2) } else { (8, 0, 3) };
+        let digits = text[skip..].iter().take(most).map_while(|&digit| char::from(digit).to_digit(radix));
+        let (count, number) =
+            digits.fold((0, 0), |(count, number), digit| (count + 1, number * radix + digit));
         output.push(match text.first() {
             _ if count > 0 => number as u8,
             Some(b'b') => 8,
@@ -282,12 +241,7 @@ pub fn unescape(mut text: &[u8]) -> Result<Vec<u8>, Error> {
 
 /// Appends a row in the text or CSV format.
 pub fn write_line(options: &Options, record: &Record, out: &mut Vec<u8>) {
-    let &Options {
-        delimiter,
-        quote,
-        escape,
-        ..
-    } = options;
+    let &Options { delimiter, quote, escape, .. } = options;
     for (index, field) in record.iter().enumerate() {
         out.extend((index > 0).then_some(delimiter));
         match field {
@@ -300,9 +254,7 @@ pub fn write_line(options: &Options, record: &Record, out: &mut Vec<u8>) {
                 _ => out.push(byte),
             }),
             Some(field) => {
-                let special = field
-                    .iter()
-                    .any(|byte| [delimiter, quote, b'\r', b'\n'].contains(byte));
+                let special = field.iter().any(|byte| [delimiter, quote, b'\r', b'\n'].contains(byte));
                 let quoted = special || field == options.null.as_bytes() || field == b"\\.";
                 out.extend(quoted.then_some(quote));
                 for &byte in field {

@@ -65,11 +65,7 @@ impl Procedure for InsertRows {
 }
 
 fn quote_all(names: &[String]) -> String {
-    names
-        .iter()
-        .map(|name| quote(name))
-        .collect::<Vec<_>>()
-        .join(", ")
+    names.iter().map(|name| quote(name)).collect::<Vec<_>>().join(", ")
 }
 
 fn at_row(mut error: Error, table: &str, number: u64) -> Error {
@@ -79,12 +75,8 @@ fn at_row(mut error: Error, table: &str, number: u64) -> Error {
 
 fn decode_row(record: Record, fields: &[Field], binary: bool) -> Result<Vec<Value>, Error> {
     let value = |(bytes, field): (Option<Vec<u8>>, &Field)| {
-        let named = |error: Error| {
-            Error::new(
-                &error.sqlstate,
-                format!("column {}: {}", field.name, error.message),
-            )
-        };
+        let named =
+            |error: Error| Error::new(&error.sqlstate, format!("column {}: {}", field.name, error.message));
         bytes.map_or(Ok(Value::Null), |bytes| {
             if field.is_interval {
                 return decode_interval(&bytes, binary).map_err(named);
@@ -124,26 +116,14 @@ impl Connection {
         names: &[String],
         copy: &Copy,
     ) -> Result<Vec<Field>, Error> {
-        let columns = self
-            .tables(&[table.into()])
-            .await?
-            .pop()
-            .flatten()
-            .map(|table| table.columns);
+        let columns = self.tables(&[table.into()]).await?.pop().flatten().map(|table| table.columns);
         let columns = columns.ok_or_else(|| Error::new("42P01", format!("no such table: {table}")))?;
-        let mut chosen: Vec<_> = columns
-            .iter()
-            .filter(|column| names.is_empty() && column.insertable)
-            .collect();
+        let mut chosen: Vec<_> =
+            columns.iter().filter(|column| names.is_empty() && column.insertable).collect();
         for name in names {
-            let column = columns
-                .iter()
-                .find(|column| column.name.eq_ignore_ascii_case(name));
+            let column = columns.iter().find(|column| column.name.eq_ignore_ascii_case(name));
             if chosen.iter().any(|column| column.name.eq_ignore_ascii_case(name)) {
-                return Err(Error::new(
-                    "42701",
-                    format!("column {name} is specified more than once"),
-                ));
+                return Err(Error::new("42701", format!("column {name} is specified more than once")));
             }
             chosen.push(column.ok_or_else(|| Error::new("42703", format!("no such column: {name}")))?);
         }
@@ -157,10 +137,7 @@ impl Connection {
                     format!("binary COPY requires a known type for column {}", column.name),
                 ));
             }
-            Ok(Field {
-                is_interval,
-                ..Field::new(column.name.clone(), of.unwrap_or(Type::Text))
-            })
+            Ok(Field { is_interval, ..Field::new(column.name.clone(), of.unwrap_or(Type::Text)) })
         };
         chosen.into_iter().map(field).collect()
     }
@@ -169,8 +146,7 @@ impl Connection {
         self.session.authorize(true)?;
         let binary = options.format == Format::Binary;
         let formats = vec![binary.into(); fields.len()];
-        self.wire
-            .send(CopyInResponse::new(binary.into(), fields.len() as i16, formats));
+        self.wire.send(CopyInResponse::new(binary.into(), fields.len() as i16, formats));
         self.wire.flush().await?;
         let mut reader = Reader::new(options.clone(), fields.len());
         let (mut rows, mut bytes, mut end) = (Vec::new(), 0, false);
@@ -185,9 +161,8 @@ impl Connection {
                 _ => return Err(protocol_error("unexpected message during COPY")),
             }
             self.check_cancelled()?;
-            while let Some(record) = reader
-                .next(end)
-                .map_err(|error| at_row(error, table, reader.rows + 1))?
+            while let Some(record) =
+                reader.next(end).map_err(|error| at_row(error, table, reader.rows + 1))?
             {
                 bytes += record
                     .iter()
@@ -199,8 +174,7 @@ impl Connection {
                 if bytes >= BATCH_BYTES {
                     // An import that fits one batch needs no transaction, and takes the write lock only at its end.
                     self.transaction.begin_implicit();
-                    self.insert(table, fields, std::mem::take(&mut rows), reader.rows)
-                        .await?;
+                    self.insert(table, fields, std::mem::take(&mut rows), reader.rows).await?;
                     bytes = 0;
                 }
             }
@@ -218,19 +192,9 @@ impl Connection {
     ) -> Result<(), Error> {
         self.enter(true).await?;
         let columns = fields.iter().map(|field| field.name.clone()).collect();
-        let dialect = self
-            .in_zone(Dialect::CONVERTED, self.variables.zone())
-            .into_owned();
+        let dialect = self.in_zone(Dialect::CONVERTED, self.variables.zone()).into_owned();
         let first_row = last_row + 1 - rows.len() as u64;
-        self.session
-            .call(InsertRows {
-                table: table.into(),
-                columns,
-                first_row,
-                rows,
-                dialect,
-            })
-            .await
+        self.session.call(InsertRows { table: table.into(), columns, first_row, rows, dialect }).await
     }
 
     async fn copy_out(&mut self, sql: &str, options: &Options) -> Result<u64, Error> {
@@ -240,29 +204,14 @@ impl Connection {
         }
         let mut cursor = self.run_sql(&statement, Vec::new(), true).await?;
         let (binary, columns) = (options.format == Format::Binary, cursor.fields.len());
-        self.wire.send(CopyOutResponse::new(
-            binary.into(),
-            columns as i16,
-            vec![binary.into(); columns],
-        ));
+        self.wire.send(CopyOutResponse::new(binary.into(), columns as i16, vec![binary.into(); columns]));
         // Clients expect the binary header in the same message as the first row.
-        let (mut count, mut body) = (
-            0,
-            if binary {
-                BINARY_HEADER.to_vec()
-            } else {
-                Vec::new()
-            },
-        );
+        let (mut count, mut body) = (0, if binary { BINARY_HEADER.to_vec() } else { Vec::new() });
         if options.header {
             let mut line = Vec::new();
             write_line(
                 options,
-                &cursor
-                    .fields
-                    .iter()
-                    .map(|field| Some(field.name.clone().into()))
-                    .collect(),
+                &cursor.fields.iter().map(|field| Some(field.name.clone().into())).collect(),
                 &mut line,
             );
             self.wire.send_body(b'd', &line);
@@ -280,12 +229,7 @@ impl Connection {
                 true => encode_row(&cursor.fields, &row, &[1], &mut body)?,
                 false => write_line(
                     options,
-                    &cursor
-                        .fields
-                        .iter()
-                        .zip(&row)
-                        .map(text)
-                        .collect::<Result<_, _>>()?,
+                    &cursor.fields.iter().zip(&row).map(text).collect::<Result<_, _>>()?,
                     &mut body,
                 ),
             }

@@ -45,35 +45,17 @@ impl Copy {
             tokens.at(2).is(".") && matches!(tokens.at(1).lowercase().as_str(), "public" | "main");
         let table = if qualified { 3 } else { 1 };
         let (source, at) = if tokens.at(1).is("(") {
-            (
-                Source::Query(tokens.text(tokens.inside(1)).into()),
-                tokens.at(1).partner + 1,
-            )
+            (Source::Query(tokens.text(tokens.inside(1)).into()), tokens.at(1).partner + 1)
         } else if tokens.at(table + 1).is("(") {
             let column = |item: std::ops::Range<usize>| match item.len() {
                 1 => name(item.start),
                 _ => Err(tokens.syntax_error(item.start + 1)),
             };
-            let columns = tokens
-                .items(tokens.inside(table + 1))
-                .into_iter()
-                .map(column)
-                .collect::<Result<_, _>>()?;
-            (
-                Source::Table {
-                    name: name(table)?,
-                    columns,
-                },
-                tokens.at(table + 1).partner + 1,
-            )
+            let columns =
+                tokens.items(tokens.inside(table + 1)).into_iter().map(column).collect::<Result<_, _>>()?;
+            (Source::Table { name: name(table)?, columns }, tokens.at(table + 1).partner + 1)
         } else {
-            (
-                Source::Table {
-                    name: name(table)?,
-                    columns: Vec::new(),
-                },
-                table + 1,
-            )
+            (Source::Table { name: name(table)?, columns: Vec::new() }, table + 1)
         };
         let from_client = tokens.at(at).is("from") && matches!(source, Source::Table { .. });
         if !from_client && !tokens.at(at).is("to") {
@@ -85,11 +67,7 @@ impl Copy {
                 "COPY supports only STDIN and STDOUT: use psql's \\copy for a file",
             ));
         }
-        Ok(Self {
-            source,
-            from_client,
-            options: Options::parse(tokens, at + 2)?,
-        })
+        Ok(Self { source, from_client, options: Options::parse(tokens, at + 2)? })
     }
 }
 
@@ -102,17 +80,13 @@ impl Options {
         while let Some(word) = words.next() {
             let name = word.lowercase();
             let mut text = || {
-                let value = words
-                    .next()
-                    .filter(|value| value.kind == Kind::String)
-                    .map(|value| value.value());
+                let value =
+                    words.next().filter(|value| value.kind == Kind::String).map(|value| value.value());
                 value.ok_or_else(|| Error::new("42601", format!("the COPY option {name} requires a string")))
             };
             let mut character = || match text()?.as_bytes() {
                 [byte] if !b"\r\n".contains(byte) && !byte.is_ascii_alphanumeric() => Ok(Some(*byte)),
-                _ => Err(Error::invalid(format!(
-                    "the COPY {name} must be one ASCII symbol, space or tab"
-                ))),
+                _ => Err(Error::invalid(format!("the COPY {name} must be one ASCII symbol, space or tab"))),
             };
             match name.as_str() {
                 "text" => format = Format::Text,
@@ -125,9 +99,7 @@ impl Options {
                 "encoding" if text()?.replace('-', "").eq_ignore_ascii_case("utf8") => {}
                 "header" | "freeze" => {
                     let is_flag = |text: &str| {
-                        ["true", "on", "1", "false", "off", "0"]
-                            .iter()
-                            .position(|flag| *flag == text)
+                        ["true", "on", "1", "false", "off", "0"].iter().position(|flag| *flag == text)
                     };
                     let value = words.next_if(|value| is_flag(&value.lowercase()).is_some());
                     header |=
@@ -147,24 +119,12 @@ impl Options {
         {
             return Err(Error::invalid("a COPY option does not apply to this format"));
         }
-        let (delimiter, quote) = (
-            delimiter.unwrap_or(if csv { b',' } else { b'\t' }),
-            quote.unwrap_or(b'"'),
-        );
+        let (delimiter, quote) = (delimiter.unwrap_or(if csv { b',' } else { b'\t' }), quote.unwrap_or(b'"'));
         let null = null.unwrap_or_else(|| if csv { "" } else { "\\N" }.into());
         let reserved = |byte| [delimiter, b'\r', b'\n'].contains(&byte) || csv && byte == quote;
         if delimiter == if csv { quote } else { b'\\' } || null.bytes().any(reserved) {
-            return Err(Error::invalid(
-                "the COPY delimiter, quote and null string conflict",
-            ));
+            return Err(Error::invalid("the COPY delimiter, quote and null string conflict"));
         }
-        Ok(Self {
-            format,
-            delimiter,
-            quote,
-            escape: escape.unwrap_or(quote),
-            null,
-            header,
-        })
+        Ok(Self { format, delimiter, quote, escape: escape.unwrap_or(quote), null, header })
     }
 }

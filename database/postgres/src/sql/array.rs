@@ -56,11 +56,8 @@ pub fn array_oid(element: u32) -> u32 {
 /// Rewrites the comparison whose `ANY`, `SOME` or `ALL` is at an index, if it is supported. Returns the index
 /// of its array constructor.
 pub fn rewrite_comparison(tokens: &Tokens<'_>, at: usize, edits: &mut Edits) -> Result<Option<usize>, Error> {
-    let (operators, replacement) = if tokens.at(at).is("all") {
-        ("<> !=", " not in ")
-    } else {
-        ("=", " in ")
-    };
+    let (operators, replacement) =
+        if tokens.at(at).is("all") { ("<> !=", " not in ") } else { ("=", " in ") };
     if !tokens.before(at, 1).is_any(operators) || !tokens.at(at + 1).is("(") {
         return Ok(None);
     }
@@ -87,11 +84,7 @@ pub fn rewrite_comparison(tokens: &Tokens<'_>, at: usize, edits: &mut Edits) -> 
             }
             // An array of strings is a `text[]`, so its trailing spaces count even against a `char(n)`.
             let is_untyped = |at| tokens.at(at).kind == Kind::String || tokens.at(at).is_any(", null");
-            let cast = if cast.is_empty() && items.clone().all(is_untyped) {
-                "::text"
-            } else {
-                cast
-            };
+            let cast = if cast.is_empty() && items.clone().all(is_untyped) { "::text" } else { cast };
             // Each item gets parentheses and the cast. It stays in place, because it may have other edits.
             edits.replace(tokens, inside.start..inside.start + 1, "");
             for item in tokens.items(items.clone()) {
@@ -121,8 +114,7 @@ fn element_cast<'a>(tokens: &Tokens<'a>, range: Range) -> Result<&'a str, Error>
     let is_cast =
         tokens.at(range.start).is("::") && tokens.top_level(range.start + 1..range.end - 1).all(is_type_name);
     let cast = tokens.text(range).strip_suffix("[]");
-    cast.filter(|cast| is_cast && cast.len() <= MAX_TYPE_BYTES)
-        .ok_or_else(unsupported)
+    cast.filter(|cast| is_cast && cast.len() <= MAX_TYPE_BYTES).ok_or_else(unsupported)
 }
 
 /// The indexes of the array parameters of a rewritten statement.
@@ -154,20 +146,14 @@ pub fn decode(
         parse_binary(bytes)?.into_iter().map(convert).collect()
     } else {
         let texts = parse_text(utf8(bytes)?)?;
-        texts
-            .iter()
-            .map(|text| convert(text.as_deref().map(str::as_bytes)))
-            .collect()
+        texts.iter().map(|text| convert(text.as_deref().map(str::as_bytes))).collect()
     };
     pack_elements(&values?)
 }
 
 fn check_length(length: usize) -> Result<(), Error> {
     if length > MAX_ELEMENTS {
-        return Err(Error::new(
-            "54000",
-            format!("an array may have at most {MAX_ELEMENTS} elements"),
-        ));
+        return Err(Error::new("54000", format!("an array may have at most {MAX_ELEMENTS} elements")));
     }
     Ok(())
 }
@@ -218,10 +204,7 @@ fn parse_text(text: &str) -> Result<Vec<Option<String>>, Error> {
     let mut elements = Vec::new();
     while !rest.is_empty() {
         if !elements.is_empty() {
-            rest = rest
-                .strip_prefix(',')
-                .ok_or_else(malformed)?
-                .trim_start_matches(is_space);
+            rest = rest.strip_prefix(',').ok_or_else(malformed)?.trim_start_matches(is_space);
         }
         let (value, length) = first_element(rest).ok_or_else(malformed)?;
         let is_null = rest[..length].eq_ignore_ascii_case("null");

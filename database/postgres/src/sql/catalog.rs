@@ -120,14 +120,10 @@ pub fn translate(tokens: &Tokens<'_>) -> Result<Option<String>, Error> {
         return Err(Error::new("0A000", message));
     };
     let strings = || tokens.iter().filter(|token| token.kind == Kind::String);
-    let oid = strings()
-        .find_map(|token| token.value().parse::<u32>().ok())
-        .unwrap_or(0);
+    let oid = strings().find_map(|token| token.value().parse::<u32>().ok()).unwrap_or(0);
     let kinds = (0..tokens.len()).find(|&at| tokens.matches(at, "relkind in ("));
-    let kinds = kinds
-        .into_iter()
-        .flat_map(|at| tokens.inside(at + 2))
-        .map(|at| literal(&tokens.at(at).value()));
+    let kinds =
+        kinds.into_iter().flat_map(|at| tokens.inside(at + 2)).map(|at| literal(&tokens.at(at).value()));
     let (kinds, mut sql) = (kinds.collect::<Vec<_>>().join(", "), String::new());
     for word in source.split_inclusive([' ', '(', ')']) {
         sql += &match word {
@@ -142,31 +138,17 @@ pub fn translate(tokens: &Tokens<'_>) -> Result<Option<String>, Error> {
     Ok(Some(format!(
         "with relations as ({RELATIONS}), foreign_keys as ({FOREIGN_KEYS}),
          target as (select * from relations where id = {oid}), source({}) as ({sql}) select {} from source",
-        columns
-            .iter()
-            .map(|column| quote(column))
-            .collect::<Vec<_>>()
-            .join(", "),
-        items
-            .map(|item| select_item(tokens, item, &columns))
-            .collect::<Vec<_>>()
-            .join(", "),
+        columns.iter().map(|column| quote(column)).collect::<Vec<_>>().join(", "),
+        items.map(|item| select_item(tokens, item, &columns)).collect::<Vec<_>>().join(", "),
     )))
 }
 
 fn select_item(tokens: &Tokens<'_>, item: Range, columns: &[&str]) -> String {
     let alias = tokens.before(item.end, 1).value();
-    let names = item
-        .clone()
-        .filter(|&at| tokens.at(at).is_name())
-        .map(|at| tokens.at(at).value());
+    let names = item.clone().filter(|&at| tokens.at(at).is_name()).map(|at| tokens.at(at).value());
     let mut names = names.filter(|name| !tokens.before(item.end, 2).is("as") || *name == alias);
     let column = names.find(|name| columns.contains(&name.as_str()));
-    format!(
-        "{} as {}",
-        column.map_or("null".into(), |column| quote(&column)),
-        quote(&alias)
-    )
+    format!("{} as {}", column.map_or("null".into(), |column| quote(&column)), quote(&alias))
 }
 
 /// Converts the regular expression that psql applies to one of `columns` to a `LIKE` pattern.
@@ -175,9 +157,7 @@ fn pattern(tokens: &Tokens<'_>, columns: &str) -> String {
         (0..tokens.len()).find(|&at| tokens.at(at).is_any(columns) && tokens.at(at + 1).is("operator"));
     let regex = operator.map(|at| tokens.at(at + 2).partner + 1);
     let regex = regex.map(|at| tokens.at(at + usize::from(tokens.at(at).is("e"))).value());
-    let regex = regex
-        .as_deref()
-        .and_then(|regex| regex.strip_prefix("^(")?.strip_suffix(")$"));
+    let regex = regex.as_deref().and_then(|regex| regex.strip_prefix("^(")?.strip_suffix(")$"));
     let (mut like, mut escaped) = (String::new(), false);
     for character in regex.unwrap_or(".*").replace(".*", "\0").chars() {
         match character {

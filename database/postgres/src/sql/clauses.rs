@@ -173,10 +173,8 @@ impl Bound {
         let is_fetch = keyword.is("fetch") && tokens.at(start + 1).is_any("first next");
         let first = start + 1 + usize::from(is_fetch);
         // In SQLite, a column may be named `offset`.
-        let starts_value = matches!(
-            tokens.at(first).kind,
-            Kind::Number | Kind::Parameter | Kind::String
-        ) || tokens.at(first).is_any("( null cast coalesce greatest least");
+        let starts_value = matches!(tokens.at(first).kind, Kind::Number | Kind::Parameter | Kind::String)
+            || tokens.at(first).is_any("( null cast coalesce greatest least");
         let before = tokens.before(start, 1);
         let is_offset = keyword.is("offset")
             && starts_value
@@ -185,21 +183,12 @@ impl Bound {
         if !is_fetch && !is_offset && !keyword.is("limit") {
             return None;
         }
-        let ends_value = |&at: &usize| {
-            tokens
-                .at(at)
-                .is_any(") ; limit offset fetch row rows for on returning")
-        };
-        let value_end = tokens
-            .top_level(first..tokens.len())
-            .find(ends_value)
-            .unwrap_or(tokens.len());
+        let ends_value =
+            |&at: &usize| tokens.at(at).is_any(") ; limit offset fetch row rows for on returning");
+        let value_end = tokens.top_level(first..tokens.len()).find(ends_value).unwrap_or(tokens.len());
         let has_unit = !keyword.is("limit") && tokens.at(value_end).is_any("row rows");
-        let is_complete = if is_fetch {
-            has_unit && tokens.at(value_end + 1).is("only")
-        } else {
-            first < value_end
-        };
+        let is_complete =
+            if is_fetch { has_unit && tokens.at(value_end + 1).is("only") } else { first < value_end };
         is_complete.then_some(Self {
             is_offset,
             start,

@@ -97,11 +97,7 @@ pub fn parse(tokens: &Tokens<'_>) -> Result<Command, Error> {
     let keyword = tokens.at(main_keyword(tokens)).text.to_ascii_uppercase();
     let options = 1 + usize::from(tokens.at(1).is_any("transaction work"));
     let ends = |at: usize| {
-        if at < tokens.len() {
-            Err(tokens.syntax_error(at))
-        } else {
-            Ok(())
-        }
+        if at < tokens.len() { Err(tokens.syntax_error(at)) } else { Ok(()) }
     };
     Ok(match keyword.as_str() {
         "" => Command::Empty,
@@ -116,10 +112,7 @@ pub fn parse(tokens: &Tokens<'_>) -> Result<Command, Error> {
         }),
         "CREATE" | "DROP" | "ALTER" => {
             let object = tokens.at(1 + usize::from(tokens.at(1).is_any("unique temp temporary virtual")));
-            Command::Sql(Verb::Other(format!(
-                "{keyword} {:.20}",
-                object.text.to_ascii_uppercase()
-            )))
+            Command::Sql(Verb::Other(format!("{keyword} {:.20}", object.text.to_ascii_uppercase())))
         }
         "BEGIN" => Command::Begin(mode(tokens, options)?),
         "START" if options == 2 => Command::Begin(mode(tokens, options)?),
@@ -184,10 +177,7 @@ fn set(tokens: &Tokens<'_>) -> Result<Command, Error> {
     let (name, first) = if tokens.matches(start, "characteristics as transaction") {
         return Ok(match mode(tokens, start + 3)?.read_only {
             Some(read_only) => {
-                let (name, value) = (
-                    "default_transaction_read_only".into(),
-                    Some(read_only.to_string()),
-                );
+                let (name, value) = ("default_transaction_read_only".into(), Some(read_only.to_string()));
                 Command::Set { name, value, local }
             }
             None => Command::Ignored("SET"),
@@ -201,10 +191,7 @@ fn set(tokens: &Tokens<'_>) -> Result<Command, Error> {
         if !tokens.at(end).is_any("to =") {
             return Err(tokens.syntax_error(end));
         }
-        (
-            (start..end).map(|at| tokens.at(at).lowercase()).collect(),
-            end + 1,
-        )
+        ((start..end).map(|at| tokens.at(at).lowercase()).collect(), end + 1)
     };
     if first >= tokens.len() {
         return Err(tokens.syntax_error(first));

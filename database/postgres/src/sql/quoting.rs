@@ -59,10 +59,7 @@ fn scan(text: &str, open_arrays: &mut usize) -> Result<Piece, Error> {
             (1, Some(")".into()))
         }
         [first, ..] if is_word(first) => {
-            let length = text
-                .bytes()
-                .take_while(|byte| is_word(byte) || *byte == b'$')
-                .count();
+            let length = text.bytes().take_while(|byte| is_word(byte) || *byte == b'$').count();
             if text[..length].eq_ignore_ascii_case("array")
                 && let Some(rest) = text[length..].trim_ascii_start().strip_prefix('[')
             {
@@ -111,9 +108,7 @@ fn dollar_string(text: &str) -> Result<Piece, Error> {
         return Ok((name_end, None));
     }
     let (tag, rest) = text.split_at(name_end + 1);
-    let (value, _) = rest
-        .split_once(tag)
-        .ok_or_else(|| unterminated("dollar-quoted string"))?;
+    let (value, _) = rest.split_once(tag).ok_or_else(|| unterminated("dollar-quoted string"))?;
     Ok((value.len() + 2 * tag.len(), plain_string(value)))
 }
 

@@ -9,11 +9,7 @@ const EPOCH: DateTime = date(2000, 1, 1).at(0, 0, 0, 0);
 
 /// The binary form counts days for a date, and microseconds for the other types.
 pub fn from_number(number: i64, of: Type) -> Option<DateTime> {
-    let micros = if of == Type::Date {
-        number.checked_mul(86_400_000_000)?
-    } else {
-        number
-    };
+    let micros = if of == Type::Date { number.checked_mul(86_400_000_000)? } else { number };
     let moment = EPOCH
         .checked_add(SignedDuration::from_micros(micros))
         .ok()
@@ -27,8 +23,6 @@ pub fn to_binary(moment: DateTime, of: Type) -> Vec<u8> {
             let days = moment.date().duration_since(EPOCH.date()).as_hours() / 24;
             (days as i32).to_be_bytes().into()
         }
-        _ => (moment.duration_since(EPOCH).as_micros() as i64)
-            .to_be_bytes()
-            .into(),
+        _ => (moment.duration_since(EPOCH).as_micros() as i64).to_be_bytes().into(),
     }
 }

@@ -17,18 +17,12 @@ pub fn decode(bytes: &[u8], of: Type, binary: bool) -> Result<Value, Error> {
         check_input(text, &value, of.into())?;
         return Ok(value);
     }
-    let invalid = || {
-        Error::new(
-            "22P03",
-            format!("invalid or out-of-range binary value for type {}", of.postgres()),
-        )
-    };
+    let invalid =
+        || Error::new("22P03", format!("invalid or out-of-range binary value for type {}", of.postgres()));
     let integer = || match bytes.len() {
-        2 | 4 | 8 => Some(
-            bytes[1..]
-                .iter()
-                .fold(i64::from(bytes[0] as i8), |sum, &byte| sum << 8 | i64::from(byte)),
-        ),
+        2 | 4 | 8 => {
+            Some(bytes[1..].iter().fold(i64::from(bytes[0] as i8), |sum, &byte| sum << 8 | i64::from(byte)))
+        }
         _ => None,
     };
     match (of, bytes) {

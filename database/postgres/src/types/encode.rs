@@ -31,11 +31,7 @@ pub fn encode(value: &Value, of: Type, binary: bool, out: &mut Vec<u8>) -> Optio
         (Type::Bool | Type::Bytea, Value::Text(text)) => encode(&of.parse(text).ok()?, of, binary, out)?,
         (Type::Numeric(scale), _) => {
             let text = numeric::format(value, scale)?;
-            out.extend(if binary {
-                numeric::to_binary(&text)
-            } else {
-                text.into()
-            });
+            out.extend(if binary { numeric::to_binary(&text) } else { text.into() });
         }
         (Type::Json | Type::Jsonb, _) => {
             let valid = match value {
@@ -75,10 +71,6 @@ pub fn encode_interval(value: &Value, binary: bool, out: &mut Vec<u8>) -> Option
         return write!(out, "{interval}").ok();
     }
     out.extend(interval.micros.to_be_bytes());
-    out.extend(
-        [interval.days, interval.months]
-            .into_iter()
-            .flat_map(i32::to_be_bytes),
-    );
+    out.extend([interval.days, interval.months].into_iter().flat_map(i32::to_be_bytes));
     Some(())
 }

@@ -25,45 +25,22 @@ pub fn format(value: &Value, scale: u8) -> Option<String> {
         _ => return None,
     };
     let ((whole, fraction), scale) = (text.split_once('.').unwrap_or((&text, "")), usize::from(scale));
-    Some(
-        format!("{whole}.{fraction:0<scale$}")
-            .trim_end_matches('.')
-            .into(),
-    )
+    Some(format!("{whole}.{fraction:0<scale$}").trim_end_matches('.').into())
 }
 
 /// Converts the output of [`format`].
 pub fn to_binary(text: &str) -> Vec<u8> {
     let unsigned = text.trim_start_matches('-');
     let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
-    let (left, right) = (
-        whole.len().next_multiple_of(4),
-        fraction.len().next_multiple_of(4),
-    );
+    let (left, right) = (whole.len().next_multiple_of(4), fraction.len().next_multiple_of(4));
     let padded = format!("{whole:0>left$}{fraction:0<right$}");
-    let digit = |group: &[u8]| {
-        group
-            .iter()
-            .fold(0, |sum, digit| sum * 10 + u16::from(digit - b'0'))
-    };
-    let zeros = padded
-        .as_bytes()
-        .chunks(4)
-        .take_while(|group| digit(group) == 0)
-        .count();
+    let digit = |group: &[u8]| group.iter().fold(0, |sum, digit| sum * 10 + u16::from(digit - b'0'));
+    let zeros = padded.as_bytes().chunks(4).take_while(|group| digit(group) == 0).count();
     let digits = padded.as_bytes().chunks(4).skip(zeros).map(digit);
-    let weight = if digits.len() == 0 {
-        0
-    } else {
-        (left / 4).wrapping_sub(1 + zeros) as u16
-    };
+    let weight = if digits.len() == 0 { 0 } else { (left / 4).wrapping_sub(1 + zeros) as u16 };
     let sign = if text.starts_with('-') { NEGATIVE } else { 0 };
     let header = [digits.len() as u16, weight, sign, fraction.len() as u16];
-    header
-        .into_iter()
-        .chain(digits)
-        .flat_map(u16::to_be_bytes)
-        .collect()
+    header.into_iter().chain(digits).flat_map(u16::to_be_bytes).collect()
 }
 
 /// Converts the binary form to text.
@@ -88,11 +65,7 @@ pub fn from_binary(bytes: &[u8]) -> Option<String> {
     let mut text = String::from(if *sign == NEGATIVE { "-0" } else { "0" });
     for position in whole.min(0)..whole.max(i32::from(*count)) {
         let digit = usize::try_from(position).ok().and_then(|index| digits.get(index));
-        text += &format!(
-            "{}{:04}",
-            if position == whole { "." } else { "" },
-            digit.unwrap_or(&0)
-        );
+        text += &format!("{}{:04}", if position == whole { "." } else { "" }, digit.unwrap_or(&0));
     }
     let (whole, fraction) = text.split_once('.').unwrap_or((&text, ""));
     let scale = usize::from(*scale);

@@ -6,21 +6,9 @@ use super::Type;
 use stead_database::Error;
 
 /// Parts of the messages for Stead's own limits.
-const LIMITS: [&str; 4] = [
-    "cannot be stored exactly",
-    "NaN is not supported",
-    "numeric out of range",
-    "years are 1 to 9999",
-];
-const SPECIAL_TIMES: [&str; 7] = [
-    "infinity",
-    "epoch",
-    "now",
-    "today",
-    "tomorrow",
-    "yesterday",
-    "allballs",
-];
+const LIMITS: [&str; 4] =
+    ["cannot be stored exactly", "NaN is not supported", "numeric out of range", "years are 1 to 9999"];
+const SPECIAL_TIMES: [&str; 7] = ["infinity", "epoch", "now", "today", "tomorrow", "yesterday", "allballs"];
 
 /// Gives an error the code 0A000 if PostgreSQL may accept the type or the value.
 pub fn refusal(error: Error) -> Error {
@@ -33,10 +21,7 @@ pub fn refusal(error: Error) -> Error {
     if !is_limit {
         return error;
     }
-    Error::new(
-        "0A000",
-        error.message.replacen("invalid input", "unsupported input", 1),
-    )
+    Error::new("0A000", error.message.replacen("invalid input", "unsupported input", 1))
 }
 
 /// The type and the start of the input.
@@ -50,10 +35,7 @@ fn may_be_valid(name: &str, input: &str) -> bool {
     let has_digit = input.bytes().any(|byte| byte.is_ascii_digit());
     match name {
         "bool" => {
-            input.len() > 1
-                && ["true", "false", "yes", "off"]
-                    .iter()
-                    .any(|word| word.starts_with(&input))
+            input.len() > 1 && ["true", "false", "yes", "off"].iter().any(|word| word.starts_with(&input))
         }
         "numeric" => input.parse::<f64>().is_ok(),
         "float8" => input.contains("0x"),

@@ -33,10 +33,7 @@ pub fn declare_scales<'a>(statement: &'a Statement, values: &mut [Value]) -> Res
         has_zeros |= scale > 0 && mantissa.ends_with('0');
         scales.push((index, scale.clamp(0, u8::MAX.into())));
         *value = Type::Numeric(0).parse(text).map_err(|error| {
-            Error::new(
-                &error.sqlstate,
-                format!("parameter ${}: {}", index + 1, error.message),
-            )
+            Error::new(&error.sqlstate, format!("parameter ${}: {}", index + 1, error.message))
         })?;
     }
     // Declaring all scales or none keeps the number of cached translations small.

@@ -22,9 +22,7 @@ const MAX_BITS: i64 = 1 << 32;
 
 /// Bits beyond the end are 0.
 fn bit(bytes: &[u8], offset: u64) -> bool {
-    bytes
-        .get((offset / 8) as usize)
-        .is_some_and(|byte| byte & (0x80 >> (offset % 8)) != 0)
+    bytes.get((offset / 8) as usize).is_some_and(|byte| byte & (0x80 >> (offset % 8)) != 0)
 }
 
 fn bit_argument(args: &mut Args) -> Result<bool> {
@@ -50,11 +48,7 @@ impl Field {
     fn at(offset: Option<i64>, width: u32, signed: bool) -> Result<Self> {
         let offset = offset.filter(|offset| (0..MAX_BITS).contains(offset));
         let offset = offset.ok_or("bit offset is not an integer or out of range")? as u64;
-        Ok(Self {
-            offset,
-            width,
-            signed,
-        })
+        Ok(Self { offset, width, signed })
     }
 
     fn single_bit(args: &mut Args) -> Result<Self> {
@@ -81,10 +75,7 @@ impl Field {
     }
 
     fn get(self, bytes: &[u8]) -> i64 {
-        self.wrap(
-            self.bits()
-                .fold(0, |number, offset| number << 1 | i128::from(bit(bytes, offset))),
-        )
+        self.wrap(self.bits().fold(0, |number, offset| number << 1 | i128::from(bit(bytes, offset))))
     }
 
     /// Extends the bitmap to hold the field.
@@ -96,11 +87,7 @@ impl Field {
     fn set(self, bytes: &mut [u8], number: i64) {
         for (shift, offset) in self.bits().rev().enumerate() {
             let (byte, mask) = (&mut bytes[(offset / 8) as usize], 0x80 >> (offset % 8));
-            *byte = if (number >> shift) & 1 == 1 {
-                *byte | mask
-            } else {
-                *byte & !mask
-            };
+            *byte = if (number >> shift) & 1 == 1 { *byte | mask } else { *byte & !mask };
         }
     }
 
@@ -153,10 +140,9 @@ fn parse_operations(args: &mut Args) -> Result<Vec<(Field, Operation)>> {
                 return fail("BITFIELD_RO only supports the GET subcommand");
             }
             "set" => operations.push((Field::parse(args)?, Operation::Set(args.integer()?, overflow))),
-            "incrby" => operations.push((
-                Field::parse(args)?,
-                Operation::Increment(args.integer()?, overflow),
-            )),
+            "incrby" => {
+                operations.push((Field::parse(args)?, Operation::Increment(args.integer()?, overflow)))
+            }
             "overflow" if args.flag("wrap") => overflow = Overflow::Wrap,
             "overflow" if args.flag("sat") => overflow = Overflow::Saturate,
             "overflow" if args.flag("fail") => overflow = Overflow::Fail,
@@ -179,11 +165,7 @@ fn fields(store: &Store, args: &mut Args) -> Result {
                 }
                 Operation::Set(number, overflow) => {
                     // Redis reads a negative number as a large one if the field is unsigned.
-                    let number = if field.signed {
-                        number.into()
-                    } else {
-                        number.cast_unsigned().into()
-                    };
+                    let number = if field.signed { number.into() } else { number.cast_unsigned().into() };
                     let new = field.fit(number, overflow);
                     (new, new.and(Some(old)))
                 }
@@ -198,10 +180,7 @@ fn fields(store: &Store, args: &mut Args) -> Result {
         }
         Ok((bytes, Reply::Array(replies)))
     };
-    match operations
-        .iter()
-        .all(|(_, operation)| matches!(operation, Operation::Get))
-    {
+    match operations.iter().all(|(_, operation)| matches!(operation, Operation::Get)) {
         true => run(strings::get(store, name)?).map(|(_, reply)| reply),
         false => strings::update(store, name, run),
     }
@@ -216,28 +195,17 @@ struct Window {
 
 impl Window {
     fn parse(args: &mut Args) -> Result<Self> {
-        let (start, end) = (
-            args.optional(Args::integer)?.unwrap_or(0),
-            args.optional(Args::integer)?,
-        );
+        let (start, end) = (args.optional(Args::integer)?.unwrap_or(0), args.optional(Args::integer)?);
         let in_bits = args.optional(|args| args.either("bit", "byte"))? == Some(true);
         let unit_bits = if in_bits { 1 } else { 8 };
-        args.end().map(|()| Self {
-            start,
-            end,
-            unit_bits,
-        })
+        args.end().map(|()| Self { start, end, unit_bits })
     }
 
     /// The selected bits. An index before the start selects the first unit.
     fn bits(&self, bytes: &[u8]) -> Range<u64> {
         let size = bytes.len() as i64 * 8 / self.unit_bits;
         let resolve = |index: i64| {
-            if index < 0 {
-                (index + size).max(0)
-            } else {
-                index.min(size)
-            }
+            if index < 0 { (index + size).max(0) } else { index.min(size) }
         };
         let end = (resolve(self.end.unwrap_or(-1)) + 1).min(size);
         (resolve(self.start).min(end) * self.unit_bits) as u64..(end * self.unit_bits) as u64
@@ -248,11 +216,7 @@ impl Window {
 fn align(bytes: &[u8], bits: Range<u64>) -> (Range<u64>, &[u8], Range<u64>) {
     let start = bits.start.next_multiple_of(8).min(bits.end);
     let end = (bits.end / 8 * 8).max(start);
-    (
-        bits.start..start,
-        &bytes[(start / 8) as usize..(end / 8) as usize],
-        end..bits.end,
-    )
+    (bits.start..start, &bytes[(start / 8) as usize..(end / 8) as usize], end..bits.end)
 }
 
 fn count(store: &Store, args: &mut Args) -> Result {
@@ -263,12 +227,7 @@ fn count(store: &Store, args: &mut Args) -> Result {
     }
     let (head, middle, tail) = align(&bytes, window.bits(&bytes));
     let edges = head.chain(tail).filter(|offset| bit(&bytes, *offset)).count();
-    Ok((edges
-        + middle
-            .iter()
-            .map(|byte| byte.count_ones() as usize)
-            .sum::<usize>())
-    .into())
+    Ok((edges + middle.iter().map(|byte| byte.count_ones() as usize).sum::<usize>()).into())
 }
 
 fn position(store: &Store, args: &mut Args) -> Result {
@@ -283,9 +242,7 @@ fn position(store: &Store, args: &mut Args) -> Result {
     let mut candidates = head.clone().chain(head.end + skipped..bits.end);
     // Without an explicit end, zeros follow the string.
     let beyond = (!wanted && window.end.is_none() && !bits.is_empty()).then_some(bits.end);
-    let found = candidates
-        .find(|offset| bit(&bytes, *offset) == wanted)
-        .or(beyond);
+    let found = candidates.find(|offset| bit(&bytes, *offset) == wanted).or(beyond);
     Ok(Reply::Integer(found.map_or(-1, |offset| offset as i64)))
 }
 
@@ -305,14 +262,7 @@ fn combine(store: &Store, args: &mut Args) -> Result {
         let mut bytes = strings::get(store, name)?.unwrap_or_default();
         let length = result.len().max(bytes.len());
         bytes.resize(length, 0);
-        result.resize(
-            length,
-            if index == 0 && operation == "and" {
-                u8::MAX
-            } else {
-                0
-            },
-        );
+        result.resize(length, if index == 0 && operation == "and" { u8::MAX } else { 0 });
         for (left, right) in result.iter_mut().zip(bytes) {
             *left = apply(*left, right);
         }

@@ -28,14 +28,10 @@ fn dump(store: &Store, args: &mut Args) -> Result {
         "list" => Value::List(lists::all(store, &key)?.into_iter().map(Bytes::from).collect()),
         "set" => Value::Set(members()?.map(|(name, ..)| name.into()).collect()),
         "hash" => Value::Hash(
-            members()?
-                .map(|(name, _, value)| (name.into(), value.unwrap_or_default().into()))
-                .collect(),
+            members()?.map(|(name, _, value)| (name.into(), value.unwrap_or_default().into())).collect(),
         ),
         "zset" => Value::SortedSet(
-            members()?
-                .map(|(name, score, _)| (name.into(), score.unwrap_or_default()))
-                .collect(),
+            members()?.map(|(name, score, _)| (name.into(), score.unwrap_or_default())).collect(),
         ),
         _ => Value::Stream(load_stream(store, &key)?),
     };
@@ -43,22 +39,12 @@ fn dump(store: &Store, args: &mut Args) -> Result {
 }
 
 fn load_stream(store: &Store, key: &Key) -> Result<Stream> {
-    let Header {
-        last,
-        max_deleted,
-        added,
-    } = Header::load(store, key)?;
+    let Header { last, max_deleted, added } = Header::load(store, key)?;
     let entries = streams::load(store, key, (FIRST, LAST), -1, false)?;
     for _ in entries.iter().flat_map(|(_, fields)| fields) {
         store.charge(0)?;
     }
-    Ok(Stream {
-        entries,
-        last,
-        max_deleted,
-        added,
-        groups: load_groups(store, key)?,
-    })
+    Ok(Stream { entries, last, max_deleted, added, groups: load_groups(store, key)? })
 }
 
 fn load_groups(store: &Store, key: &Key) -> Result<Vec<Group>> {
@@ -79,11 +65,7 @@ fn load_groups(store: &Store, key: &Key) -> Result<Vec<Group>> {
             let index = index.or(fail("the stored stream has a pending entry without a consumer"))?;
             consumers[index].pending.push((entry, delivered_ms, deliveries));
         }
-        Ok(Group {
-            name: name.into(),
-            last,
-            consumers,
-        })
+        Ok(Group { name: name.into(), last, consumers })
     };
     let sql = "SELECT id, name, last_entry FROM stead_redis_groups WHERE key_id = ?1 ORDER BY name";
     store.rows(sql, [key.id])?.into_iter().map(group).collect()
@@ -108,10 +90,7 @@ fn restore(store: &Store, args: &mut Args) -> Result {
     }
     save(store, name, rdb::decode(payload)?)?;
     if ttl_ms > 0 {
-        store.set_expiry(
-            &store.find(name)?,
-            Some(super::keys::expiry(store.now_ms, ttl_ms, unit)?),
-        )?;
+        store.set_expiry(&store.find(name)?, Some(super::keys::expiry(store.now_ms, ttl_ms, unit)?))?;
     }
     let mut accesses = store.primary.accesses.lock();
     accesses.restore(name, store.uptime_ms, idle_secs, frequency);
@@ -129,32 +108,19 @@ fn save(store: &Store, name: &[u8], value: Value) -> Result<()> {
         Value::String(text) => strings::put(store, name, &text, None),
         Value::List(items) => lists::save(store, name, &items).map(drop),
         Value::Set(names) => members("set", &mut names.into_iter().map(|name| (name, None, None))),
-        Value::Hash(fields) => members(
-            "hash",
-            &mut fields.into_iter().map(|(name, value)| (name, None, Some(value))),
-        ),
-        Value::SortedSet(scored) => members(
-            "zset",
-            &mut scored.into_iter().map(|(name, score)| (name, Some(score), None)),
-        ),
+        Value::Hash(fields) => {
+            members("hash", &mut fields.into_iter().map(|(name, value)| (name, None, Some(value))))
+        }
+        Value::SortedSet(scored) => {
+            members("zset", &mut scored.into_iter().map(|(name, score)| (name, Some(score), None)))
+        }
         Value::Stream(stream) => save_stream(store, &store.replace(name, STREAM)?, stream),
     }
 }
 
 fn save_stream(store: &Store, key: &Key, stream: Stream) -> Result<()> {
-    let Stream {
-        entries,
-        last,
-        max_deleted,
-        added,
-        groups,
-    } = stream;
-    Header {
-        last,
-        max_deleted,
-        added,
-    }
-    .save(store, key)?;
+    let Stream { entries, last, max_deleted, added, groups } = stream;
+    Header { last, max_deleted, added }.save(store, key)?;
     for (id, fields) in &entries {
         streams::put(store, key, *id, fields)?;
     }
@@ -164,10 +130,7 @@ fn save_stream(store: &Store, key: &Key, stream: Stream) -> Result<()> {
         let id = store.db.last_insert_rowid();
         for consumer in group.consumers {
             let sql = "INSERT INTO stead_redis_consumers VALUES (?1, ?2, ?3, ?4)";
-            store.execute(
-                sql,
-                (id, &consumer.name[..], consumer.seen_ms, consumer.active_ms),
-            )?;
+            store.execute(sql, (id, &consumer.name[..], consumer.seen_ms, consumer.active_ms))?;
             for (entry, delivered_ms, deliveries) in consumer.pending {
                 let sql = "INSERT INTO stead_redis_pending VALUES (?1, ?2, ?3, ?4, ?5)";
                 store.execute(sql, (id, entry, &consumer.name[..], delivered_ms, deliveries))?;

@@ -11,12 +11,8 @@ const ZSET: &str = "zset";
 
 pub const COMMANDS: &[Command] = &[
     write("geoadd", -5, add),
-    read("geopos", -2, |store, args| {
-        describe(store, args, Reply::NilArray, coordinates)
-    }),
-    read("geohash", -2, |store, args| {
-        describe(store, args, Reply::Nil, |point| point.geohash().into())
-    }),
+    read("geopos", -2, |store, args| describe(store, args, Reply::NilArray, coordinates)),
+    read("geohash", -2, |store, args| describe(store, args, Reply::Nil, |point| point.geohash().into())),
     read("geodist", -4, distance),
     read("geosearch", -7, search),
     write("geosearchstore", -8, search),
@@ -30,9 +26,7 @@ fn point(args: &mut Args) -> Result<Point> {
     let (longitude, latitude) = (args.float()?, args.float()?);
     match Point::new(longitude, latitude) {
         Some(point) => Ok(point),
-        None => fail(format!(
-            "invalid longitude,latitude pair {longitude:?},{latitude:?}"
-        )),
+        None => fail(format!("invalid longitude,latitude pair {longitude:?},{latitude:?}")),
     }
 }
 
@@ -54,17 +48,9 @@ fn extent(args: &mut Args) -> Result<f64> {
 }
 
 fn coordinates(point: Point) -> Reply {
-    let decimal = |degrees: f64| {
-        format!("{degrees:.17}")
-            .trim_end_matches('0')
-            .trim_end_matches('.')
-            .to_owned()
-    };
-    [point.longitude, point.latitude]
-        .into_iter()
-        .map(decimal)
-        .map(Reply::Decimal)
-        .collect()
+    let decimal =
+        |degrees: f64| format!("{degrees:.17}").trim_end_matches('0').trim_end_matches('.').to_owned();
+    [point.longitude, point.latitude].into_iter().map(decimal).map(Reply::Decimal).collect()
 }
 
 fn format_distance(distance: f64) -> Reply {
@@ -101,9 +87,7 @@ fn distance(store: &Store, args: &mut Args) -> Result {
     args.end()?;
     let key = store.get(name, ZSET)?;
     let ends = position(store, &key, from)?.zip(position(store, &key, to)?);
-    Ok(ends
-        .map(|(from, to)| format_distance(from.distance_m(to) / unit_m))
-        .into())
+    Ok(ends.map(|(from, to)| format_distance(from.distance_m(to) / unit_m)).into())
 }
 
 enum Center<'a> {
@@ -134,23 +118,12 @@ struct Match {
 
 fn circle(args: &mut Args) -> Result<(Shape, f64)> {
     let (radius, unit_m) = (extent(args)?, unit_m(args)?);
-    Ok((
-        Shape::Circle {
-            radius_m: radius * unit_m,
-        },
-        unit_m,
-    ))
+    Ok((Shape::Circle { radius_m: radius * unit_m }, unit_m))
 }
 
 fn rectangle(args: &mut Args) -> Result<(Shape, f64)> {
     let (width, height, unit_m) = (extent(args)?, extent(args)?, unit_m(args)?);
-    Ok((
-        Shape::Box {
-            width_m: width * unit_m,
-            height_m: height * unit_m,
-        },
-        unit_m,
-    ))
+    Ok((Shape::Box { width_m: width * unit_m, height_m: height * unit_m }, unit_m))
 }
 
 impl<'a> Search<'a> {
@@ -208,10 +181,7 @@ impl<'a> Search<'a> {
             None => {}
         }
         matches.truncate(self.count.unwrap_or(usize::MAX));
-        matches
-            .iter()
-            .map(|found| found.name.len() + Reply::OVERHEAD)
-            .sum()
+        matches.iter().map(|found| found.name.len() + Reply::OVERHEAD).sum()
     }
 
     fn run(&self, store: &Store, key: &Key) -> Result<Vec<Match>> {
@@ -238,11 +208,7 @@ impl<'a> Search<'a> {
                     let distance_m = shape.locate(center, Point::from_score(score));
                     if let Some(distance_m) = distance_m.filter(|_| matches.len() < enough) {
                         size += name.len() + Reply::OVERHEAD;
-                        matches.push(Match {
-                            name,
-                            score,
-                            distance: distance_m / unit_m,
-                        });
+                        matches.push(Match { name, score, distance: distance_m / unit_m });
                     }
                     // With COUNT, an area may hold more members than fit in a reply.
                     if size > next_selection {
@@ -257,14 +223,7 @@ impl<'a> Search<'a> {
         check_reply_size(self.select(&mut matches)).map(|()| matches)
     }
 
-    fn reply(
-        &self,
-        Match {
-            name,
-            score,
-            distance,
-        }: Match,
-    ) -> Reply {
+    fn reply(&self, Match { name, score, distance }: Match) -> Reply {
         if !self.has_details() {
             return name.into();
         }
@@ -272,31 +231,19 @@ impl<'a> Search<'a> {
             Some(name.into()),
             self.with_distance.then(|| format_distance(distance)),
             self.with_hash.then_some(Reply::Integer(score as i64)),
-            self.with_coordinates
-                .then(|| coordinates(Point::from_score(score))),
+            self.with_coordinates.then(|| coordinates(Point::from_score(score))),
         ];
         parts.into_iter().flatten().collect()
     }
 }
 
 fn search(store: &Store, args: &mut Args) -> Result {
-    let mut search = Search {
-        destination: sorted_sets::destination(args)?,
-        ..Search::default()
-    };
+    let mut search = Search { destination: sorted_sets::destination(args)?, ..Search::default() };
     let key = store.get(args.bytes()?, ZSET)?;
     search.parse(args)?;
     let matches = search.run(store, &key)?.into_iter();
-    let scored = |found: Match| {
-        (
-            found.name,
-            if search.stores_distance {
-                found.distance
-            } else {
-                found.score
-            },
-        )
-    };
+    let scored =
+        |found: Match| (found.name, if search.stores_distance { found.distance } else { found.score });
     match search.destination {
         Some(destination) => members::save(store, destination, ZSET, matches.map(scored)),
         None => Ok(matches.map(|found| search.reply(found)).collect()),

@@ -9,7 +9,6 @@ use crate::store::{Key, Store};
 
 const HASH: &str = "hash";
 
-#[rustfmt::skip]
 pub const COMMANDS: &[Command] = &[
     write("hset", -4, set),
     write("hmset", -4, |store, args| set(store, args).map(|_| Reply::Ok)),
@@ -48,19 +47,13 @@ fn all(store: &Store, args: &mut Args) -> Result<std::vec::IntoIter<Member>> {
 }
 
 fn get_all(store: &Store, args: &mut Args) -> Result {
-    Ok(Reply::Map(
-        all(store, args)?
-            .flat_map(|(name, _, value)| [name.into(), value.into()])
-            .collect(),
-    ))
+    Ok(Reply::Map(all(store, args)?.flat_map(|(name, _, value)| [name.into(), value.into()]).collect()))
 }
 
 fn set(store: &Store, args: &mut Args) -> Result {
     let (name, pairs) = (args.bytes()?, args.pairs()?);
     let key = store.open(name, HASH)?;
-    let added = pairs
-        .iter()
-        .map(|[name, value]| members::put(store, &key, name, None, Some(value)));
+    let added = pairs.iter().map(|[name, value]| members::put(store, &key, name, None, Some(value)));
     let added = added.sum::<Result<i64>>()?;
     store.touch(&key, added).map(|()| added.into())
 }
@@ -83,7 +76,5 @@ fn update<'a, T>(
     let (key, name, amount) = (args.bytes()?, args.bytes()?, parse(args)?);
     let key = store.open(key, HASH)?;
     let (value, reply) = add(get(store, &key, name)?, amount)?;
-    store
-        .touch(&key, members::put(store, &key, name, None, Some(&value))?)
-        .map(|()| reply)
+    store.touch(&key, members::put(store, &key, name, None, Some(&value))?).map(|()| reply)
 }

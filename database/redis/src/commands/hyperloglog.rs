@@ -6,11 +6,8 @@ use crate::reply::{Fault, Reply, Result};
 use crate::store::Store;
 use bytes::Bytes;
 
-pub const COMMANDS: &[Command] = &[
-    write("pfadd", -2, add),
-    read("pfcount", -2, count),
-    write("pfmerge", -2, merge),
-];
+pub const COMMANDS: &[Command] =
+    &[write("pfadd", -2, add), read("pfcount", -2, count), write("pfmerge", -2, merge)];
 
 const INDEX_BITS: u32 = 14;
 const REGISTERS: usize = 1 << INDEX_BITS;
@@ -30,10 +27,7 @@ struct Sketch {
 
 impl Sketch {
     fn new() -> Self {
-        Self {
-            registers: vec![0; REGISTERS],
-            dense: false,
-        }
+        Self { registers: vec![0; REGISTERS], dense: false }
     }
 
     /// The count that Redis caches in the header is ignored, so that PFCOUNT never has to write.
@@ -47,20 +41,14 @@ impl Sketch {
                 (expand(body).ok_or_else(corrupt)?, false)
             }
             _ => {
-                return Err(Fault::Reply(
-                    "WRONGTYPE Key is not a valid HyperLogLog string value.".into(),
-                ));
+                return Err(Fault::Reply("WRONGTYPE Key is not a valid HyperLogLog string value.".into()));
             }
         };
         Ok(Self { registers, dense })
     }
 
     fn encode(&self) -> Vec<u8> {
-        let sparse = if self.dense {
-            None
-        } else {
-            compress(&self.registers)
-        };
+        let sparse = if self.dense { None } else { compress(&self.registers) };
         let mut header = [0; HEADER_BYTES];
         header[..4].copy_from_slice(b"HYLL");
         // The last bit marks the cached count as stale.
@@ -85,9 +73,7 @@ impl Sketch {
             histogram[usize::from(*rank)] += 1.0;
         }
         let saturated = size * tau((size - histogram[MAX_RANK]) / size);
-        let ranked = histogram[1..MAX_RANK]
-            .iter()
-            .rfold(saturated, |sum, count| (sum + count) / 2.0);
+        let ranked = histogram[1..MAX_RANK].iter().rfold(saturated, |sum, count| (sum + count) / 2.0);
         let alpha = 0.5 / std::f64::consts::LN_2;
         (alpha * size * size / (ranked + size * sigma(histogram[0] / size))).round() as i64
     }
@@ -132,23 +118,12 @@ fn tau(mut fraction: f64) -> f64 {
 /// The dense encoding has four registers in three bytes, lowest bits first.
 fn unpack(body: &[u8]) -> Vec<u8> {
     let four = |&[a, b, c]: &[u8; 3]| [a & 63, (a >> 6 | b << 2) & 63, (b >> 4 | c << 4) & 63, c >> 2];
-    body.as_chunks()
-        .0
-        .iter()
-        .map(four)
-        .collect::<Vec<_>>()
-        .into_flattened()
+    body.as_chunks().0.iter().map(four).collect::<Vec<_>>().into_flattened()
 }
 
 fn pack(registers: &[u8]) -> Vec<u8> {
     let three = |&[a, b, c, d]: &[u8; 4]| [a | b << 6, b >> 2 | c << 4, c >> 4 | d << 2];
-    registers
-        .as_chunks()
-        .0
-        .iter()
-        .map(three)
-        .collect::<Vec<_>>()
-        .into_flattened()
+    registers.as_chunks().0.iter().map(three).collect::<Vec<_>>().into_flattened()
 }
 
 /// The sparse encoding has short runs of zeros, long runs of zeros, and runs of up to four equal ranks.
@@ -177,10 +152,7 @@ fn compress(registers: &[u8]) -> Option<Vec<u8>> {
             (0, extra @ ..0x40) => body.push(extra as u8),
             (0, extra) => body.extend((0x4000 | extra as u16).to_be_bytes()),
             (rank @ ..=MAX_SPARSE_RANK, _) => {
-                body.extend(
-                    run.chunks(4)
-                        .map(|part| 0x80 | (rank - 1) << 2 | (part.len() - 1) as u8),
-                );
+                body.extend(run.chunks(4).map(|part| 0x80 | (rank - 1) << 2 | (part.len() - 1) as u8));
             }
             _ => return None,
         }
@@ -189,9 +161,7 @@ fn compress(registers: &[u8]) -> Option<Vec<u8>> {
 }
 
 fn load(store: &Store, name: &[u8]) -> Result<Option<Sketch>> {
-    strings::get(store, name)?
-        .map(|bytes| Sketch::decode(&bytes))
-        .transpose()
+    strings::get(store, name)?.map(|bytes| Sketch::decode(&bytes)).transpose()
 }
 
 fn save(store: &Store, name: &[u8], sketch: &Sketch) -> Result<()> {

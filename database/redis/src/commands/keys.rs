@@ -7,7 +7,6 @@ use crate::pubsub::Message;
 use crate::reply::{Reply, Result, fail, replies};
 use crate::store::{Store, check_key};
 
-#[rustfmt::skip]
 pub const COMMANDS: &[Command] = &[
     read("exists", -2, |store, args| count(store, args, false)),
     read("touch", -2, |store, args| count(store, args, false)),
@@ -31,7 +30,9 @@ pub const COMMANDS: &[Command] = &[
     read("dbsize", 1, dbsize),
     write("flushdb", -1, flush),
     write("flushall", -1, flush),
-    read("time", 1, |store, _| Ok([store.now_ms / 1000, store.now_ms % 1000 * 1000].iter().map(i64::to_string).collect())),
+    read("time", 1, |store, _| {
+        Ok([store.now_ms / 1000, store.now_ms % 1000 * 1000].iter().map(i64::to_string).collect())
+    }),
     // Only scripts reach these two. A connection handles them itself.
     read("ping", 1, |_, _| Ok(Reply::Status("PONG".into()))),
     Command::new("publish", 3, Access::AtomicWrite, publish),
@@ -68,10 +69,7 @@ pub fn expiry(now_ms: i64, amount: i64, unit: &str) -> Result<i64> {
         "pxat" => (1, 0),
         _ => return fail(SYNTAX),
     };
-    Ok(amount
-        .checked_mul(scale)
-        .and_then(|ms| ms.checked_add(base))
-        .ok_or("invalid expire time")?)
+    Ok(amount.checked_mul(scale).and_then(|ms| ms.checked_add(base)).ok_or("invalid expire time")?)
 }
 
 fn expire(store: &Store, args: &mut Args, unit: &str) -> Result {
@@ -143,13 +141,7 @@ pub struct Scan<'a> {
 impl<'a> Scan<'a> {
     pub fn parse(args: &mut Args<'a>) -> Result<Self> {
         let cursor = args.at_least(0).or(fail("invalid cursor"))?;
-        let mut scan = Self {
-            cursor,
-            names_only: false,
-            pattern: b"*",
-            kind: None,
-            remaining: 10,
-        };
+        let mut scan = Self { cursor, names_only: false, pattern: b"*", kind: None, remaining: 10 };
         while let Some(option) = args.option() {
             match (option.as_str(), args.name) {
                 ("match", _) => scan.pattern = glob::checked(args.bytes()?)?,
@@ -182,17 +174,13 @@ impl<'a> Scan<'a> {
         let sql = "SELECT id, key, type FROM stead_redis_keys
             WHERE id > ?1 AND (expires_ms IS NULL OR expires_ms > ?2) ORDER BY id";
         let mut names = Vec::new();
-        store.scan(
-            sql,
-            (self.cursor, store.now_ms),
-            |(id, name, kind): (i64, Vec<u8>, String)| {
-                if self.visit(store, id, &name)? && self.kind.as_ref().is_none_or(|wanted| *wanted == kind) {
-                    store.charge(name.len())?;
-                    names.push(name.into());
-                }
-                Ok(self.wants_more())
-            },
-        )?;
+        store.scan(sql, (self.cursor, store.now_ms), |(id, name, kind): (i64, Vec<u8>, String)| {
+            if self.visit(store, id, &name)? && self.kind.as_ref().is_none_or(|wanted| *wanted == kind) {
+                store.charge(name.len())?;
+                names.push(name.into());
+            }
+            Ok(self.wants_more())
+        })?;
         Ok(names)
     }
 }
@@ -204,31 +192,17 @@ fn scan(store: &Store, args: &mut Args) -> Result {
 
 fn keys(store: &Store, args: &mut Args) -> Result {
     let pattern = glob::checked(args.bytes()?)?;
-    let mut scan = Scan {
-        cursor: 0,
-        names_only: true,
-        pattern,
-        kind: None,
-        remaining: i64::MAX,
-    };
+    let mut scan = Scan { cursor: 0, names_only: true, pattern, kind: None, remaining: i64::MAX };
     scan.keys(store).map(Reply::Array)
 }
 
 fn randomkey(store: &Store, _: &mut Args) -> Result {
     let last = store.number("SELECT max(id) FROM stead_redis_keys", ())?;
     let first_after = |cursor| {
-        let mut scan = Scan {
-            cursor,
-            names_only: true,
-            pattern: b"*",
-            kind: None,
-            remaining: 1,
-        };
+        let mut scan = Scan { cursor, names_only: true, pattern: b"*", kind: None, remaining: 1 };
         scan.keys(store).map(|mut names| names.pop())
     };
-    Ok(first_after(store.random(last.max(1))?)?
-        .or(first_after(0)?)
-        .into())
+    Ok(first_after(store.random(last.max(1))?)?.or(first_after(0)?).into())
 }
 
 fn dbsize(store: &Store, _: &mut Args) -> Result {
@@ -245,17 +219,10 @@ fn flush(store: &Store, args: &mut Args) -> Result {
 
 /// The message is delivered after the commit, so the number of receivers is not known yet.
 fn publish(store: &Store, args: &mut Args) -> Result {
-    let (message, mut published) = (
-        Message::new(args.bytes()?, args.bytes()?)?,
-        store.published.borrow_mut(),
-    );
+    let (message, mut published) =
+        (Message::new(args.bytes()?, args.bytes()?)?, store.published.borrow_mut());
     if published.len() >= 1000
-        || published
-            .iter()
-            .chain([&message])
-            .map(Message::size)
-            .sum::<usize>()
-            > 1 << 20
+        || published.iter().chain([&message]).map(Message::size).sum::<usize>() > 1 << 20
     {
         return fail("a script can publish at most 1000 messages and 1 MiB");
     }

@@ -31,11 +31,7 @@ fn runs(store: &Store, left: &[u8], right: &[u8]) -> Result<Vec<Run>> {
         for ((length, other), cell) in lengths.iter_mut().zip(right).zip(row * right.len()..) {
             let above = *length;
             skips_left[cell / 8] |= u8::from(above > beside) << (cell % 8);
-            *length = if byte == other {
-                diagonal + 1
-            } else {
-                above.max(beside)
-            };
+            *length = if byte == other { diagonal + 1 } else { above.max(beside) };
             (diagonal, beside) = (above, *length);
         }
     }
@@ -48,11 +44,7 @@ fn runs(store: &Store, left: &[u8], right: &[u8]) -> Result<Vec<Run>> {
             0 => columns -= 1,
             length => {
                 (rows, columns) = (rows - length, columns - length);
-                runs.push(Run {
-                    left: rows,
-                    right: columns,
-                    length,
-                });
+                runs.push(Run { left: rows, right: columns, length });
             }
         }
     }
@@ -79,27 +71,15 @@ fn lcs(store: &Store, args: &mut Args) -> Result {
         return fail("LEN and IDX cannot be combined; the reply of IDX includes the length");
     }
     let runs = runs(store, &left, &right)?;
-    let common: Vec<u8> = runs
-        .iter()
-        .rev()
-        .flat_map(|run| &left[run.left..][..run.length])
-        .copied()
-        .collect();
+    let common: Vec<u8> =
+        runs.iter().rev().flat_map(|run| &left[run.left..][..run.length]).copied().collect();
     if !indexes {
-        return Ok(if only_length {
-            common.len().into()
-        } else {
-            common.into()
-        });
+        return Ok(if only_length { common.len().into() } else { common.into() });
     }
     let describe = |run: &Run| {
         let ranges = [run.left, run.right].map(|start| Reply::from_iter([start, start + run.length - 1]));
         Reply::from_iter(ranges.into_iter().chain(with_lengths.then(|| run.length.into())))
     };
-    let matches: Reply = runs
-        .iter()
-        .filter(|run| run.length as i64 >= minimum)
-        .map(describe)
-        .collect();
+    let matches: Reply = runs.iter().filter(|run| run.length as i64 >= minimum).map(describe).collect();
     Ok(Reply::Map(replies!["matches", matches, "len", common.len()]))
 }

@@ -10,7 +10,6 @@ const LIST: &str = "list";
 const HEAD: bool = false;
 const TAIL: bool = true;
 
-#[rustfmt::skip]
 pub const COMMANDS: &[Command] = &[
     write("lpush", -3, |store, args| push(store, &store.open(args.bytes()?, LIST)?, args.rest(), HEAD)),
     write("rpush", -3, |store, args| push(store, &store.open(args.bytes()?, LIST)?, args.rest(), TAIL)),
@@ -31,7 +30,9 @@ pub const COMMANDS: &[Command] = &[
     write("lrem", 4, remove),
     write("ltrim", 4, trim),
     read("llen", 2, |store, args| members::size(store, args, LIST)),
-    read("lindex", 3, |store, args| Ok(at(store, &store.get(args.bytes()?, LIST)?, args)?.map(|row| row.1).into())),
+    read("lindex", 3, |store, args| {
+        Ok(at(store, &store.get(args.bytes()?, LIST)?, args)?.map(|row| row.1).into())
+    }),
     read("lrange", 4, range),
     read("lpos", -3, positions),
 ];
@@ -70,20 +71,10 @@ fn push(store: &Store, key: &Key, values: &[impl AsRef<[u8]>], tail: bool) -> Re
         return Ok(Reply::Integer(0));
     }
     let (end, step) = match tail {
-        TAIL => (
-            store.number(
-                "SELECT max(position) FROM stead_redis_lists WHERE key_id = ?1",
-                [key.id],
-            )?,
-            1,
-        ),
-        HEAD => (
-            store.number(
-                "SELECT min(position) FROM stead_redis_lists WHERE key_id = ?1",
-                [key.id],
-            )?,
-            -1,
-        ),
+        TAIL => (store.number("SELECT max(position) FROM stead_redis_lists WHERE key_id = ?1", [key.id])?, 1),
+        HEAD => {
+            (store.number("SELECT min(position) FROM stead_redis_lists WHERE key_id = ?1", [key.id])?, -1)
+        }
     };
     for (value, distance) in values.iter().zip(1..) {
         put(store, key, end + step * distance, value.as_ref())?;
@@ -103,15 +94,7 @@ fn delete(store: &Store, key: &Key, count: i64, tail: bool, value: Option<&[u8]>
 }
 
 fn take(store: &Store, key: &Key, count: i64, tail: bool) -> Result<Vec<Vec<u8>>> {
-    let elements = load(
-        store,
-        key,
-        Span {
-            offset: 0,
-            count: count.min(key.size),
-        },
-        tail,
-    )?;
+    let elements = load(store, key, Span { offset: 0, count: count.min(key.size) }, tail)?;
     store.shrink(key, delete(store, key, count, tail, None)?)?;
     Ok(elements.into_iter().map(|(_, value)| value).collect())
 }
@@ -128,17 +111,14 @@ fn pop(store: &Store, args: &mut Args, tail: bool) -> Result {
 }
 
 fn pop_first(store: &Store, args: &mut Args, tail: bool) -> Result {
-    MultiPop::single(args, tail)?.run(store, &Wanted::List, |key| {
-        Ok(vec![take(store, key, 1, tail)?.pop().into()])
-    })
+    MultiPop::single(args, tail)?
+        .run(store, &Wanted::List, |key| Ok(vec![take(store, key, 1, tail)?.pop().into()]))
 }
 
 fn pop_many(store: &Store, args: &mut Args) -> Result {
     let pop = MultiPop::counted(args, "right", "left")?;
     pop.run(store, &Wanted::List, |key| {
-        Ok(vec![
-            take(store, key, pop.count, pop.descending)?.into_iter().collect(),
-        ])
+        Ok(vec![take(store, key, pop.count, pop.descending)?.into_iter().collect()])
     })
 }
 
@@ -157,10 +137,7 @@ fn transfer(store: &Store, args: &mut Args) -> Result {
     };
     // Pushing first keeps a rotated list from becoming empty and losing its expiry time.
     push(store, &store.open(&names[1], LIST)?, &[&value], to_tail)?;
-    store.shrink(
-        &store.get(&names[0], LIST)?,
-        delete(store, &source, 1, from_tail, None)?,
-    )?;
+    store.shrink(&store.get(&names[0], LIST)?, delete(store, &source, 1, from_tail, None)?)?;
     Ok(value.into())
 }
 
@@ -175,15 +152,9 @@ fn at(store: &Store, key: &Key, args: &mut Args) -> Result<Option<Element>> {
 
 fn set(store: &Store, args: &mut Args) -> Result {
     let key = store.get(args.bytes()?, LIST)?;
-    let (id, _) = at(store, &key, args)?.ok_or(if key.exists() {
-        "index out of range"
-    } else {
-        "no such key"
-    })?;
-    store.execute(
-        "UPDATE stead_redis_lists SET value = ?2 WHERE id = ?1",
-        (id, &args.bytes()?[..]),
-    )?;
+    let (id, _) =
+        at(store, &key, args)?.ok_or(if key.exists() { "index out of range" } else { "no such key" })?;
+    store.execute("UPDATE stead_redis_lists SET value = ?2 WHERE id = ?1", (id, &args.bytes()?[..]))?;
     store.touch(&key, 0).map(|()| Reply::Ok)
 }
 
@@ -197,19 +168,13 @@ fn insert(store: &Store, args: &mut Args) -> Result {
     };
     let sql = "UPDATE stead_redis_lists SET position = position + 1 WHERE key_id = ?1 AND position >= ?2";
     store.execute(sql, (key.id, position))?;
-    store
-        .touch(&key, put(store, &key, position, args.bytes()?)?)
-        .map(|()| (key.size + 1).into())
+    store.touch(&key, put(store, &key, position, args.bytes()?)?).map(|()| (key.size + 1).into())
 }
 
 fn remove(store: &Store, args: &mut Args) -> Result {
     let (name, count, value) = (args.bytes()?, args.integer()?, args.bytes()?);
     let key = store.get(name, LIST)?;
-    let limit = if count == 0 {
-        key.size
-    } else {
-        count.saturating_abs()
-    };
+    let limit = if count == 0 { key.size } else { count.saturating_abs() };
     store.shrink(&key, delete(store, &key, limit, count < 0, Some(value))?)
 }
 
@@ -222,10 +187,7 @@ fn key_and_span(store: &Store, args: &mut Args) -> Result<(Key, Span)> {
 
 fn range(store: &Store, args: &mut Args) -> Result {
     let (key, span) = key_and_span(store, args)?;
-    Ok(load(store, &key, span, HEAD)?
-        .into_iter()
-        .map(|(_, value)| value)
-        .collect())
+    Ok(load(store, &key, span, HEAD)?.into_iter().map(|(_, value)| value).collect())
 }
 
 fn trim(store: &Store, args: &mut Args) -> Result {
@@ -240,11 +202,7 @@ fn positions(store: &Store, args: &mut Args) -> Result {
     let (mut rank, mut count, mut limit) = (1, None, 0);
     while let Some(option) = args.option() {
         match option.as_str() {
-            "rank" => {
-                rank = Some(args.integer()?)
-                    .filter(|rank| *rank != 0)
-                    .ok_or("RANK can't be zero")?
-            }
+            "rank" => rank = Some(args.integer()?).filter(|rank| *rank != 0).ok_or("RANK can't be zero")?,
             "count" => count = Some(args.at_least(0)?),
             "maxlen" => limit = args.at_least(0)?,
             _ => return fail(SYNTAX),
@@ -265,9 +223,5 @@ fn positions(store: &Store, args: &mut Args) -> Result {
         visited += 1;
         Ok(visited != limit && (found.is_empty() || found.len() as i64 != count.unwrap_or(1)))
     })?;
-    Ok(if count.is_some() {
-        found.into_iter().collect()
-    } else {
-        found.pop().into()
-    })
+    Ok(if count.is_some() { found.into_iter().collect() } else { found.pop().into() })
 }

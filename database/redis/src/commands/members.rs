@@ -38,9 +38,7 @@ pub fn put(store: &Store, key: &Key, name: &[u8], score: Option<f64>, value: Opt
 /// Removes members, and replies with their number.
 pub fn remove(store: &Store, key: &Key, names: impl IntoIterator<Item: AsRef<[u8]>>) -> Result {
     let sql = "DELETE FROM stead_redis_members WHERE key_id = ?1 AND name = ?2";
-    let removed = names
-        .into_iter()
-        .map(|name| store.execute(sql, (key.id, name.as_ref())));
+    let removed = names.into_iter().map(|name| store.execute(sql, (key.id, name.as_ref())));
     store.shrink(key, removed.sum::<Result<i64>>()?)
 }
 
@@ -49,9 +47,7 @@ pub fn delete(store: &Store, args: &mut Args, kind: &str) -> Result {
 }
 
 pub fn contains(store: &Store, args: &mut Args, kind: &str) -> Result {
-    Ok(score(store, &store.get(args.bytes()?, kind)?, args.bytes()?)?
-        .is_some()
-        .into())
+    Ok(score(store, &store.get(args.bytes()?, kind)?, args.bytes()?)?.is_some().into())
 }
 
 pub fn size(store: &Store, args: &mut Args, kind: &str) -> Result {
@@ -69,9 +65,8 @@ pub fn scan(store: &Store, args: &mut Args, kind: &str) -> Result {
         parameters,
         |(id, name, score, value): (i64, Vec<u8>, Option<f64>, Option<Vec<u8>>)| {
             if scan.visit(store, id, &name)? {
-                let value = value
-                    .or(score.map(|score| format_double(score).into()))
-                    .filter(|_| !scan.names_only);
+                let value =
+                    value.or(score.map(|score| format_double(score).into())).filter(|_| !scan.names_only);
                 store.charge(name.len() + value.as_ref().map_or(0, Vec::len))?;
                 items.extend([name].into_iter().chain(value).map(Reply::from));
             }
@@ -141,11 +136,7 @@ impl Combination {
         for (name, _) in names.iter().zip(&sources).filter(|(_, (key, _))| key.exists()) {
             store.record_access(name);
         }
-        Ok(Self {
-            sources,
-            aggregate: |left, right| left + right,
-            command,
-        })
+        Ok(Self { sources, aggregate: |left, right| left + right, command })
     }
 
     pub fn evaluate(mut self, store: &Store) -> Result<BTreeMap<Vec<u8>, f64>> {
@@ -198,11 +189,7 @@ pub fn save(
 /// SINTERCARD and ZINTERCARD.
 pub fn intersection_size(store: &Store, args: &mut Args) -> Result {
     let combination = Combination::new(store, args.name, args.keys()?)?;
-    let limit = if args.flag("limit") {
-        args.at_least(0)? as usize
-    } else {
-        0
-    };
+    let limit = if args.flag("limit") { args.at_least(0)? as usize } else { 0 };
     args.end()?;
     let size = combination.evaluate(store)?.len();
     Ok(if limit > 0 { size.min(limit) } else { size }.into())

@@ -51,18 +51,11 @@ pub struct Command {
 
 impl Command {
     pub const fn new(name: &'static str, arity: i8, access: Access, handler: Handler) -> Self {
-        Self {
-            name,
-            arity,
-            access,
-            handler,
-        }
+        Self { name, arity, access, handler }
     }
 
     pub fn may_block(&self) -> bool {
-        ["bl", "br", "bz", "xread"]
-            .iter()
-            .any(|prefix| self.name.starts_with(prefix))
+        ["bl", "br", "bz", "xread"].iter().any(|prefix| self.name.starts_with(prefix))
     }
 }
 
@@ -96,11 +89,7 @@ pub static COMMANDS: LazyLock<HashMap<&'static [u8], &'static Command>> = LazyLo
         crate::lua::COMMANDS,
         crate::lua::functions::COMMANDS,
     ];
-    tables
-        .into_iter()
-        .flatten()
-        .map(|command| (command.name.as_bytes(), command))
-        .collect()
+    tables.into_iter().flatten().map(|command| (command.name.as_bytes(), command)).collect()
 });
 
 /// Finds the command, and checks the number of arguments.
@@ -133,9 +122,7 @@ pub fn run(store: &Store, words: &[Bytes]) -> Result {
 }
 
 pub fn read_only(command: &str) -> Fault {
-    Fault::Reply(format!(
-        "NOPERM '{command}' writes, but this key or script is read-only"
-    ))
+    Fault::Reply(format!("NOPERM '{command}' writes, but this key or script is read-only"))
 }
 
 /// A range of ranks in a list, sorted set or string.
@@ -150,10 +137,7 @@ impl Span {
     fn new(size: i64, start: i64, stop: i64) -> Self {
         let resolve = |index: i64| if index < 0 { index + size } else { index };
         let offset = resolve(start).clamp(0, size);
-        Self {
-            offset,
-            count: (resolve(stop).clamp(-1, size - 1) - offset + 1).max(0),
-        }
+        Self { offset, count: (resolve(stop).clamp(-1, size - 1) - offset + 1).max(0) }
     }
 
     /// Loads the span with `load(offset, descending)`, from the nearer end of the collection.
@@ -199,18 +183,10 @@ fn block(
     };
     let queued = wanted.is_some_and(|wanted| waiters::wait(store, wanted, keys));
     let watch = |key: &Bytes| {
-        if queued {
-            Ok(Watch(key.clone(), None))
-        } else {
-            store.watch(key)
-        }
+        if queued { Ok(Watch(key.clone(), None)) } else { store.watch(key) }
     };
     let keys = keys.iter().map(watch).collect::<Result<_>>()?;
-    Ok(Reply::Blocked(Box::new(Blocked {
-        keys,
-        timeout_ms,
-        resolved,
-    })))
+    Ok(Reply::Blocked(Box::new(Blocked { keys, timeout_ms, resolved })))
 }
 
 /// The arguments of a command that pops from the first non-empty key.
@@ -226,29 +202,15 @@ impl<'a> MultiPop<'a> {
     /// Parses `key... timeout`.
     fn single(args: &mut Args<'a>, descending: bool) -> Result<Self> {
         let (timeout, keys) = args.rest().split_last().ok_or(SYNTAX)?;
-        Ok(Self {
-            keys,
-            timeout_ms: Some(timeout_ms(timeout)?),
-            descending,
-            count: 1,
-        })
+        Ok(Self { keys, timeout_ms: Some(timeout_ms(timeout)?), descending, count: 1 })
     }
 
     /// Parses `[timeout] numkeys key... high|low [COUNT count]`.
     fn counted(args: &mut Args<'a>, high: &str, low: &str) -> Result<Self> {
-        let timeout_ms = args
-            .name
-            .starts_with('b')
-            .then(|| timeout_ms(args.bytes()?))
-            .transpose()?;
+        let timeout_ms = args.name.starts_with('b').then(|| timeout_ms(args.bytes()?)).transpose()?;
         let (keys, descending) = (args.keys()?, args.either(high, low)?);
         let count = if args.flag("count") { args.at_least(1)? } else { 1 };
-        args.end().map(|()| Self {
-            keys,
-            timeout_ms,
-            descending,
-            count,
-        })
+        args.end().map(|()| Self { keys, timeout_ms, descending, count })
     }
 
     /// Replies with the key's name, followed by what `pop` returns.

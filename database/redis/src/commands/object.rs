@@ -17,19 +17,17 @@ fn object(store: &Store, args: &mut Args) -> Result {
     args.end()?;
     let key = store.find(name)?;
     let access = || store.primary.accesses.lock().get(name, store.uptime_ms);
-    Ok(
-        match (subcommand.as_str(), store.limit.get().policy.counts_frequency()) {
-            _ if !key.exists() => Reply::Nil,
-            ("encoding", _) => encoding(store, &key)?.into(),
-            ("idletime", false) => (store.uptime_ms.saturating_sub(access().last_ms).max(0) / 1000).into(),
-            ("freq", true) => Reply::Integer(access().frequency.round() as i64),
-            ("idletime", true) => return fail("An LFU maxmemory policy is selected, idle time not tracked"),
-            ("freq", false) => {
-                return fail("An LFU maxmemory policy is not selected, access frequency not tracked");
-            }
-            _ => Reply::Integer(1),
-        },
-    )
+    Ok(match (subcommand.as_str(), store.limit.get().policy.counts_frequency()) {
+        _ if !key.exists() => Reply::Nil,
+        ("encoding", _) => encoding(store, &key)?.into(),
+        ("idletime", false) => (store.uptime_ms.saturating_sub(access().last_ms).max(0) / 1000).into(),
+        ("freq", true) => Reply::Integer(access().frequency.round() as i64),
+        ("idletime", true) => return fail("An LFU maxmemory policy is selected, idle time not tracked"),
+        ("freq", false) => {
+            return fail("An LFU maxmemory policy is not selected, access frequency not tracked");
+        }
+        _ => Reply::Integer(1),
+    })
 }
 
 /// The encoding that Redis 7.2 would choose by default for this value. It says nothing about Stead's storage.
@@ -82,10 +80,7 @@ fn memory(store: &Store, args: &mut Args) -> Result {
             if args.flag("samples") {
                 args.at_least(0)?;
             }
-            key.exists()
-                .then(|| limit::key_bytes(store, &key))
-                .transpose()?
-                .into()
+            key.exists().then(|| limit::key_bytes(store, &key)).transpose()?.into()
         }
         other => return args.unknown_subcommand(other),
     };

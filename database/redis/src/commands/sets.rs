@@ -9,7 +9,6 @@ use bytes::Bytes;
 
 const SET: &str = "set";
 
-#[rustfmt::skip]
 pub const COMMANDS: &[Command] = &[
     write("sadd", -3, |store, args| add(store, args.bytes()?, args.rest())),
     write("srem", -3, |store, args| members::delete(store, args, SET)),
@@ -32,10 +31,7 @@ pub const COMMANDS: &[Command] = &[
 
 fn add(store: &Store, name: &[u8], names: &[Bytes]) -> Result {
     let key = store.open(name, SET)?;
-    let added = names
-        .iter()
-        .map(|name| members::put(store, &key, name, None, None))
-        .sum::<Result<i64>>()?;
+    let added = names.iter().map(|name| members::put(store, &key, name, None, None)).sum::<Result<i64>>()?;
     if added > 0 {
         store.touch(&key, added)?;
     }
@@ -49,11 +45,7 @@ fn pop(store: &Store, args: &mut Args) -> Result {
     let popped = members::sample(store, &key, count.unwrap_or(1))?;
     members::remove(store, &key, popped.iter().map(|member| &member.0))?;
     let mut names = popped.into_iter().map(|member| Reply::from(member.0));
-    Ok(if count.is_some() {
-        Reply::Set(names.collect())
-    } else {
-        names.next().into()
-    })
+    Ok(if count.is_some() { Reply::Set(names.collect()) } else { names.next().into() })
 }
 
 fn transfer(store: &Store, args: &mut Args) -> Result {
@@ -70,10 +62,7 @@ fn transfer(store: &Store, args: &mut Args) -> Result {
 
 fn contains_many(store: &Store, args: &mut Args) -> Result {
     let key = store.get(args.bytes()?, SET)?;
-    args.rest()
-        .iter()
-        .map(|name| Ok(members::score(store, &key, name)?.is_some()))
-        .collect()
+    args.rest().iter().map(|name| Ok(members::score(store, &key, name)?.is_some())).collect()
 }
 
 fn combine(store: &Store, args: &mut Args) -> Result {
@@ -83,10 +72,5 @@ fn combine(store: &Store, args: &mut Args) -> Result {
 
 fn combine_into(store: &Store, args: &mut Args) -> Result {
     let destination = args.bytes()?;
-    members::save(
-        store,
-        destination,
-        SET,
-        Combination::new(store, args.name, args.rest())?.evaluate(store)?,
-    )
+    members::save(store, destination, SET, Combination::new(store, args.name, args.rest())?.evaluate(store)?)
 }

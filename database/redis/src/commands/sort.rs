@@ -74,9 +74,7 @@ fn elements(store: &Store, name: &[u8]) -> Result<Vec<Vec<u8>>> {
     let mut members = members::all(store, &key)?;
     members.sort_by(|left, right| {
         let score = |member: &members::Member| member.1.unwrap_or(0.0) + 0.0;
-        score(left)
-            .total_cmp(&score(right))
-            .then_with(|| left.0.cmp(&right.0))
+        score(left).total_cmp(&score(right)).then_with(|| left.0.cmp(&right.0))
     });
     Ok(members.into_iter().map(|(name, ..)| name).collect())
 }
@@ -98,21 +96,13 @@ fn order(store: &Store, mut elements: Vec<Vec<u8>>, options: &Options) -> Result
         if options.alpha {
             return Ok((0.0, text.flatten(), element));
         }
-        let number = number(
-            text.as_ref()
-                .map_or(&element, |text| text.as_deref().unwrap_or_default()),
-        );
+        let number = number(text.as_ref().map_or(&element, |text| text.as_deref().unwrap_or_default()));
         let number = number.or(fail("One or more scores can't be converted into double"))?;
         Ok((number, None, element))
     };
-    let mut weighted = elements
-        .into_iter()
-        .map(weigh)
-        .collect::<Result<Vec<(f64, _, _)>>>()?;
+    let mut weighted = elements.into_iter().map(weigh).collect::<Result<Vec<(f64, _, _)>>>()?;
     weighted.sort_unstable_by(|left, right| {
-        left.0
-            .total_cmp(&right.0)
-            .then_with(|| (&left.1, &left.2).cmp(&(&right.1, &right.2)))
+        left.0.total_cmp(&right.0).then_with(|| (&left.1, &left.2).cmp(&(&right.1, &right.2)))
     });
     Ok(weighted.into_iter().map(|(.., element)| element).collect())
 }
@@ -130,15 +120,8 @@ fn sort(store: &Store, args: &mut Args) -> Result {
     }
     store.loaded.set(0);
     let (offset, count) = options.limit.unwrap_or((0, -1));
-    let selected = elements
-        .iter()
-        .skip(offset.max(0) as usize)
-        .take(count.try_into().unwrap_or(usize::MAX));
-    let patterns = if options.get.is_empty() {
-        vec![&b"#"[..]]
-    } else {
-        options.get
-    };
+    let selected = elements.iter().skip(offset.max(0) as usize).take(count.try_into().unwrap_or(usize::MAX));
+    let patterns = if options.get.is_empty() { vec![&b"#"[..]] } else { options.get };
     let values = selected.flat_map(|element| patterns.iter().map(|pattern| look_up(store, pattern, element)));
     match options.destination {
         None => values.collect(),

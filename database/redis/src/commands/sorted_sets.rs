@@ -11,13 +11,14 @@ use stead_database::Value;
 
 const ZSET: &str = "zset";
 
-#[rustfmt::skip]
 pub const COMMANDS: &[Command] = &[
     write("zadd", -4, add),
     write("zincrby", 4, add),
     write("zrem", -3, |store, args| members::delete(store, args, ZSET)),
     read("zcard", 2, |store, args| members::size(store, args, ZSET)),
-    read("zscore", 3, |store, args| Ok(members::score(store, &store.get(args.bytes()?, ZSET)?, args.bytes()?)?.into())),
+    read("zscore", 3, |store, args| {
+        Ok(members::score(store, &store.get(args.bytes()?, ZSET)?, args.bytes()?)?.into())
+    }),
     read("zmscore", -3, scores),
     read("zrank", -3, |store, args| rank(store, args, false)),
     read("zrevrank", -3, |store, args| rank(store, args, true)),
@@ -72,33 +73,18 @@ struct Range {
 impl Range {
     fn scores(low: f64, high: f64) -> Self {
         let (low, high) = (Value::Real(low), Value::Real(high));
-        Self {
-            condition: "score >= ?2 AND score <= ?3",
-            low,
-            high,
-            ranks: None,
-            limit: (0, -1),
-        }
+        Self { condition: "score >= ?2 AND score <= ?3", low, high, ranks: None, limit: (0, -1) }
     }
 
     fn ranks(start: i64, stop: i64) -> Self {
-        Self {
-            ranks: Some((start, stop)),
-            ..Self::scores(f64::NEG_INFINITY, f64::INFINITY)
-        }
+        Self { ranks: Some((start, stop)), ..Self::scores(f64::NEG_INFINITY, f64::INFINITY) }
     }
 
     fn parse(by: By, low: &[u8], high: &[u8]) -> Result<Self> {
         let rank = |text| crate::args::integer(text).ok_or(crate::args::NOT_INTEGER);
         // Excluding the infinity at the far end leaves nothing. SQLite binds NaN as NULL, which matches no row.
         let score = |text: &[u8], step: fn(f64) -> f64| match text.strip_prefix(b"(") {
-            Some(text) => float(text).map(|score| {
-                if step(score) == score {
-                    f64::NAN
-                } else {
-                    step(score)
-                }
-            }),
+            Some(text) => float(text).map(|score| if step(score) == score { f64::NAN } else { step(score) }),
             None => float(text),
         };
         // The lower bound is inclusive and the upper bound exclusive. A zero byte makes the next possible name.
@@ -118,24 +104,15 @@ impl Range {
                     Value::Null => "name >= ?2 AND ?3 IS NULL",
                     _ => "name >= ?2 AND name < ?3",
                 };
-                Self {
-                    condition,
-                    low,
-                    high,
-                    ranks: None,
-                    limit: (0, -1),
-                }
+                Self { condition, low, high, ranks: None, limit: (0, -1) }
             }
         })
     }
 
     fn query(&self, columns: &str, descending: bool) -> String {
         let (condition, direction) = (self.condition, direction(descending));
-        let score = if condition.starts_with("score") {
-            format!("score {direction},")
-        } else {
-            String::new()
-        };
+        let score =
+            if condition.starts_with("score") { format!("score {direction},") } else { String::new() };
         format!(
             "SELECT {columns} FROM stead_redis_members WHERE key_id = ?1 AND {condition}
                 ORDER BY {score} name {direction} LIMIT ?4 + 0 OFFSET ?5"
@@ -145,10 +122,7 @@ impl Range {
     fn span(&self, key: &Key) -> Span {
         match (self.ranks, self.limit) {
             (Some((start, stop)), _) => Span::new(key.size, start, stop),
-            (None, (offset, count)) => Span {
-                offset,
-                count: if offset < 0 { 0 } else { count },
-            },
+            (None, (offset, count)) => Span { offset, count: if offset < 0 { 0 } else { count } },
         }
     }
 
@@ -170,9 +144,8 @@ impl Range {
 pub fn add(store: &Store, args: &mut Args) -> Result {
     let (name, mut options) = (args.bytes()?, [false; 6]);
     while args.name == "zadd"
-        && let Some(index) = ["nx", "xx", "gt", "lt", "ch", "incr"]
-            .iter()
-            .position(|option| args.flag(option))
+        && let Some(index) =
+            ["nx", "xx", "gt", "lt", "ch", "incr"].iter().position(|option| args.flag(option))
     {
         options[index] = true;
     }
@@ -182,15 +155,8 @@ pub fn add(store: &Store, args: &mut Args) -> Result {
     {
         return fail("these options are not compatible");
     }
-    let scores = pairs
-        .iter()
-        .map(|[score, _]| float(score))
-        .collect::<Result<Vec<_>>>()?;
-    let key = if only_existing {
-        store.get(name, ZSET)?
-    } else {
-        store.open(name, ZSET)?
-    };
+    let scores = pairs.iter().map(|[score, _]| float(score)).collect::<Result<Vec<_>>>()?;
+    let key = if only_existing { store.get(name, ZSET)? } else { store.open(name, ZSET)? };
     let (mut added, mut changed, mut last) = (0, 0_i64, None);
     for ([_, member], mut score) in pairs.iter().zip(scores) {
         let old = members::score(store, &key, member)?;
@@ -213,19 +179,12 @@ pub fn add(store: &Store, args: &mut Args) -> Result {
     if changed > 0 {
         store.touch(&key, added)?;
     }
-    Ok(if increment {
-        last.into()
-    } else {
-        if count_changed { changed } else { added }.into()
-    })
+    Ok(if increment { last.into() } else { if count_changed { changed } else { added }.into() })
 }
 
 fn scores(store: &Store, args: &mut Args) -> Result {
     let key = store.get(args.bytes()?, ZSET)?;
-    args.rest()
-        .iter()
-        .map(|name| members::score(store, &key, name))
-        .collect()
+    args.rest().iter().map(|name| members::score(store, &key, name)).collect()
 }
 
 fn rank(store: &Store, args: &mut Args, descending: bool) -> Result {
@@ -238,22 +197,13 @@ fn rank(store: &Store, args: &mut Args, descending: bool) -> Result {
     let sql = "SELECT count(*) FROM stead_redis_members WHERE key_id = ?1 AND score <= ?2 AND (score < ?2 OR name < ?3)";
     let below = store.number(sql, (key.id, score, &member[..]))?;
     let rank = if descending { key.size - 1 - below } else { below };
-    Ok(if with_score {
-        Reply::Array(replies![rank, score])
-    } else {
-        rank.into()
-    })
+    Ok(if with_score { Reply::Array(replies![rank, score]) } else { rank.into() })
 }
 
 fn count(store: &Store, args: &mut Args, by: By) -> Result {
     let (name, range) = (args.bytes()?, Range::parse(by, args.bytes()?, args.bytes()?)?);
-    let sql = format!(
-        "SELECT count(*) FROM stead_redis_members WHERE key_id = ?1 AND {}",
-        range.condition
-    );
-    Ok(store
-        .number(&sql, (store.get(name, ZSET)?.id, range.low, range.high))?
-        .into())
+    let sql = format!("SELECT count(*) FROM stead_redis_members WHERE key_id = ?1 AND {}", range.condition);
+    Ok(store.number(&sql, (store.get(name, ZSET)?.id, range.low, range.high))?.into())
 }
 
 /// The first argument of a command that stores its result.
@@ -262,10 +212,7 @@ pub fn destination<'a>(args: &mut Args<'a>) -> Result<Option<&'a Bytes>> {
 }
 
 fn flatten(members: Vec<Scored>) -> Vec<Reply> {
-    members
-        .into_iter()
-        .flat_map(|(name, score)| [name.into(), score.into()])
-        .collect()
+    members.into_iter().flat_map(|(name, score)| [name.into(), score.into()]).collect()
 }
 
 fn deliver(store: &Store, members: Vec<Scored>, destination: Option<&Bytes>, with_scores: bool) -> Result {
@@ -294,44 +241,22 @@ fn range(store: &Store, args: &mut Args, mut by: By, mut descending: bool) -> Re
     if (by == By::Rank && limit.1 != -1) || (by == By::Name && with_scores) {
         return fail(SYNTAX);
     }
-    let (low, high) = if descending && by != By::Rank {
-        (second, first)
-    } else {
-        (first, second)
-    };
-    let range = Range {
-        limit,
-        ..Range::parse(by, low, high)?
-    };
-    deliver(
-        store,
-        range.load(store, &store.get(name, ZSET)?, descending)?,
-        destination,
-        with_scores,
-    )
+    let (low, high) = if descending && by != By::Rank { (second, first) } else { (first, second) };
+    let range = Range { limit, ..Range::parse(by, low, high)? };
+    deliver(store, range.load(store, &store.get(name, ZSET)?, descending)?, destination, with_scores)
 }
 
 fn remove_range(store: &Store, args: &mut Args, by: By) -> Result {
     let (name, range) = (args.bytes()?, Range::parse(by, args.bytes()?, args.bytes()?)?);
     let key = store.get(name, ZSET)?;
-    let sql = format!(
-        "DELETE FROM stead_redis_members WHERE id IN ({})",
-        range.query("id", false)
-    );
+    let sql = format!("DELETE FROM stead_redis_members WHERE id IN ({})", range.query("id", false));
     let span = range.span(&key);
-    store.shrink(
-        &key,
-        store.execute(&sql, (key.id, range.low, range.high, span.count, span.offset))?,
-    )
+    store.shrink(&key, store.execute(&sql, (key.id, range.low, range.high, span.count, span.offset))?)
 }
 
 fn take(store: &Store, key: &Key, count: i64, descending: bool) -> Result<Vec<Reply>> {
     let all = Range::scores(f64::NEG_INFINITY, f64::INFINITY);
-    let popped = Range {
-        limit: (0, count),
-        ..all
-    }
-    .load(store, key, descending)?;
+    let popped = Range { limit: (0, count), ..all }.load(store, key, descending)?;
     members::remove(store, key, popped.iter().map(|(name, _)| name))?;
     Ok(flatten(popped))
 }
@@ -340,11 +265,7 @@ fn pop(store: &Store, args: &mut Args, descending: bool) -> Result {
     let (name, count) = (args.bytes()?, args.optional(|args| args.at_least(0))?);
     args.end()?;
     let popped = take(store, &store.get(name, ZSET)?, count.unwrap_or(1), descending)?;
-    Ok(if count.is_some() {
-        Reply::Pairs(popped)
-    } else {
-        Reply::Array(popped)
-    })
+    Ok(if count.is_some() { Reply::Pairs(popped) } else { Reply::Array(popped) })
 }
 
 fn pop_first(store: &Store, args: &mut Args, descending: bool) -> Result {
@@ -355,9 +276,7 @@ fn pop_many(store: &Store, args: &mut Args) -> Result {
     let pop = MultiPop::counted(args, "max", "min")?;
     pop.run(store, &Wanted::SortedSet, |key| {
         let popped = take(store, key, pop.count, pop.descending)?;
-        Ok(vec![
-            popped.chunks(2).map(|pair| Reply::Array(pair.to_vec())).collect(),
-        ])
+        Ok(vec![popped.chunks(2).map(|pair| Reply::Array(pair.to_vec())).collect()])
     })
 }
 
@@ -380,11 +299,8 @@ fn combine(store: &Store, args: &mut Args) -> Result {
         }
     }
     // Adding zero turns -0 into 0. The sort is stable, so equal scores stay in name order.
-    let mut members: Vec<_> = combination
-        .evaluate(store)?
-        .into_iter()
-        .map(|(name, score)| (name, score + 0.0))
-        .collect();
+    let mut members: Vec<_> =
+        combination.evaluate(store)?.into_iter().map(|(name, score)| (name, score + 0.0)).collect();
     members.sort_by(|left, right| left.1.total_cmp(&right.1));
     deliver(store, members, destination, with_scores)
 }

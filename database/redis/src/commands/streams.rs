@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 
 pub const STREAM: &str = "stream";
 
-#[rustfmt::skip]
 pub const COMMANDS: &[Command] = &[
     write("xadd", -5, add),
     write("xdel", -3, delete),
@@ -39,9 +38,7 @@ fn split(id: Id) -> (u64, u64) {
 
 /// The next or previous ID.
 pub fn step(id: Id, distance: i128) -> Option<Id> {
-    u128::from_be_bytes(id)
-        .checked_add_signed(distance)
-        .map(u128::to_be_bytes)
+    u128::from_be_bytes(id).checked_add_signed(distance).map(u128::to_be_bytes)
 }
 
 pub fn format_id(id: Id) -> String {
@@ -86,10 +83,7 @@ impl Header {
 
     pub fn save(&self, store: &Store, key: &Key) -> Result<()> {
         store
-            .execute(
-                "UPDATE stead_redis_keys SET value = ?2 WHERE id = ?1",
-                (key.id, encode(self)?),
-            )
+            .execute("UPDATE stead_redis_keys SET value = ?2 WHERE id = ?1", (key.id, encode(self)?))
             .map(drop)
     }
 
@@ -129,9 +123,7 @@ pub fn load(
         direction(descending)
     );
     let rows: Vec<(Id, Vec<u8>)> = store.rows(&sql, (key.id, low, high, count))?;
-    rows.into_iter()
-        .map(|(id, fields)| Ok((id, decode(&fields)?)))
-        .collect()
+    rows.into_iter().map(|(id, fields)| Ok((id, decode(&fields)?))).collect()
 }
 
 /// Like [`load`], with each entry's reply.
@@ -142,16 +134,9 @@ pub fn entries(
     count: i64,
     descending: bool,
 ) -> Result<Vec<(Id, Reply)>> {
-    let reply = |(id, fields)| {
-        (
-            id,
-            Reply::Array(replies![format_id(id), Reply::from_iter::<Vec<Bytes>>(fields)]),
-        )
-    };
-    Ok(load(store, key, bounds, count, descending)?
-        .into_iter()
-        .map(reply)
-        .collect())
+    let reply =
+        |(id, fields)| (id, Reply::Array(replies![format_id(id), Reply::from_iter::<Vec<Bytes>>(fields)]));
+    Ok(load(store, key, bounds, count, descending)?.into_iter().map(reply).collect())
 }
 
 /// Adds an entry. The caller must update the header and touch the key.
@@ -161,9 +146,7 @@ pub fn put(store: &Store, key: &Key, id: Id, fields: &[Bytes]) -> Result<()> {
 }
 
 pub fn entries_after(store: &Store, key: &Key, id: Id, count: i64) -> Result<Vec<(Id, Reply)>> {
-    step(id, 1).map_or(Ok(Vec::new()), |low| {
-        entries(store, key, (low, LAST), count, false)
-    })
+    step(id, 1).map_or(Ok(Vec::new()), |low| entries(store, key, (low, LAST), count, false))
 }
 
 /// The trimming options. Approximate trimming is exact here.
@@ -184,16 +167,8 @@ impl Trim {
             true => (args.at_least(0)?, None),
             false => (0, Some(parse_id(args.bytes()?, 0)?)),
         };
-        let limit = if approximate && args.flag("limit") {
-            args.at_least(0)?
-        } else {
-            0
-        };
-        Ok(Some(Self {
-            max_length,
-            min_id,
-            limit: if limit == 0 { i64::MAX } else { limit },
-        }))
+        let limit = if approximate && args.flag("limit") { args.at_least(0)? } else { 0 };
+        Ok(Some(Self { max_length, min_id, limit: if limit == 0 { i64::MAX } else { limit } }))
     }
 
     /// Deletes old entries from a stream of `size` entries, and returns their number.
@@ -201,35 +176,23 @@ impl Trim {
         let sql = "DELETE FROM stead_redis_streams WHERE id IN
             (SELECT id FROM stead_redis_streams WHERE key_id = ?1 AND entry <= ?2 ORDER BY entry LIMIT ?3 + 0)";
         let newest = self.min_id.map_or(Some(LAST), |id| step(id, -1));
-        store.execute(
-            sql,
-            (key.id, newest, (size - self.max_length).clamp(0, self.limit)),
-        )
+        store.execute(sql, (key.id, newest, (size - self.max_length).clamp(0, self.limit)))
     }
 }
 
 fn add(store: &Store, args: &mut Args) -> Result {
     let (name, early, trim) = (args.bytes()?, args.flag("nomkstream"), Trim::parse(args)?);
     let (must_exist, id, fields) = (early || args.flag("nomkstream"), args.bytes()?, args.pairs()?);
-    let key = if must_exist {
-        store.get(name, STREAM)?
-    } else {
-        store.open(name, STREAM)?
-    };
+    let key = if must_exist { store.get(name, STREAM)? } else { store.open(name, STREAM)? };
     let mut header = Header::load(store, &key)?;
-    (header.last, header.added) = (
-        header.next_id(id, store.now_ms as u64)?,
-        header.added.saturating_add(1),
-    );
+    (header.last, header.added) = (header.next_id(id, store.now_ms as u64)?, header.added.saturating_add(1));
     if !key.exists() {
         return Ok(Reply::Nil);
     }
     put(store, &key, header.last, fields.as_flattened())?;
     header.save(store, &key)?;
     let trimmed = trim.map_or(Ok(0), |trim| trim.apply(store, &key, key.size + 1))?;
-    store
-        .touch(&key, 1 - trimmed)
-        .map(|()| format_id(header.last).into())
+    store.touch(&key, 1 - trimmed).map(|()| format_id(header.last).into())
 }
 
 fn set_id(store: &Store, args: &mut Args) -> Result {
@@ -245,9 +208,7 @@ fn set_id(store: &Store, args: &mut Args) -> Result {
     if last < max_deleted {
         return fail("The ID specified in XSETID is smaller than the provided max_deleted_entry_id");
     }
-    let key = Some(store.get(name, STREAM)?)
-        .filter(Key::exists)
-        .ok_or("no such key")?;
+    let key = Some(store.get(name, STREAM)?).filter(Key::exists).ok_or("no such key")?;
     let old = Header::load(store, &key)?;
     if last < old.max_deleted || !entries_after(store, &key, last, 1)?.is_empty() {
         return fail(
@@ -259,11 +220,7 @@ fn set_id(store: &Store, args: &mut Args) -> Result {
     }
     let header = Header {
         last,
-        max_deleted: if max_deleted == FIRST {
-            old.max_deleted
-        } else {
-            max_deleted
-        },
+        max_deleted: if max_deleted == FIRST { old.max_deleted } else { max_deleted },
         added: added.unwrap_or(old.added),
     };
     header.save(store, &key)?;
@@ -271,10 +228,7 @@ fn set_id(store: &Store, args: &mut Args) -> Result {
 }
 
 fn trim(store: &Store, args: &mut Args) -> Result {
-    let (key, trim) = (
-        store.get(args.bytes()?, STREAM)?,
-        Trim::parse(args)?.ok_or(SYNTAX)?,
-    );
+    let (key, trim) = (store.get(args.bytes()?, STREAM)?, Trim::parse(args)?.ok_or(SYNTAX)?);
     args.end()?;
     store.shrink(&key, trim.apply(store, &key, key.size)?)
 }
@@ -284,10 +238,8 @@ fn delete(store: &Store, args: &mut Args) -> Result {
     let (mut header, mut deleted) = (Header::load(store, &key)?, 0);
     for id in args.rest() {
         let id = parse_id(id, 0)?;
-        if store.execute(
-            "DELETE FROM stead_redis_streams WHERE key_id = ?1 AND entry = ?2",
-            (key.id, id),
-        )? > 0
+        if store.execute("DELETE FROM stead_redis_streams WHERE key_id = ?1 AND entry = ?2", (key.id, id))?
+            > 0
         {
             (header.max_deleted, deleted) = (header.max_deleted.max(id), deleted + 1);
         }
@@ -298,24 +250,15 @@ fn delete(store: &Store, args: &mut Args) -> Result {
 
 fn range(store: &Store, args: &mut Args, descending: bool) -> Result {
     let (name, first, second) = (args.bytes()?, args.bytes()?, args.bytes()?);
-    let (low, high) = if descending {
-        (second, first)
-    } else {
-        (first, second)
-    };
+    let (low, high) = if descending { (second, first) } else { (first, second) };
     let bounds = (parse_bound(low, false)?, parse_bound(high, true)?);
-    let count = if args.flag("count") {
-        args.integer()?.max(0)
-    } else {
-        -1
-    };
+    let count = if args.flag("count") { args.integer()?.max(0) } else { -1 };
     args.end()?;
     match store.get(name, STREAM)? {
         key if key.exists() && count == 0 => Ok(Reply::NilArray),
-        key => Ok(entries(store, &key, bounds, count, descending)?
-            .into_iter()
-            .map(|(_, entry)| entry)
-            .collect()),
+        key => {
+            Ok(entries(store, &key, bounds, count, descending)?.into_iter().map(|(_, entry)| entry).collect())
+        }
     }
 }
 
@@ -333,10 +276,7 @@ pub struct Read<'a> {
 
 impl<'a> Read<'a> {
     pub fn parse(args: &mut Args<'a>) -> Result<Self> {
-        let mut read = Self {
-            count: -1,
-            ..Self::default()
-        };
+        let mut read = Self { count: -1, ..Self::default() };
         loop {
             match (args.option().ok_or(SYNTAX)?.as_str(), args.name) {
                 ("count", _) => read.count = Some(args.integer()?).filter(|count| *count > 0).unwrap_or(-1),

@@ -10,7 +10,6 @@ use bytes::Bytes;
 /// Leaves room for the key in a database row, and for the framing in a request.
 const MAX_STRING_BYTES: usize = 15 << 20;
 
-#[rustfmt::skip]
 pub const COMMANDS: &[Command] = &[
     read("get", 2, get_and_cache),
     read("mget", -2, mget),
@@ -31,7 +30,9 @@ pub const COMMANDS: &[Command] = &[
     write("incr", 2, |store, args| increment(store, args.bytes()?, 1)),
     write("decr", 2, |store, args| increment(store, args.bytes()?, -1)),
     write("incrby", 3, |store, args| increment(store, args.bytes()?, args.integer()?)),
-    write("decrby", 3, |store, args| increment(store, args.bytes()?, args.integer()?.checked_neg().ok_or(OVERFLOW)?)),
+    write("decrby", 3, |store, args| {
+        increment(store, args.bytes()?, args.integer()?.checked_neg().ok_or(OVERFLOW)?)
+    }),
     write("incrbyfloat", 3, |store, args| update(store, args.bytes()?, |old| add_float(old, args.float()?))),
 ];
 
@@ -138,9 +139,7 @@ fn mget(store: &Store, args: &mut Args) -> Result {
 }
 
 fn mset(store: &Store, pairs: &[[bytes::Bytes; 2]]) -> Result<()> {
-    pairs
-        .iter()
-        .try_for_each(|[name, value]| put(store, name, value, None))
+    pairs.iter().try_for_each(|[name, value]| put(store, name, value, None))
 }
 
 fn msetnx(store: &Store, args: &mut Args) -> Result {
@@ -182,18 +181,8 @@ fn getrange(store: &Store, args: &mut Args) -> Result {
     let value = get(store, name)?.unwrap_or_default();
     let size = value.len() as i64;
     // Unlike in lists, an end before the first byte selects the first byte.
-    let span = Span::new(
-        size,
-        start,
-        if start < 0 && start > stop {
-            stop
-        } else {
-            stop.max(-size)
-        },
-    );
-    Ok(value[span.offset as usize..][..span.count as usize]
-        .to_vec()
-        .into())
+    let span = Span::new(size, start, if start < 0 && start > stop { stop } else { stop.max(-size) });
+    Ok(value[span.offset as usize..][..span.count as usize].to_vec().into())
 }
 
 fn append(store: &Store, args: &mut Args) -> Result {
@@ -224,9 +213,7 @@ fn increment(store: &Store, name: &[u8], amount: i64) -> Result {
 }
 
 pub fn add_integer(old: Option<Vec<u8>>, amount: i64) -> Update {
-    let old = old
-        .map_or(Some(0), |text| args::integer(&text))
-        .ok_or(NOT_INTEGER)?;
+    let old = old.map_or(Some(0), |text| args::integer(&text)).ok_or(NOT_INTEGER)?;
     let sum = old.checked_add(amount).ok_or(OVERFLOW)?;
     Ok((sum.to_string().into(), sum.into()))
 }
@@ -237,12 +224,7 @@ pub fn add_float(old: Option<Vec<u8>>, amount: f64) -> Update {
         return fail("increment would produce NaN or Infinity");
     }
     // Rounding to the operands' decimal places makes 0.1 + 0.2 equal 0.3, as Redis's extended precision does.
-    let decimals = |number: f64| {
-        number
-            .to_string()
-            .split_once('.')
-            .map_or(0, |(_, digits)| digits.len())
-    };
+    let decimals = |number: f64| number.to_string().split_once('.').map_or(0, |(_, digits)| digits.len());
     let rounded = format!("{:.*}", decimals(old).max(decimals(amount)), old + amount);
     let sum = (args::float(rounded.as_bytes())? + 0.0).to_string();
     Ok((sum.clone().into(), sum.into()))

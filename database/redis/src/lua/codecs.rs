@@ -16,13 +16,7 @@ pub fn library(lua: &Lua) -> Result<Table> {
     let decode = lua.create_function(|lua, text: LuaString| {
         let text = text.as_bytes();
         let mut decoder = serde_json::Deserializer::from_slice(&text);
-        let value = Builder {
-            lua,
-            null: &Value::NULL,
-            depth: 0,
-        }
-        .deserialize(&mut decoder)
-        .into_lua_err()?;
+        let value = Builder { lua, null: &Value::NULL, depth: 0 }.deserialize(&mut decoder).into_lua_err()?;
         decoder.end().into_lua_err().map(|()| value)
     })?;
     let pack = lua.create_function(|lua, values: Variadic<Value>| {
@@ -35,16 +29,9 @@ pub fn library(lua: &Lua) -> Result<Table> {
         let mut rest = &bytes[..];
         while !rest.is_empty() {
             check(0, values.len() / 100)?;
-            let builder = Builder {
-                lua,
-                null: &Value::Nil,
-                depth: 0,
-            };
-            values.push_back(
-                builder
-                    .deserialize(&mut rmp_serde::Deserializer::new(&mut rest))
-                    .into_lua_err()?,
-            );
+            let builder = Builder { lua, null: &Value::Nil, depth: 0 };
+            values
+                .push_back(builder.deserialize(&mut rmp_serde::Deserializer::new(&mut rest)).into_lua_err()?);
         }
         Ok(values)
     })?;
@@ -61,14 +48,10 @@ fn bit(lua: &Lua) -> Result<Table> {
         ("bor", |left, right| left | right),
         ("bxor", |left, right| left ^ right),
         ("lshift", |left, right| left.wrapping_shl(right as u32)),
-        ("rshift", |left, right| {
-            (left as u32).wrapping_shr(right as u32) as i32
-        }),
+        ("rshift", |left, right| (left as u32).wrapping_shr(right as u32) as i32),
         ("arshift", |left, right| left.wrapping_shr(right as u32)),
     ];
-    let (library, narrow) = (lua.create_table()?, |number: f64| {
-        number.round_ties_even() as i64 as i32
-    });
+    let (library, narrow) = (lua.create_table()?, |number: f64| number.round_ties_even() as i64 as i32);
     for (name, operation) in operations {
         let fold = move |_: &Lua, (first, rest): (f64, Variadic<f64>)| {
             Ok(rest.into_iter().map(narrow).fold(narrow(first), operation))
@@ -102,10 +85,7 @@ fn measure(table: &Table) -> Result<(i64, Option<i64>)> {
 }
 
 fn json(out: &mut Vec<u8>, value: &Value, depth: usize) -> Result<()> {
-    check(
-        out.len() + value.as_string().map_or(0, |text| text.as_bytes().len()),
-        depth,
-    )?;
+    check(out.len() + value.as_string().map_or(0, |text| text.as_bytes().len()), depth)?;
     match value {
         Value::Nil | Value::LightUserData(_) => out.extend(b"null"),
         Value::Boolean(flag) => write!(out, "{flag}")?,
@@ -132,10 +112,7 @@ fn json(out: &mut Vec<u8>, value: &Value, depth: usize) -> Result<()> {
         }
         Value::Table(table) => json_table(out, table, depth + 1)?,
         other => {
-            return Err(Error::runtime(format!(
-                "cannot encode this {} as JSON",
-                other.type_name()
-            )));
+            return Err(Error::runtime(format!("cannot encode this {} as JSON", other.type_name())));
         }
     }
     Ok(())
@@ -168,10 +145,7 @@ fn json_table(out: &mut Vec<u8>, table: &Table, depth: usize) -> Result<()> {
 }
 
 fn msgpack(out: &mut Vec<u8>, value: &Value, depth: usize) -> Result<()> {
-    check(
-        out.len() + value.as_string().map_or(0, |text| text.as_bytes().len()),
-        depth,
-    )?;
+    check(out.len() + value.as_string().map_or(0, |text| text.as_bytes().len()), depth)?;
     // `wide` is the marker for a 16-bit length, and the next marker is for a 32-bit length.
     let mut header = |length: usize, short: u8, short_limit: usize, wide: u8| match u16::try_from(length) {
         _ if length < short_limit => out.push(short | length as u8),
@@ -193,9 +167,7 @@ fn msgpack(out: &mut Vec<u8>, value: &Value, depth: usize) -> Result<()> {
             (count, _) => {
                 header(count as usize, 0x80, 16, 0xde);
                 table.for_each(|key: Value, value: Value| {
-                    [key, value]
-                        .iter()
-                        .try_for_each(|item| msgpack(out, item, depth + 1))
+                    [key, value].iter().try_for_each(|item| msgpack(out, item, depth + 1))
                 })
             }
         },
@@ -220,16 +192,8 @@ struct Builder<'a> {
 impl Builder<'_> {
     /// A new table, and the builder of its contents.
     fn table<E: de::Error>(self) -> std::result::Result<(Table, Self), E> {
-        let table = check(0, self.depth)
-            .and_then(|()| self.lua.create_table())
-            .map_err(E::custom)?;
-        Ok((
-            table,
-            Self {
-                depth: self.depth + 1,
-                ..self
-            },
-        ))
+        let table = check(0, self.depth).and_then(|()| self.lua.create_table()).map_err(E::custom)?;
+        Ok((table, Self { depth: self.depth + 1, ..self }))
     }
 }
 
@@ -259,10 +223,7 @@ impl<'de> Visitor<'de> for Builder<'_> {
     scalars! { visit_bool: bool, visit_i64: i64, visit_u64: u64, visit_f64: f64, visit_str: &str, }
 
     fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> std::result::Result<Value, E> {
-        self.lua
-            .create_string(bytes)
-            .map(Value::String)
-            .map_err(E::custom)
+        self.lua.create_string(bytes).map(Value::String).map_err(E::custom)
     }
 
     fn visit_unit<E: de::Error>(self) -> std::result::Result<Value, E> {

@@ -35,10 +35,7 @@ fn call(store: &Store, args: &mut Args) -> Result {
         JOIN stead_redis_libraries l ON l.name = library WHERE f.name = ?1";
     let found = query(store, sql, [String::from_utf8_lossy(args.bytes()?)])?.pop();
     let (name, flags, source): (String, String, Vec<u8>) = found.ok_or("Function not found")?;
-    let (code, flags) = (
-        Source::parse(&source, "name=")?.code,
-        Flags::parse(flags.as_bytes())?,
-    );
+    let (code, flags) = (Source::parse(&source, "name=")?.code, Flags::parse(flags.as_bytes())?);
     invoke(store, args, code, Entry::Function(&name), Some(flags))
 }
 
@@ -99,9 +96,7 @@ fn restore(store: &Store, args: &mut Args) -> Result<()> {
 }
 
 fn checked_name(name: &[u8]) -> Result<String> {
-    let valid = name
-        .iter()
-        .all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_');
+    let valid = name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_');
     match name.len() {
         1..=MAX_NAME_BYTES if valid => Ok(String::from_utf8_lossy(name).into_owned()),
         _ => fail(format!(
@@ -133,9 +128,7 @@ fn load(store: &Store, sources: &[Bytes], replace: bool) -> Result<Vec<String>> 
         }
         match run(store, code, Entry::Registration, &[], &[])? {
             Reply::Array(functions) if !functions.is_empty() => {
-                functions
-                    .iter()
-                    .try_for_each(|function| register(store, name, function))?;
+                functions.iter().try_for_each(|function| register(store, name, function))?;
             }
             _ => return fail("No functions registered"),
         }
@@ -179,14 +172,7 @@ fn list(store: &Store, args: &mut Args) -> Result {
     }
     let function = |(name, description, flags): (String, Option<Vec<u8>>, String)| {
         let flags = flags.split_terminator(',').map(|flag| Reply::Status(flag.into()));
-        Reply::Map(replies![
-            "name",
-            name,
-            "description",
-            description,
-            "flags",
-            Reply::Set(flags.collect())
-        ])
+        Reply::Map(replies!["name", name, "description", description, "flags", Reply::Set(flags.collect())])
     };
     let library = |(name, code): (String, Vec<u8>)| {
         let sql =
@@ -200,32 +186,16 @@ fn list(store: &Store, args: &mut Args) -> Result {
     };
     let wanted = |(name, _): &(String, _)| {
         let name = name.to_ascii_lowercase();
-        pattern
-            .as_ref()
-            .is_none_or(|pattern| glob::matches(pattern, name.as_bytes()))
+        pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, name.as_bytes()))
     };
-    let all = query(
-        store,
-        "SELECT name, code FROM stead_redis_libraries ORDER BY name",
-        (),
-    )?;
+    let all = query(store, "SELECT name, code FROM stead_redis_libraries ORDER BY name", ())?;
     all.into_iter().filter(wanted).map(library).collect()
 }
 
 fn statistics(store: &Store) -> Result {
     let sql = "SELECT count(DISTINCT library), count(*) FROM stead_redis_functions";
     let (libraries, functions): (i64, i64) = query(store, sql, ())?.pop().unwrap_or_default();
-    let counts = Reply::Map(replies![
-        "libraries_count",
-        libraries,
-        "functions_count",
-        functions
-    ]);
+    let counts = Reply::Map(replies!["libraries_count", libraries, "functions_count", functions]);
     let engines = Reply::Map(replies!["LUA", counts]);
-    Ok(Reply::Map(replies![
-        "running_script",
-        Reply::Nil,
-        "engines",
-        engines
-    ]))
+    Ok(Reply::Map(replies!["running_script", Reply::Nil, "engines", engines]))
 }

@@ -5,13 +5,7 @@ use crate::args::printable;
 use crate::reply::{Result, fail};
 
 /// Only the first two have an effect. The others concern replicas and cluster mode.
-const FLAGS: [&str; 5] = [
-    "no-writes",
-    "allow-oom",
-    "allow-stale",
-    "no-cluster",
-    "allow-cross-slot-keys",
-];
+const FLAGS: [&str; 5] = ["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
 
 #[derive(Clone, Copy)]
 pub struct Flags([bool; FLAGS.len()]);
@@ -21,10 +15,7 @@ impl Flags {
     pub fn parse(names: &[u8]) -> Result<Self> {
         let mut flags = [false; FLAGS.len()];
         for name in names.split(|byte| *byte == b',').filter(|name| !name.is_empty()) {
-            match FLAGS
-                .iter()
-                .position(|flag| name.eq_ignore_ascii_case(flag.as_bytes()))
-            {
+            match FLAGS.iter().position(|flag| name.eq_ignore_ascii_case(flag.as_bytes())) {
                 Some(index) => flags[index] = true,
                 None => return fail(format!("unknown flag '{}'", printable(name))),
             }
@@ -33,11 +24,7 @@ impl Flags {
     }
 
     pub fn names(self) -> Vec<&'static str> {
-        FLAGS
-            .into_iter()
-            .zip(self.0)
-            .filter_map(|(name, set)| set.then_some(name))
-            .collect()
+        FLAGS.into_iter().zip(self.0).filter_map(|(name, set)| set.then_some(name)).collect()
     }
 
     pub fn read_only(self) -> bool {
@@ -61,10 +48,7 @@ impl<'a> Source<'a> {
     /// `option` is `flags=` for a script, and `name=` for a library.
     pub fn parse(source: &'a [u8], option: &str) -> Result<Self> {
         let Some(rest) = source.strip_prefix(b"#!") else {
-            return Ok(Self {
-                option: None,
-                code: source,
-            });
+            return Ok(Self { option: None, code: source });
         };
         let (line, code) = rest.split_at(memchr::memchr(b'\n', rest).ok_or("no code follows the #! line")?);
         let mut words = line.split(u8::is_ascii_whitespace);
@@ -79,10 +63,7 @@ impl<'a> Source<'a> {
                 _ => return fail(format!("unexpected option '{}' in the #! line", printable(word))),
             };
         }
-        Ok(Self {
-            option: Some(value.unwrap_or_default()),
-            code,
-        })
+        Ok(Self { option: Some(value.unwrap_or_default()), code })
     }
 
     /// A script's code, and its flags if it has a header.

@@ -28,7 +28,6 @@ const MAX_DEPTH: usize = 64;
 const INSTRUCTIONS_PER_CHECK: u32 = 200;
 
 /// The client's node resolves the digests that it knows.
-#[rustfmt::skip]
 pub const COMMANDS: &[Command] = &[
     Command::new("eval", -3, Access::Script, eval),
     Command::new("eval_ro", -3, Access::Read, eval),
@@ -68,11 +67,7 @@ fn compile(source: &[u8]) -> mlua::Result<(Lua, Function)> {
     if source.starts_with(b"\x1b") {
         return Err(mlua::Error::runtime("binary chunks are not allowed"));
     }
-    let script = lua
-        .load(source)
-        .set_name("@user_script")
-        .set_mode(ChunkMode::Text)
-        .into_function()?;
+    let script = lua.load(source).set_name("@user_script").set_mode(ChunkMode::Text).into_function()?;
     Ok((lua, script))
 }
 
@@ -99,9 +94,7 @@ fn eval(store: &Store, args: &mut Args) -> Result {
 /// starts.
 fn invoke(store: &Store, args: &mut Args, code: &[u8], entry: Entry, flags: Option<Flags>) -> Result {
     let count = args.at_least(0)?;
-    let keys = args
-        .take(count as usize)
-        .or(fail("Number of keys can't be greater than number of args"))?;
+    let keys = args.take(count as usize).or(fail("Number of keys can't be greater than number of args"))?;
     let (writable, full) = (store.writable.get(), store.full.get());
     let read_only = args.name.ends_with("_ro");
     match flags.filter(|flags| !flags.read_only()) {
@@ -109,9 +102,7 @@ fn invoke(store: &Store, args: &mut Args, code: &[u8], entry: Entry, flags: Opti
         Some(flags) if full && !flags.allows_oom() => return Err(crate::limit::exceeded()),
         _ => {}
     }
-    store
-        .writable
-        .set(writable && !read_only && !flags.is_some_and(Flags::read_only));
+    store.writable.set(writable && !read_only && !flags.is_some_and(Flags::read_only));
     store.full.set(full && flags.is_none());
     let result = run(store, code, entry, keys, args.rest());
     store.writable.set(writable);
@@ -124,9 +115,7 @@ fn inputs(lua: &Lua, entry: Entry, keys: &[Bytes], arguments: &[Bytes]) -> Resul
     let host = codecs::library(lua)?;
     for (name, words) in [("keys", keys), ("arguments", arguments)] {
         let table = lua.create_table()?;
-        words
-            .iter()
-            .try_for_each(|word| table.raw_push(lua.create_string(word)?))?;
+        words.iter().try_for_each(|word| table.raw_push(lua.create_string(word)?))?;
         host.raw_set(name, table)?;
     }
     host.raw_set("library", !matches!(entry, Entry::Script))?;
@@ -146,24 +135,15 @@ fn run(store: &Store, code: &[u8], entry: Entry, keys: &[Bytes], arguments: &[By
     let may_continue =
         Rc::new(move || failed.borrow().is_none() && clock.instant() < deadline && !interrupted());
     let running = may_continue.clone();
-    let check = move || {
-        running()
-            .then_some(())
-            .ok_or_else(|| mlua::Error::runtime("the script was stopped"))
-    };
+    let check = move || running().then_some(()).ok_or_else(|| mlua::Error::runtime("the script was stopped"));
     let (hook, running) = (check.clone(), may_continue.clone());
-    let triggers = HookTriggers::new()
-        .on_calls()
-        .every_nth_instruction(INSTRUCTIONS_PER_CHECK);
+    let triggers = HookTriggers::new().on_calls().every_nth_instruction(INSTRUCTIONS_PER_CHECK);
     lua.set_hook(triggers, move |_, _| hook().map(|()| VmState::Continue))?;
 
     let host = inputs(&lua, entry, keys, arguments)?;
     host.raw_set("seed", store.random(i32::MAX.into())?)?;
     host.raw_set("check", lua.create_function(move |_, ()| check())?)?;
-    host.raw_set(
-        "sha1hex",
-        lua.create_function(|_, text: LuaString| Ok(digest(&text.as_bytes())))?,
-    )?;
+    host.raw_set("sha1hex", lua.create_function(|_, text: LuaString| Ok(digest(&text.as_bytes())))?)?;
     host.raw_set(
         "find",
         lua.create_function(move |lua, arguments| pattern::find(lua, arguments, &*running))?,
@@ -198,10 +178,7 @@ fn run(store: &Store, code: &[u8], entry: Entry, keys: &[Bytes], arguments: &[By
         Ok((false, other)) => format!("the script raised a {}", other.type_name()),
         Err(error) => describe(&error),
     };
-    fail(message.replace(
-        "not enough memory",
-        "the script exceeded its memory limit of 64 MiB",
-    ))
+    fail(message.replace("not enough memory", "the script exceeded its memory limit of 64 MiB"))
 }
 
 fn excerpt(text: &LuaString) -> String {
@@ -219,18 +196,11 @@ fn call(store: &Store, values: &[Value]) -> Result {
             _ => return fail("Command arguments must be strings or integers"),
         };
         size.update(|size| size + word.len());
-        if size.get() > crate::MAX_MESSAGE_BYTES {
-            fail("the command exceeds 16 MiB")
-        } else {
-            Ok(word)
-        }
+        if size.get() > crate::MAX_MESSAGE_BYTES { fail("the command exceeds 16 MiB") } else { Ok(word) }
     };
     let words = values.iter().map(word).collect::<Result<Vec<_>>>()?;
     let command = commands::find(&words)?.0;
-    if ["eval", "fcall", "function", "config"]
-        .iter()
-        .any(|prefix| command.name.starts_with(prefix))
-    {
+    if ["eval", "fcall", "function", "config"].iter().any(|prefix| command.name.starts_with(prefix)) {
         return fail("This command is not allowed from script");
     }
     let reply = commands::run(store, &words)?;
@@ -251,19 +221,16 @@ fn to_lua(lua: &Lua, reply: Reply) -> mlua::Result<Value> {
         Reply::Double(number) => format_double(number).into_lua(lua),
         Reply::Decimal(text) => text.into_lua(lua),
         Reply::Bulk(bytes) => lua.create_string(bytes).map(Value::String),
-        Reply::Streams(items) => to_lua(
-            lua,
-            items.chunks(2).map(|pair| Reply::Array(pair.to_vec())).collect(),
-        ),
+        Reply::Streams(items) => {
+            to_lua(lua, items.chunks(2).map(|pair| Reply::Array(pair.to_vec())).collect())
+        }
         Reply::Array(items)
         | Reply::Set(items)
         | Reply::Push(items)
         | Reply::Map(items)
         | Reply::Pairs(items) => {
             let table = lua.create_table_with_capacity(items.len(), 0)?;
-            items
-                .into_iter()
-                .try_for_each(|item| table.raw_push(to_lua(lua, item)?))?;
+            items.into_iter().try_for_each(|item| table.raw_push(to_lua(lua, item)?))?;
             Ok(Value::Table(table))
         }
     }
@@ -287,9 +254,6 @@ fn from_table(store: &Store, table: &Table, depth: usize) -> Result {
     match (table.raw_get("err")?, table.raw_get("ok")?) {
         (Value::String(error), _) => text(error).map(Reply::Error),
         (_, Value::String(status)) => text(status).map(Reply::Status),
-        _ => table
-            .sequence_values()
-            .map(|item| from_lua(store, item?, depth + 1))
-            .collect(),
+        _ => table.sequence_values().map(|item| from_lua(store, item?, depth + 1)).collect(),
     }
 }

@@ -49,10 +49,7 @@ pub fn find(
         Capture::Position(index) => number(index + 1),
         Capture::Open(_) => Err(mlua::Error::runtime("unfinished capture")),
     });
-    [number(first + 1), number(end)]
-        .into_iter()
-        .chain(captures)
-        .collect()
+    [number(first + 1), number(end)].into_iter().chain(captures).collect()
 }
 
 /// The start, the end and the captures of the first match at or after `start`.
@@ -65,15 +62,8 @@ pub fn search(
     if pattern.len() > MAX_PATTERN_BYTES {
         return Err("the pattern exceeds 4 KiB");
     }
-    let mut matcher = Matcher {
-        text,
-        captures: Vec::new(),
-        steps: 0,
-        may_continue,
-    };
-    let (pattern, last) = pattern
-        .strip_prefix(b"^")
-        .map_or((pattern, text.len()), |rest| (rest, start));
+    let mut matcher = Matcher { text, captures: Vec::new(), steps: 0, may_continue };
+    let (pattern, last) = pattern.strip_prefix(b"^").map_or((pattern, text.len()), |rest| (rest, start));
     for first in start..=last {
         if let Some(end) = matcher.run(first, pattern, 0)? {
             return Ok(Some((first, end, matcher.captures)));
@@ -87,9 +77,7 @@ impl Matcher<'_> {
         self.steps += steps;
         if self.steps >= STEPS_PER_CHECK {
             self.steps = 0;
-            (self.may_continue)()
-                .then_some(())
-                .ok_or("the script was stopped")?;
+            (self.may_continue)().then_some(()).ok_or("the script was stopped")?;
         }
         Ok(())
     }
@@ -112,10 +100,8 @@ impl Matcher<'_> {
                 }
                 [b'%', b'b', ..] => return Err("unbalanced pattern"),
                 [b'%', b'f', rest @ ..] => {
-                    let (set, rest) = split_item(rest)
-                        .ok()
-                        .filter(|_| rest[0] == b'[')
-                        .ok_or("missing '[' after '%f'")?;
+                    let (set, rest) =
+                        split_item(rest).ok().filter(|_| rest[0] == b'[').ok_or("missing '[' after '%f'")?;
                     let inside = |index: usize| item_matches(set, self.text.get(index).copied().unwrap_or(0));
                     (!inside(at.wrapping_sub(1)) && inside(at)).then_some((at, rest))
                 }
@@ -126,9 +112,7 @@ impl Matcher<'_> {
                         return Err("invalid capture index");
                     };
                     self.spend(end - start)?;
-                    self.text[at..]
-                        .starts_with(&self.text[start..end])
-                        .then_some((at + end - start, rest))
+                    self.text[at..].starts_with(&self.text[start..end]).then_some((at + end - start, rest))
                 }
                 _ => match split_item(pattern)? {
                     (item, [mode @ (b'*' | b'+' | b'-' | b'?'), rest @ ..]) => {
@@ -167,10 +151,7 @@ impl Matcher<'_> {
             }
             end += 1;
         }
-        for end in (at + usize::from(mode == b'+')..=end)
-            .rev()
-            .take_while(|_| mode != b'-')
-        {
+        for end in (at + usize::from(mode == b'+')..=end).rev().take_while(|_| mode != b'-') {
             if let found @ Some(_) = self.run(end, rest, depth + 1)? {
                 return Ok(found);
             }
@@ -193,13 +174,8 @@ impl Matcher<'_> {
             Capture::Open(start) => Some((index, *start)),
             _ => None,
         };
-        let (index, start) = self
-            .captures
-            .iter()
-            .enumerate()
-            .rev()
-            .find_map(open)
-            .ok_or("invalid pattern capture")?;
+        let (index, start) =
+            self.captures.iter().enumerate().rev().find_map(open).ok_or("invalid pattern capture")?;
         self.captures[index] = Capture::Closed(start, at);
         let found = self.run(at, rest, depth + 1)?;
         if found.is_none() {

@@ -30,11 +30,7 @@ pub struct Input {
 
 impl Input {
     pub fn new(rest: Bytes) -> Self {
-        Self {
-            rest,
-            decoded: 0,
-            decompressed: 0,
-        }
+        Self { rest, decoded: 0, decompressed: 0 }
     }
 
     pub fn len(&self) -> usize {
@@ -130,10 +126,7 @@ fn decompress(mut input: Input, length: usize) -> Result<Bytes> {
             short => 2 + usize::from(short),
         };
         let distance = usize::from(u16::from_be_bytes([control & 0x1f, input.byte()?])) + 1;
-        let (start, end) = (
-            out.len().checked_sub(distance).ok_or_else(corrupt)?,
-            out.len() + count,
-        );
+        let (start, end) = (out.len().checked_sub(distance).ok_or_else(corrupt)?, out.len() + count);
         ensure(end <= length)?;
         // A reference may overlap its own output.
         while out.len() < end {

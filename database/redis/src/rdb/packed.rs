@@ -49,13 +49,7 @@ impl Reader {
             }
             Format::Zipmap => Some(2 * input.unsigned(1)?).filter(|count| *count < 2 * 254),
         };
-        Ok(Self {
-            format,
-            input,
-            expected,
-            count: 0,
-            width,
-        })
+        Ok(Self { format, input, expected, count: 0, width })
     }
 
     /// Fails at an end that contradicts the header.
@@ -195,8 +189,7 @@ impl Listpack {
         self.items.extend_from_slice(content);
         for group in (0..groups).rev() {
             let continuation = if group + 1 == groups { 0 } else { 0x80 };
-            self.items
-                .push(((size >> (7 * group)) as u8 & 0x7f) | continuation);
+            self.items.push(((size >> (7 * group)) as u8 & 0x7f) | continuation);
         }
         self.count += 1;
     }

@@ -117,28 +117,16 @@ fn read_node(input: &mut Input, entries: &mut Vec<Entry>) -> Result<()> {
     let (live, _deleted, before) = (node.integer()?, node.integer()?, entries.len());
     // Not counted as elements, because a node may repeat them many times, or never.
     let mut scratch = Input::new(Bytes::new());
-    let shared = (0..node.integer()?)
-        .map(|_| scratch.keep(node.text()?))
-        .collect::<Result<Vec<_>>>()?;
+    let shared = (0..node.integer()?).map(|_| scratch.keep(node.text()?)).collect::<Result<Vec<_>>>()?;
     ensure(node.integer()? == 0)?;
     while !node.at_end()? {
         let flags = node.integer()?;
-        let id = whole([
-            ms.wrapping_add_signed(node.integer()?),
-            sequence.wrapping_add_signed(node.integer()?),
-        ]);
+        let id =
+            whole([ms.wrapping_add_signed(node.integer()?), sequence.wrapping_add_signed(node.integer()?)]);
         let (same, mut fields) = (flags & SAME_FIELDS != 0, Vec::new());
-        let count = if same {
-            shared.len() as i64
-        } else {
-            node.integer()?
-        };
+        let count = if same { shared.len() as i64 } else { node.integer()? };
         for index in 0..count {
-            let name = if same {
-                shared[index as usize].clone()
-            } else {
-                node.text()?
-            };
+            let name = if same { shared[index as usize].clone() } else { node.text()? };
             let value = node.text()?;
             if flags & DELETED == 0 {
                 fields.extend([input.keep(name)?, input.keep(value)?]);
@@ -165,20 +153,13 @@ fn pack_node(entries: &[Entry]) -> Vec<u8> {
     shared.iter().step_by(2).for_each(|name| node.text(name));
     node.integer(0);
     for (id, fields) in entries {
-        let (same, count) = (
-            fields.iter().step_by(2).eq(shared.iter().step_by(2)),
-            fields.len() as i64 / 2,
-        );
+        let (same, count) = (fields.iter().step_by(2).eq(shared.iter().step_by(2)), fields.len() as i64 / 2);
         node.integer(if same { SAME_FIELDS } else { 0 });
         for (half, base) in halves(*id).into_iter().zip(halves(*base)) {
             node.integer(half.wrapping_sub(base).cast_signed());
         }
         if same {
-            fields
-                .iter()
-                .skip(1)
-                .step_by(2)
-                .for_each(|value| node.text(value));
+            fields.iter().skip(1).step_by(2).for_each(|value| node.text(value));
         } else {
             node.integer(count);
             fields.iter().for_each(|text| node.text(text));
@@ -201,11 +182,7 @@ fn read_group(input: &mut Input, format: u8) -> Result<Group> {
     })?;
     let consumers = input.repeat(|input| {
         let (name, seen_ms) = (input.element()?, input.signed(8)?.max(0));
-        let active_ms = if format >= tag::STREAM_3 {
-            input.signed(8)?
-        } else {
-            seen_ms
-        };
+        let active_ms = if format >= tag::STREAM_3 { input.signed(8)? } else { seen_ms };
         let pending = input.repeat(|input| {
             // Each stored row repeats the consumer's name.
             input.keep(name.clone())?;
@@ -213,30 +190,17 @@ fn read_group(input: &mut Input, format: u8) -> Result<Group> {
                 unowned.remove_entry(&input.array()?).ok_or_else(corrupt)?;
             Ok((id, delivered_ms, deliveries))
         })?;
-        Ok(Consumer {
-            name,
-            seen_ms,
-            active_ms: Some(active_ms).filter(|ms| *ms >= 0),
-            pending,
-        })
+        Ok(Consumer { name, seen_ms, active_ms: Some(active_ms).filter(|ms| *ms >= 0), pending })
     })?;
     ensure(unowned.is_empty() && distinct(consumers.iter().map(|consumer| &consumer.name)))?;
-    Ok(Group {
-        name,
-        last,
-        consumers,
-    })
+    Ok(Group { name, last, consumers })
 }
 
 fn put_group(out: &mut Vec<u8>, group: &Group, entries_read: i64) {
     put_string(out, &group.name);
     put_id(out, group.last);
     put_length(out, entries_read as u64);
-    let mut pending: Vec<_> = group
-        .consumers
-        .iter()
-        .flat_map(|consumer| &consumer.pending)
-        .collect();
+    let mut pending: Vec<_> = group.consumers.iter().flat_map(|consumer| &consumer.pending).collect();
     pending.sort_unstable();
     put_length(out, pending.len() as u64);
     for (id, delivered_ms, deliveries) in pending {

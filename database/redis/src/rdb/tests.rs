@@ -36,11 +36,7 @@ fn stream() -> impl Strategy<Value = Stream> {
             max_deleted: [1; 16],
             added: number.max(120),
             entries: entries.into_iter().collect(),
-            groups: vec![Group {
-                name,
-                last: [99; 16],
-                consumers: vec![consumer],
-            }],
+            groups: vec![Group { name, last: [99; 16], consumers: vec![consumer] }],
         }
     })
 }
@@ -73,17 +69,8 @@ fn samples_decode_and_their_prefixes_do_not() {
 
 #[test]
 fn stated_lengths_are_not_believed() {
-    for tag in [
-        tag::STRING,
-        tag::LIST,
-        tag::HASH,
-        tag::LIST_LISTPACKS,
-        tag::STREAM_3,
-    ] {
-        assert_eq!(
-            refusal([&[tag, 0x81], &[0xff; 8][..]].concat()),
-            "ERR Bad data format"
-        );
+    for tag in [tag::STRING, tag::LIST, tag::HASH, tag::LIST_LISTPACKS, tag::STREAM_3] {
+        assert_eq!(refusal([&[tag, 0x81], &[0xff; 8][..]].concat()), "ERR Bad data format");
     }
     let compressed = [&[tag::STRING, 0xc3, 2, 0x81], &[0xff; 8][..], &[0, b'x']].concat();
     assert!(refusal(compressed).contains("32 MiB"));
@@ -95,9 +82,7 @@ fn shared_field_names_count_for_each_entry() {
     [40, 0, 1].into_iter().for_each(|number| node.integer(number));
     node.text(&vec![b'x'; 1 << 20]);
     node.integer(0);
-    (0..40)
-        .flat_map(|ms| [2, ms, 0, 7, 4])
-        .for_each(|number| node.integer(number));
+    (0..40).flat_map(|ms| [2, ms, 0, 7, 4]).for_each(|number| node.integer(number));
     let mut body = vec![tag::STREAM_3, 1];
     put_string(&mut body, &[0; 16]);
     put_string(&mut body, &node.finish());

@@ -30,13 +30,7 @@ pub struct Lookup<'a> {
 impl Lookup<'_> {
     /// Combines the typed comparison with a condition for the index, if there is one.
     pub(super) fn restrict(&self, builder: &mut Builder, exact: String) -> String {
-        let Self {
-            operand,
-            stored,
-            operator,
-            values,
-            ..
-        } = self;
+        let Self { operand, stored, operator, values, .. } = self;
         let is_equality = matches!(*operator, "=" | "IN");
         let is_indexed = operand.column.index_position.is_some();
         let direct = format!("{stored} {operator} ({})", self.parameters.join(", "));
@@ -127,9 +121,7 @@ fn common_unit(values: &[Value]) -> Option<(i64, i64)> {
     let limits = [-1, 1, 1000, 1_000_000, i64::MAX].map(|factor| MAX_UNIX_SECONDS.saturating_mul(factor));
     let mut ranges = limits.windows(2).map(|pair| (pair[0], pair[1]));
     ranges.find(|&(low, high)| {
-        values
-            .iter()
-            .all(|value| matches!(value, Value::Integer(number) if (low..high).contains(number)))
+        values.iter().all(|value| matches!(value, Value::Integer(number) if (low..high).contains(number)))
     })
 }
 

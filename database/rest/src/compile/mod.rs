@@ -31,16 +31,10 @@ pub fn select(query: &Query, parent: Option<&Relation>, shape: Shape) -> Result<
     let mut builder = Builder::default();
     let (columns, fields) = outputs(query)?;
     let mut text = format!("SELECT {} {}", columns.join(", "), builder.source(query, parent)?);
-    let is_grouped = query
-        .fields
-        .iter()
-        .any(|(_, field)| matches!(field, Field::Count));
+    let is_grouped = query.fields.iter().any(|(_, field)| matches!(field, Field::Count));
     if is_grouped && columns.len() > 1 {
-        let groups: Vec<_> = columns
-            .iter()
-            .filter(|column| *column != COUNT)
-            .map(|column| group_key(query, column))
-            .collect();
+        let groups: Vec<_> =
+            columns.iter().filter(|column| *column != COUNT).map(|column| group_key(query, column)).collect();
         text += &format!(" GROUP BY {}", groups.join(", "));
     }
     let mut order = builder.order(query)?;
@@ -55,16 +49,9 @@ pub fn select(query: &Query, parent: Option<&Relation>, shape: Shape) -> Result<
     }
     if is_paged {
         let limit = builder.bind(&Value::Integer(query.limit.unwrap_or(-1)));
-        text += &format!(
-            " LIMIT {limit} OFFSET {}",
-            builder.bind(&Value::Integer(query.offset))
-        );
+        text += &format!(" LIMIT {limit} OFFSET {}", builder.bind(&Value::Integer(query.offset)));
     }
-    Ok(Node {
-        statements: vec![Sql::typed(text, builder.parameters)],
-        fields,
-        shape,
-    })
+    Ok(Node { statements: vec![Sql::typed(text, builder.parameters)], fields, shape })
 }
 
 /// Counts the rows that match a query's filters.
@@ -80,29 +67,19 @@ const COUNT: &str = "count(*)";
 fn outputs(query: &Query) -> Result<(Vec<String>, Fields)> {
     let (mut columns, mut fields) = (Vec::new(), Vec::new());
     let mut add = |expression: String| {
-        columns
-            .iter()
-            .position(|column| *column == expression)
-            .unwrap_or_else(|| {
-                columns.push(expression);
-                columns.len() - 1
-            })
+        columns.iter().position(|column| *column == expression).unwrap_or_else(|| {
+            columns.push(expression);
+            columns.len() - 1
+        })
     };
     for (key, field) in &query.fields {
         let mut nested = |relation: &Relation, node| {
-            Output::Nested(
-                relation.columns.iter().map(|name| add(quote(name))).collect(),
-                node,
-            )
+            Output::Nested(relation.columns.iter().map(|name| add(quote(name))).collect(), node)
         };
         let output = match field {
             Field::Rows(_, inner) if inner.fields.is_empty() => continue,
             Field::Rows(relation, inner) => {
-                let shape = if relation.is_to_one {
-                    Shape::Object
-                } else {
-                    Shape::List
-                };
+                let shape = if relation.is_to_one { Shape::Object } else { Shape::List };
                 nested(relation, select(inner, Some(relation), shape)?)
             }
             Field::RowCount(relation, inner) => nested(relation, Node::scalar(count(inner, Some(relation))?)),
@@ -133,17 +110,12 @@ fn stored(sql: &str) -> String {
 }
 
 fn stored_list(prefix: &str, names: &[String]) -> String {
-    let columns = names
-        .iter()
-        .map(|name| stored(&format!("{prefix}{}", quote(name))));
+    let columns = names.iter().map(|name| stored(&format!("{prefix}{}", quote(name))));
     columns.collect::<Vec<_>>().join(", ")
 }
 
 pub fn list(prefix: &str, names: &[impl AsRef<str>]) -> String {
-    let names: Vec<_> = names
-        .iter()
-        .map(|name| format!("{prefix}{}", quote(name.as_ref())))
-        .collect();
+    let names: Vec<_> = names.iter().map(|name| format!("{prefix}{}", quote(name.as_ref()))).collect();
     names.join(", ")
 }
 
@@ -186,11 +158,8 @@ impl Builder {
     fn source(&mut self, query: &Query, parent: Option<&Relation>) -> Result<String> {
         self.keys = parent.map_or(0, |relation| relation.columns.len());
         let key: Vec<_> = (1..=self.keys).map(|number| format!("?{number}")).collect();
-        let conditions = self.conditions(
-            query,
-            parent.map(|relation| join(relation, &key.join(", "), 0)),
-            0,
-        )?;
+        let conditions =
+            self.conditions(query, parent.map(|relation| join(relation, &key.join(", "), 0)), 0)?;
         Ok(format!("FROM {} t0 WHERE {conditions}", quote(&query.table.name)))
     }
 
@@ -199,11 +168,7 @@ impl Builder {
         let key = stored_list(&format!("t{level}."), &relation.columns);
         let join = join(relation, &key, level + 1);
         let conditions = self.conditions(query, Some(join), level + 1)?;
-        Ok(format!(
-            "FROM {} t{} WHERE {conditions}",
-            quote(&query.table.name),
-            level + 1
-        ))
+        Ok(format!("FROM {} t{} WHERE {conditions}", quote(&query.table.name), level + 1))
     }
 
     fn conditions(&mut self, query: &Query, join: Option<String>, level: usize) -> Result<String> {
@@ -211,10 +176,7 @@ impl Builder {
         for filter in &query.filters {
             conditions.push(self.filter(query, filter, level, true)?);
         }
-        Ok(conditions
-            .into_iter()
-            .reduce(|all, next| all + " AND " + &next)
-            .unwrap_or_else(|| "1".into()))
+        Ok(conditions.into_iter().reduce(|all, next| all + " AND " + &next).unwrap_or_else(|| "1".into()))
     }
 
     /// `is_required` means that no OR or NOT encloses the filter.
@@ -224,15 +186,9 @@ impl Builder {
             return Err(too_complex("its filters exceed 2 MiB of SQL"));
         }
         let mut combine = |filters: &[Filter], operator: &str, empty: &str, is_required| -> Result<String> {
-            let parts = filters
-                .iter()
-                .map(|filter| self.filter(query, filter, level, is_required));
+            let parts = filters.iter().map(|filter| self.filter(query, filter, level, is_required));
             let parts = parts.collect::<Result<Vec<_>>>()?;
-            Ok(if parts.is_empty() {
-                empty.into()
-            } else {
-                format!("({})", parts.join(operator))
-            })
+            Ok(if parts.is_empty() { empty.into() } else { format!("({})", parts.join(operator)) })
         };
         Ok(match filter {
             Filter::All(filters) => combine(filters, " AND ", "1", is_required)?,
@@ -287,19 +243,14 @@ impl Builder {
                 // Unlike LIKE, GLOB is case-sensitive, and an ordinary index serves its prefix.
                 let glob = glob(pattern, "\\")?;
                 if *ignore_case {
-                    format!(
-                        "{subject} ILIKE {} ESCAPE '\\'",
-                        self.bind(&Value::Text(pattern.clone()))
-                    )
+                    format!("{subject} ILIKE {} ESCAPE '\\'", self.bind(&Value::Text(pattern.clone())))
                 } else {
                     format!("{subject} GLOB {}", self.bind(&Value::Text(glob)))
                 }
             }
             Test::Match(_) if !table.is_full_text => {
-                let message = format!(
-                    "Full-text search needs an FTS5 table, and \"{}\" is not one",
-                    table.name
-                );
+                let message =
+                    format!("Full-text search needs an FTS5 table, and \"{}\" is not one", table.name);
                 return Err(Error::new("0A000", message));
             }
             // To FTS5, `rank MATCH` chooses a ranking function and accepts every row.
@@ -326,11 +277,7 @@ impl Builder {
             let has_spellings = matches!(operand.kind(), Kind::Boolean | Kind::Canonical(_));
             let mut term = if let Some(index) = order.embedded {
                 let (relation, inner) = embedded(query, index)?;
-                format!(
-                    "(SELECT {} {})",
-                    operand.sorted("t1."),
-                    self.related(relation, inner, 0)?
-                )
+                format!("(SELECT {} {})", operand.sorted("t1."), self.related(relation, inner, 0)?)
             } else if has_spellings && operand.column.index_position.is_some() {
                 // In the order of the index, a page needs no scan.
                 stored(&operand.value("t0."))
@@ -339,11 +286,7 @@ impl Builder {
             };
             term += if order.descending { " DESC" } else { "" };
             if !order.operand.column.not_null || order.operand.path.is_some() || order.embedded.is_some() {
-                term += if order.nulls_first {
-                    " NULLS FIRST"
-                } else {
-                    " NULLS LAST"
-                };
+                term += if order.nulls_first { " NULLS FIRST" } else { " NULLS LAST" };
             }
             terms.push(term);
         }

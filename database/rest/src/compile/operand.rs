@@ -16,9 +16,7 @@ impl Operand<'_> {
         let column = self.name(prefix);
         match (self.path.as_ref().map(|path| literal(path)), self.as_text) {
             (None, false) => column,
-            (None, true) => self
-                .typed_text(prefix)
-                .unwrap_or_else(|| format!("CAST({column} AS TEXT)")),
+            (None, true) => self.typed_text(prefix).unwrap_or_else(|| format!("CAST({column} AS TEXT)")),
             (Some(path), false) => format!("({column} ->> {path})"),
             (Some(path), true) => format!(
                 "iif(json_type({column}, {path}) IN ('text', 'null'), {column} ->> {path}, {column} -> {path})"
@@ -101,10 +99,7 @@ impl Operand<'_> {
     pub(super) fn comparison(&self, prefix: &str, operator: &str, parameters: &[String]) -> String {
         let left = self.compared(prefix);
         let test = format!("{operator} ({})", parameters.join(", "));
-        let is_number = matches!(
-            self.kind(),
-            Kind::Integer | Kind::Real | Kind::Canonical(Type::Numeric(_))
-        );
+        let is_number = matches!(self.kind(), Kind::Integer | Kind::Real | Kind::Canonical(Type::Numeric(_)));
         if !is_number || matches!(operator, "=" | "IN") || self.column.declared.is_none() {
             return format!("{left} {test}");
         }

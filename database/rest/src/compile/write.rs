@@ -12,15 +12,10 @@ const MAX_INSERT_ROWS: usize = 10_000;
 /// Changes rows. With a shape, the result contains the query's fields for each affected row.
 pub fn write(query: &Query, write: Write, shape: Option<Shape>) -> Result<Node> {
     if !query.order.is_empty() || query.limit.is_some() || query.offset > 0 {
-        return Err(Error::new(
-            "0A000",
-            "A write does not support order, limit or offset",
-        ));
+        return Err(Error::new("0A000", "A write does not support order, limit or offset"));
     }
     let (columns, fields) = outputs(query)?;
-    let returning = shape
-        .map(|_| format!(" RETURNING {}", columns.join(", ")))
-        .unwrap_or_default();
+    let returning = shape.map(|_| format!(" RETURNING {}", columns.join(", "))).unwrap_or_default();
     let table = quote(&query.table.name);
     let statements = match write {
         Write::Insert(..) if !query.filters.is_empty() => {
@@ -29,32 +24,18 @@ pub fn write(query: &Query, write: Write, shape: Option<Shape>) -> Result<Node> 
         Write::Insert(rows, conflict) => insert(query.table, rows, conflict, &returning),
         Write::Update(row) if row.is_empty() => Err(Error::invalid("An update must set at least one column")),
         Write::Update(row) => filtered(query, &format!("UPDATE {table} AS t0 SET"), row, &returning),
-        Write::Delete => filtered(
-            query,
-            &format!("DELETE FROM {table} AS t0"),
-            Vec::new(),
-            &returning,
-        ),
+        Write::Delete => filtered(query, &format!("DELETE FROM {table} AS t0"), Vec::new(), &returning),
     }?;
-    Ok(Node {
-        statements,
-        fields,
-        shape: shape.unwrap_or(Shape::List),
-    })
+    Ok(Node { statements, fields, shape: shape.unwrap_or(Shape::List) })
 }
 
 fn filtered(query: &Query, head: &str, row: Row, returning: &str) -> Result<Vec<Sql>> {
     if query.filters.iter().all(Filter::is_empty) {
         return Err(Error::new("21000", "An update or delete requires a filter"));
     }
-    let assignments = row
-        .into_iter()
-        .map(|(column, value)| (format!("{} = ?", quote(&column.name)), value));
+    let assignments = row.into_iter().map(|(column, value)| (format!("{} = ?", quote(&column.name)), value));
     let (assignments, parameters): (Vec<_>, Vec<_>) = assignments.unzip();
-    let mut builder = Builder {
-        parameters,
-        ..Builder::default()
-    };
+    let mut builder = Builder { parameters, ..Builder::default() };
     let conditions = builder.conditions(query, None, 0)?;
     let text = format!("{head} {} WHERE {conditions}{returning}", assignments.join(", "));
     Ok(vec![Sql::typed(text, builder.parameters)])
@@ -76,10 +57,8 @@ fn insert(
     }
     let (mut statements, mut previous, mut bytes) = (Vec::<Sql>::new(), Vec::new(), 0);
     for row in rows {
-        let (names, values): (Vec<_>, Vec<_>) = row
-            .into_iter()
-            .map(|(column, value)| (&column.name, value))
-            .unzip();
+        let (names, values): (Vec<_>, Vec<_>) =
+            row.into_iter().map(|(column, value)| (&column.name, value)).unzip();
         if let Some(statement) = statements.last_mut().filter(|_| names == previous) {
             statement.bindings.push(values);
             continue;
@@ -88,22 +67,13 @@ fn insert(
         if names.is_empty() {
             text += "DEFAULT VALUES";
         } else {
-            text += &format!(
-                "({}) VALUES ({})",
-                list("", &names),
-                vec!["?"; names.len()].join(", ")
-            );
-            text += &conflict
-                .as_ref()
-                .map(|conflict| upsert(conflict, &names))
-                .unwrap_or_default();
+            text += &format!("({}) VALUES ({})", list("", &names), vec!["?"; names.len()].join(", "));
+            text += &conflict.as_ref().map(|conflict| upsert(conflict, &names)).unwrap_or_default();
         }
         text += returning;
         bytes += text.len();
         if bytes > MAX_STATEMENT_BYTES {
-            return Err(too_complex(
-                "too many rows differ in their columns; insert fewer at once",
-            ));
+            return Err(too_complex("too many rows differ in their columns; insert fewer at once"));
         }
         statements.push(Sql::typed(text, values));
         previous = names;
@@ -113,10 +83,7 @@ fn insert(
 
 pub fn check_insert_size(rows: usize) -> Result<()> {
     match rows > MAX_INSERT_ROWS {
-        true => Err(Error::new(
-            "54000",
-            format!("An insert is limited to {MAX_INSERT_ROWS} rows"),
-        )),
+        true => Err(Error::new("54000", format!("An insert is limited to {MAX_INSERT_ROWS} rows"))),
         false => Ok(()),
     }
 }

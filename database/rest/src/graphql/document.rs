@@ -43,18 +43,13 @@ impl Document {
             .iter()
             .filter(|(name, _)| operation_name.is_none() || name.map(Name::as_str) == operation_name);
         let (Some((_, operation)), None) = (operations.next(), operations.next()) else {
-            return Err(ServerError::new(
-                "operationName must name one operation of the document",
-                None,
-            ));
+            return Err(ServerError::new("operationName must name one operation of the document", None));
         };
         let operation = operation.node.clone();
         for definition in &operation.variable_definitions {
             let name = &definition.node.name.node;
             if let Some(default) = &definition.node.default_value {
-                variables
-                    .entry(name.clone())
-                    .or_insert_with(|| default.node.clone());
+                variables.entry(name.clone()).or_insert_with(|| default.node.clone());
             }
             if !definition.node.var_type.node.nullable
                 && variables.get(name).is_none_or(|value| *value == Value::Null)
@@ -65,11 +60,7 @@ impl Document {
                 ));
             }
         }
-        Ok(Self {
-            ast,
-            operation,
-            variables,
-        })
+        Ok(Self { ast, operation, variables })
     }
 
     pub fn is_mutation(&self) -> bool {
@@ -88,11 +79,7 @@ impl Document {
     }
 
     fn collect<'d>(&'d self, set: &'d SelectionSet, fields: &mut Vec<Selected<'d>>) -> Result<()> {
-        for selection in set
-            .items
-            .iter()
-            .filter(|item| self.is_included(item.node.directives()))
-        {
+        for selection in set.items.iter().filter(|item| self.is_included(item.node.directives())) {
             match &selection.node {
                 Selection::InlineFragment(fragment) => {
                     self.collect(&fragment.node.selection_set.node, fields)?
@@ -107,15 +94,9 @@ impl Document {
                     let is_same = |other: &Field| {
                         other.name == field.name
                             && other.arguments.len() == field.arguments.len()
-                            && other
-                                .arguments
-                                .iter()
-                                .all(|argument| field.arguments.contains(argument))
+                            && other.arguments.iter().all(|argument| field.arguments.contains(argument))
                     };
-                    match fields
-                        .iter_mut()
-                        .find(|other| other.field.response_key() == field.response_key())
-                    {
+                    match fields.iter_mut().find(|other| other.field.response_key() == field.response_key()) {
                         Some(other) if is_same(other.field) => other.children.push(children),
                         Some(_) => {
                             return Err(Error::invalid(format!(
@@ -123,10 +104,7 @@ impl Document {
                                 field.response_key()
                             )));
                         }
-                        None => fields.push(Selected {
-                            field,
-                            children: vec![children],
-                        }),
+                        None => fields.push(Selected { field, children: vec![children] }),
                     }
                 }
             }
@@ -136,10 +114,7 @@ impl Document {
 
     fn is_included(&self, directives: &[Positioned<Directive>]) -> bool {
         directives.iter().all(|directive| {
-            let condition = directive
-                .node
-                .get_argument("if")
-                .and_then(|input| self.resolve(&input.node));
+            let condition = directive.node.get_argument("if").and_then(|input| self.resolve(&input.node));
             let is_true = condition == Some(Value::Boolean(true));
             match directive.node.name.node.as_str() {
                 "skip" => !is_true,
@@ -151,8 +126,7 @@ impl Document {
 
     /// An argument's value, unless it is absent or null.
     pub fn argument(&self, field: &Field, name: &str) -> Option<Value> {
-        self.resolve(&field.get_argument(name)?.node)
-            .filter(|value| *value != Value::Null)
+        self.resolve(&field.get_argument(name)?.node).filter(|value| *value != Value::Null)
     }
 
     /// Fails if an argument uses a variable that has no value.
@@ -162,9 +136,7 @@ impl Document {
         };
         let check = |variable: Name| match self.variables.contains_key(&variable) {
             true => Ok(Value::Null),
-            false => Err(Error::invalid(format!(
-                "The variable ${variable} in \"{name}\" has no value"
-            ))),
+            false => Err(Error::invalid(format!("The variable ${variable} in \"{name}\" has no value"))),
         };
         input.node.clone().into_const_with(check).map(drop)
     }
@@ -172,16 +144,12 @@ impl Document {
     fn resolve(&self, input: &Input) -> Option<Value> {
         match input {
             Input::Variable(name) => self.variables.get(name).cloned(),
-            Input::List(items) => Some(Value::List(
-                items
-                    .iter()
-                    .map(|item| self.resolve(item).unwrap_or_default())
-                    .collect(),
-            )),
+            Input::List(items) => {
+                Some(Value::List(items.iter().map(|item| self.resolve(item).unwrap_or_default()).collect()))
+            }
             Input::Object(members) => {
-                let members = members
-                    .iter()
-                    .filter_map(|(name, item)| Some((name.clone(), self.resolve(item)?)));
+                let members =
+                    members.iter().filter_map(|(name, item)| Some((name.clone(), self.resolve(item)?)));
                 Some(Value::Object(members.collect()))
             }
             constant => constant.clone().into_const(),
@@ -218,10 +186,7 @@ fn skip_until<'t>(mut text: &'t [u8], ends: &[&[u8]], escapes: &[&[u8]]) -> Opti
         if let Some(after) = ends.iter().find_map(|end| text.strip_prefix(*end)) {
             return Some(after);
         }
-        text = escapes
-            .iter()
-            .find_map(|escape| text.strip_prefix(*escape))
-            .unwrap_or(&text[1..]);
+        text = escapes.iter().find_map(|escape| text.strip_prefix(*escape)).unwrap_or(&text[1..]);
     }
     None
 }
@@ -244,10 +209,8 @@ impl<'d> Budget<'d> {
             complexity: 0,
             argument_bytes: 0,
         };
-        let definitions = ast
-            .operations
-            .iter()
-            .flat_map(|(_, operation)| &operation.node.variable_definitions);
+        let definitions =
+            ast.operations.iter().flat_map(|(_, operation)| &operation.node.variable_definitions);
         let defaults = definitions
             .filter_map(|item| Some((&item.node.name.node, &item.node.default_value.as_ref()?.node)));
         for (name, value) in variables.iter().chain(defaults) {
@@ -258,11 +221,7 @@ impl<'d> Budget<'d> {
             budget.directives(&operation.node.directives)?;
             budget.selections(&operation.node.selection_set.node, 0, None)?;
         }
-        match ast
-            .fragments
-            .keys()
-            .find(|name| !budget.used_fragments.contains(name))
-        {
+        match ast.fragments.keys().find(|name| !budget.used_fragments.contains(name)) {
             Some(name) => Err(Error::invalid(format!("The fragment \"{name}\" is never used"))),
             None => Ok(()),
         }
@@ -274,9 +233,7 @@ impl<'d> Budget<'d> {
             check_depth(depth)?;
             self.complexity += weight.unwrap_or(1);
             if self.complexity > MAX_COMPLEXITY {
-                return Err(too_complex(format_args!(
-                    "it selects more than {MAX_COMPLEXITY} fields"
-                )));
+                return Err(too_complex(format_args!("it selects more than {MAX_COMPLEXITY} fields")));
             }
             self.directives(selection.node.directives())?;
             match &selection.node {
@@ -307,9 +264,7 @@ impl<'d> Budget<'d> {
     }
 
     fn directives(&mut self, directives: &[Positioned<Directive>]) -> Result<()> {
-        directives
-            .iter()
-            .try_for_each(|directive| self.arguments(&directive.node.arguments))
+        directives.iter().try_for_each(|directive| self.arguments(&directive.node.arguments))
     }
 
     fn arguments(&mut self, arguments: &[(Positioned<Name>, Positioned<Input>)]) -> Result<()> {
@@ -327,10 +282,7 @@ impl<'d> Budget<'d> {
         Ok(8 + match input {
             Input::Variable(name) => self.variable_bytes.get(name).copied().unwrap_or(0),
             Input::String(text) => text.len(),
-            Input::List(items) => items
-                .iter()
-                .map(|item| self.size(item, depth + 1))
-                .sum::<Result<_>>()?,
+            Input::List(items) => items.iter().map(|item| self.size(item, depth + 1)).sum::<Result<_>>()?,
             Input::Object(members) => members
                 .iter()
                 .map(|(name, item)| Ok(name.len() + self.size(item, depth + 1)?))

@@ -51,19 +51,10 @@ fn parameters(request: &mut Request) -> Result<Parameters> {
         Method::GET => {
             let query = request.take_parameter("query");
             let query = query.ok_or_else(|| Error::invalid("The query parameter is missing"))?;
-            let operation_name = request
-                .take_parameter("operationName")
-                .filter(|name| !name.is_empty());
-            let variables = request
-                .take_parameter("variables")
-                .filter(|text| !text.is_empty());
+            let operation_name = request.take_parameter("operationName").filter(|name| !name.is_empty());
+            let variables = request.take_parameter("variables").filter(|text| !text.is_empty());
             let variables = serde_json::from_str(variables.as_deref().unwrap_or("null"));
-            variables.map(|variables| Parameters {
-                query,
-                operation_name,
-                variables,
-                _extensions: None,
-            })
+            variables.map(|variables| Parameters { query, operation_name, variables, _extensions: None })
         }
         _ => return Err(message::method_not_allowed(&request.head.method)),
     };
@@ -71,20 +62,11 @@ fn parameters(request: &mut Request) -> Result<Parameters> {
 }
 
 pub async fn respond(server: &Server, mut connection: Connection, request: &mut Request) -> Result<Response> {
-    let Parameters {
-        query,
-        operation_name,
-        variables,
-        ..
-    } = parameters(request)?;
+    let Parameters { query, operation_name, variables, .. } = parameters(request)?;
     let document = match Document::parse(&query, operation_name.as_deref(), variables.unwrap_or_default()) {
         Ok(document) => document,
         Err(error) => {
-            return Ok(failure(
-                request,
-                StatusCode::BAD_REQUEST,
-                json!({"errors": [error]}),
-            ));
+            return Ok(failure(request, StatusCode::BAD_REQUEST, json!({"errors": [error]})));
         }
     };
     if document.is_mutation() {
@@ -98,11 +80,7 @@ pub async fn respond(server: &Server, mut connection: Connection, request: &mut 
             Ok(prepared) => prepared,
             Err(_) if connection.refresh().await? => continue,
             Err(errors) => {
-                return Ok(failure(
-                    request,
-                    StatusCode::BAD_REQUEST,
-                    json!({"errors": errors}),
-                ));
+                return Ok(failure(request, StatusCode::BAD_REQUEST, json!({"errors": errors})));
             }
         };
         if document.operation.ty == OperationType::Subscription {
@@ -113,26 +91,14 @@ pub async fn respond(server: &Server, mut connection: Connection, request: &mut 
             Ok(None) => continue,
             Err(error) => {
                 let status = message::status(&error);
-                return Ok(failure(
-                    request,
-                    status,
-                    json!({"data": null, "errors": [server_error(error)]}),
-                ));
+                return Ok(failure(request, status, json!({"data": null, "errors": [server_error(error)]})));
             }
         };
         let member = |(key, json): (String, Option<String>)| {
-            format!(
-                "{}:{}",
-                json_string(&key),
-                json.or_else(|| outcomes.next()).unwrap_or_default()
-            )
+            format!("{}:{}", json_string(&key), json.or_else(|| outcomes.next()).unwrap_or_default())
         };
         let data = layout.into_iter().map(member).collect::<Vec<_>>().join(",");
-        return Ok(message::json(
-            StatusCode::OK,
-            media_type(request),
-            format!("{{\"data\":{{{data}}}}}"),
-        ));
+        return Ok(message::json(StatusCode::OK, media_type(request), format!("{{\"data\":{{{data}}}}}")));
     }
 }
 
@@ -147,18 +113,12 @@ async fn prepare(
     let build = || stead_runtime::blocking(move || Types::build(&source.catalog));
     let types = schema.graphql.get_or_try_init(build).await.map_err(errors)?;
     let introspection = validate(types, document, operation_name).await?;
-    let planner = Planner {
-        catalog: &schema.catalog,
-        names: &types.names,
-        document,
-    };
+    let planner = Planner { catalog: &schema.catalog, names: &types.names, document };
     let (mut layout, mut steps) = (Vec::new(), Vec::new());
     for selected in document.root_fields().map_err(errors)? {
         let key = &selected.field.response_key().node;
         let json = match (selected.field.name.node.as_str(), &introspection) {
-            ("_tables", _) => Some(json!(Vec::from_iter(
-                types.names.iter().map(|names| &names.type_name)
-            ))),
+            ("_tables", _) => Some(json!(Vec::from_iter(types.names.iter().map(|names| &names.type_name)))),
             (name, Value::Object(data)) if name.starts_with("__") => Some(json!(data.get(key))),
             _ => {
                 steps.push(planner.step(&selected).map_err(errors)?);
@@ -196,17 +156,11 @@ async fn validate(
             operation.node.ty = OperationType::Query;
         }
     }
-    let mut request = async_graphql::Request::new("")
-        .variables(document.variables.clone())
-        .only_introspection();
+    let mut request =
+        async_graphql::Request::new("").variables(document.variables.clone()).only_introspection();
     request.operation_name = operation_name.map(String::from);
     request.set_parsed_query(ast);
-    types
-        .schema
-        .execute(request)
-        .await
-        .into_result()
-        .map(|response| response.data)
+    types.schema.execute(request).await.into_result().map(|response| response.data)
 }
 
 struct Subscription {
@@ -220,27 +174,19 @@ impl Subscription {
         catalog: &Catalog,
         plan: impl for<'a> FnOnce(&Planner<'a>, usize, &document::Selected<'a>) -> Result<T>,
     ) -> Result<T> {
-        let planner = Planner {
-            catalog,
-            names: &names::assign(catalog),
-            document: &self.document,
-        };
+        let planner = Planner { catalog, names: &names::assign(catalog), document: &self.document };
         if let [selected] = self.document.root_fields()?.as_slice()
             && let (table, names::Root::Changes) = planner.root(selected)?
         {
             return plan(&planner, table, selected);
         }
-        Err(Error::invalid(
-            "A subscription must select exactly one change feed",
-        ))
+        Err(Error::invalid("A subscription must select exactly one change feed"))
     }
 }
 
 impl Subscriber for Subscription {
     fn plan(&self, catalog: &Catalog, cursor: Cursor) -> Result<Step> {
-        self.with_field(catalog, |planner, table, selected| {
-            planner.page(table, selected, cursor)
-        })
+        self.with_field(catalog, |planner, table, selected| planner.page(table, selected, cursor))
     }
 
     fn event(&self, page: &str) -> String {
@@ -248,10 +194,7 @@ impl Subscriber for Subscription {
     }
 
     fn error_event(&self, error: &Error) -> String {
-        format!(
-            "event: next\ndata: {}\n\nevent: complete\ndata:\n\n",
-            error_json(error)
-        )
+        format!("event: next\ndata: {}\n\nevent: complete\ndata:\n\n", error_json(error))
     }
 }
 
@@ -262,20 +205,11 @@ async fn subscribe(
     request: &Request,
 ) -> Result<Response> {
     if !request.accepts(EVENT_STREAM) {
-        return Err(Error::new(
-            "PGRST107",
-            "A subscription requires the header Accept: text/event-stream",
-        ));
+        return Err(Error::new("PGRST107", "A subscription requires the header Accept: text/event-stream"));
     }
-    let mut subscription = Subscription {
-        document,
-        key: String::new(),
-    };
+    let mut subscription = Subscription { document, key: String::new() };
     let (key, mut cursor) = subscription.with_field(&connection.schema.catalog, |planner, _, selected| {
-        Ok((
-            json_string(&selected.field.response_key().node),
-            planner.cursor(selected)?,
-        ))
+        Ok((json_string(&selected.field.response_key().node), planner.cursor(selected)?))
     })?;
     (subscription.key, cursor.after) = (key, request.last_event_id()?.or(cursor.after));
     feed::subscribe(server, connection, cursor, subscription).await
@@ -284,10 +218,7 @@ async fn subscribe(
 fn server_error(error: Error) -> ServerError {
     let mut extensions = ErrorExtensionValues::default();
     extensions.set("code", error.sqlstate);
-    ServerError {
-        extensions: Some(extensions),
-        ..ServerError::new(error.message, None)
-    }
+    ServerError { extensions: Some(extensions), ..ServerError::new(error.message, None) }
 }
 
 fn error_json(error: &Error) -> String {
@@ -295,21 +226,13 @@ fn error_json(error: &Error) -> String {
 }
 
 fn media_type(request: &Request) -> &'static str {
-    if request.accepts(GRAPHQL_RESPONSE) {
-        GRAPHQL_RESPONSE
-    } else {
-        JSON
-    }
+    if request.accepts(GRAPHQL_RESPONSE) { GRAPHQL_RESPONSE } else { JSON }
 }
 
 /// The response to a well-formed request that failed. With `application/json`, its status is always 200.
 fn failure(request: &Request, status: StatusCode, body: serde_json::Value) -> Response {
     let is_legacy = media_type(request) == JSON && !request.accepts(EVENT_STREAM);
-    message::json(
-        if is_legacy { StatusCode::OK } else { status },
-        media_type(request),
-        body.to_string(),
-    )
+    message::json(if is_legacy { StatusCode::OK } else { status }, media_type(request), body.to_string())
 }
 
 pub fn error_response(request: &Request, error: &Error) -> Response {
@@ -318,15 +241,6 @@ pub fn error_response(request: &Request, error: &Error) -> Response {
 
 /// Plans the root fields that the planner accepts, for fuzzing.
 pub fn plan_unvalidated(catalog: &Catalog, document: &Document) -> Vec<Step> {
-    let planner = Planner {
-        catalog,
-        names: &names::assign(catalog),
-        document,
-    };
-    document
-        .root_fields()
-        .iter()
-        .flatten()
-        .flat_map(|selected| planner.step(selected))
-        .collect()
+    let planner = Planner { catalog, names: &names::assign(catalog), document };
+    document.root_fields().iter().flatten().flat_map(|selected| planner.step(selected)).collect()
 }

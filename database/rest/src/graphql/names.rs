@@ -54,10 +54,7 @@ pub struct Names {
 
 impl Names {
     pub fn member(&self, name: &str) -> Option<Member> {
-        self.members
-            .iter()
-            .find(|(candidate, _)| candidate == name)
-            .map(|(_, member)| *member)
+        self.members.iter().find(|(candidate, _)| candidate == name).map(|(_, member)| *member)
     }
 }
 
@@ -67,15 +64,9 @@ pub fn assign(catalog: &Catalog) -> Vec<Names> {
     let names = catalog.tables.iter().map(|table| {
         let type_name = claim(&mut used, &table.name, |name| {
             let types = TYPE_SUFFIXES.iter().map(|suffix| format!("{name}{suffix}"));
-            types
-                .chain(roots(table, name).into_iter().map(|(name, _)| name))
-                .collect()
+            types.chain(roots(table, name).into_iter().map(|(name, _)| name)).collect()
         });
-        Names {
-            roots: roots(table, &type_name),
-            type_name,
-            members: members(catalog, table),
-        }
+        Names { roots: roots(table, &type_name), type_name, members: members(catalog, table) }
     });
     names.collect()
 }
@@ -83,11 +74,7 @@ pub fn assign(catalog: &Catalog) -> Vec<Names> {
 fn roots(table: &Table, name: &str) -> Vec<(String, Root)> {
     let roots = [
         (name.to_owned(), Root::Rows, true),
-        (
-            format!("{name}_by_pk"),
-            Root::ByKey,
-            !table.primary_key.is_empty(),
-        ),
+        (format!("{name}_by_pk"), Root::ByKey, !table.primary_key.is_empty()),
         (format!("{name}_count"), Root::Count, true),
         (format!("{name}_feed"), Root::Changes, table.feed.is_some()),
         (format!("insert_{name}"), Root::Insert, table.is_ordinary),
@@ -95,10 +82,7 @@ fn roots(table: &Table, name: &str) -> Vec<(String, Root)> {
         (format!("update_{name}"), Root::Update, table.is_ordinary),
         (format!("delete_{name}"), Root::Delete, table.is_ordinary),
     ];
-    roots
-        .into_iter()
-        .filter_map(|(name, root, exists)| exists.then_some((name, root)))
-        .collect()
+    roots.into_iter().filter_map(|(name, root, exists)| exists.then_some((name, root))).collect()
 }
 
 fn members(catalog: &Catalog, table: &Table) -> Vec<(String, Member)> {
@@ -125,10 +109,7 @@ fn members(catalog: &Catalog, table: &Table) -> Vec<(String, Member)> {
         };
         let name = claim(&mut used, &name, only);
         if !relation.is_to_one {
-            members.push((
-                claim(&mut used, &format!("{name}_count"), only),
-                Member::RelationCount(index),
-            ));
+            members.push((claim(&mut used, &format!("{name}_count"), only), Member::RelationCount(index)));
         }
         members.push((name, Member::Relation(index)));
     }
@@ -138,11 +119,7 @@ fn members(catalog: &Catalog, table: &Table) -> Vec<(String, Member)> {
 /// Makes a name valid, and adds a number to it if any of the names derived from it is in use.
 fn claim(used: &mut HashSet<String>, name: &str, derive: impl Fn(&str) -> Vec<String>) -> String {
     let mut base = name.replace(|character: char| !character.is_ascii_alphanumeric(), "_");
-    if !base
-        .strip_prefix('_')
-        .unwrap_or(&base)
-        .starts_with(|c: char| c.is_ascii_alphabetic())
-    {
+    if !base.strip_prefix('_').unwrap_or(&base).starts_with(|c: char| c.is_ascii_alphabetic()) {
         base.insert(0, 'x');
     }
     let (mut name, mut number) = (base.clone(), 1);

@@ -24,11 +24,7 @@ impl<'a> Planner<'a> {
         let find = |(table, names): (usize, &Names)| {
             Some((table, names.roots.iter().find(|(root, _)| root == name)?.1))
         };
-        self.names
-            .iter()
-            .enumerate()
-            .find_map(find)
-            .ok_or_else(|| unknown(name))
+        self.names.iter().enumerate().find_map(find).ok_or_else(|| unknown(name))
     }
 
     pub fn step(&self, selected: &Selected<'a>) -> Result<Step> {
@@ -48,26 +44,16 @@ impl<'a> Planner<'a> {
                 return compile::select(&self.by_key(table, selected)?, None, Shape::Object).map(Step::read);
             }
             Root::Count => {
-                return Ok(Step::read(Node::scalar(compile::count(
-                    &self.query(table, selected)?,
-                    None,
-                )?)));
+                return Ok(Step::read(Node::scalar(compile::count(&self.query(table, selected)?, None)?)));
             }
             Root::Changes => return self.page(table, selected, self.cursor(selected)?),
             Root::Insert => Write::Insert(objects()?, None),
             Root::Upsert => {
                 let columns = argument("on_conflict").unwrap_or(Value::List(Vec::new()));
-                let columns = items(&columns)
-                    .iter()
-                    .map(|name| Ok(self.column(table, text(name)?)?.name.clone()));
+                let columns =
+                    items(&columns).iter().map(|name| Ok(self.column(table, text(name)?)?.name.clone()));
                 let merge = argument("ignore_duplicates") != Some(Value::Boolean(true));
-                Write::Insert(
-                    objects()?,
-                    Some(Conflict {
-                        columns: columns.collect::<Result<_>>()?,
-                        merge,
-                    }),
-                )
+                Write::Insert(objects()?, Some(Conflict { columns: columns.collect::<Result<_>>()?, merge }))
             }
             Root::Update => Write::Update(self.row(table, &argument("set").unwrap_or_default())?),
             Root::Delete => Write::Delete,
@@ -78,10 +64,7 @@ impl<'a> Planner<'a> {
     }
 
     pub fn cursor(&self, selected: &Selected) -> Result<Cursor> {
-        Ok(Cursor {
-            after: self.number(selected, "after")?,
-            limit: self.number(selected, "limit")?,
-        })
+        Ok(Cursor { after: self.number(selected, "after")?, limit: self.number(selected, "limit")? })
     }
 
     pub fn page(&self, table: usize, selected: &Selected<'a>, cursor: Cursor) -> Result<Step> {
@@ -130,26 +113,14 @@ impl<'a> Planner<'a> {
         plan: impl Fn(&str, &Selected<'a>) -> Result<T>,
     ) -> Result<Vec<(String, T)>> {
         let child = |child: &Selected<'a>| {
-            Ok((
-                child.field.response_key().to_string(),
-                plan(&child.field.name.node, child)?,
-            ))
+            Ok((child.field.response_key().to_string(), plan(&child.field.name.node, child)?))
         };
-        self.document
-            .fields(&selected.children)?
-            .iter()
-            .map(child)
-            .collect()
+        self.document.fields(&selected.children)?.iter().map(child).collect()
     }
 
     /// A query with the selected fields.
     fn selection(&self, table: usize, selected: &Selected<'a>) -> Result<Query<'a>> {
-        let (
-            Table {
-                columns, relations, ..
-            },
-            names,
-        ) = (self.table(table), &self.names[table]);
+        let (Table { columns, relations, .. }, names) = (self.table(table), &self.names[table]);
         let fields = self.children(selected, |name, child| {
             let related = |index: usize| self.query(relations[index].target, child);
             Ok(match names.member(name) {
@@ -160,10 +131,7 @@ impl<'a> Planner<'a> {
                 None => return Err(unknown(name)),
             })
         })?;
-        Ok(Query {
-            fields,
-            ..Query::new(self.table(table))
-        })
+        Ok(Query { fields, ..Query::new(self.table(table)) })
     }
 
     /// A query with the selected fields, filter, order and page.
@@ -172,31 +140,17 @@ impl<'a> Planner<'a> {
         if let Some(filter) = self.document.argument(selected.field, "where") {
             query.filters.push(self.filter(table, &filter)?);
         }
-        for item in self
-            .document
-            .argument(selected.field, "order_by")
-            .iter()
-            .flat_map(items)
-        {
+        for item in self.document.argument(selected.field, "order_by").iter().flat_map(items) {
             for (name, direction) in members(item)?.filter(|(_, direction)| **direction != Value::Null) {
                 let direction = text(direction)?;
-                let found = super::types::DIRECTIONS
-                    .into_iter()
-                    .find(|(name, ..)| *name == direction);
+                let found = super::types::DIRECTIONS.into_iter().find(|(name, ..)| *name == direction);
                 let (_, descending, nulls_first) = found.ok_or_else(|| unknown(direction))?;
                 let operand = Operand::new(self.column(table, name)?);
-                query.order.push(Order {
-                    embedded: None,
-                    operand,
-                    descending,
-                    nulls_first,
-                });
+                query.order.push(Order { embedded: None, operand, descending, nulls_first });
             }
         }
-        (query.limit, query.offset) = (
-            self.number(selected, "limit")?,
-            self.number(selected, "offset")?.unwrap_or(0),
-        );
+        (query.limit, query.offset) =
+            (self.number(selected, "limit")?, self.number(selected, "offset")?.unwrap_or(0));
         Ok(query)
     }
 
@@ -204,25 +158,15 @@ impl<'a> Planner<'a> {
         let mut query = self.selection(table, selected)?;
         for (name, _) in &selected.field.arguments {
             let column = self.column(table, &name.node)?;
-            let value = self
-                .document
-                .argument(selected.field, &name.node)
-                .unwrap_or_default();
+            let value = self.document.argument(selected.field, &name.node).unwrap_or_default();
             query.filters.push(condition(column, "eq", &value)?);
         }
         Ok(query)
     }
 
     fn filter(&self, table: usize, filter: &Value) -> Result<Filter<'a>> {
-        let Table {
-            columns, relations, ..
-        } = self.table(table);
-        let each = |list| {
-            items(list)
-                .iter()
-                .map(|filter| self.filter(table, filter))
-                .collect::<Result<_>>()
-        };
+        let Table { columns, relations, .. } = self.table(table);
+        let each = |list| items(list).iter().map(|filter| self.filter(table, filter)).collect::<Result<_>>();
         let filters = members(filter)?.map(|(name, value)| {
             Ok(match (name.as_str(), self.names[table].member(name)) {
                 ("_and", _) => Filter::All(each(value)?),
@@ -236,13 +180,7 @@ impl<'a> Planner<'a> {
                 (_, Some(Member::Relation(index))) => {
                     let relation = &relations[index];
                     let filters = vec![self.filter(relation.target, value)?];
-                    Filter::Exists(
-                        relation,
-                        Query {
-                            filters,
-                            ..Query::new(self.table(relation.target))
-                        },
-                    )
+                    Filter::Exists(relation, Query { filters, ..Query::new(self.table(relation.target)) })
                 }
                 _ => return Err(unknown(name)),
             })
@@ -262,27 +200,19 @@ impl<'a> Planner<'a> {
 fn condition<'a>(column: &'a Column, operator: &str, value: &Value) -> Result<Filter<'a>> {
     let test = match (operator, value) {
         (_, Value::Null) => {
-            return Err(Error::invalid(format!(
-                "\"{operator}\" cannot compare with null; use is_null"
-            )));
+            return Err(Error::invalid(format!("\"{operator}\" cannot compare with null; use is_null")));
         }
         ("is_null", Value::Boolean(is_null)) => Test::Is(if *is_null { "NULL" } else { "NOT NULL" }),
-        ("in", _) => Test::In(
-            items(value)
-                .iter()
-                .map(|item| sql_value(column, item))
-                .collect::<Result<_>>()?,
-        ),
-        ("like" | "ilike", _) => Test::Like {
-            pattern: text(value)?.into(),
-            ignore_case: operator == "ilike",
-        },
+        ("in", _) => {
+            Test::In(items(value).iter().map(|item| sql_value(column, item)).collect::<Result<_>>()?)
+        }
+        ("like" | "ilike", _) => {
+            Test::Like { pattern: text(value)?.into(), ignore_case: operator == "ilike" }
+        }
         ("search", _) => Test::Match(search::web_search(text(value)?)?),
         _ => {
-            let (_, sql) = OPERATORS
-                .iter()
-                .find(|(name, _)| *name == operator)
-                .ok_or_else(|| unknown(operator))?;
+            let (_, sql) =
+                OPERATORS.iter().find(|(name, _)| *name == operator).ok_or_else(|| unknown(operator))?;
             Test::Compare(sql, sql_value(column, value)?)
         }
     };
@@ -308,10 +238,7 @@ fn items(value: &Value) -> &[Value] {
 fn members(value: &Value) -> Result<impl Iterator<Item = (&Name, &Value)>> {
     match value {
         Value::Object(members) => Ok(members.iter()),
-        _ => Err(Error::invalid(format!(
-            "Expected an input object, found {:.60}",
-            value.to_string()
-        ))),
+        _ => Err(Error::invalid(format!("Expected an input object, found {:.60}", value.to_string()))),
     }
 }
 
@@ -319,10 +246,7 @@ fn text(value: &Value) -> Result<&str> {
     match value {
         Value::String(text) => Ok(text),
         Value::Enum(name) => Ok(name),
-        _ => Err(Error::invalid(format!(
-            "Expected a string, found {:.60}",
-            value.to_string()
-        ))),
+        _ => Err(Error::invalid(format!("Expected a string, found {:.60}", value.to_string()))),
     }
 }
 

@@ -28,12 +28,8 @@ pub struct Types {
 impl Types {
     pub fn build(catalog: &Catalog) -> Result<Self> {
         let names = names::assign(catalog);
-        let exists = |root| {
-            names
-                .iter()
-                .flat_map(|names| &names.roots)
-                .any(|(_, candidate)| *candidate == root)
-        };
+        let exists =
+            |root| names.iter().flat_map(|names| &names.roots).any(|(_, candidate)| *candidate == root);
         let (has_mutations, has_feeds) = (exists(Root::Insert), exists(Root::Changes));
         let mut query = Object::new("Query").field(field("_tables", TypeRef::named_nn_list_nn("String"), []));
         let (mut mutation, mut subscription) = (Object::new("Mutation"), Subscription::new("Subscription"));
@@ -63,20 +59,12 @@ impl Types {
         types.push(query.into());
         types.extend(has_mutations.then(|| mutation.into()));
         types.extend(has_feeds.then(|| subscription.into()));
-        let builder = Schema::build(
-            "Query",
-            has_mutations.then_some("Mutation"),
-            has_feeds.then_some("Subscription"),
-        );
-        let builder = types
-            .into_iter()
-            .fold(builder, |builder, item| builder.register(item));
+        let builder =
+            Schema::build("Query", has_mutations.then_some("Mutation"), has_feeds.then_some("Subscription"));
+        let builder = types.into_iter().fold(builder, |builder, item| builder.register(item));
         match builder.limit_recursive_depth(MAX_DEPTH).finish() {
             Ok(schema) => Ok(Self { schema, names }),
-            Err(error) => Err(Error::new(
-                "XX000",
-                format!("Cannot build the GraphQL schema: {error}"),
-            )),
+            Err(error) => Err(Error::new("XX000", format!("Cannot build the GraphQL schema: {error}"))),
         }
     }
 }
@@ -107,13 +95,9 @@ fn scalar(kind: Kind) -> &'static str {
 
 fn common_types() -> Vec<Type> {
     let mut types = vec![
-        Scalar::new("Blob")
-            .description("Bytes, as \\x followed by hexadecimal digits.")
-            .into(),
+        Scalar::new("Blob").description("Bytes, as \\x followed by hexadecimal digits.").into(),
         Scalar::new("JSON").description("Any JSON value.").into(),
-        Enum::new("Direction")
-            .items(DIRECTIONS.map(|(name, ..)| name))
-            .into(),
+        Enum::new("Direction").items(DIRECTIONS.map(|(name, ..)| name)).into(),
     ];
     for name in ["Int", "Float", "String", "Boolean", "Blob", "JSON", "Search"] {
         let (scalar, text_operators): (_, &[&str]) = match name {
@@ -125,11 +109,7 @@ fn common_types() -> Vec<Type> {
         let operators = comparisons
             .chain([optional_list("in", scalar), optional("is_null", "Boolean")])
             .chain(text_operators.iter().map(|operator| optional(operator, "String")));
-        types.push(
-            operators
-                .fold(InputObject::new(format!("{name}Filter")), InputObject::field)
-                .into(),
-        );
+        types.push(operators.fold(InputObject::new(format!("{name}Filter")), InputObject::field).into());
     }
     types
 }
@@ -162,10 +142,7 @@ fn signature(table: &Table, names: &Names, root: Root) -> (TypeRef, Vec<InputVal
                 key.map(|((name, _), column)| InputValue::new(name, TypeRef::named_nn(scalar(column.kind))));
             (TypeRef::named(name), key.collect())
         }
-        Root::Count => (
-            TypeRef::named_nn("Int"),
-            vec![optional("where", format!("{name}Filter"))],
-        ),
+        Root::Count => (TypeRef::named_nn("Int"), vec![optional("where", format!("{name}Filter"))]),
         Root::Changes => (
             TypeRef::named_nn(format!("{name}ChangePage")),
             vec![optional("after", "Int"), optional("limit", "Int")],
@@ -173,11 +150,7 @@ fn signature(table: &Table, names: &Names, root: Root) -> (TypeRef, Vec<InputVal
         Root::Insert => (rows, vec![objects]),
         Root::Upsert => (
             rows,
-            vec![
-                objects,
-                optional_list("on_conflict", "String"),
-                optional("ignore_duplicates", "Boolean"),
-            ],
+            vec![objects, optional_list("on_conflict", "String"), optional("ignore_duplicates", "Boolean")],
         ),
         Root::Update => (rows, vec![required("where", "Filter"), required("set", "Input")]),
         Root::Delete => (rows, vec![required("where", "Filter")]),
@@ -191,10 +164,8 @@ fn table_types(table: &Table, names: &Names, all_names: &[Names]) -> Vec<Type> {
         .field(optional_list("_and", &filter_name))
         .field(optional_list("_or", &filter_name))
         .field(optional("_not", &filter_name));
-    let (mut order, mut input) = (
-        InputObject::new(format!("{name}Order")),
-        InputObject::new(format!("{name}Input")),
-    );
+    let (mut order, mut input) =
+        (InputObject::new(format!("{name}Order")), InputObject::new(format!("{name}Input")));
     for (member_name, member) in &names.members {
         let target = |index: usize| &all_names[table.relations[index].target].type_name;
         let (output, arguments) = match *member {
@@ -210,56 +181,31 @@ fn table_types(table: &Table, names: &Names, all_names: &[Names]) -> Vec<Type> {
                 if !column.is_generated {
                     input = input.field(optional(member_name, scalar));
                 }
-                (
-                    if column.not_null {
-                        TypeRef::named_nn(scalar)
-                    } else {
-                        TypeRef::named(scalar)
-                    },
-                    Vec::new(),
-                )
+                (if column.not_null { TypeRef::named_nn(scalar) } else { TypeRef::named(scalar) }, Vec::new())
             }
             Member::Relation(index) => {
                 filter = filter.field(optional(member_name, format!("{}Filter", target(index))));
                 match table.relations[index].is_to_one {
                     true => (TypeRef::named(target(index)), Vec::new()),
-                    false => (
-                        TypeRef::named_nn_list_nn(target(index)),
-                        list_arguments(target(index)),
-                    ),
+                    false => (TypeRef::named_nn_list_nn(target(index)), list_arguments(target(index))),
                 }
             }
-            Member::RelationCount(index) => (
-                TypeRef::named_nn("Int"),
-                vec![optional("where", format!("{}Filter", target(index)))],
-            ),
+            Member::RelationCount(index) => {
+                (TypeRef::named_nn("Int"), vec![optional("where", format!("{}Filter", target(index)))])
+            }
         };
         object = object.field(field(member_name, output, arguments));
     }
     let mut types = vec![object.into(), filter.into(), order.into()];
     types.extend(table.is_ordinary.then(|| input.into()));
     if table.feed.is_some() {
-        let scalars = [
-            ("position", "Int"),
-            ("time", "String"),
-            ("operation", "String"),
-            ("key", "JSON"),
-        ];
+        let scalars = [("position", "Int"), ("time", "String"), ("operation", "String"), ("key", "JSON")];
         let fields = scalars.map(|(name, scalar)| field(name, TypeRef::named_nn(scalar), []));
-        let change = fields
-            .into_iter()
-            .fold(Object::new(format!("{name}Change")), Object::field);
+        let change = fields.into_iter().fold(Object::new(format!("{name}Change")), Object::field);
         let page = Object::new(format!("{name}ChangePage"))
             .field(field("position", TypeRef::named_nn("Int"), []))
-            .field(field(
-                "changes",
-                TypeRef::named_nn_list_nn(change.type_name()),
-                [],
-            ));
-        types.extend([
-            change.field(field("row", TypeRef::named(name), [])).into(),
-            page.into(),
-        ]);
+            .field(field("changes", TypeRef::named_nn_list_nn(change.type_name()), []));
+        types.extend([change.field(field("row", TypeRef::named(name), [])).into(), page.into()]);
     }
     types
 }

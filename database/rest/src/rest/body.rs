@@ -25,24 +25,18 @@ pub fn rows<'a>(
     };
     check_insert_size(objects.len())?;
     if objects.len() * columns.map_or(0, <[String]>::len) > MAX_VALUES {
-        return Err(Error::new(
-            "54000",
-            format!("An insert is limited to {MAX_VALUES} values"),
-        ));
+        return Err(Error::new("54000", format!("An insert is limited to {MAX_VALUES} values")));
     }
     let row = |object: &RawValue| {
         let object: BTreeMap<String, &RawValue> = parse(object.get().as_bytes())?;
         let names: Vec<_> = match columns {
-            Some(columns) => columns
-                .iter()
-                .filter(|name| !use_defaults || object.contains_key(*name))
-                .collect(),
+            Some(columns) => {
+                columns.iter().filter(|name| !use_defaults || object.contains_key(*name)).collect()
+            }
             None => object.keys().collect(),
         };
         let cell = |name: &String| {
-            let column = table
-                .column(name)
-                .map_err(|error| Error::new("PGRST204", error.message))?;
+            let column = table.column(name).map_err(|error| Error::new("PGRST204", error.message))?;
             let json = object.get(name).map_or("null", |value| value.get());
             Ok((column, column.assign(json)?))
         };
@@ -59,9 +53,6 @@ pub fn rows<'a>(
 
 fn parse<'de, T: Deserialize<'de>>(json: &'de [u8]) -> Result<T> {
     serde_json::from_slice(json).map_err(|error| {
-        Error::new(
-            "PGRST102",
-            format!("The body must be a JSON object or an array of objects: {error}"),
-        )
+        Error::new("PGRST102", format!("The body must be a JSON object or an array of objects: {error}"))
     })
 }

@@ -24,15 +24,9 @@ impl Subscriber for Reader {
             ("time".into(), ChangeField::Time),
             ("operation".into(), ChangeField::Operation),
             ("key".into(), ChangeField::Key),
-            (
-                "row".into(),
-                ChangeField::Row(url::parse(catalog, table, &self.parameters)?),
-            ),
+            ("row".into(), ChangeField::Row(url::parse(catalog, table, &self.parameters)?)),
         ];
-        let page = [
-            ("position".into(), PageField::Position),
-            ("changes".into(), PageField::Changes(change)),
-        ];
+        let page = [("position".into(), PageField::Position), ("changes".into(), PageField::Changes(change))];
         feed::page(catalog, table, cursor, &page)
     }
 
@@ -70,26 +64,15 @@ async fn read(
     request: &mut Request,
 ) -> Result<Response> {
     let resumed = request.last_event_id()?;
-    let mut number = |name| {
-        request
-            .take_parameter(name)
-            .map(|text| non_negative(&text, name))
-            .transpose()
-    };
-    let cursor = Cursor {
-        after: resumed.or(number("after")?),
-        limit: number("limit")?,
-    };
+    let mut number = |name| request.take_parameter(name).map(|text| non_negative(&text, name)).transpose();
+    let cursor = Cursor { after: resumed.or(number("after")?), limit: number("limit")? };
     if request.parameters.iter().any(|(key, _)| key != "select") {
         return Err(Error::new(
             "PGRST100",
             "A change feed takes only the parameters after, limit and select",
         ));
     }
-    let reader = Reader {
-        table: table.into(),
-        parameters: std::mem::take(&mut request.parameters),
-    };
+    let reader = Reader { table: table.into(), parameters: std::mem::take(&mut request.parameters) };
     if request.accepts(EVENT_STREAM) {
         return feed::subscribe(server, connection, cursor, reader).await;
     }

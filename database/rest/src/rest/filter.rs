@@ -38,11 +38,7 @@ pub fn group<'a>(scanner: &mut Scanner, query: &Query<'a>, is_or: bool, depth: u
         condition(scanner, subject, true)
     })?;
     scanner.expect(")")?;
-    Ok(if is_or {
-        Filter::Any(filters)
-    } else {
-        Filter::All(filters)
-    })
+    Ok(if is_or { Filter::Any(filters) } else { Filter::All(filters) })
 }
 
 /// Parses `[not.]operator.value`. Outside a group, the value extends to the end and is never quoted.
@@ -51,9 +47,7 @@ pub fn condition<'a>(scanner: &mut Scanner, subject: Subject<'a>, in_group: bool
     let operand = match subject {
         Subject::Operand(operand) => operand,
         Subject::Embedded(index) => {
-            return scanner
-                .expect("is.null")
-                .map(|()| Filter::Embedded(index).negate_if(!negate));
+            return scanner.expect("is.null").map(|()| Filter::Embedded(index).negate_if(!negate));
         }
     };
     let operator = scanner.name()?;
@@ -67,21 +61,10 @@ pub fn condition<'a>(scanner: &mut Scanner, subject: Subject<'a>, in_group: bool
     }
     let build = |text: &str| Ok(Filter::Test(operand.clone(), test(&operand, &operator, text)?));
     let filter = if all || any {
-        let filters = scanner
-            .values('{', '}')?
-            .iter()
-            .map(|text| build(text))
-            .collect::<Result<_>>()?;
-        if all {
-            Filter::All(filters)
-        } else {
-            Filter::Any(filters)
-        }
+        let filters = scanner.values('{', '}')?.iter().map(|text| build(text)).collect::<Result<_>>()?;
+        if all { Filter::All(filters) } else { Filter::Any(filters) }
     } else if operator == "in" {
-        let values = scanner
-            .values('(', ')')?
-            .into_iter()
-            .map(|text| candidates(&operand, &text));
+        let values = scanner.values('(', ')')?.into_iter().map(|text| candidates(&operand, &text));
         let values = values.collect::<Result<Vec<_>>>()?.concat();
         Filter::Test(operand, Test::In(values))
     } else if in_group {
@@ -94,10 +77,7 @@ pub fn condition<'a>(scanner: &mut Scanner, subject: Subject<'a>, in_group: bool
 
 fn test(operand: &Operand, operator: &str, text: &str) -> Result<Test> {
     Ok(match operator {
-        "like" | "ilike" => Test::Like {
-            pattern: text.replace('*', "%"),
-            ignore_case: operator == "ilike",
-        },
+        "like" | "ilike" => Test::Like { pattern: text.replace('*', "%"), ignore_case: operator == "ilike" },
         "is" => Test::Is(match text.to_ascii_lowercase().as_str() {
             "null" | "unknown" => "NULL",
             "not_null" => "NOT NULL",
@@ -116,10 +96,7 @@ fn test(operand: &Operand, operator: &str, text: &str) -> Result<Test> {
         "wfts" => Test::Match(search::web_search(text)?),
         _ => {
             let Some((_, sql)) = OPERATORS.iter().find(|(name, _)| *name == operator) else {
-                return Err(Error::new(
-                    "PGRST100",
-                    format!("The operator \"{operator}\" is not supported"),
-                ));
+                return Err(Error::new("PGRST100", format!("The operator \"{operator}\" is not supported")));
             };
             match candidates(operand, text)? {
                 values if values.len() > 1 && operator == "eq" => Test::In(values),

@@ -23,14 +23,10 @@ pub async fn respond(
     resource: &[&str],
     request: &mut Request,
 ) -> Result<Response> {
-    let mut profiles = ["accept-profile", "content-profile"]
-        .into_iter()
-        .filter_map(|name| request.header(name));
+    let mut profiles =
+        ["accept-profile", "content-profile"].into_iter().filter_map(|name| request.header(name));
     if profiles.any(|profile| !matches!(profile, "public" | "main")) {
-        return Err(Error::new(
-            "PGRST106",
-            "A database has only the schema \"public\"",
-        ));
+        return Err(Error::new("PGRST106", "A database has only the schema \"public\""));
     }
     match resource {
         [] => list_tables(connection, request).await,
@@ -49,11 +45,7 @@ async fn list_tables(mut connection: Connection, request: &Request) -> Result<Re
         let columns: Vec<_> = table.visible_columns().map(|column| &column.name).collect();
         json!({"name": table.name, "columns": columns, "primary_key": table.primary_key, "change_feed": table.feed.is_some()})
     });
-    Ok(message::json(
-        StatusCode::OK,
-        JSON,
-        tables.collect::<serde_json::Value>().to_string(),
-    ))
+    Ok(message::json(StatusCode::OK, JSON, tables.collect::<serde_json::Value>().to_string()))
 }
 
 pub fn invalid_path() -> Error {

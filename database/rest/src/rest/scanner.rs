@@ -17,34 +17,20 @@ impl<'t> Scanner<'t> {
         let position = self.text[..self.text.len() - self.rest.len()].chars().count() + 1;
         Error::new(
             "PGRST100",
-            format!(
-                "Cannot parse \"{:.200}\": expected {what} at position {position}",
-                self.text
-            ),
+            format!("Cannot parse \"{:.200}\": expected {what} at position {position}", self.text),
         )
     }
 
     pub fn eat(&mut self, token: &str) -> bool {
-        self.rest
-            .strip_prefix(token)
-            .map(|rest| self.rest = rest)
-            .is_some()
+        self.rest.strip_prefix(token).map(|rest| self.rest = rest).is_some()
     }
 
     pub fn expect(&mut self, token: &str) -> Result<()> {
-        if self.eat(token) {
-            Ok(())
-        } else {
-            Err(self.expected(&format!("\"{token}\"")))
-        }
+        if self.eat(token) { Ok(()) } else { Err(self.expected(&format!("\"{token}\""))) }
     }
 
     pub fn finish(&self) -> Result<()> {
-        if self.rest.is_empty() {
-            Ok(())
-        } else {
-            Err(self.expected("the end"))
-        }
+        if self.rest.is_empty() { Ok(()) } else { Err(self.expected("the end")) }
     }
 
     pub fn take(&mut self, length: usize) -> &'t str {
@@ -72,11 +58,7 @@ impl<'t> Scanner<'t> {
         let is_end = |(index, character): &(usize, char)| {
             ",.:()!\"*".contains(*character) || self.rest[*index..].starts_with("->")
         };
-        let length = self
-            .rest
-            .char_indices()
-            .find(is_end)
-            .map_or(self.rest.len(), |(index, _)| index);
+        let length = self.rest.char_indices().find(is_end).map_or(self.rest.len(), |(index, _)| index);
         match self.take(length).trim() {
             "" => Err(self.expected("a name")),
             name => Ok(name.to_owned()),
@@ -87,20 +69,14 @@ impl<'t> Scanner<'t> {
     pub fn value(&mut self, close: char) -> Result<String> {
         match self.eat("\"") {
             true => self.quoted(),
-            false => Ok(self
-                .take(self.rest.find([',', close]).unwrap_or(self.rest.len()))
-                .to_owned()),
+            false => Ok(self.take(self.rest.find([',', close]).unwrap_or(self.rest.len())).to_owned()),
         }
     }
 
     pub fn values(&mut self, open: char, close: char) -> Result<Vec<String>> {
         self.expect(&open.to_string())?;
         let is_empty = self.rest.starts_with(close);
-        let values = if is_empty {
-            Vec::new()
-        } else {
-            self.separated(|scanner| scanner.value(close))?
-        };
+        let values = if is_empty { Vec::new() } else { self.separated(|scanner| scanner.value(close))? };
         self.expect(&close.to_string()).map(|()| values)
     }
 

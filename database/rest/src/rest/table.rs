@@ -26,22 +26,14 @@ struct Preferences {
 
 impl Preferences {
     fn parse(request: &Request) -> Result<Self> {
-        let mut preferences = Self {
-            single: request.accepts(OBJECT),
-            ..Self::default()
-        };
+        let mut preferences = Self { single: request.accepts(OBJECT), ..Self::default() };
         let json_types = [JSON, "application/vnd.pgrst.array+json", "application/*", "*/*"];
         let accepts_json =
             request.header("accept").is_none() || json_types.iter().any(|name| request.accepts(name));
         if !preferences.single && !accepts_json {
-            return Err(Error::new(
-                "PGRST107",
-                format!("The supported media types are {JSON} and {OBJECT}"),
-            ));
+            return Err(Error::new("PGRST107", format!("The supported media types are {JSON} and {OBJECT}")));
         }
-        let is_strict = request
-            .header_items("prefer")
-            .any(|item| item == "handling=strict");
+        let is_strict = request.header_items("prefer").any(|item| item == "handling=strict");
         for item in request.header_items("prefer") {
             match item.split_once('=').unwrap_or_default() {
                 ("count", "exact" | "planned" | "estimated") => preferences.count = true,
@@ -55,10 +47,7 @@ impl Preferences {
                 }
                 ("return", "minimal") | ("missing", "null") | ("tx", "commit") | ("handling", _) => {}
                 _ if is_strict => {
-                    return Err(Error::new(
-                        "PGRST122",
-                        format!("The preference {item} is not supported"),
-                    ));
+                    return Err(Error::new("PGRST122", format!("The preference {item} is not supported")));
                 }
                 _ => {}
             }
@@ -82,14 +71,8 @@ impl Preferences {
             Some(json) => message::json(status, if self.single { OBJECT } else { JSON }, json),
             None => message::empty(status),
         };
-        let range = if rows > 0 {
-            format!("{first}-{}", first + rows - 1)
-        } else {
-            "*".into()
-        };
-        let total = total
-            .filter(|_| self.count)
-            .map_or("*".into(), |total| total.to_string());
+        let range = if rows > 0 { format!("{first}-{}", first + rows - 1) } else { "*".into() };
+        let total = total.filter(|_| self.count).map_or("*".into(), |total| total.to_string());
         set_header(&mut response, header::CONTENT_RANGE, &format!("{range}/{total}"));
         response
     }
@@ -108,21 +91,14 @@ pub async fn respond(connection: Connection, table: &str, request: &mut Request)
 
 /// The offset and limit that the parameters and the `Range` header have in common.
 fn page(request: &mut Request) -> Result<(i64, Option<i64>)> {
-    let mut number = |name| {
-        request
-            .take_parameter(name)
-            .map(|text| non_negative(&text, name))
-            .transpose()
-    };
+    let mut number = |name| request.take_parameter(name).map(|text| non_negative(&text, name)).transpose();
     let mut first = number("offset")?.unwrap_or(0);
     let mut end = number("limit")?.map(|limit| first.saturating_add(limit));
     if let Some(range) = request.header("range") {
         let parse = || {
             let (from, to) = range.trim_start_matches("items=").split_once('-')?;
-            let (from, to): (i64, i64) = (
-                from.parse().ok()?,
-                if to.is_empty() { i64::MAX } else { to.parse().ok()? },
-            );
+            let (from, to): (i64, i64) =
+                (from.parse().ok()?, if to.is_empty() { i64::MAX } else { to.parse().ok()? });
             (from <= to).then_some((from, to.saturating_add(1)))
         };
         let (from, to) =
@@ -144,15 +120,9 @@ async fn read(
     let outcome = connection.run(|catalog| {
         let mut query = url::parse(catalog, catalog.table(table)?, &request.parameters)?;
         (query.offset, query.limit) = (offset, if only_count { Some(0) } else { limit });
-        let summary = (preferences.count || only_count)
-            .then(|| compile::count(&query, None))
-            .transpose()?;
+        let summary = (preferences.count || only_count).then(|| compile::count(&query, None)).transpose()?;
         let step = Step::read(compile::select(&query, None, preferences.shape())?);
-        Ok(Step {
-            summary,
-            exactly_one: preferences.single,
-            ..step
-        })
+        Ok(Step { summary, exactly_one: preferences.single, ..step })
     });
     let outcome = outcome.await?;
     let (json, rows) = match outcome.summary {
@@ -192,19 +162,13 @@ async fn write(
         let rows = || body::rows(table, &request.body, columns.as_deref(), preferences.use_defaults);
         let write = match request.head.method {
             Method::POST => {
-                let conflict = |merge| Conflict {
-                    columns: unique.clone().unwrap_or_default(),
-                    merge,
-                };
+                let conflict = |merge| Conflict { columns: unique.clone().unwrap_or_default(), merge };
                 Write::Insert(rows()?, preferences.merge.map(conflict))
             }
             Method::PATCH => match <[_; 1]>::try_from(rows()?) {
                 Ok([row]) => Write::Update(row),
                 Err(_) => {
-                    return Err(Error::new(
-                        "PGRST102",
-                        "The body of an update must be one JSON object",
-                    ));
+                    return Err(Error::new("PGRST102", "The body of an update must be one JSON object"));
                 }
             },
             _ => Write::Delete,
@@ -214,11 +178,7 @@ async fn write(
             write,
             preferences.representation.then(|| preferences.shape()),
         )?);
-        Ok(Step {
-            exactly_one: preferences.single,
-            max_affected: preferences.max_affected,
-            ..step
-        })
+        Ok(Step { exactly_one: preferences.single, max_affected: preferences.max_affected, ..step })
     });
     let outcome = outcome.await?;
     if preferences.rollback {

@@ -17,9 +17,7 @@ pub fn parse<'a>(
     table: &'a Table,
     parameters: &[(String, String)],
 ) -> Result<Query<'a>> {
-    let select = parameters
-        .iter()
-        .rfind(|(key, value)| key == "select" && !value.is_empty());
+    let select = parameters.iter().rfind(|(key, value)| key == "select" && !value.is_empty());
     let mut scanner = Scanner::new(select.map_or("*", |(_, value)| value));
     let mut query = Query::new(table);
     let mut parser = SelectParser { catalog, fields: 0 };
@@ -43,15 +41,9 @@ impl<'a> SelectParser<'a> {
     fn item(&mut self, scanner: &mut Scanner, query: &mut Query<'a>, depth: usize) -> Result<()> {
         check_depth(depth)?;
         let table = query.table;
-        self.fields += if scanner.rest.starts_with('*') {
-            table.columns.len()
-        } else {
-            1
-        };
+        self.fields += if scanner.rest.starts_with('*') { table.columns.len() } else { 1 };
         if self.fields > MAX_FIELDS {
-            return Err(too_complex(format_args!(
-                "it selects more than {MAX_FIELDS} fields"
-            )));
+            return Err(too_complex(format_args!("it selects more than {MAX_FIELDS} fields")));
         }
         if scanner.eat("*") {
             let columns = table.visible_columns();
@@ -117,29 +109,18 @@ impl<'a> SelectParser<'a> {
                     hint == relation.hint || hint == format!("{owner}_{}_fkey", relation.hint)
                 })
         };
-        match table
-            .relations
-            .iter()
-            .filter(matches)
-            .collect::<Vec<_>>()
-            .as_slice()
-        {
+        match table.relations.iter().filter(matches).collect::<Vec<_>>().as_slice() {
             [relation] => Ok(relation),
             [] => Err(Error::new(
                 "PGRST200",
                 format!("No foreign key relates \"{}\" to \"{name}\"", table.name),
             )),
             several => {
-                let choices: Vec<_> = several
-                    .iter()
-                    .map(|relation| format!("{name}!{}", relation.hint))
-                    .collect();
+                let choices: Vec<_> =
+                    several.iter().map(|relation| format!("{name}!{}", relation.hint)).collect();
                 Err(Error::new(
                     "PGRST201",
-                    format!(
-                        "The relation \"{name}\" is ambiguous; use {}",
-                        choices.join(" or ")
-                    ),
+                    format!("The relation \"{name}\" is ambiguous; use {}", choices.join(" or ")),
                 ))
             }
         }
@@ -174,10 +155,7 @@ pub fn find_embedded(query: &Query, name: &str) -> Result<usize> {
     };
     let index = find(false).or_else(|| find(true));
     index.ok_or_else(|| {
-        Error::new(
-            "PGRST108",
-            format!("\"{name}\" is not an embedded relation in the select parameter"),
-        )
+        Error::new("PGRST108", format!("\"{name}\" is not an embedded relation in the select parameter"))
     })
 }
 
@@ -231,10 +209,5 @@ fn order<'a>(scanner: &mut Scanner, query: &Query<'a>) -> Result<Order<'a>> {
     }
     let descending = !scanner.eat(".asc") && scanner.eat(".desc");
     let nulls_first = scanner.eat(".nullsfirst") || (!scanner.eat(".nullslast") && descending);
-    Ok(Order {
-        embedded,
-        operand,
-        descending,
-        nulls_first,
-    })
+    Ok(Order { embedded, operand, descending, nulls_first })
 }

@@ -12,16 +12,11 @@ use tempfile::tempdir;
 fn stored(node: &Node, prefix: &str) -> Vec<bool> {
     let values = samples(prefix).into_iter().skip(1);
     let blocks = values.map(|(_, value)| Block::raw(value[..value.len().min(1 << 20)].to_owned().into()));
-    blocks
-        .map(|block| node.context().store.contains(&block.cid))
-        .collect()
+    blocks.map(|block| node.context().store.contains(&block.cid)).collect()
 }
 
 async fn wait_for_three_voters(node: &Node) {
-    eventually("three voters", async || {
-        node.cluster().await.unwrap().voters.len() == 3
-    })
-    .await;
+    eventually("three voters", async || node.cluster().await.unwrap().voters.len() == 3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -42,10 +37,7 @@ async fn values_survive_gc_rebuilds_a_crash_and_a_restore() {
         let request = format!("CAS race-{round} 0 winner");
         let mut responses: [String; 2] = tokio::join!(client.send(&request), other.send(&request)).into();
         responses.sort();
-        assert!(
-            responses[0] == "CONFLICT" && responses[1].starts_with("OK"),
-            "{responses:?}"
-        );
+        assert!(responses[0] == "CONFLICT" && responses[1].starts_with("OK"), "{responses:?}");
     }
 
     // The first `delete` event is a new kind, so it relies on the stored report of the dead member.
@@ -64,10 +56,7 @@ async fn values_survive_gc_rebuilds_a_crash_and_a_restore() {
     let nodes = [first, second, third];
     for node in &nodes {
         assert!(node.rebuild_views().await.unwrap().equal);
-        eventually("GC", async || {
-            gc(node).await.is_ok() && stored(node, "deleted") == [false; 3]
-        })
-        .await;
+        eventually("GC", async || gc(node).await.is_ok() && stored(node, "deleted") == [false; 3]).await;
         assert_eq!(stored(node, "kept"), [true; 3]);
     }
     nodes[2].backup(backup).await.unwrap();
@@ -122,10 +111,7 @@ async fn a_member_without_the_module_refuses_gc_and_loses_nothing() {
     let first = with_kv(a).start().await.unwrap();
     let second = join(without_kv(b).name("plain"), &first).await.unwrap();
     let response = Client::of(&first).await.send("SET a 1").await;
-    assert!(
-        response.contains("plain") && response.contains("support for kv/set"),
-        "{response}"
-    );
+    assert!(response.contains("plain") && response.contains("support for kv/set"), "{response}");
     gc(&second).await.unwrap();
     second.stop().await.unwrap();
 
@@ -140,23 +126,10 @@ async fn a_member_without_the_module_refuses_gc_and_loses_nothing() {
     client.fill("meanwhile").await;
     assert_eq!(client.send("CAS before-100 0 x").await, "CONFLICT");
     let reason = "module kv has state in the log";
-    for refused in [
-        gc(&second).await.err().unwrap(),
-        second.backup(backup).await.err().unwrap(),
-    ] {
-        assert!(
-            refused.is(codes::MODULE_STATE) && refused.message.contains(reason),
-            "{refused}"
-        );
+    for refused in [gc(&second).await.err().unwrap(), second.backup(backup).await.err().unwrap()] {
+        assert!(refused.is(codes::MODULE_STATE) && refused.message.contains(reason), "{refused}");
     }
-    assert!(
-        second
-            .doctor()
-            .await
-            .checks
-            .iter()
-            .any(|check| check.message.contains(reason))
-    );
+    assert!(second.doctor().await.checks.iter().any(|check| check.message.contains(reason)));
     second.stop().await.unwrap();
 
     let second = with_kv(b).start().await.unwrap();
@@ -184,11 +157,7 @@ async fn a_disabled_module_keeps_its_data_and_any_program_restores_it() {
     node.backup(backup).await.unwrap();
     node.stop().await.unwrap();
     without_kv(restored).restore(backup, None).await.unwrap();
-    for marker in [
-        data.join("format"),
-        backup.join("stead-backup"),
-        restored.join("format"),
-    ] {
+    for marker in [data.join("format"), backup.join("stead-backup"), restored.join("format")] {
         assert_eq!(std::fs::read_to_string(marker).unwrap(), "2\n");
     }
 
@@ -209,24 +178,13 @@ async fn the_recovery_report_names_lost_values() {
     first.stop().await.unwrap();
     let directory = recovery::hold(b.path()).unwrap();
     let report = async |program: Builder| {
-        recovery::losses(&directory, &program.registry().unwrap(), |_, _| {})
-            .await
-            .unwrap()
+        recovery::losses(&directory, &program.registry().unwrap(), |_, _| {}).await.unwrap()
     };
     assert_eq!(report(with_kv(b.path())).await.lost.objects, 0);
-    assert!(
-        report(without_kv(b.path()))
-            .await
-            .unchecked
-            .unwrap()
-            .contains("module kv")
-    );
+    assert!(report(without_kv(b.path())).await.unchecked.unwrap().contains("module kv"));
     for pack in std::fs::read_dir(b.path().join("blocks")).unwrap() {
         std::fs::remove_file(pack.unwrap().path()).unwrap();
     }
     let lost = report(with_kv(b.path())).await.names;
-    assert!(
-        lost.iter().any(|name| name.key == "main/values/x-70000"),
-        "{lost:?}"
-    );
+    assert!(lost.iter().any(|name| name.key == "main/values/x-70000"), "{lost:?}");
 }

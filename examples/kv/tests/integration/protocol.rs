@@ -6,19 +6,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 #[tokio::test(flavor = "multi_thread")]
 async fn commands_work_and_bad_requests_change_nothing() {
     let dir = tempfile::tempdir().unwrap();
-    let node = with_kv(dir.path())
-        .settings("kv.max_value_kib = 1")
-        .start()
-        .await
-        .unwrap();
+    let node = with_kv(dir.path()).settings("kv.max_value_kib = 1").start().await.unwrap();
     let mut client = Client::of(&node).await;
-    assert!(
-        node.doctor()
-            .await
-            .checks
-            .iter()
-            .any(|check| check.message == "1/64 connections")
-    );
+    assert!(node.doctor().await.checks.iter().any(|check| check.message == "1/64 connections"));
     let revision = client.set("a", "two words").await;
     for (request, response) in [
         ("CAS a 0 x", "CONFLICT"),
@@ -42,17 +32,9 @@ async fn commands_work_and_bad_requests_change_nothing() {
     let mut anonymous = Client::connect(&node.endpoints()["kv"]).await;
     let wrong_secret = format!("AUTH {} wrong", node.root().credential.access_key);
     for request in [&wrong_secret, "GET a", "SET a x", "DEL a"] {
-        assert!(
-            anonymous.send(request).await.starts_with("ERR STEAD-020"),
-            "{request}"
-        );
+        assert!(anonymous.send(request).await.starts_with("ERR STEAD-020"), "{request}");
     }
-    assert!(
-        anonymous
-            .send(&"x".repeat(1024))
-            .await
-            .contains("exceeds 1024 bytes")
-    );
+    assert!(anonymous.send(&"x".repeat(1024)).await.contains("exceeds 1024 bytes"));
 
     let mut truncated = Client::of(&node).await.0;
     truncated.write_all(b"SET a trunca").await.unwrap();

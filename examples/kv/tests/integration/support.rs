@@ -20,9 +20,7 @@ pub fn with_kv(data: &Path) -> Builder {
 pub async fn join(builder: Builder, member: &Node) -> Result<Node, Failure> {
     let (sender, mut codes) = tokio::sync::mpsc::unbounded_channel();
     let ticket = member.ticket().await?.parse().unwrap();
-    let start = builder
-        .join(ticket, move |code| sender.send(code.to_owned()).unwrap())
-        .start();
+    let start = builder.join(ticket, move |code| sender.send(code.to_owned()).unwrap()).start();
     let approve = async {
         match codes.recv().await {
             Some(code) => member.approve(&code).await.map(drop),
@@ -34,12 +32,7 @@ pub async fn join(builder: Builder, member: &Node) -> Result<Node, Failure> {
 
 /// Runs GC with no grace period.
 pub async fn gc(node: &Node) -> Result<Collected, Failure> {
-    node.collect_garbage(Collect {
-        dry_run: false,
-        grace_secs: Some(0),
-        retention_secs: Some(0),
-    })
-    .await
+    node.collect_garbage(Collect { dry_run: false, grace_secs: Some(0), retention_secs: Some(0) }).await
 }
 
 pub async fn eventually(name: &str, mut condition: impl AsyncFnMut() -> bool) {
@@ -48,9 +41,7 @@ pub async fn eventually(name: &str, mut condition: impl AsyncFnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(90), poll)
-        .await
-        .expect(name);
+    tokio::time::timeout(Duration::from_secs(90), poll).await.expect(name);
 }
 
 /// The `kv` program. Dropping it sends SIGKILL.
@@ -62,25 +53,12 @@ pub struct Process {
 impl Process {
     pub async fn join(data: &Path, member: &Node) -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kv"));
-        command
-            .arg(data)
-            .arg("127.0.0.1:0")
-            .arg(member.ticket().await.unwrap());
-        let mut process = Self {
-            child: command.stdout(Stdio::piped()).spawn().unwrap(),
-            endpoint: String::new(),
-        };
+        command.arg(data).arg("127.0.0.1:0").arg(member.ticket().await.unwrap());
+        let mut process =
+            Self { child: command.stdout(Stdio::piped()).spawn().unwrap(), endpoint: String::new() };
         let mut lines =
             std::io::BufRead::lines(std::io::BufReader::new(process.child.stdout.take().unwrap()));
-        let mut next = |prefix| {
-            lines
-                .next()
-                .unwrap()
-                .unwrap()
-                .strip_prefix(prefix)
-                .unwrap()
-                .to_owned()
-        };
+        let mut next = |prefix| lines.next().unwrap().unwrap().strip_prefix(prefix).unwrap().to_owned();
         member.approve(&next("approval code: ")).await.unwrap();
         process.endpoint = next("listening on: ");
         process
@@ -98,19 +76,12 @@ pub struct Client(pub BufReader<TcpStream>);
 
 impl Client {
     pub async fn connect(endpoint: &str) -> Self {
-        Self(BufReader::new(
-            TcpStream::connect(endpoint.trim_start_matches("tcp://"))
-                .await
-                .unwrap(),
-        ))
+        Self(BufReader::new(TcpStream::connect(endpoint.trim_start_matches("tcp://")).await.unwrap()))
     }
 
     /// Connects to a node as the administrator.
     pub async fn of(node: &Node) -> Self {
-        Self::connect(&node.endpoints()["kv"])
-            .await
-            .authenticate(node)
-            .await
+        Self::connect(&node.endpoints()["kv"]).await.authenticate(node).await
     }
 
     pub async fn authenticate(mut self, member: &Node) -> Self {
@@ -135,15 +106,8 @@ impl Client {
 
     pub async fn get(&mut self, key: &str) -> Option<String> {
         let response = self.send(&format!("GET {key}")).await;
-        (response != "NONE").then(|| {
-            response
-                .strip_prefix("VALUE ")
-                .expect(&response)
-                .split_once(' ')
-                .unwrap()
-                .1
-                .to_owned()
-        })
+        (response != "NONE")
+            .then(|| response.strip_prefix("VALUE ").expect(&response).split_once(' ').unwrap().1.to_owned())
     }
 
     /// Stores an empty value, an inline block, a replicated block and a tree of blocks.

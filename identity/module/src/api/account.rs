@@ -89,47 +89,19 @@ pub fn routes() -> [Endpoint; 12] {
             .takes::<TotpConfirmation>()
             .json::<RecoveryCodes>(),
         delete(TOTP, TAG, "Removes the authenticator app", remove_totp).status(204),
-        post(
-            "/api/v1/account/recovery-codes",
-            TAG,
-            "Replaces the recovery codes",
-            renew_codes,
-        )
-        .json::<RecoveryCodes>(),
+        post("/api/v1/account/recovery-codes", TAG, "Replaces the recovery codes", renew_codes)
+            .json::<RecoveryCodes>(),
         post(PASSKEYS, TAG, "Starts to register a passkey", begin_passkey).json::<PasskeyChallenge>(),
-        put(PASSKEYS, TAG, "Registers a passkey", add_passkey)
-            .takes::<passkey::Response>()
+        put(PASSKEYS, TAG, "Registers a passkey", add_passkey).takes::<passkey::Response>().status(204),
+        delete("/api/v1/account/passkeys/{id}", TAG, "Removes a passkey", remove_passkey).status(204),
+        post("/api/v1/account/credentials", TAG, "Creates an access key", create_key)
+            .takes::<NewOwnKey>()
+            .created::<Issued>(),
+        delete("/api/v1/account/credentials/{id}", TAG, "Revokes an access key or ends a session", revoke)
             .status(204),
-        delete(
-            "/api/v1/account/passkeys/{id}",
-            TAG,
-            "Removes a passkey",
-            remove_passkey,
-        )
-        .status(204),
-        post(
-            "/api/v1/account/credentials",
-            TAG,
-            "Creates an access key",
-            create_key,
-        )
-        .takes::<NewOwnKey>()
-        .created::<Issued>(),
-        delete(
-            "/api/v1/account/credentials/{id}",
-            TAG,
-            "Revokes an access key or ends a session",
-            revoke,
-        )
-        .status(204),
-        post(
-            "/api/v1/account/devices",
-            TAG,
-            "Approves a device's sign-in",
-            approve,
-        )
-        .takes::<DeviceApproval>()
-        .status(204),
+        post("/api/v1/account/devices", TAG, "Approves a device's sign-in", approve)
+            .takes::<DeviceApproval>()
+            .status(204),
     ]
     .map(|route| route.access(Access::Authenticated).for_tenants())
 }
@@ -138,22 +110,9 @@ async fn show(Service(accounts): Directory, caller: Caller) -> Result<Json<OwnAc
     let (rows, now) = (accounts.rows()?, accounts.context().now());
     let (account, _) = accounts.signed_in(&rows, &caller)?;
     let (profile, mut keys, mut sessions) = (accounts.profile(&rows, &account)?, Vec::new(), Vec::new());
-    for own in accounts
-        .credentials(&rows, &account)?
-        .into_iter()
-        .filter(|own| own.is_valid(now))
-    {
-        let list = if own.kind == CredentialKind::Key {
-            &mut keys
-        } else {
-            &mut sessions
-        };
-        list.push(OwnCredential {
-            id: own.id,
-            label: own.label,
-            created: own.created,
-            expires: own.expires,
-        });
+    for own in accounts.credentials(&rows, &account)?.into_iter().filter(|own| own.is_valid(now)) {
+        let list = if own.kind == CredentialKind::Key { &mut keys } else { &mut sessions };
+        list.push(OwnCredential { id: own.id, label: own.label, created: own.created, expires: own.expires });
     }
     let recovery_codes_left = profile.recovery_codes_left();
     let passkeys = profile.passkeys.into_iter().map(|own| OwnCredential {
@@ -176,34 +135,19 @@ async fn password(
     caller: Caller,
     JsonBody(body): JsonBody<NewPassword>,
 ) -> Result<StatusCode> {
-    accounts
-        .set_own_password(&caller, &body.password)
-        .await
-        .map(no_content)
+    accounts.set_own_password(&caller, &body.password).await.map(no_content)
 }
 
 async fn begin_totp(Service(accounts): Directory, caller: Caller) -> Result<Json<TotpEnrolment>> {
     let (secret, token) = accounts.begin_totp(&caller)?;
-    let name = accounts
-        .signed_in(&accounts.rows()?, &caller)?
-        .0
-        .sign_in_name()
-        .replace('/', "%2F");
+    let name = accounts.signed_in(&accounts.rows()?, &caller)?.0.sign_in_name().replace('/', "%2F");
     let code = QrCode::encode_text(
         &format!("otpauth://totp/Stead:{name}?secret={secret}&issuer=Stead"),
         QrCodeEcc::Medium,
     );
     let code = code.map_err(|error| ApiError::internal(error.to_string()))?;
-    let row = |y| {
-        (0..code.size())
-            .map(|x| if code.get_module(x, y) { '1' } else { '0' })
-            .collect()
-    };
-    Ok(Json(TotpEnrolment {
-        secret,
-        qr: (0..code.size()).map(row).collect(),
-        token,
-    }))
+    let row = |y| (0..code.size()).map(|x| if code.get_module(x, y) { '1' } else { '0' }).collect();
+    Ok(Json(TotpEnrolment { secret, qr: (0..code.size()).map(row).collect(), token }))
 }
 
 async fn confirm_totp(
@@ -211,9 +155,7 @@ async fn confirm_totp(
     caller: Caller,
     JsonBody(body): JsonBody<TotpConfirmation>,
 ) -> Result<Json<RecoveryCodes>> {
-    Ok(Json(RecoveryCodes {
-        recovery_codes: accounts.confirm_totp(&caller, &body.token, &body.code).await?,
-    }))
+    Ok(Json(RecoveryCodes { recovery_codes: accounts.confirm_totp(&caller, &body.token, &body.code).await? }))
 }
 
 async fn remove_totp(Service(accounts): Directory, caller: Caller) -> Result<StatusCode> {
@@ -221,15 +163,11 @@ async fn remove_totp(Service(accounts): Directory, caller: Caller) -> Result<Sta
 }
 
 async fn renew_codes(Service(accounts): Directory, caller: Caller) -> Result<Json<RecoveryCodes>> {
-    Ok(Json(RecoveryCodes {
-        recovery_codes: accounts.renew_recovery_codes(&caller).await?,
-    }))
+    Ok(Json(RecoveryCodes { recovery_codes: accounts.renew_recovery_codes(&caller).await? }))
 }
 
 async fn begin_passkey(Service(accounts): Directory, caller: Caller) -> Result<Json<PasskeyChallenge>> {
-    Ok(Json(PasskeyChallenge {
-        challenge: accounts.begin_passkey(&caller)?,
-    }))
+    Ok(Json(PasskeyChallenge { challenge: accounts.begin_passkey(&caller)? }))
 }
 
 async fn add_passkey(
@@ -253,17 +191,10 @@ async fn create_key(
     caller: Caller,
     JsonBody(key): JsonBody<NewOwnKey>,
 ) -> Result<(StatusCode, Json<Issued>)> {
-    let scope = Scope {
-        read_only: key.read_only,
-        buckets: key.buckets,
-    };
+    let scope = Scope { read_only: key.read_only, buckets: key.buckets };
     Ok((
         StatusCode::CREATED,
-        Json(
-            accounts
-                .create_own_key(&caller, &key.label, scope, key.days.map(u16::from))
-                .await?,
-        ),
+        Json(accounts.create_own_key(&caller, &key.label, scope, key.days.map(u16::from)).await?),
     ))
 }
 
@@ -276,8 +207,5 @@ async fn approve(
     caller: Caller,
     JsonBody(body): JsonBody<DeviceApproval>,
 ) -> Result<StatusCode> {
-    accounts
-        .approve_device(&caller, &body.user_code)
-        .await
-        .map(no_content)
+    accounts.approve_device(&caller, &body.user_code).await.map(no_content)
 }

@@ -66,17 +66,8 @@ pub struct AuditPage {
 }
 
 pub fn routes() -> [Endpoint; 1] {
-    let route = get(
-        "/api/v1/audit",
-        "audit",
-        "Searches sign-ins and changes to access",
-        search,
-    );
-    [route
-        .query::<AuditQuery>()
-        .json::<AuditPage>()
-        .access(Access::Authenticated)
-        .for_tenants()]
+    let route = get("/api/v1/audit", "audit", "Searches sign-ins and changes to access", search);
+    [route.query::<AuditQuery>().json::<AuditPage>().access(Access::Authenticated).for_tenants()]
 }
 
 impl AuditQuery {
@@ -85,29 +76,15 @@ impl AuditQuery {
     }
 
     fn matches(&self, entry: &AuditEntry) -> bool {
-        let AuditEntry {
-            at,
-            tenant,
-            actor,
-            action,
-            target,
-            protocol,
-            address,
-        } = entry;
+        let AuditEntry { at, tenant, actor, action, target, protocol, address } = entry;
         let text = format!(
             "{tenant} {actor} {action} {target} {protocol} {}",
             address.as_deref().unwrap_or_default()
         )
         .to_lowercase();
-        self.tenant
-            .as_ref()
-            .is_none_or(|wanted| wanted.as_str() == tenant)
+        self.tenant.as_ref().is_none_or(|wanted| wanted.as_str() == tenant)
             && self.since.is_none_or(|since| since <= *at)
-            && self
-                .search
-                .to_lowercase()
-                .split_whitespace()
-                .all(|word| text.contains(word))
+            && self.search.to_lowercase().split_whitespace().all(|word| text.contains(word))
     }
 }
 
@@ -127,23 +104,12 @@ async fn search(
         return Ok(Json(failures(&accounts, &query).await));
     }
     let context = ReadContext::clone(accounts.context());
-    stead_runtime::blocking(move || scan(&context, &query))
-        .await
-        .map(Json)
+    stead_runtime::blocking(move || scan(&context, &query)).await.map(Json)
 }
 
 async fn failures(accounts: &Accounts, query: &AuditQuery) -> AuditPage {
-    let responses = accounts
-        .host()
-        .request_members(&FailedSignIns, Duration::from_secs(3))
-        .await;
-    let describe = |Failed {
-                        at,
-                        user,
-                        protocol,
-                        address,
-                        reason,
-                    }| {
+    let responses = accounts.host().request_members(&FailedSignIns, Duration::from_secs(3)).await;
+    let describe = |Failed { at, user, protocol, address, reason }| {
         let (tenant, actor) = user.unwrap_or_else(|| (Tenant::main(), "(unknown)".into()));
         let address = address.map(|address| address.to_string());
         AuditEntry {
@@ -157,26 +123,16 @@ async fn failures(accounts: &Accounts, query: &AuditQuery) -> AuditPage {
         }
     };
     let unavailable_nodes = responses.iter().filter(|(_, failures)| failures.is_err()).count();
-    let all = responses
-        .into_iter()
-        .flat_map(|(_, failures)| failures.unwrap_or_default());
+    let all = responses.into_iter().flat_map(|(_, failures)| failures.unwrap_or_default());
     let mut entries = Vec::from_iter(all.map(describe).filter(|entry| query.matches(entry)));
     entries.sort_by_key(|entry| std::cmp::Reverse(entry.at));
     entries.truncate(query.limit());
-    AuditPage {
-        entries,
-        next: None,
-        unavailable_nodes,
-    }
+    AuditPage { entries, next: None, unavailable_nodes }
 }
 
 fn scan(context: &ReadContext, query: &AuditQuery) -> Result<AuditPage> {
     let system = Tenant::system();
-    let newest = context
-        .tail
-        .head(&system)
-        .seq
-        .min(query.cursor.unwrap_or(Position::MAX));
+    let newest = context.tail.head(&system).seq.min(query.cursor.unwrap_or(Position::MAX));
     let (mut end, mut entries) = (newest, Vec::new());
     while end > 0 && newest - end < MAX_SEARCHED {
         let (start, mut lines) = (end.saturating_sub(PAGE_EVENTS), Vec::new());
@@ -189,87 +145,50 @@ fn scan(context: &ReadContext, query: &AuditQuery) -> Result<AuditPage> {
                 .read(&system, position + 1, (end - position) as usize)
                 .map_err(ApiError::log_damaged)?;
             if more.is_empty() {
-                return Err(ApiError::log_damaged(format!(
-                    "the system log ends at position {position}"
-                )));
+                return Err(ApiError::log_damaged(format!("the system log ends at position {position}")));
             }
             lines.extend(more);
         }
         for line in lines.iter().rev() {
             let event = line.event().map_err(ApiError::log_damaged)?;
             if query.since.is_some_and(|since| event.at < since) {
-                return Ok(AuditPage {
-                    entries,
-                    ..AuditPage::default()
-                });
+                return Ok(AuditPage { entries, ..AuditPage::default() });
             }
             if let Some(entry) = entry(event).filter(|entry| query.matches(entry)) {
                 if entries.len() == query.limit() {
-                    return Ok(AuditPage {
-                        entries,
-                        next: Some(line.seq),
-                        ..AuditPage::default()
-                    });
+                    return Ok(AuditPage { entries, next: Some(line.seq), ..AuditPage::default() });
                 }
                 entries.push(entry);
             }
         }
         end = start;
     }
-    Ok(AuditPage {
-        entries,
-        next: (end > 0).then_some(end),
-        ..AuditPage::default()
-    })
+    Ok(AuditPage { entries, next: (end > 0).then_some(end), ..AuditPage::default() })
 }
 
 fn entry(event: Event) -> Option<AuditEntry> {
     let action = event.body.kind().to_owned();
-    let in_main = |target| Audit {
-        action,
-        tenant: Tenant::main(),
-        target,
-        by_main: false,
-    };
+    let in_main = |target| Audit { action, tenant: Tenant::main(), target, by_main: false };
     let (audit, via): (Audit, Via) = match event.body {
         Body::KeyCreated(key) => (in_main(format!("{} ({})", key.name, key.access_key)), key.via),
         Body::KeyRevoked(key) => (in_main(key.access_key), key.via),
-        Body::ConfigSet(set) => (
-            in_main(
-                format!("revision {} {}", set.revision, set.message)
-                    .trim_end()
-                    .into(),
-            ),
-            set.via,
-        ),
+        Body::ConfigSet(set) => {
+            (in_main(format!("revision {} {}", set.revision, set.message).trim_end().into()), set.via)
+        }
         Body::Ext(ext) => {
             let envelope = serde_json::to_value(ext.body).ok()?;
-            (
-                Audit::deserialize(&envelope["data"]["audit"]).ok()?,
-                Via::deserialize(&envelope["via"]).ok()?,
-            )
+            (Audit::deserialize(&envelope["data"]["audit"]).ok()?, Via::deserialize(&envelope["via"]).ok()?)
         }
         _ => return None,
     };
     let address = via.remote.map(|remote| {
-        remote
-            .parse::<std::net::SocketAddr>()
-            .map_or(remote, |address| address.ip().to_string())
+        remote.parse::<std::net::SocketAddr>().map_or(remote, |address| address.ip().to_string())
     });
-    let Audit {
-        action,
-        tenant,
-        target,
-        by_main,
-    } = audit;
+    let Audit { action, tenant, target, by_main } = audit;
     (!action.is_empty()).then(|| AuditEntry {
         at: event.at,
         tenant: tenant.to_string(),
-        actor: if by_main {
-            format!("main/{}", event.actor.0)
-        } else {
-            event.actor.0
-        },
+        actor: if by_main { format!("main/{}", event.actor.0) } else { event.actor.0 },
         action,
         target,
         protocol: via.protocol,

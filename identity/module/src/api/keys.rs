@@ -14,23 +14,13 @@ pub struct Keys(pub Arc<Accounts>);
 #[async_trait]
 impl AccountKeys for Keys {
     async fn create(&self, caller: &Caller, tenant: &Tenant, key: wire::CreateKey) -> Result<wire::NewKey> {
-        let issued = self
-            .0
-            .create_tenant_key(caller, tenant, &key.name, key.scope)
-            .await?;
-        Ok(wire::NewKey {
-            access_key: issued.access_key,
-            secret_key: issued.secret_key,
-            id: issued.id,
-        })
+        let issued = self.0.create_tenant_key(caller, tenant, &key.name, key.scope).await?;
+        Ok(wire::NewKey { access_key: issued.access_key, secret_key: issued.secret_key, id: issued.id })
     }
 
     fn list(&self, caller: &Caller, tenant: &Tenant) -> Result<Vec<wire::Key>> {
-        let (tenant, rows, now) = (
-            self.0.manage(caller, Some(tenant))?,
-            self.0.rows()?,
-            self.0.context().now(),
-        );
+        let (tenant, rows, now) =
+            (self.0.manage(caller, Some(tenant))?, self.0.rows()?, self.0.context().now());
         let mut keys = Vec::new();
         for account in rows.accounts(&tenant)? {
             let own = self
@@ -57,11 +47,7 @@ impl AccountKeys for Keys {
 }
 
 fn permissions(account: &Account, key: &Credential) -> String {
-    let verb = if key.scope.read_only {
-        "read"
-    } else {
-        "read and write"
-    };
+    let verb = if key.scope.read_only { "read" } else { "read and write" };
     match (key.ignores_roles, key.scope.buckets.join(", ").as_str()) {
         (false, "") => format!("{verb} as its user's roles allow"),
         (false, buckets) => format!("{verb} {buckets} as its user's roles allow"),

@@ -11,13 +11,8 @@ pub fn routes() -> [Endpoint; 2] {
     const PATH: &str = "/api/v1/users/{user}/offboarding";
     [
         get(PATH, TAG, "Lists all that a user has set up", list),
-        post(
-            PATH,
-            TAG,
-            "Disables a user, and ends the access that it has set up",
-            offboard,
-        )
-        .takes::<Request>(),
+        post(PATH, TAG, "Disables a user, and ends the access that it has set up", offboard)
+            .takes::<Request>(),
     ]
     .map(|route| route.query::<TenantQuery>().json::<Report>().for_tenants())
 }
@@ -28,10 +23,7 @@ async fn list(
     name: Path<String>,
     query: Query<TenantQuery>,
 ) -> Result<Json<Report>> {
-    let request = Request {
-        dry_run: true,
-        ..Request::default()
-    };
+    let request = Request { dry_run: true, ..Request::default() };
     offboard(accounts, caller, name, query, JsonBody(request)).await
 }
 

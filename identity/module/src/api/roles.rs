@@ -80,42 +80,24 @@ pub fn routes() -> impl Iterator<Item = Endpoint> {
     const ROLE: &str = "/api/v1/roles/{role}";
     [
         get("/api/v1/groups", TAG, "Lists groups and their members", groups).json::<GroupList>(),
-        post(GROUP, TAG, "Creates a group", put_group::<true>)
-            .takes::<GroupChange>()
-            .status(204),
-        put(GROUP, TAG, "Changes a group's roles", put_group::<false>)
-            .takes::<GroupChange>()
-            .status(204),
+        post(GROUP, TAG, "Creates a group", put_group::<true>).takes::<GroupChange>().status(204),
+        put(GROUP, TAG, "Changes a group's roles", put_group::<false>).takes::<GroupChange>().status(204),
         delete(GROUP, TAG, "Deletes a group", delete_group).status(204),
         get("/api/v1/roles", TAG, "Lists roles and their policies", roles).json::<RoleList>(),
-        post(ROLE, TAG, "Creates a role", put_role::<true>)
-            .takes::<RoleChange>()
-            .status(204),
-        put(ROLE, TAG, "Replaces a role's policy", put_role::<false>)
-            .takes::<RoleChange>()
-            .status(204),
+        post(ROLE, TAG, "Creates a role", put_role::<true>).takes::<RoleChange>().status(204),
+        put(ROLE, TAG, "Replaces a role's policy", put_role::<false>).takes::<RoleChange>().status(204),
         delete(ROLE, TAG, "Deletes a role", delete_role).status(204),
     ]
     .map(|route| route.query::<TenantQuery>().for_tenants())
     .into_iter()
     .chain([
-        get(
-            "/api/v1/access/check",
-            TAG,
-            "Explains whether a user may perform an action",
-            check,
-        )
-        .query::<AccessQuery>()
-        .json::<Decision>()
-        .for_tenants(),
-        post(
-            "/api/v1/access/unblock",
-            TAG,
-            "Lifts all blocks on sign-ins",
-            unblock,
-        )
-        .json::<Unblocked>()
-        .allow_stale(),
+        get("/api/v1/access/check", TAG, "Explains whether a user may perform an action", check)
+            .query::<AccessQuery>()
+            .json::<Decision>()
+            .for_tenants(),
+        post("/api/v1/access/unblock", TAG, "Lifts all blocks on sign-ins", unblock)
+            .json::<Unblocked>()
+            .allow_stale(),
     ])
 }
 
@@ -127,20 +109,11 @@ async fn groups(
     let (tenant, rows) = (accounts.manage(&caller, query.tenant.as_ref())?, accounts.rows()?);
     let users = rows.accounts(&tenant)?;
     let describe = |Group { name, roles, .. }| {
-        let members = users
-            .iter()
-            .filter(|user| user.groups.contains(&name))
-            .map(|user| user.name.clone())
-            .collect();
+        let members =
+            users.iter().filter(|user| user.groups.contains(&name)).map(|user| user.name.clone()).collect();
         UserGroup { name, roles, members }
     };
-    Ok(Json(GroupList {
-        groups: rows
-            .list(&format!("{tenant}/"))?
-            .into_iter()
-            .map(describe)
-            .collect(),
-    }))
+    Ok(Json(GroupList { groups: rows.list(&format!("{tenant}/"))?.into_iter().map(describe).collect() }))
 }
 
 async fn put_group<const NEW: bool>(
@@ -151,13 +124,7 @@ async fn put_group<const NEW: bool>(
     JsonBody(change): JsonBody<GroupChange>,
 ) -> Result<StatusCode> {
     accounts
-        .put_group(
-            &caller,
-            query.tenant.as_ref(),
-            &name,
-            NEW,
-            (&change.add_roles, &change.remove_roles),
-        )
+        .put_group(&caller, query.tenant.as_ref(), &name, NEW, (&change.add_roles, &change.remove_roles))
         .await
         .map(no_content)
 }
@@ -168,10 +135,7 @@ async fn delete_group(
     Path(name): Path<String>,
     Query(query): Query<TenantQuery>,
 ) -> Result<StatusCode> {
-    accounts
-        .delete_group(&caller, query.tenant.as_ref(), &name)
-        .await
-        .map(no_content)
+    accounts.delete_group(&caller, query.tenant.as_ref(), &name).await.map(no_content)
 }
 
 async fn roles(
@@ -193,11 +157,7 @@ async fn roles(
         policy: Folder::member_policy().text().into(),
     });
     let custom = accounts.rows()?.list(&format!("{tenant}/"))?.into_iter();
-    let custom = custom.map(|Role { name, policy, .. }| RoleDefinition {
-        name,
-        description: None,
-        policy,
-    });
+    let custom = custom.map(|Role { name, policy, .. }| RoleDefinition { name, description: None, policy });
     Ok(Json(RoleList {
         roles: built_in.chain(member).chain(custom).collect(),
         actions: accounts.known_actions(),
@@ -211,10 +171,7 @@ async fn put_role<const NEW: bool>(
     Query(query): Query<TenantQuery>,
     JsonBody(change): JsonBody<RoleChange>,
 ) -> Result<StatusCode> {
-    accounts
-        .put_role(&caller, query.tenant.as_ref(), &name, NEW, &change.policy)
-        .await
-        .map(no_content)
+    accounts.put_role(&caller, query.tenant.as_ref(), &name, NEW, &change.policy).await.map(no_content)
 }
 
 async fn delete_role(
@@ -223,10 +180,7 @@ async fn delete_role(
     Path(name): Path<String>,
     Query(query): Query<TenantQuery>,
 ) -> Result<StatusCode> {
-    accounts
-        .delete_role(&caller, query.tenant.as_ref(), &name)
-        .await
-        .map(no_content)
+    accounts.delete_role(&caller, query.tenant.as_ref(), &name).await.map(no_content)
 }
 
 async fn check(
@@ -235,23 +189,12 @@ async fn check(
     Query(query): Query<AccessQuery>,
 ) -> Result<Json<Decision>> {
     accounts
-        .explain(
-            &caller,
-            query.tenant.as_ref(),
-            &query.user,
-            &query.action,
-            &query.resource,
-        )
+        .explain(&caller, query.tenant.as_ref(), &query.user, &query.action, &query.resource)
         .await
         .map(Json)
 }
 
 async fn unblock(Service(accounts): Directory) -> Json<Unblocked> {
-    let responses = accounts
-        .host()
-        .request_all(&UnblockSignIns, Duration::from_secs(3))
-        .await;
-    Json(Unblocked {
-        nodes: responses.iter().filter(|(_, response)| response.is_ok()).count(),
-    })
+    let responses = accounts.host().request_all(&UnblockSignIns, Duration::from_secs(3)).await;
+    Json(Unblocked { nodes: responses.iter().filter(|(_, response)| response.is_ok()).count() })
 }

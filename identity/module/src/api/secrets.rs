@@ -34,17 +34,10 @@ pub fn routes() -> [Endpoint; 4] {
     [
         get("/api/v1/secrets", "secrets", "Lists the names of secrets", list).json::<SecretList>(),
         get(SECRET, "secrets", "A secret's value", show).json::<SecretValue>(),
-        put(SECRET, "secrets", "Stores a secret", set)
-            .takes::<SecretValue>()
-            .status(204),
+        put(SECRET, "secrets", "Stores a secret", set).takes::<SecretValue>().status(204),
         delete(SECRET, "secrets", "Deletes a secret", remove).status(204),
     ]
-    .map(|route| {
-        route
-            .query::<TenantQuery>()
-            .access(Access::Authenticated)
-            .for_tenants()
-    })
+    .map(|route| route.query::<TenantQuery>().access(Access::Authenticated).for_tenants())
 }
 
 async fn list(
@@ -54,12 +47,7 @@ async fn list(
 ) -> Result<Json<SecretList>> {
     let secrets = accounts.secrets(&caller, query.tenant.as_ref())?.into_iter();
     Ok(Json(SecretList {
-        secrets: secrets
-            .map(|secret| SecretName {
-                name: secret.name,
-                updated: secret.updated,
-            })
-            .collect(),
+        secrets: secrets.map(|secret| SecretName { name: secret.name, updated: secret.updated }).collect(),
     }))
 }
 
@@ -69,9 +57,7 @@ async fn show(
     Path(name): Path<String>,
     Query(query): Query<TenantQuery>,
 ) -> Result<Json<SecretValue>> {
-    Ok(Json(SecretValue {
-        value: accounts.secret(&caller, query.tenant.as_ref(), &name)?,
-    }))
+    Ok(Json(SecretValue { value: accounts.secret(&caller, query.tenant.as_ref(), &name)? }))
 }
 
 async fn set(
@@ -81,10 +67,7 @@ async fn set(
     Query(query): Query<TenantQuery>,
     JsonBody(body): JsonBody<SecretValue>,
 ) -> Result<StatusCode> {
-    accounts
-        .set_secret(&caller, query.tenant.as_ref(), &name, &body.value)
-        .await
-        .map(no_content)
+    accounts.set_secret(&caller, query.tenant.as_ref(), &name, &body.value).await.map(no_content)
 }
 
 async fn remove(
@@ -93,8 +76,5 @@ async fn remove(
     Path(name): Path<String>,
     Query(query): Query<TenantQuery>,
 ) -> Result<StatusCode> {
-    accounts
-        .delete_secret(&caller, query.tenant.as_ref(), &name)
-        .await
-        .map(no_content)
+    accounts.delete_secret(&caller, query.tenant.as_ref(), &name).await.map(no_content)
 }

@@ -38,47 +38,22 @@ struct InvitedUser {
 
 pub fn routes() -> [Endpoint; 6] {
     [
-        post(
-            "/api/v1/signin/password",
-            TAG,
-            "Signs in with a password",
-            password,
-        )
-        .takes::<PasswordSignIn>()
-        .json::<Issued>(),
-        post(
-            "/api/v1/signin/challenge",
-            TAG,
-            "Starts a sign-in with a passkey",
-            challenge,
-        )
-        .json::<PasskeyChallenge>(),
+        post("/api/v1/signin/password", TAG, "Signs in with a password", password)
+            .takes::<PasswordSignIn>()
+            .json::<Issued>(),
+        post("/api/v1/signin/challenge", TAG, "Starts a sign-in with a passkey", challenge)
+            .json::<PasskeyChallenge>(),
         post("/api/v1/signin/passkey", TAG, "Signs in with a passkey", passkey)
             .takes::<passkey::Response>()
             .json::<Issued>(),
-        post(
-            "/api/v1/signin/invitation",
-            TAG,
-            "Checks or accepts an invitation",
-            invitation,
-        )
-        .takes::<InvitationUse>()
-        .json::<InvitedUser>(),
-        post(
-            "/api/v1/signin/device",
-            TAG,
-            "Starts a sign-in that the user approves in the console",
-            device,
-        )
-        .json::<DeviceRequest>(),
-        post(
-            "/api/v1/signin/device/token",
-            TAG,
-            "Signs an approved device in",
-            device_token,
-        )
-        .takes::<DeviceCode>()
-        .json::<Issued>(),
+        post("/api/v1/signin/invitation", TAG, "Checks or accepts an invitation", invitation)
+            .takes::<InvitationUse>()
+            .json::<InvitedUser>(),
+        post("/api/v1/signin/device", TAG, "Starts a sign-in that the user approves in the console", device)
+            .json::<DeviceRequest>(),
+        post("/api/v1/signin/device/token", TAG, "Signs an approved device in", device_token)
+            .takes::<DeviceCode>()
+            .json::<Issued>(),
     ]
     .map(|route| route.access(Access::Public))
 }
@@ -88,16 +63,11 @@ async fn password(
     Extension(via): Extension<Via>,
     JsonBody(body): JsonBody<PasswordSignIn>,
 ) -> Result<Json<Issued>> {
-    accounts
-        .sign_in(&body.user, &body.password, body.code.as_deref(), &via)
-        .await
-        .map(Json)
+    accounts.sign_in(&body.user, &body.password, body.code.as_deref(), &via).await.map(Json)
 }
 
 async fn challenge(Service(accounts): Directory) -> Json<PasskeyChallenge> {
-    Json(PasskeyChallenge {
-        challenge: accounts.passkey_challenge(),
-    })
+    Json(PasskeyChallenge { challenge: accounts.passkey_challenge() })
 }
 
 async fn passkey(
@@ -117,9 +87,7 @@ async fn invitation(
         Some(password) => accounts.accept_invitation(&body.token, password, &via).await?,
         None => accounts.invited(&accounts.rows()?, &body.token)?,
     };
-    Ok(Json(InvitedUser {
-        user: account.sign_in_name(),
-    }))
+    Ok(Json(InvitedUser { user: account.sign_in_name() }))
 }
 
 async fn device(Service(accounts): Directory) -> Result<Json<DeviceRequest>> {

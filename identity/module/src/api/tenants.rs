@@ -57,47 +57,23 @@ struct Rotation {
 pub fn routes() -> [Endpoint; 5] {
     const TENANT: &str = "/api/v1/tenants/{tenant}";
     [
-        get(
-            "/api/v1/tenants",
-            TAG,
-            "Lists tenants with their quotas and usage",
-            list,
-        )
-        .json::<TenantList>()
-        .for_tenants(),
-        post(TENANT, TAG, "Creates a tenant", create)
-            .takes::<TenantLimits>()
-            .status(204),
-        put(TENANT, TAG, "Replaces a tenant's quota", set)
-            .takes::<TenantLimits>()
-            .status(204),
+        get("/api/v1/tenants", TAG, "Lists tenants with their quotas and usage", list)
+            .json::<TenantList>()
+            .for_tenants(),
+        post(TENANT, TAG, "Creates a tenant", create).takes::<TenantLimits>().status(204),
+        put(TENANT, TAG, "Replaces a tenant's quota", set).takes::<TenantLimits>().status(204),
         delete(TENANT, TAG, "Deletes a tenant and destroys its keys", remove)
             .query::<DeleteTenantQuery>()
             .status(204),
-        post(
-            "/api/v1/access/rotate",
-            TAG,
-            "Rotates the root credential and the encryption keys",
-            rotate,
-        )
-        .takes::<Rotation>()
-        .json::<Rotated>(),
+        post("/api/v1/access/rotate", TAG, "Rotates the root credential and the encryption keys", rotate)
+            .takes::<Rotation>()
+            .json::<Rotated>(),
     ]
 }
 
 impl From<TenantLimits> for TenantQuota {
-    fn from(
-        TenantLimits {
-            bytes,
-            objects,
-            buckets,
-        }: TenantLimits,
-    ) -> Self {
-        Self {
-            bytes,
-            objects,
-            buckets,
-        }
+    fn from(TenantLimits { bytes, objects, buckets }: TenantLimits) -> Self {
+        Self { bytes, objects, buckets }
     }
 }
 
@@ -106,31 +82,16 @@ async fn list(Service(accounts): Directory, caller: Caller) -> Result<Json<Tenan
     for row in accounts.tenants(&caller)? {
         // The health checks report a tenant that cannot start.
         let host = accounts.host().for_tenant(&row.name).await.ok();
-        let usage = host
-            .as_ref()
-            .map_or(Ok(Usage::default()), |host| host.context().usage())?;
-        let TenantQuota {
-            bytes,
-            objects,
-            buckets,
-        } = row.quota;
+        let usage = host.as_ref().map_or(Ok(Usage::default()), |host| host.context().usage())?;
+        let TenantQuota { bytes, objects, buckets } = row.quota;
         tenants.push(TenantReport {
             name: row.name.to_string(),
             available: host.is_some(),
-            limits: TenantLimits {
-                bytes,
-                objects,
-                buckets,
-            },
+            limits: TenantLimits { bytes, objects, buckets },
             used_bytes: usage.bytes,
             used_objects: usage.objects,
             used_buckets: usage.buckets,
-            users: accounts
-                .rows()?
-                .accounts(&row.name)?
-                .iter()
-                .filter(|account| !account.keys_only)
-                .count(),
+            users: accounts.rows()?.accounts(&row.name)?.iter().filter(|account| !account.keys_only).count(),
             rotated: row.rotated,
         });
     }
@@ -143,10 +104,7 @@ async fn create(
     Path(name): Path<String>,
     JsonBody(limits): JsonBody<TenantLimits>,
 ) -> Result<StatusCode> {
-    accounts
-        .create_tenant(&caller, &name, limits.into())
-        .await
-        .map(no_content)
+    accounts.create_tenant(&caller, &name, limits.into()).await.map(no_content)
 }
 
 async fn set(
@@ -155,10 +113,7 @@ async fn set(
     Path(name): Path<String>,
     JsonBody(limits): JsonBody<TenantLimits>,
 ) -> Result<StatusCode> {
-    accounts
-        .set_tenant_quota(&caller, &name, limits.into())
-        .await
-        .map(no_content)
+    accounts.set_tenant_quota(&caller, &name, limits.into()).await.map(no_content)
 }
 
 async fn remove(
@@ -167,10 +122,7 @@ async fn remove(
     Path(name): Path<String>,
     Query(query): Query<DeleteTenantQuery>,
 ) -> Result<StatusCode> {
-    accounts
-        .delete_tenant(&caller, &name, query.with_data)
-        .await
-        .map(no_content)
+    accounts.delete_tenant(&caller, &name, query.with_data).await.map(no_content)
 }
 
 async fn rotate(
@@ -183,8 +135,5 @@ async fn rotate(
     accounts.host().clone().spawn("key-rotation", async move {
         _ = sender.send(accounts.rotate(&caller, request.abandon_lost_keys).await)
     });
-    receiver
-        .await
-        .map_err(|_| stead_module::api::ApiError::internal("the node is stopping"))?
-        .map(Json)
+    receiver.await.map_err(|_| stead_module::api::ApiError::internal("the node is stopping"))?.map(Json)
 }

@@ -69,19 +69,10 @@ pub fn routes() -> impl Iterator<Item = Endpoint> {
     [
         get("/api/v1/users", TAG, "Lists users", list).json::<UserList>(),
         get(USER, TAG, "A user", show).json::<User>(),
-        post(USER, TAG, "Creates a user", create)
-            .takes::<UserChange>()
-            .created::<User>(),
-        put(USER, TAG, "Changes a user", change)
-            .takes::<UserChange>()
-            .json::<User>(),
-        post(
-            "/api/v1/users/{user}/invitation",
-            TAG,
-            "Creates a link that sets a user's password",
-            invite,
-        )
-        .created::<UserInvitation>(),
+        post(USER, TAG, "Creates a user", create).takes::<UserChange>().created::<User>(),
+        put(USER, TAG, "Changes a user", change).takes::<UserChange>().json::<User>(),
+        post("/api/v1/users/{user}/invitation", TAG, "Creates a link that sets a user's password", invite)
+            .created::<UserInvitation>(),
     ]
     .map(Endpoint::query::<TenantQuery>)
     .into_iter()
@@ -122,14 +113,9 @@ async fn list(
     Query(query): Query<TenantQuery>,
 ) -> Result<Json<UserList>> {
     let (tenant, rows) = (accounts.manage(&caller, query.tenant.as_ref())?, accounts.rows()?);
-    let users = rows
-        .accounts(&tenant)?
-        .into_iter()
-        .filter(|account| !account.keys_only);
+    let users = rows.accounts(&tenant)?.into_iter().filter(|account| !account.keys_only);
     Ok(Json(UserList {
-        users: users
-            .map(|account| describe(&accounts, &rows, account))
-            .collect::<Result<_>>()?,
+        users: users.map(|account| describe(&accounts, &rows, account)).collect::<Result<_>>()?,
     }))
 }
 
@@ -150,13 +136,8 @@ async fn create(
     Query(query): Query<TenantQuery>,
     JsonBody(wanted): JsonBody<UserChange>,
 ) -> Result<(StatusCode, Json<User>)> {
-    let account = accounts
-        .create_user(&caller, query.tenant.as_ref(), &name, &wanted)
-        .await?;
-    Ok((
-        StatusCode::CREATED,
-        Json(describe(&accounts, &accounts.rows()?, account)?),
-    ))
+    let account = accounts.create_user(&caller, query.tenant.as_ref(), &name, &wanted).await?;
+    Ok((StatusCode::CREATED, Json(describe(&accounts, &accounts.rows()?, account)?)))
 }
 
 async fn change(
@@ -166,9 +147,7 @@ async fn change(
     Query(query): Query<TenantQuery>,
     JsonBody(wanted): JsonBody<UserChange>,
 ) -> Result<Json<User>> {
-    let account = accounts
-        .change_user(&caller, query.tenant.as_ref(), &name, &wanted)
-        .await?;
+    let account = accounts.change_user(&caller, query.tenant.as_ref(), &name, &wanted).await?;
     describe(&accounts, &accounts.rows()?, account).map(Json)
 }
 
@@ -183,10 +162,7 @@ async fn invite(
     // Browsers do not send the fragment, so the token stays out of a proxy's log.
     Ok((
         StatusCode::CREATED,
-        Json(UserInvitation {
-            url: format!("{console}/signin#invite={token}"),
-            expires,
-        }),
+        Json(UserInvitation { url: format!("{console}/signin#invite={token}"), expires }),
     ))
 }
 
@@ -196,8 +172,5 @@ async fn remove(
     Path(name): Path<String>,
     Query(query): Query<DeleteUserQuery>,
 ) -> Result<StatusCode> {
-    accounts
-        .delete_user(&caller, query.tenant.as_ref(), &name, query.force)
-        .await
-        .map(no_content)
+    accounts.delete_user(&caller, query.tenant.as_ref(), &name, query.force).await.map(no_content)
 }

@@ -32,23 +32,11 @@ pub enum Command {
 
 pub async fn run(
     global: &Global,
-    Command::Audit {
-        words,
-        failed,
-        since,
-        limit,
-        tenant,
-    }: Command,
+    Command::Audit { words, failed, since, limit, tenant }: Command,
 ) -> Result<u8, Failure> {
     let (client, url) = tenant.connect(global, "/api/v1/audit").await?;
     // `when::at` takes a date as the end of that day.
-    let since = since.map(|text| {
-        if text.len() == 10 && text.contains('-') {
-            text + " 00:00"
-        } else {
-            text
-        }
-    });
+    let since = since.map(|text| if text.len() == 10 && text.contains('-') { text + " 00:00" } else { text });
     let url = url
         .with("search", &words.join(" "))
         .maybe("since", when::at(since.as_deref())?.as_deref())

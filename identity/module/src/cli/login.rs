@@ -48,11 +48,9 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
     };
     // Without --server, this renews the session of a saved context.
     let (name, server, ca_cert) = match &global.server {
-        Some(server) => (
-            global.context.clone().unwrap_or_else(|| "login".into()),
-            server.clone(),
-            global.ca_cert.clone(),
-        ),
+        Some(server) => {
+            (global.context.clone().unwrap_or_else(|| "login".into()), server.clone(), global.ca_cert.clone())
+        }
         None if named == context::LOCAL => {
             return Err(Failure::usage("--server URL is required")
                 .next("give the API address that `stead status` shows on a node"));
@@ -65,59 +63,34 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
         ))
         .next("choose another name with --server URL --context NAME"));
     }
-    let client = Context::for_session(&server, ca_cert.clone(), "anonymous", "none")
-        .connect()
-        .await?;
+    let client = Context::for_session(&server, ca_cert.clone(), "anonymous", "none").connect().await?;
     let session = match login.user {
         Some(user) => {
-            let request = PasswordSignIn {
-                user,
-                password: Secret::from_stdin("password")?.0,
-                code: login.code,
-            };
+            let request =
+                PasswordSignIn { user, password: Secret::from_stdin("password")?.0, code: login.code };
             client.post(Url::new("/api/v1/signin/password"), &request).await?
         }
         None => approve(&client, login.provider.as_deref()).await?,
     };
-    let Issued {
-        user,
-        tenant,
-        access_key,
-        secret_key,
-        expires,
-        ..
-    } = session;
+    let Issued { user, tenant, access_key, secret_key, expires, .. } = session;
     Context::for_session(&server, ca_cert, &access_key, &secret_key).save(&name, true)?;
     context::set_current(&name)?;
-    report(
-        global,
-        json!({ "context": name, "user": user, "tenant": tenant, "expires": expires }),
-        |_| {
-            let until = expires.map(output::moment).unwrap_or_default();
-            output::line(format_args!(
-                "Signed in as {user} in tenant {tenant} until {until}. Commands now use context {name}."
-            ));
-        },
-    )
+    report(global, json!({ "context": name, "user": user, "tenant": tenant, "expires": expires }), |_| {
+        let until = expires.map(output::moment).unwrap_or_default();
+        output::line(format_args!(
+            "Signed in as {user} in tenant {tenant} until {until}. Commands now use context {name}."
+        ));
+    })
 }
 
 /// Polls until the user approves or the code expires.
 async fn approve(client: &Client, provider: Option<&str>) -> Result<Issued, Failure> {
     let url = provider
-        .map_or_else(
-            || Url::new("/api/v1/signin"),
-            |name| Url::new("/api/v1/signin/providers").segment(name),
-        )
+        .map_or_else(|| Url::new("/api/v1/signin"), |name| Url::new("/api/v1/signin/providers").segment(name))
         .segment("device");
-    let DeviceRequest {
-        device_code,
-        user_code,
-        url: page,
-        interval_secs,
-    } = client.post(url.clone(), &json!({})).await?;
-    output::notice(format_args!(
-        "Open {page}\nand enter the code {user_code}. Waiting for approval..."
-    ));
+    let DeviceRequest { device_code, user_code, url: page, interval_secs } =
+        client.post(url.clone(), &json!({})).await?;
+    output::notice(format_args!("Open {page}\nand enter the code {user_code}. Waiting for approval..."));
     let request = DeviceCode { device_code };
     loop {
         tokio::time::sleep(Duration::from_secs(interval_secs)).await;
@@ -131,10 +104,8 @@ async fn approve(client: &Client, provider: Option<&str>) -> Result<Issued, Fail
 async fn logout(global: &Global, name: &str) -> Result<u8, Failure> {
     let saved = Context::load(name)?;
     if !saved.session {
-        return Err(
-            Failure::usage(format!("context {name} holds an access key, not a session"))
-                .next(format!("run `stead context remove {name}`")),
-        );
+        return Err(Failure::usage(format!("context {name} holds an access key, not a session"))
+            .next(format!("run `stead context remove {name}`")));
     }
     let url = Url::new("/api/v1/account/credentials").segment(&saved.access_key);
     match saved.connect().await?.call(Method::DELETE, url).await {

@@ -44,13 +44,10 @@ fn label(state: State) -> &'static str {
 }
 
 fn print(report: Report) {
-    let rows = report.items.into_iter().map(|item| {
-        vec![
-            label(item.state).into(),
-            item.id(),
-            item.error.unwrap_or(item.description),
-        ]
-    });
+    let rows = report
+        .items
+        .into_iter()
+        .map(|item| vec![label(item.state).into(), item.id(), item.error.unwrap_or(item.description)]);
     output::table(&["State", "Item", "Details"], "Nothing remains.", rows);
 }
 
@@ -58,30 +55,16 @@ fn print(report: Report) {
 pub fn describe<'a>(global: &'a Global, arguments: &'a clap::ArgMatches) -> Description<'a> {
     Box::pin(async move {
         let (name, tenant) = (argument(arguments, "name"), argument(arguments, "tenant"));
-        let tenant = InTenant {
-            tenant: Some(tenant).filter(|tenant| !tenant.is_empty()),
-        };
+        let tenant = InTenant { tenant: Some(tenant).filter(|tenant| !tenant.is_empty()) };
         let (client, users) = tenant.connect(global, "/api/v1/users").await?;
-        let keep = Vec::from_iter(
-            arguments
-                .get_many::<String>("keep")
-                .into_iter()
-                .flatten()
-                .cloned(),
-        );
-        let report: Report = client
-            .post(route(&users, &name), &Request { keep, dry_run: true })
-            .await?;
+        let keep = Vec::from_iter(arguments.get_many::<String>("keep").into_iter().flatten().cloned());
+        let report: Report = client.post(route(&users, &name), &Request { keep, dry_run: true }).await?;
         let mut text =
             format!("This offboards user {name}. Only the account can be enabled again; no data is deleted.");
         for item in &report.items {
             text += &format!("\n  {:8}  {}: {}", label(item.state), item.id(), item.description);
         }
-        Ok(report
-            .items
-            .iter()
-            .any(|item| item.state == State::Pending)
-            .then_some(text))
+        Ok(report.items.iter().any(|item| item.state == State::Pending).then_some(text))
     })
 }
 
@@ -89,26 +72,12 @@ pub fn describe<'a>(global: &'a Global, arguments: &'a clap::ArgMatches) -> Desc
 pub async fn hint(client: &Client, users: &Url, name: &str, tenant: &InTenant) {
     let listed = tokio::time::timeout(HINT_TIMEOUT, client.get::<Report>(route(users, name))).await;
     let summary = match listed {
-        Ok(Ok(report)) => match report
-            .items
-            .iter()
-            .filter(|item| item.state == State::Pending)
-            .count()
-        {
+        Ok(Ok(report)) => match report.items.iter().filter(|item| item.state == State::Pending).count() {
             0 => return,
-            count => format!(
-                "Offboarding would end {} of {name}.",
-                output::count(count as u64, "item")
-            ),
+            count => format!("Offboarding would end {} of {name}.", output::count(count as u64, "item")),
         },
         _ => format!("Keys, exports and webhooks that {name} set up may still work."),
     };
-    let option = tenant
-        .tenant
-        .as_ref()
-        .map(|tenant| format!(" --tenant {tenant}"))
-        .unwrap_or_default();
-    output::notice(format_args!(
-        "{summary} See `stead user offboard {name}{option} --dry-run`."
-    ));
+    let option = tenant.tenant.as_ref().map(|tenant| format!(" --tenant {tenant}")).unwrap_or_default();
+    output::notice(format_args!("{summary} See `stead user offboard {name}{option} --dry-run`."));
 }

@@ -32,10 +32,7 @@ pub enum Command {
         action: RoleAction,
     },
     /// Explain access decisions, and lift blocks on sign-ins
-    #[command(
-        subcommand,
-        after_help = "Example:\n  stead access check ben s3:GetObject photos/cat.jpg"
-    )]
+    #[command(subcommand, after_help = "Example:\n  stead access check ben s3:GetObject photos/cat.jpg")]
     Access(AccessAction),
 }
 
@@ -132,40 +129,22 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
     match command {
         Command::Group { tenant, action } => group(global, tenant, action).await,
         Command::Role { tenant, action } => role(global, tenant, action).await,
-        Command::Access(AccessAction::Check {
-            user,
-            action,
-            resource,
-            tenant,
-        }) => {
+        Command::Access(AccessAction::Check { user, action, resource, tenant }) => {
             let (client, url) = tenant.connect(global, "/api/v1/access/check").await?;
             let decision: Decision = client
-                .get(
-                    url.with("user", &user)
-                        .with("action", &action)
-                        .with("resource", &resource),
-                )
+                .get(url.with("user", &user).with("action", &action).with("resource", &resource))
                 .await?;
-            let (verdict, code) = if decision.allowed {
-                ("allowed", failure::OK)
-            } else {
-                ("denied", failure::FAILED)
-            };
-            report(global, decision, |decision| {
-                output::line(format_args!("{verdict}: {}", decision.reason))
-            })
-            .map(|_| code)
+            let (verdict, code) =
+                if decision.allowed { ("allowed", failure::OK) } else { ("denied", failure::FAILED) };
+            report(global, decision, |decision| output::line(format_args!("{verdict}: {}", decision.reason)))
+                .map(|_| code)
         }
         Command::Access(AccessAction::Unblock) => {
             let client = find(global, Needs::Node).await?;
-            let done: Unblocked = client
-                .post(Url::new("/api/v1/access/unblock"), &serde_json::json!({}))
-                .await?;
+            let done: Unblocked =
+                client.post(Url::new("/api/v1/access/unblock"), &serde_json::json!({})).await?;
             report(global, done, |done| {
-                output::line(format_args!(
-                    "blocks lifted on {}",
-                    output::count(done.nodes as u64, "node")
-                ))
+                output::line(format_args!("blocks lifted on {}", output::count(done.nodes as u64, "node")))
             })
         }
     }
@@ -195,10 +174,7 @@ async fn group(global: &Global, tenant: InTenant, action: GroupAction) -> Result
         .send(json_request(
             method,
             url.segment(&group.name),
-            &GroupChange {
-                add_roles: group.role,
-                remove_roles,
-            },
+            &GroupChange { add_roles: group.role, remove_roles },
         )?)
         .await?;
     changed(global, "group", &group.name, verb)
@@ -214,16 +190,9 @@ async fn role(global: &Global, tenant: InTenant, action: RoleAction) -> Result<u
             return changed(global, "role", &name, "deleted");
         }
         RoleAction::Show { name } => {
-            let role = client
-                .get::<RoleList>(url)
-                .await?
-                .roles
-                .into_iter()
-                .find(|role| role.name == name);
+            let role = client.get::<RoleList>(url).await?.roles.into_iter().find(|role| role.name == name);
             let role = role.ok_or_else(|| stead_accounts::errors::not_found("role", &name))?;
-            return report(global, role, |role| {
-                output::document(&format!("{}\n", role.policy.trim_end()))
-            });
+            return report(global, role, |role| output::document(&format!("{}\n", role.policy.trim_end())));
         }
         RoleAction::List => {
             return report(global, client.get(url).await?, |list: RoleList| {
@@ -232,16 +201,11 @@ async fn role(global: &Global, tenant: InTenant, action: RoleAction) -> Result<u
                     table.row([role.name, role.description.unwrap_or_else(|| "Custom".into())])
                 });
                 table.print();
-                output::line(format_args!(
-                    "\nActions besides s3:*: {}",
-                    list.actions.join(", ")
-                ));
+                output::line(format_args!("\nActions besides s3:*: {}", list.actions.join(", ")));
             });
         }
     };
     let policy = stead_cli::read_text(&file, 20 << 10)?;
-    client
-        .send(json_request(method, url.segment(&name), &RoleChange { policy })?)
-        .await?;
+    client.send(json_request(method, url.segment(&name), &RoleChange { policy })?).await?;
     changed(global, "role", &name, verb)
 }

@@ -49,10 +49,7 @@ pub enum Action {
     #[command(after_help = "Example:\n  stead secret list")]
     List,
     /// Move a secret to the trash
-    #[command(
-        visible_alias = "rm",
-        after_help = "Example:\n  stead secret delete smtp-password"
-    )]
+    #[command(visible_alias = "rm", after_help = "Example:\n  stead secret delete smtp-password")]
     Delete {
         /// The secret
         name: String,
@@ -67,26 +64,16 @@ pub async fn run(global: &Global, Command::Secret { tenant, action }: Command) -
                 None if std::io::stdin().is_terminal() => Secret::from_stdin("value")?.0,
                 file => stead_cli::read_text(&file.unwrap_or_else(|| "-".into()), 64 << 10)?,
             };
-            let value = if text.lines().count() == 1 {
-                text.lines().collect()
-            } else {
-                text
-            };
+            let value = if text.lines().count() == 1 { text.lines().collect() } else { text };
             client.put(url.segment(&name), &SecretValue { value }).await?;
             changed(global, "secret", &name, "stored")
         }
-        Action::Get { name } => report(
-            global,
-            client.get(url.segment(&name)).await?,
-            |secret: SecretValue| {
-                let ending = if output::is_terminal() && !secret.value.ends_with('\n') {
-                    "\n"
-                } else {
-                    ""
-                };
+        Action::Get { name } => {
+            report(global, client.get(url.segment(&name)).await?, |secret: SecretValue| {
+                let ending = if output::is_terminal() && !secret.value.ends_with('\n') { "\n" } else { "" };
                 output::document(&(secret.value + ending));
-            },
-        ),
+            })
+        }
         Action::List => report(global, client.get(url).await?, |list: SecretList| {
             let mut table = Table::new(&[("Name", Align::Left), ("Updated", Align::Left)]).or("No secrets.");
             list.secrets
@@ -105,16 +92,12 @@ pub async fn run(global: &Global, Command::Secret { tenant, action }: Command) -
 pub fn describe_replacement<'a>(global: &'a Global, arguments: &'a clap::ArgMatches) -> Description<'a> {
     Box::pin(async move {
         let (name, tenant) = (argument(arguments, "name"), argument(arguments, "tenant"));
-        let url = Url::new("/api/v1/secrets").maybe(
-            "tenant",
-            Some(tenant.as_str()).filter(|tenant| !tenant.is_empty()),
-        );
+        let url = Url::new("/api/v1/secrets")
+            .maybe("tenant", Some(tenant.as_str()).filter(|tenant| !tenant.is_empty()));
         let list = find(global, Needs::Node).await?.get::<SecretList>(url).await;
         let Ok(list) = list else {
             // A role may allow writing a secret without listing it, so this asks instead of failing.
-            return Ok(Some(format!(
-                "This destroys the current value of secret {name}, if it has one."
-            )));
+            return Ok(Some(format!("This destroys the current value of secret {name}, if it has one.")));
         };
         let exists = list.secrets.iter().any(|secret| secret.name == name);
         Ok(exists.then(|| format!("This destroys the current value of secret {name}.")))

@@ -40,10 +40,7 @@ pub enum Action {
     #[command(visible_aliases = ["ls", "usage"], after_help = "Example:\n  stead tenant list")]
     List,
     /// Delete a tenant and destroy its keys; this cannot be undone
-    #[command(
-        visible_alias = "rm",
-        after_help = "Example:\n  stead tenant delete acme --with-data"
-    )]
+    #[command(visible_alias = "rm", after_help = "Example:\n  stead tenant delete acme --with-data")]
     Delete {
         /// The tenant
         name: String,
@@ -84,10 +81,7 @@ pub async fn run(global: &Global, Command::Tenant(action): Command) -> Result<u8
         Action::List => return report(global, client.get(url).await?, print_usage),
         Action::Delete { name, with_data } => {
             client
-                .call(
-                    Method::DELETE,
-                    url.segment(&name).maybe("with_data", with_data.then_some("true")),
-                )
+                .call(Method::DELETE, url.segment(&name).maybe("with_data", with_data.then_some("true")))
                 .await?;
             return changed(global, "tenant", &name, "deleted");
         }
@@ -98,9 +92,7 @@ pub async fn run(global: &Global, Command::Tenant(action): Command) -> Result<u8
         objects: new.objects.or(old.objects),
         buckets: new.buckets.or(old.buckets),
     };
-    client
-        .send(json_request(method, url.segment(&new.name), &limits)?)
-        .await?;
+    client.send(json_request(method, url.segment(&new.name), &limits)?).await?;
     changed(global, "tenant", &new.name, verb)
 }
 
@@ -108,21 +100,14 @@ fn print_usage(list: TenantList) {
     let numbers = ["Size", "Objects", "Buckets", "Users"].map(|name| (name, Align::Right));
     let mut table = Table::new(&[&[("Tenant", Align::Left)], &numbers[..]].concat());
     let usage = |used, limit: Option<u64>, show: fn(u64) -> String| {
-        show(used)
-            + &limit
-                .map(|limit| format!(" of {}", show(limit)))
-                .unwrap_or_default()
+        show(used) + &limit.map(|limit| format!(" of {}", show(limit))).unwrap_or_default()
     };
     for tenant in list.tenants {
         table.row([
             tenant.name + if tenant.available { "" } else { " (unavailable)" },
             usage(tenant.used_bytes, tenant.limits.bytes, output::size),
-            usage(tenant.used_objects, tenant.limits.objects, |count| {
-                count.to_string()
-            }),
-            usage(tenant.used_buckets, tenant.limits.buckets, |count| {
-                count.to_string()
-            }),
+            usage(tenant.used_objects, tenant.limits.objects, |count| count.to_string()),
+            usage(tenant.used_buckets, tenant.limits.buckets, |count| count.to_string()),
             tenant.users.to_string(),
         ]);
     }
@@ -136,9 +121,7 @@ pub fn describe_deletion<'a>(
 ) -> stead_cli::confirm::Description<'a> {
     Box::pin(async move {
         let name = stead_cli::confirm::argument(arguments, "name");
-        let url = Url::new("/api/v1/usage")
-            .with("estimate", "true")
-            .with("tenant", &name);
+        let url = Url::new("/api/v1/usage").with("estimate", "true").with("tenant", &name);
         let client = stead_cli::client::find(global, stead_cli::client::Needs::Node).await?;
         let usage: serde_json::Value = client.get(url).await.unwrap_or_default();
         let mut text = format!(

@@ -122,29 +122,12 @@ pub struct Details {
 
 impl Details {
     fn into_change(self) -> Result<(String, UserChange), Failure> {
-        let password = self
-            .password_stdin
-            .then(|| Secret::from_stdin("password"))
-            .transpose()?
-            .map(|secret| secret.0);
-        let Self {
-            name,
-            role: add_roles,
-            group: add_groups,
-            display_name,
-            email,
-            ..
-        } = self;
+        let password =
+            self.password_stdin.then(|| Secret::from_stdin("password")).transpose()?.map(|secret| secret.0);
+        let Self { name, role: add_roles, group: add_groups, display_name, email, .. } = self;
         Ok((
             name,
-            UserChange {
-                display_name,
-                email,
-                password,
-                add_roles,
-                add_groups,
-                ..UserChange::default()
-            },
+            UserChange { display_name, email, password, add_roles, add_groups, ..UserChange::default() },
         ))
     }
 }
@@ -153,43 +136,25 @@ pub async fn run(global: &Global, Command::User { tenant, action }: Command) -> 
     let (client, url) = tenant.connect(global, "/api/v1/users").await?;
     let invite = async |name: &str| {
         client
-            .post::<UserInvitation>(
-                url.clone().segment(name).segment("invitation"),
-                &serde_json::json!({}),
-            )
+            .post::<UserInvitation>(url.clone().segment(name).segment("invitation"), &serde_json::json!({}))
             .await
     };
     match action {
         Action::Create(details) => {
             let (name, change) = details.into_change()?;
             let user: User = client.post(url.clone().segment(&name), &change).await?;
-            let invitation = if user.has_password {
-                None
-            } else {
-                Some(invite(&name).await?)
-            };
-            report(
-                global,
-                serde_json::json!({ "user": user, "invitation": invitation }),
-                |_| {
-                    output::line(format_args!("user {name} created"));
-                    invitation.into_iter().for_each(print_invitation);
-                    if user.roles.is_empty() {
-                        output::line(format_args!(
-                            "It has no role yet: run `stead user set {name} --role ROLE`."
-                        ));
-                    }
-                },
-            )
+            let invitation = if user.has_password { None } else { Some(invite(&name).await?) };
+            report(global, serde_json::json!({ "user": user, "invitation": invitation }), |_| {
+                output::line(format_args!("user {name} created"));
+                invitation.into_iter().for_each(print_invitation);
+                if user.roles.is_empty() {
+                    output::line(format_args!(
+                        "It has no role yet: run `stead user set {name} --role ROLE`."
+                    ));
+                }
+            })
         }
-        Action::Set {
-            details,
-            remove_role,
-            remove_group,
-            disable,
-            enable,
-            reset_mfa,
-        } => {
+        Action::Set { details, remove_role, remove_group, disable, enable, reset_mfa } => {
             let (name, change) = details.into_change()?;
             let disabled = (disable || enable).then_some(disable);
             let change = UserChange {
@@ -200,9 +165,8 @@ pub async fn run(global: &Global, Command::User { tenant, action }: Command) -> 
                 ..change
             };
             let takes_roles = !(change.remove_roles.is_empty() && change.remove_groups.is_empty());
-            let response = client
-                .send(json_request(Method::PUT, url.clone().segment(&name), &change)?)
-                .await?;
+            let response =
+                client.send(json_request(Method::PUT, url.clone().segment(&name), &change)?).await?;
             let user: User = read(response).await?;
             let has_lost_access = disable || (takes_roles && user.roles.is_empty());
             output::report(global, user, print_user);
@@ -219,10 +183,7 @@ pub async fn run(global: &Global, Command::User { tenant, action }: Command) -> 
         Action::Show { name } => report(global, client.get(url.clone().segment(&name)).await?, print_user),
         Action::Delete { name, force } => {
             client
-                .call(
-                    Method::DELETE,
-                    url.clone().segment(&name).maybe("force", force.then_some("true")),
-                )
+                .call(Method::DELETE, url.clone().segment(&name).maybe("force", force.then_some("true")))
                 .await?;
             let code = changed(global, "user", &name, "deleted");
             if !global.json {
@@ -247,11 +208,10 @@ fn methods(user: &User) -> String {
         ("passkey", user.passkeys > 0),
     ];
     joined(
-        user.provider.clone().into_iter().chain(
-            own.into_iter()
-                .filter(|(_, has)| *has)
-                .map(|(name, _)| name.into()),
-        ),
+        user.provider
+            .clone()
+            .into_iter()
+            .chain(own.into_iter().filter(|(_, has)| *has).map(|(name, _)| name.into())),
     )
 }
 
@@ -288,14 +248,7 @@ fn print_user(user: User) {
         ("Tenant", user.tenant),
         ("Full name", user.display_name),
         ("Email", user.email),
-        (
-            "Roles",
-            joined(
-                user.roles
-                    .iter()
-                    .map(|grant| format!("{} ({})", grant.role, grant.granted)),
-            ),
-        ),
+        ("Roles", joined(user.roles.iter().map(|grant| format!("{} ({})", grant.role, grant.granted)))),
         ("Groups", joined(user.groups)),
         ("Sign-in", methods),
         ("State", state),

@@ -37,28 +37,16 @@ pub enum Ending {
 
 impl Ending {
     pub fn delete(url: Url) -> Self {
-        Self::Route {
-            method: Method::DELETE,
-            url,
-            body: Value::Null,
-        }
+        Self::Route { method: Method::DELETE, url, body: Value::Null }
     }
 }
 
 impl Offboarder {
     pub(super) async fn end(&self, ending: &Ending) -> Result<()> {
-        let Self {
-            accounts,
-            caller,
-            scope,
-            account,
-        } = self;
+        let Self { accounts, caller, scope, account } = self;
         match ending {
             Ending::Disable => {
-                let change = UserChange {
-                    disabled: Some(true),
-                    ..UserChange::default()
-                };
+                let change = UserChange { disabled: Some(true), ..UserChange::default() };
                 let changed = accounts.change_user(caller, Some(&account.tenant), &account.name, &change);
                 changed.await.map(drop)
             }
@@ -66,9 +54,9 @@ impl Offboarder {
                 let is_credential = accounts.rows()?.get::<Credential>(id)?.is_some();
                 match is_credential {
                     true => accounts.revoke(caller, id).await,
-                    false => Ok(Objects::new(accounts.context().clone())
-                        .revoke_key(id, caller.clone())
-                        .await?),
+                    false => {
+                        Ok(Objects::new(accounts.context().clone()).revoke_key(id, caller.clone()).await?)
+                    }
                 }
             }
             Ending::Invitation(invited) => accounts.cancel_invitation(caller, invited).await,
@@ -80,9 +68,7 @@ impl Offboarder {
             Ending::Route { method, url, body } => self.call(method, url, body).await,
             Ending::Module(index, item) => match scope.host.offboarding().get(*index) {
                 Some((host, part)) => part.end(host, &scope.caller, account, item).await,
-                None => Err(ApiError::internal(
-                    "the module no longer takes part in offboarding",
-                )),
+                None => Err(ApiError::internal("the module no longer takes part in offboarding")),
             },
         }
     }
@@ -97,9 +83,7 @@ impl Offboarder {
         targets.retain(|target| target["id"] != id);
         let rest = (!targets.is_empty()).then(|| document.to_string());
         let objects = Objects::new(context.clone());
-        Ok(objects
-            .configure_bucket(bucket, NOTIFICATION, rest, self.scope.caller.clone())
-            .await?)
+        Ok(objects.configure_bucket(bucket, NOTIFICATION, rest, self.scope.caller.clone()).await?)
     }
 
     async fn call(&self, method: &Method, url: &Url, json: &Value) -> Result<()> {
@@ -108,29 +92,15 @@ impl Offboarder {
             .method(method)
             .uri(url.to_string())
             .header(header::CONTENT_TYPE, "application/json")
-            .body(if json.is_null() {
-                Body::empty()
-            } else {
-                Body::from(json.to_string())
-            })
+            .body(if json.is_null() { Body::empty() } else { Body::from(json.to_string()) })
             .map_err(|error| ApiError::internal(error.to_string()))?;
-        let remote = self
-            .caller
-            .via
-            .remote
-            .as_ref()
-            .and_then(|remote| remote.parse().ok());
-        let response = api
-            .call(self.caller.identity.clone(), Peer { remote }, request)
-            .await;
+        let remote = self.caller.via.remote.as_ref().and_then(|remote| remote.parse().ok());
+        let response = api.call(self.caller.identity.clone(), Peer { remote }, request).await;
         let status = response.status();
         if status.is_success() {
             return Ok(());
         }
         let problem: wire::Problem = body::json(&HeaderMap::new(), response.into_body()).await?;
-        Err(ApiError {
-            status,
-            body: Box::new(problem),
-        })
+        Err(ApiError { status, body: Box::new(problem) })
     }
 }

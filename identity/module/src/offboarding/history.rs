@@ -56,23 +56,9 @@ impl History {
         since: Option<Timestamp>,
     ) -> Result<Self> {
         let actor = format!("\"actor\":{}", json!(account.name));
-        let wanted = Vec::from_iter(
-            rules::MARKERS
-                .iter()
-                .copied()
-                .chain([actor.as_str()])
-                .map(Finder::new),
-        );
-        let (objects, logs) = (
-            Finder::new("\"kind\":\"object."),
-            [Tenant::system(), account.tenant.clone()],
-        );
-        let mut history = Self {
-            account,
-            since,
-            slots: BTreeMap::new(),
-            changes: BTreeMap::new(),
-        };
+        let wanted = Vec::from_iter(rules::MARKERS.iter().copied().chain([actor.as_str()]).map(Finder::new));
+        let (objects, logs) = (Finder::new("\"kind\":\"object."), [Tenant::system(), account.tenant.clone()]);
+        let mut history = Self { account, since, slots: BTreeMap::new(), changes: BTreeMap::new() };
         for log in logs {
             scan(context, &log, 1, Depth::Local, |line| {
                 let has = |finder: &Finder<'_>| finder.find(&line.bytes).is_some();
@@ -87,21 +73,11 @@ impl History {
     }
 
     fn add(&mut self, log: &Tenant, line: &Value, sentences: &Sentences) {
-        let (body, own) = (
-            line["body"].get("body").unwrap_or(&line["body"]),
-            self.account.tenant.as_str(),
-        );
+        let (body, own) = (line["body"].get("body").unwrap_or(&line["body"]), self.account.tenant.as_str());
         // The system log has the events of all tenants, and a name is unique only within one.
-        let (audit, of_log) = (
-            &body["data"]["audit"],
-            if *log == Tenant::system() { "main" } else { own },
-        );
+        let (audit, of_log) = (&body["data"]["audit"], if *log == Tenant::system() { "main" } else { own });
         let concerns = audit["tenant"].as_str().unwrap_or(of_log);
-        let actors_tenant = if audit["by_main"] == true {
-            "main"
-        } else {
-            concerns
-        };
+        let actors_tenant = if audit["by_main"] == true { "main" } else { concerns };
         let at = text(&line["at"]).parse::<Timestamp>().ok();
         let author =
             match actors_tenant == own && text(&line["actor"]) == self.account.name && at >= self.since {
@@ -114,34 +90,19 @@ impl History {
             if !description.routine && !description.resource.is_empty() {
                 let resource = match concerns == own {
                     // An OIDC application of a tenant has the id NAME~TENANT.
-                    true => description
-                        .resource
-                        .trim_end_matches(&format!("~{own}"))
-                        .to_owned(),
+                    true => description.resource.trim_end_matches(&format!("~{own}")).to_owned(),
                     false => format!("tenant/{concerns}"),
                 };
-                self.changes
-                    .entry(resource)
-                    .or_default()
-                    .add(description.text, at);
+                self.changes.entry(resource).or_default().add(description.text, at);
             }
         }
         if let Some((slot, entries)) = rules::recognize(line) {
             let earlier = self.slots.remove(&slot).unwrap_or_default();
             let found = |Entry { setup, content }| {
-                let unchanged = earlier
-                    .iter()
-                    .find(|old| content.is_some() && old.content == content);
-                let (author, position) = (
-                    unchanged.map_or(author, |old| old.author),
-                    line["seq"].as_u64().unwrap_or(0),
-                );
-                Found {
-                    setup,
-                    author,
-                    position,
-                    content,
-                }
+                let unchanged = earlier.iter().find(|old| content.is_some() && old.content == content);
+                let (author, position) =
+                    (unchanged.map_or(author, |old| old.author), line["seq"].as_u64().unwrap_or(0));
+                Found { setup, author, position, content }
             };
             self.slots.insert(slot, entries.into_iter().map(found).collect());
         }

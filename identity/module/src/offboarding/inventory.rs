@@ -34,32 +34,14 @@ impl Offboarder {
         for (index, (host, part)) in self.scope.host.offboarding().into_iter().enumerate() {
             match part.list(&host, &self.scope.caller, &self.account).await {
                 Ok(items) => steps.extend(items.into_iter().map(|item| {
-                    Step::ends(
-                        &item.kind,
-                        &item.name,
-                        &item.description,
-                        Ending::Module(index, item.clone()),
-                    )
+                    Step::ends(&item.kind, &item.name, &item.description, Ending::Module(index, item.clone()))
                 })),
                 Err(error) => steps.push(unlisted(host.name(), &error)),
             }
         }
         steps.extend(self.resources(&changes).await);
-        let query = ListQuery {
-            prefix: home.prefix.clone(),
-            max: 1,
-            ..ListQuery::default()
-        };
-        if !self
-            .scope
-            .host
-            .context()
-            .views
-            .names()?
-            .list(&home.bucket, &query)?
-            .objects
-            .is_empty()
-        {
+        let query = ListQuery { prefix: home.prefix.clone(), max: 1, ..ListQuery::default() };
+        if !self.scope.host.context().views.names()?.list(&home.bucket, &query)?.objects.is_empty() {
             steps.push(Step::review(
                 "folder",
                 format!("{}/{}", home.bucket, home.prefix),
@@ -74,17 +56,10 @@ impl Offboarder {
 
     async fn read_history(&self) -> Result<History> {
         let account = self.account.clone();
-        let all = self
-            .accounts
-            .rows()?
-            .list::<Account>(&format!("{}/", account.tenant))?;
-        let has_predecessor = all
-            .iter()
-            .any(|other| other.name == account.name && other.id != account.id);
-        let (context, since) = (
-            ReadContext::clone(self.scope.host.context()),
-            has_predecessor.then_some(account.created),
-        );
+        let all = self.accounts.rows()?.list::<Account>(&format!("{}/", account.tenant))?;
+        let has_predecessor = all.iter().any(|other| other.name == account.name && other.id != account.id);
+        let (context, since) =
+            (ReadContext::clone(self.scope.host.context()), has_predecessor.then_some(account.created));
         let sentences = self.accounts.host().registry().sentences();
         stead_runtime::blocking(move || History::read(&context, &sentences, account, since)).await
     }
@@ -100,15 +75,8 @@ impl Offboarder {
             steps.push(Step::ends("user", &account.name, description, Ending::Disable));
         }
         let keys = accounts.context().views.keys()?.keys()?.into_iter();
-        let keys = keys
-            .filter(|key| key.canonical_id == account.id)
-            .map(|key| key.access_key);
-        for id in keys.chain(
-            accounts
-                .credentials(rows, &account)?
-                .into_iter()
-                .map(|own| own.id),
-        ) {
+        let keys = keys.filter(|key| key.canonical_id == account.id).map(|key| key.access_key);
+        for id in keys.chain(accounts.credentials(rows, &account)?.into_iter().map(|own| own.id)) {
             steps.extend(self.key(rows, id)?);
         }
         steps.extend(self.invitation(rows, &account.id)?);
@@ -118,12 +86,7 @@ impl Offboarder {
     fn step_of(
         &self,
         rows: &Directory,
-        Found {
-            setup,
-            author,
-            position,
-            ..
-        }: Found,
+        Found { setup, author, position, .. }: Found,
     ) -> Result<Option<Step>> {
         let is_own = matches!(&setup, Setup::SmbPassword(id) if *id == self.account.id);
         let step = match setup {
@@ -132,22 +95,15 @@ impl Offboarder {
             Setup::Invitation(id) => self.invitation(rows, &id)?,
             Setup::SmbPassword(id) => self.live_account(rows, &id)?.map(|Account { name, .. }| {
                 let ending = Ending::delete(Url::new("/api/v1/smb/passwords").segment(&name));
-                Step::ends(
-                    "smb-password",
-                    &name,
-                    format!("The SMB password of {name}"),
-                    ending,
-                )
+                Step::ends("smb-password", &name, format!("The SMB password of {name}"), ending)
             }),
             Setup::OfBucket(bucket, step) => self.has_bucket(&bucket, position)?.then_some(step),
             Setup::Other(step) => Some(step),
         };
         Ok(step.map(|step| match author == Author::Namesake && !is_own {
             true => {
-                let description = format!(
-                    "{} (set up on a node by a system user of this name)",
-                    step.item.description
-                );
+                let description =
+                    format!("{} (set up on a node by a system user of this name)", step.item.description);
                 Step::review(&step.item.kind, &step.item.name, description)
             }
             false => step,
@@ -173,13 +129,10 @@ impl Offboarder {
         }
         let holder = match rows.get::<Credential>(&id)? {
             Some(key) if key.kind == CredentialKind::Session || !key.is_valid(context.now()) => None,
-            Some(key) => self
-                .live_account(rows, &key.user)?
-                .map(|holder| (holder.sign_in_name(), key.label)),
+            Some(key) => self.live_account(rows, &key.user)?.map(|holder| (holder.sign_in_name(), key.label)),
             None => {
                 let key = context.views.keys()?.key(&id)?;
-                key.filter(|key| key.revoked.is_none())
-                    .map(|key| (key.name, String::new()))
+                key.filter(|key| key.revoked.is_none()).map(|key| (key.name, String::new()))
             }
         };
         Ok(holder.map(|(holder, label)| {
@@ -196,12 +149,7 @@ impl Offboarder {
             Some(invited) if self.accounts.is_invited(rows, &invited)? => {
                 let name = invited.sign_in_name();
                 let description = format!("An unused link that sets the password of {name}");
-                Ok(Some(Step::ends(
-                    "invitation",
-                    name,
-                    description,
-                    Ending::Invitation(Box::new(invited)),
-                )))
+                Ok(Some(Step::ends("invitation", name, description, Ending::Invitation(Box::new(invited)))))
             }
             _ => Ok(None),
         }
@@ -227,11 +175,7 @@ impl Offboarder {
                 // Changes from before its creation concerned a deleted resource of the same name.
                 let is_current =
                     |found: &&Changes| item.created.is_none_or(|(_, at)| found.latest >= Some(at));
-                if let Some(found) = changes
-                    .get(&resource)
-                    .filter(is_current)
-                    .filter(|_| resource != own)
-                {
+                if let Some(found) = changes.get(&resource).filter(is_current).filter(|_| resource != own) {
                     let description = format!("{} {}", self.account.name, found.sentences.join("; "));
                     steps.push(Step::review(kind.name, &item.name, description));
                 }

@@ -68,10 +68,9 @@ pub fn recognize(line: &Value) -> Option<(String, Vec<Entry>)> {
             let key = text(&body["access_key"]);
             Some((format!("key/{key}"), vec![Setup::Key(key.into()).into()]))
         }
-        "bucket.configured" if body["name"] == NOTIFICATION => Some((
-            format!("notification/{bucket}"),
-            notifications(bucket, text(&body["document"])),
-        )),
+        "bucket.configured" if body["name"] == NOTIFICATION => {
+            Some((format!("notification/{bucket}"), notifications(bucket, text(&body["document"]))))
+        }
         kind @ ("ipfs.published" | "ipfs.unpublished") => {
             let prefix = text(&body["prefix"]);
             let (name, url) = (format!("{bucket}/{prefix}"), Url::new("/api/v1/ipfs/unpublish"));
@@ -116,26 +115,15 @@ fn of_module(module: &str, event: &Value) -> Option<(String, Vec<Entry>)> {
         ("smb", "password_set") => Some(Setup::SmbPassword(subject.into())),
         ("nfs", "exported") => return Some((slot, exports(subject, &data["rules"]))),
         ("streams", "subscribed") if !data["definition"]["webhook"].is_null() => {
-            let description = format!(
-                "Sends the events of {} to a webhook",
-                text(&data["definition"]["source"])
-            );
-            ends(
-                "subscription",
-                &description,
-                Ending::Resource("subscription", name.into()),
-            )
+            let description =
+                format!("Sends the events of {} to a webhook", text(&data["definition"]["source"]));
+            ends("subscription", &description, Ending::Resource("subscription", name.into()))
         }
-        ("alerts", "receiver-set") => ends(
-            "alert",
-            "Receives the cluster's alerts",
-            Ending::delete(route("alerts/receivers", name)),
-        ),
+        ("alerts", "receiver-set") => {
+            ends("alert", "Receives the cluster's alerts", Ending::delete(route("alerts/receivers", name)))
+        }
         ("solid", "set") if !data["pod"].is_null() => {
-            let description = format!(
-                "Serves the bucket as a Solid pod of {}",
-                text(&data["pod"]["owner"])
-            );
+            let description = format!("Serves the bucket as a Solid pod of {}", text(&data["pod"]["owner"]));
             let step = Step::ends("pod", name, description, Ending::delete(route("pods", name)));
             Some(Setup::OfBucket(name.into(), step))
         }
@@ -143,11 +131,9 @@ fn of_module(module: &str, event: &Value) -> Option<(String, Vec<Entry>)> {
             let ending = Ending::delete(route("mirror/projects", name).segment("push-token"));
             ends("push-token", "Starts syncs of this mirror project", ending)
         }
-        ("backups", "friend-set") => Some(Setup::Other(Step::review(
-            "friend",
-            name,
-            "Stores its backups in this cluster",
-        ))),
+        ("backups", "friend-set") => {
+            Some(Setup::Other(Step::review("friend", name, "Stores its backups in this cluster")))
+        }
         ("smb", "password_removed")
         | ("nfs", "unexported")
         | ("streams", "subscribed" | "unsubscribed")
@@ -180,10 +166,7 @@ fn exports(bucket: &str, rules: &Value) -> Vec<Entry> {
             format!("Lets {network} mount bucket {bucket} without a password"),
             Ending::delete(route("exports", bucket).with("allow", &network)),
         );
-        Entry {
-            setup: Setup::OfBucket(bucket.into(), step),
-            content: Some(rule.clone()),
-        }
+        Entry { setup: Setup::OfBucket(bucket.into(), step), content: Some(rule.clone()) }
     };
     rules.as_array().into_iter().flatten().map(entry).collect()
 }
@@ -194,25 +177,11 @@ fn notifications(bucket: &str, document: &str) -> Vec<Entry> {
         let step = Step::ends(
             "notification",
             format!("{bucket}/{id}"),
-            format!(
-                "Sends the events of bucket {bucket} to webhook {}",
-                text(&target["webhook"])
-            ),
-            Ending::Notification {
-                bucket: bucket.into(),
-                id: id.into(),
-            },
+            format!("Sends the events of bucket {bucket} to webhook {}", text(&target["webhook"])),
+            Ending::Notification { bucket: bucket.into(), id: id.into() },
         );
-        Entry {
-            setup: Setup::OfBucket(bucket.into(), step),
-            content: Some(target.clone()),
-        }
+        Entry { setup: Setup::OfBucket(bucket.into(), step), content: Some(target.clone()) }
     };
     let document: Value = serde_json::from_str(document).unwrap_or_default();
-    document["targets"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .map(entry)
-        .collect()
+    document["targets"].as_array().into_iter().flatten().map(entry).collect()
 }

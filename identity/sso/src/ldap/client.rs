@@ -34,11 +34,7 @@ pub struct Entry(Element);
 
 impl Entry {
     pub fn name(&self) -> String {
-        self.0
-            .children
-            .first()
-            .map(|name| name.text().into())
-            .unwrap_or_default()
+        self.0.children.first().map(|name| name.text().into()).unwrap_or_default()
     }
 
     pub fn values(&self, attribute: &str) -> &[Element] {
@@ -51,16 +47,12 @@ impl Entry {
     }
 
     pub fn first(&self, attributes: &[&str]) -> Option<&Element> {
-        attributes
-            .iter()
-            .find_map(|attribute| self.values(attribute).first())
+        attributes.iter().find_map(|attribute| self.values(attribute).first())
     }
 
     /// The first value as text, or an empty string.
     pub fn text(&self, attributes: &[&str]) -> String {
-        self.first(attributes)
-            .map(|value| value.text().into_owned())
-            .unwrap_or_default()
+        self.first(attributes).map(|value| value.text().into_owned()).unwrap_or_default()
     }
 }
 
@@ -75,10 +67,7 @@ impl Reply {
 }
 
 fn page_cookie(control: &Element) -> Option<Vec<u8>> {
-    control
-        .children
-        .first()
-        .filter(|name| name.text() == PAGED_RESULTS)?;
+    control.children.first().filter(|name| name.text() == PAGED_RESULTS)?;
     let value = Element::decode(&control.children.last()?.bytes).ok()?;
     Some(value.first()?.children.get(1)?.bytes.clone())
 }
@@ -89,24 +78,13 @@ async fn request(
     operation: Element,
     control: Option<Element>,
 ) -> Result<Reply, String> {
-    let message = Message {
-        controls: Vec::from_iter(control),
-        ..Message::new(1, operation)
-    };
-    stream
-        .write_all(&message.encode())
-        .await
-        .map_err(|error| error.to_string())?;
+    let message = Message { controls: Vec::from_iter(control), ..Message::new(1, operation) };
+    stream.write_all(&message.encode()).await.map_err(|error| error.to_string())?;
     stream.flush().await.map_err(|error| error.to_string())?;
     let mut entries = Vec::new();
     for _ in 0..MAX_ENTRIES {
-        let Message {
-            id,
-            operation,
-            controls,
-        } = Message::read(stream, MAX_MESSAGE_BYTES)
-            .await
-            .map_err(|error| error.to_string())?;
+        let Message { id, operation, controls } =
+            Message::read(stream, MAX_MESSAGE_BYTES).await.map_err(|error| error.to_string())?;
         match (operation.tag, &operation.children[..]) {
             _ if id != 1 => return Err("the server closed the connection".into()),
             (tag::ENTRY, _) => entries.push(Entry(operation)),
@@ -128,11 +106,7 @@ async fn request(
 fn bind(name: &str, password: &str) -> Element {
     Element::list(
         tag::BIND,
-        [
-            Element::number(tag::INTEGER, 3),
-            Element::string(name),
-            Element::new(tag::FIRST_FIELD, password),
-        ],
+        [Element::number(tag::INTEGER, 3), Element::string(name), Element::new(tag::FIRST_FIELD, password)],
     )
 }
 
@@ -179,20 +153,14 @@ impl Sso {
         secret: Option<&'a str>,
     ) -> Result<Connection<'a>, String> {
         let stream = self.open_stream(provider).await?;
-        let mut connection = Connection {
-            provider,
-            secret,
-            stream,
-        };
+        let mut connection = Connection { provider, secret, stream };
         connection.bind_for_search().await.map(|()| connection)
     }
 
     async fn open_stream(&self, provider: &Provider) -> Result<Box<dyn Transport>, String> {
         let url = url::Url::parse(&provider.config.url).map_err(|error| error.to_string())?;
-        let (host, is_ldaps) = (
-            url.host_str().unwrap_or_default().trim_matches(['[', ']']),
-            url.scheme() == "ldaps",
-        );
+        let (host, is_ldaps) =
+            (url.host_str().unwrap_or_default().trim_matches(['[', ']']), url.scheme() == "ldaps");
         let stream = TcpStream::connect((host, url.port().unwrap_or(if is_ldaps { 636 } else { 389 }))).await;
         let mut stream = stream.map_err(|error| format!("cannot connect to {url}: {error}"))?;
         if !is_ldaps {
@@ -205,9 +173,7 @@ impl Sso {
                 None,
             )
             .await?;
-            reply
-                .succeeded("StartTLS")
-                .map_err(|error| error + "; use ldaps://, or --allow-plaintext")?;
+            reply.succeeded("StartTLS").map_err(|error| error + "; use ldaps://, or --allow-plaintext")?;
         }
         Ok(Box::new(start_tls(stream, host, self.ca_file(provider)?).await?))
     }
@@ -263,15 +229,10 @@ impl Connection<'_> {
     ) -> Result<Reply, String> {
         let value = Element::list(
             tag::SEQUENCE,
-            [
-                Element::number(tag::INTEGER, PAGE_ENTRIES),
-                Element::string(cookie),
-            ],
+            [Element::number(tag::INTEGER, PAGE_ENTRIES), Element::string(cookie)],
         );
-        let control = Element::list(
-            tag::SEQUENCE,
-            [Element::string(PAGED_RESULTS), Element::string(value.encode())],
-        );
+        let control =
+            Element::list(tag::SEQUENCE, [Element::string(PAGED_RESULTS), Element::string(value.encode())]);
         let operation = search(&self.provider.config.base, 0, filter, attributes);
         request(&mut self.stream, operation, Some(control)).await
     }

@@ -13,21 +13,13 @@ const IN_CHAIN: &str = "1.2.840.113556.1.4.1941";
 fn contains_nested(name: &str) -> Element {
     Element::list(
         tag::EXTENSIBLE,
-        [
-            Element::new(0x81, IN_CHAIN),
-            Element::new(0x82, "member"),
-            Element::new(0x83, name),
-        ],
+        [Element::new(0x81, IN_CHAIN), Element::new(0x82, "member"), Element::new(0x83, name)],
     )
 }
 
 /// The `cn` of a normalized name. A name with an escaped comma matches only in full.
 fn common_name(group: &str) -> Option<&str> {
-    group
-        .strip_prefix("cn=")?
-        .split(',')
-        .next()
-        .filter(|name| !name.contains('\\'))
+    group.strip_prefix("cn=")?.split(',').next().filter(|name| !name.contains('\\'))
 }
 
 /// The SID of a user's primary group is the user's own, with `primaryGroupID` as its last number.
@@ -40,52 +32,35 @@ fn primary_group_sid(user: &Entry) -> Option<Vec<u8>> {
 /// Whether a group of a mapping is among a person's normalized groups.
 pub fn is_member(groups: &[String], mapped: &str) -> bool {
     let (full, short) = (normalize(mapped), mapped.to_lowercase());
-    groups
-        .iter()
-        .any(|group| *group == full || common_name(group) == Some(&short))
+    groups.iter().any(|group| *group == full || common_name(group) == Some(&short))
 }
 
 impl Connection<'_> {
     /// Fills in a person's groups and roles.
     pub async fn add_groups(&mut self, user: &Entry, person: &mut Person) -> Result<(), String> {
         let (config, name) = (&self.provider.config, user.name());
-        let mut groups = Vec::from_iter(
-            user.values("memberOf")
-                .iter()
-                .map(|group| group.text().into_owned()),
-        );
-        let mut filters = vec![
-            equal("member", &name),
-            equal("uniqueMember", &name),
-            equal("memberUid", &person.name),
-        ];
+        let mut groups =
+            Vec::from_iter(user.values("memberOf").iter().map(|group| group.text().into_owned()));
+        let mut filters =
+            vec![equal("member", &name), equal("uniqueMember", &name), equal("memberUid", &person.name)];
         // A primary group does not list its members.
         if let Some(number) = user.first(&["gidNumber"]) {
             filters.push(Element::list(
                 tag::AND,
-                [
-                    equal("objectClass", "posixGroup"),
-                    equal("gidNumber", &number.bytes),
-                ],
+                [equal("objectClass", "posixGroup"), equal("gidNumber", &number.bytes)],
             ));
         }
         if config.active_directory {
             if let Some(sid) = primary_group_sid(user) {
                 // "Domain Users" is often outside the base.
-                for primary in self
-                    .group_names(&domain_root(config), equal("objectSid", sid))
-                    .await?
-                {
+                for primary in self.group_names(&domain_root(config), equal("objectSid", sid)).await? {
                     filters.push(contains_nested(&primary));
                     groups.push(primary);
                 }
             }
             filters.push(contains_nested(&name));
         }
-        groups.extend(
-            self.group_names(&config.base, Element::list(tag::OR, filters))
-                .await?,
-        );
+        groups.extend(self.group_names(&config.base, Element::list(tag::OR, filters)).await?);
         person.groups = Vec::from_iter(BTreeSet::from_iter(groups.iter().map(|group| normalize(group))));
         person.roles = self.provider.roles(|mapped| is_member(&person.groups, mapped));
         Ok(())
@@ -100,10 +75,7 @@ impl Connection<'_> {
     }
 
     async fn group_names(&mut self, base: &str, filter: Element) -> Result<Vec<String>, String> {
-        let found = self
-            .search(base, filter, NAMES_ONLY)
-            .await?
-            .succeeded("the search for groups")?;
+        let found = self.search(base, filter, NAMES_ONLY).await?.succeeded("the search for groups")?;
         Ok(found.iter().map(Entry::name).collect())
     }
 }

@@ -70,10 +70,7 @@ impl Finding {
             None => "not in the directory".into(),
             Some(_) if self.is_blocked => "disabled or expired in the directory".into(),
             Some(person) if person.roles.is_empty() => "in no mapped group".into(),
-            Some(person) => format!(
-                "has the roles {}",
-                Vec::from_iter(person.roles.clone()).join(", ")
-            ),
+            Some(person) => format!("has the roles {}", Vec::from_iter(person.roles.clone()).join(", ")),
         }
     }
 }
@@ -110,10 +107,7 @@ impl Sso {
     async fn sync_all(&self) {
         let mut providers = self.providers().unwrap_or_default();
         providers.retain(|provider| provider.config.is_ldap() && self.accounts.context().is_leader());
-        self.sync
-            .errors
-            .lock()
-            .retain(|name, _| providers.iter().any(|provider| provider.name == *name));
+        self.sync.errors.lock().retain(|name, _| providers.iter().any(|provider| provider.name == *name));
         for provider in providers {
             if let Err(error) = self.sync(&provider, false).await {
                 tracing::warn!(
@@ -175,13 +169,7 @@ impl Sso {
         force: bool,
     ) -> Result<Vec<Finding>, String> {
         let (provider, now) = (connection.provider, self.accounts.context().now());
-        let subject = |account: &Account| {
-            account
-                .external
-                .clone()
-                .map(|own| own.subject)
-                .unwrap_or_default()
-        };
+        let subject = |account: &Account| account.external.clone().map(|own| own.subject).unwrap_or_default();
         let mut entries: HashMap<_, Option<Entry>> =
             accounts.iter().map(|account| (subject(account), None)).collect();
         let (attributes, mut cookie, mut is_empty) = (users::attributes(&provider.config), Vec::new(), true);
@@ -216,27 +204,18 @@ impl Sso {
                 with_timeout(connection.add_groups(&user, person.insert(users::person(provider, &user))))
                     .await?;
             }
-            findings.push(Finding {
-                account,
-                person,
-                is_blocked,
-            });
+            findings.push(Finding { account, person, is_blocked });
         }
         Ok(findings)
     }
 
     /// A failure for one account does not keep the others from being updated.
     async fn apply_findings(&self, provider: &Provider, findings: Vec<Finding>) -> Result<SsoSyncResult> {
-        let via = Via {
-            protocol: "sync".into(),
-            ..Via::default()
-        };
+        let via = Via { protocol: "sync".into(), ..Via::default() };
         let (caller, mut changes, mut outcome) = (actor(&provider.name, &via), Vec::new(), Ok(()));
         for finding in &findings {
-            let (before, person) = (
-                &finding.account,
-                finding.person.as_ref().filter(|_| !finding.is_blocked),
-            );
+            let (before, person) =
+                (&finding.account, finding.person.as_ref().filter(|_| !finding.is_blocked));
             let change = match self.accounts.refresh_external(&caller, before, person).await {
                 Ok(after) if after.disabled && !before.disabled => "suspended",
                 Ok(after) if before.disabled && !after.disabled => "resumed",
@@ -252,49 +231,25 @@ impl Sso {
                 reason: finding.reason(),
             });
         }
-        outcome.map(|()| SsoSyncResult {
-            checked: findings.len(),
-            changes,
-        })
+        outcome.map(|()| SsoSyncResult { checked: findings.len(), changes })
     }
 }
 
 /// A search account that has lost its permissions gets empty results instead of errors.
 async fn check_complete(connection: &mut Connection<'_>, findings: &[Finding]) -> Result<(), String> {
-    let (provider, people) = (
-        connection.provider,
-        Vec::from_iter(findings.iter().flat_map(|own| &own.person)),
-    );
-    let enabled = Vec::from_iter(
-        findings
-            .iter()
-            .filter(|own| !own.account.disabled && !own.is_blocked),
-    );
+    let (provider, people) =
+        (connection.provider, Vec::from_iter(findings.iter().flat_map(|own| &own.person)));
+    let enabled = Vec::from_iter(findings.iter().filter(|own| !own.account.disabled && !own.is_blocked));
     if people.is_empty() && enabled.len() > 1 {
         return Err(format!("none of its {} users is in the directory", enabled.len()));
     }
-    let (of_everyone, mapped) = (
-        provider.roles(|_| false),
-        Vec::from_iter(provider.config.roles.keys()),
-    );
-    if people.iter().any(|person| {
-        mapped
-            .iter()
-            .any(|group| groups::is_member(&person.groups, group))
-    }) {
+    let (of_everyone, mapped) = (provider.roles(|_| false), Vec::from_iter(provider.config.roles.keys()));
+    if people.iter().any(|person| mapped.iter().any(|group| groups::is_member(&person.groups, group))) {
         return Ok(());
     }
-    let had_group = |account: &Account| {
-        account
-            .external
-            .as_ref()
-            .is_some_and(|own| !own.roles.is_subset(&of_everyone))
-    };
-    match enabled
-        .iter()
-        .filter(|own| own.person.is_some() && had_group(&own.account))
-        .count()
-    {
+    let had_group =
+        |account: &Account| account.external.as_ref().is_some_and(|own| !own.roles.is_subset(&of_everyone));
+    match enabled.iter().filter(|own| own.person.is_some() && had_group(&own.account)).count() {
         0 => Ok(()),
         1 if with_timeout(connection.sees_mapped_group()).await? => Ok(()),
         _ => Err("none of its users is in a mapped group any more".into()),

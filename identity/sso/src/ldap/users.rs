@@ -39,10 +39,8 @@ pub fn attributes(config: &Config) -> Vec<&str> {
 /// The `dc` components at the end of the base, which name the domain.
 fn domain_labels(config: &Config) -> Vec<String> {
     let base = normalize(&config.base);
-    let mut labels = Vec::from_iter(
-        base.rsplit(',')
-            .map_while(|part| Some(part.strip_prefix("dc=")?.to_owned())),
-    );
+    let mut labels =
+        Vec::from_iter(base.rsplit(',').map_while(|part| Some(part.strip_prefix("dc=")?.to_owned())));
     labels.reverse();
     labels
 }
@@ -57,12 +55,7 @@ pub fn domain_root(config: &Config) -> String {
 
 /// Whether the directory has disabled a user, or the account has expired.
 pub fn is_blocked(user: &Entry, now: Timestamp) -> bool {
-    let number = |attribute| {
-        user.text(&[attribute])
-            .parse::<i64>()
-            .ok()
-            .filter(|number| *number > 0)
-    };
+    let number = |attribute| user.text(&[attribute]).parse::<i64>().ok().filter(|number| *number > 0);
     // A GeneralizedTime in UTC sorts like its digits.
     let digits = |text: String| String::from_iter(text.chars().filter(char::is_ascii_digit).take(14));
     let has_passed = |attribute| {
@@ -129,22 +122,15 @@ impl Connection<'_> {
         const CONFIGURATION: &[&str] = &["configurationNamingContext"];
         let config = &self.provider.config;
         if !config.active_directory {
-            return Ok(domain_labels(config)
-                .first()
-                .is_some_and(|label| label.eq_ignore_ascii_case(name)));
+            return Ok(domain_labels(config).first().is_some_and(|label| label.eq_ignore_ascii_case(name)));
         }
-        let root = self
-            .search("", present("objectClass"), CONFIGURATION)
-            .await?
-            .entries;
+        let root = self.search("", present("objectClass"), CONFIGURATION).await?.entries;
         let Some(configuration) = root.first().and_then(|root| root.first(CONFIGURATION)) else {
             return Ok(false);
         };
         let partitions = format!("CN=Partitions,{}", configuration.text());
-        let filter = Element::list(
-            tag::AND,
-            [equal("nCName", domain_root(config)), equal("nETBIOSName", name)],
-        );
+        let filter =
+            Element::list(tag::AND, [equal("nCName", domain_root(config)), equal("nETBIOSName", name)]);
         let reply = self.search(&partitions, filter, NAMES_ONLY).await?;
         Ok(!reply.succeeded("the search for the domain")?.is_empty())
     }

@@ -9,10 +9,7 @@ use stead_gateway_bitswap::message::{Block, Entry, Message, Presence, Want};
 fn cid() -> impl Strategy<Value = Cid> {
     let v1 = (any::<[u8; 8]>(), prop_oneof![Just(cids::RAW), Just(cids::DAG_PB)]);
     let v1 = v1.prop_map(|(seed, codec)| cids::from_digest(codec, cids::digest(&cids::raw(&seed)).unwrap()));
-    prop_oneof![
-        v1,
-        any::<[u8; 8]>().prop_map(|seed| Cid::new_v0(*cids::dag_pb(&seed).hash()).unwrap()),
-    ]
+    prop_oneof![v1, any::<[u8; 8]>().prop_map(|seed| Cid::new_v0(*cids::dag_pb(&seed).hash()).unwrap()),]
 }
 
 fn entry() -> impl Strategy<Value = Entry> {
@@ -39,12 +36,7 @@ fn message() -> impl Strategy<Value = Message> {
         prop::collection::vec(block(), 0..5),
         prop::collection::vec(presence, 0..20),
     )
-        .prop_map(|(full, wants, blocks, presences)| Message {
-            full,
-            wants,
-            blocks,
-            presences,
-        })
+        .prop_map(|(full, wants, blocks, presences)| Message { full, wants, blocks, presences })
 }
 
 proptest! {
@@ -87,13 +79,7 @@ fn a_message_as_the_schema_writes_it_is_understood() {
     bytes.extend([0x10, 1, 0x28, 0xac, 0x02]);
     let message = Message::decode(&bytes.into()).unwrap();
     assert!(message.full);
-    let wanted = Entry {
-        cid,
-        priority: 1,
-        cancel: false,
-        want: Want::Have,
-        say_absent: false,
-    };
+    let wanted = Entry { cid, priority: 1, cancel: false, want: Want::Have, say_absent: false };
     assert_eq!(message.wants, [wanted]);
     assert_eq!(message.blocks[0].cid(), Some(cid));
     assert_eq!(message.presences, [Presence { cid, have: false }]);

@@ -32,25 +32,12 @@ struct Running {
 }
 
 async fn start(seed: u8, listen: &str, blocks: Kept) -> Running {
-    let runtime = Runtime {
-        clock: Clock::system(),
-        tasks: Tasks::new(),
-        metrics: Metrics::new(),
-    };
-    let listen: Vec<String> = [listen]
-        .iter()
-        .filter(|text| !text.is_empty())
-        .map(ToString::to_string)
-        .collect();
-    let node = Bitswap::start(
-        [seed; 32],
-        &listen,
-        Arc::new(blocks),
-        runtime.clone(),
-        Default::default(),
-    )
-    .await
-    .unwrap();
+    let runtime = Runtime { clock: Clock::system(), tasks: Tasks::new(), metrics: Metrics::new() };
+    let listen: Vec<String> =
+        [listen].iter().filter(|text| !text.is_empty()).map(ToString::to_string).collect();
+    let node = Bitswap::start([seed; 32], &listen, Arc::new(blocks), runtime.clone(), Default::default())
+        .await
+        .unwrap();
     Running { node, runtime }
 }
 
@@ -75,10 +62,7 @@ async fn exchange(listen: &str) {
     let mut all: Vec<(Cid, Bytes)> = (0..64).map(|number| block(number, 1 + number * 700)).collect();
     all.extend((0..4).map(|number| block(number, 1 << 20)));
     blocks.0.extend(all.iter().cloned());
-    let (there, here) = (
-        start(1, listen, blocks).await,
-        start(2, "", Kept::default()).await,
-    );
+    let (there, here) = (start(1, listen, blocks).await, start(2, "", Kept::default()).await);
     let from = there.node.addresses();
     assert!(from[0].ends_with(&there.node.peer_id()), "{from:?}");
     let fetches = all.iter().map(|(cid, _)| here.node.fetch(cid, &from));

@@ -7,13 +7,7 @@ use quick_xml::escape::resolve_xml_entity;
 use quick_xml::events::{BytesStart, Event};
 
 /// Elements whose text is deleted, repeated elsewhere, or not for reading.
-const SKIPPED: [&[u8]; 5] = [
-    b"Fallback",
-    b"rPh",
-    b"moveFrom",
-    b"tracked-changes",
-    b"binary-data",
-];
+const SKIPPED: [&[u8]; 5] = [b"Fallback", b"rPh", b"moveFrom", b"tracked-changes", b"binary-data"];
 
 enum Item<'a> {
     Start(&'a BytesStart<'a>),
@@ -37,9 +31,9 @@ fn walk(part: &[u8], mut visit: impl FnMut(Item<'_>) -> Result<(), String>) -> R
             Event::CData(text) => visit(Item::Text(&String::from_utf8_lossy(&text)))?,
             Event::GeneralRef(name) => match name.resolve_char_ref().map_err(damaged)? {
                 Some(character) => visit(Item::Text(character.encode_utf8(&mut [0; 4])))?,
-                None => visit(Item::Text(
-                    resolve_xml_entity(&String::from_utf8_lossy(&name)).unwrap_or(" "),
-                ))?,
+                None => {
+                    visit(Item::Text(resolve_xml_entity(&String::from_utf8_lossy(&name)).unwrap_or(" ")))?
+                }
             },
             Event::Eof => return Ok(()),
             _ => {}
@@ -76,11 +70,7 @@ pub fn open_xml(part: &[u8], shared: &[String], output: &mut String) -> Result<(
             }
             Item::Text(_) if !is_text => {}
             Item::Text(number) if is_shared => {
-                let string = number
-                    .trim()
-                    .parse()
-                    .ok()
-                    .and_then(|index: usize| shared.get(index));
+                let string = number.trim().parse().ok().and_then(|index: usize| shared.get(index));
                 output.push_str(string.map_or("", String::as_str));
             }
             Item::Text(text) => output.push_str(text),

@@ -78,11 +78,7 @@ impl Collector {
         // The position in another glyph's coordinates, with `x` along the line.
         let relative_to = |other: Affine| {
             let offset = other.inverse() * (transform * Point::ZERO);
-            if is_vertical {
-                Point::new(-offset.y, offset.x)
-            } else {
-                offset
-            }
+            if is_vertical { Point::new(-offset.y, offset.x) } else { offset }
         };
         if let Some((_, last)) = self.ends {
             // Outlined text is drawn twice.
@@ -120,12 +116,7 @@ impl Collector {
         };
         let is_odd = |one| matches!(one, '\u{a1}'..='\u{ff}' | '\u{e000}'..='\u{f8ff}');
         self.odd_glyphs += usize::from(text.starts_with(is_odd));
-        self.line.push(Cluster {
-            text,
-            start,
-            end,
-            size,
-        });
+        self.line.push(Cluster { text, start, end, size });
     }
 }
 

@@ -37,16 +37,9 @@ pub fn text(mut line: Vec<Cluster>) -> String {
     attach_marks(&mut line);
     line.sort_by(|a, b| (a.start + a.end).total_cmp(&(b.start + b.end)));
     let visual = with_spaces(&line);
-    let representative = |text: &&str| {
-        text.chars()
-            .find(|one| is_right_to_left(*one))
-            .or(text.chars().next())
-    };
-    let sample = String::from_iter(
-        visual
-            .iter()
-            .map(|text| representative(text).unwrap_or('\u{200b}')),
-    );
+    let representative =
+        |text: &&str| text.chars().find(|one| is_right_to_left(*one)).or(text.chars().next());
+    let sample = String::from_iter(visual.iter().map(|text| representative(text).unwrap_or('\u{200b}')));
     let base = if is_reversed { Level::rtl() } else { Level::ltr() };
     let levels = ParagraphBidiInfo::new(&sample, Some(base)).reordered_levels_per_char(0..sample.len());
     let mut text = String::new();
@@ -101,12 +94,7 @@ mod tests {
             end: f64::from(index + 1) * 500.0,
             size: 1.0,
         };
-        Vec::from_iter(
-            (0..)
-                .zip(clusters)
-                .filter(|(_, text)| !text.is_empty())
-                .map(cluster),
-        )
+        Vec::from_iter((0..).zip(clusters).filter(|(_, text)| !text.is_empty()).map(cluster))
     }
 
     #[test]

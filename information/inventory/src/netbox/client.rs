@@ -50,13 +50,7 @@ impl From<Error> for Failure {
 }
 
 impl NetBox {
-    pub fn new(
-        Connection {
-            url,
-            token_file,
-            netbox_ca,
-        }: Connection,
-    ) -> Result<Self, Failure> {
+    pub fn new(Connection { url, token_file, netbox_ca }: Connection) -> Result<Self, Failure> {
         let token = token_file.map_or_else(
             || Ok(std::env::var("NETBOX_TOKEN").unwrap_or_default()),
             |file| stead_cli::read_text(&file, 4096),
@@ -64,11 +58,7 @@ impl NetBox {
         let token = token.trim();
         let header = HeaderValue::from_str(&format!(
             "{} {token}",
-            if token.starts_with("nbt_") {
-                "Bearer"
-            } else {
-                "Token"
-            }
+            if token.starts_with("nbt_") { "Bearer" } else { "Token" }
         ));
         let authorization = header.ok().filter(|_| !token.is_empty()).ok_or_else(|| {
             Failure::usage("an API token is required").next("set NETBOX_TOKEN, or give --token-file")
@@ -82,11 +72,7 @@ impl NetBox {
         let http = HttpClient::new(Endpoint::Tcp(endpoint), stead_runtime::Tasks::new());
         Ok(Self {
             http,
-            base: uri
-                .path()
-                .trim_end_matches('/')
-                .trim_end_matches("/api")
-                .to_owned(),
+            base: uri.path().trim_end_matches('/').trim_end_matches("/api").to_owned(),
             authorization,
         })
     }
@@ -101,9 +87,7 @@ impl NetBox {
             .method(&method)
             .uri(format!("{}/api/{path}", self.base))
             .header("authorization", &self.authorization);
-        let request = request
-            .header("accept", "application/json")
-            .header("content-type", "application/json");
+        let request = request.header("accept", "application/json").header("content-type", "application/json");
         let request = request
             .body(body.map(Value::to_string).unwrap_or_default().into())
             .map_err(|error| unavailable(&error))?;
@@ -130,27 +114,17 @@ impl NetBox {
                     _ => Error::Unavailable(failure),
                 })
             }
-            (status, Err(_)) => Err(unavailable(&format_args!(
-                "{status}, and the response is not JSON"
-            ))),
+            (status, Err(_)) => Err(unavailable(&format_args!("{status}, and the response is not JSON"))),
         }
     }
 
     /// All pages of a list. It pages by offset, because the `next` links are wrong behind some proxies.
     pub async fn list(&self, endpoint: &str, filter: &[(&str, String)]) -> Result<Vec<Value>, Error> {
-        let (query, mut all) = (
-            url::form_urlencoded::Serializer::new(String::new())
-                .extend_pairs(filter)
-                .finish(),
-            Vec::new(),
-        );
+        let (query, mut all) =
+            (url::form_urlencoded::Serializer::new(String::new()).extend_pairs(filter).finish(), Vec::new());
         loop {
             let mut page = self
-                .send(
-                    Method::GET,
-                    &format!("{endpoint}/?limit=250&offset={}&{query}", all.len()),
-                    None,
-                )
+                .send(Method::GET, &format!("{endpoint}/?limit=250&offset={}&{query}", all.len()), None)
                 .await?;
             let Value::Array(results) = page.get_mut("results").map(Value::take).unwrap_or_default() else {
                 return Err(Error::Unavailable(

@@ -86,11 +86,7 @@ impl Builder<'_> {
             endpoint,
             name,
             None,
-            [
-                json!({ "name__ie": name }),
-                Value::Null,
-                json!({ "name": name, "slug": slug(name) }),
-            ],
+            [json!({ "name__ie": name }), Value::Null, json!({ "name": name, "slug": slug(name) })],
         )
     }
 
@@ -112,21 +108,14 @@ impl Builder<'_> {
     }
 
     fn device(&mut self, machine: &Machine, role: &str, status: Option<&str>) -> Value {
-        let (site, maker) = (
-            self.site(machine.site.as_deref()),
-            self.named("dcim/manufacturers", "Generic"),
-        );
+        let (site, maker) = (self.site(machine.site.as_deref()), self.named("dcim/manufacturers", "Generic"));
         let rack = machine.rack.as_deref().map(|name| self.rack(&site, name, None));
         let model = json!({ "manufacturer": maker, "model": role, "slug": slug(role), "u_height": 0 });
         let model = self.add(
             "dcim/device-types",
             role,
             None,
-            [
-                json!({ "model": role, "manufacturer_id": maker }),
-                Value::Null,
-                model,
-            ],
+            [json!({ "model": role, "manufacturer_id": maker }), Value::Null, model],
         );
         let initial =
             json!({ "site": site, "role": self.named("dcim/device-roles", role), "device_type": model });
@@ -142,11 +131,7 @@ impl Builder<'_> {
 
     fn addresses(&mut self, machine: &Machine, parent: &Value) {
         let (endpoint, field, kind) = match machine.role {
-            "vm" => (
-                "virtualization/interfaces",
-                "virtual_machine",
-                "virtualization.vminterface",
-            ),
+            "vm" => ("virtualization/interfaces", "virtual_machine", "virtualization.vminterface"),
             _ => ("dcim/interfaces", "device", "dcim.interface"),
         };
         for address in machine
@@ -160,11 +145,7 @@ impl Builder<'_> {
                 endpoint,
                 &format!("{} stead", machine.name),
                 None,
-                [
-                    filter,
-                    Value::Null,
-                    json!({ "name": "stead", field: parent, "type": "virtual" }),
-                ],
+                [filter, Value::Null, json!({ "name": "stead", field: parent, "type": "virtual" })],
             );
             // Without a known length, a new address gets /32 or /128, and an existing one keeps its own.
             let known = machine
@@ -188,18 +169,12 @@ impl Builder<'_> {
 
     /// Adds the inventory's sites, racks and circuits, and returns its devices with their roles.
     fn inventory(&mut self, lab: &Resolved) -> Vec<(Machine, &'static str)> {
-        let (name_of, mut devices) = (
-            |id: Option<ThingId>| id.map(|id| lab.thing(id).name.clone()),
-            Vec::new(),
-        );
+        let (name_of, mut devices) =
+            (|id: Option<ThingId>| id.map(|id| lab.thing(id).name.clone()), Vec::new());
         for (id, thing) in lab.ids() {
             let (name, site) = (
                 &thing.name,
-                if thing.kind == ThingKind::Site {
-                    Some(thing.name.clone())
-                } else {
-                    name_of(thing.site)
-                },
+                if thing.kind == ThingKind::Site { Some(thing.name.clone()) } else { name_of(thing.site) },
             );
             let role = match thing.kind {
                 ThingKind::Node => "server",
@@ -260,31 +235,18 @@ pub fn objects(
     machines: &[Machine],
     lab: Option<&Resolved>,
 ) -> Vec<Object> {
-    let mut builder = Builder {
-        all: Vec::new(),
-        cluster,
-        default_site,
-    };
-    for (name, label, editable) in [
-        (ID_FIELD, "Stead id", "yes"),
-        (SYNCED_FIELD, "Last set by Stead", "no"),
-    ] {
+    let mut builder = Builder { all: Vec::new(), cluster, default_site };
+    for (name, label, editable) in [(ID_FIELD, "Stead id", "yes"), (SYNCED_FIELD, "Last set by Stead", "no")]
+    {
         let field = json!({
             "name": name, "type": "text", "label": label, "ui_editable": editable,
             "object_types": ["dcim.device", "virtualization.virtualmachine", "ipam.ipaddress"],
         });
-        builder.add(
-            CUSTOM_FIELDS,
-            name,
-            None,
-            [json!({ "name": name }), Value::Null, field],
-        );
+        builder.add(CUSTOM_FIELDS, name, None, [json!({ "name": name }), Value::Null, field]);
     }
     let mut planned = lab.map(|lab| builder.inventory(lab)).unwrap_or_default();
     for machine in machines {
-        let status = machine
-            .online
-            .map(|online| if online { "active" } else { "offline" });
+        let status = machine.online.map(|online| if online { "active" } else { "offline" });
         let object = if machine.role == "vm" {
             let initial =
                 json!({ "name": cluster, "type": builder.named("virtualization/cluster-types", "Stead") });
@@ -299,12 +261,7 @@ pub fn objects(
                 json!({ "name": machine.name, "cluster": group, "status": status }),
                 json!({}),
             ];
-            builder.add(
-                VMS,
-                &machine.name,
-                Some(format!("{cluster}:vm:{}", machine.id)),
-                fields,
-            )
+            builder.add(VMS, &machine.name, Some(format!("{cluster}:vm:{}", machine.id)), fields)
         } else {
             // The inventory supplies the place of a member that has none.
             let plan = planned

@@ -33,17 +33,9 @@ pub(super) async fn run(global: &Global, client: &NetBox, site: Option<&str>) ->
     spinner.finish_and_clear();
     // A feed names its panel, and only the panel has the site.
     let panels = lists.remove("power-panels").unwrap_or_default();
-    for feed in lists["power-feeds"]
-        .as_array_mut()
-        .into_iter()
-        .flatten()
-        .filter(|feed| feed.is_object())
-    {
-        let panel = panels
-            .as_array()
-            .into_iter()
-            .flatten()
-            .find(|panel| panel["id"] == feed["power_panel"]["id"]);
+    for feed in lists["power-feeds"].as_array_mut().into_iter().flatten().filter(|feed| feed.is_object()) {
+        let panel =
+            panels.as_array().into_iter().flatten().find(|panel| panel["id"] == feed["power_panel"]["id"]);
         feed["power_panel"] = panel.cloned().unwrap_or_default();
     }
     print_netbox_import(global, &"NetBox", &Value::from(lists).to_string())
@@ -60,24 +52,12 @@ pub fn print_netbox_import(global: &Global, source: &dyn Display, lists: &str) -
     let lab =
         Lab::read(&tables).map_err(|error| invalid(&error).next("Correct it in NetBox and export again."))?;
     let mut notes = imported.notes;
-    notes.extend(
-        lab.resolve()
-            .err()
-            .into_iter()
-            .flatten()
-            .map(|error| error.message),
-    );
+    notes.extend(lab.resolve().err().into_iter().flatten().map(|error| error.message));
     output::report(global, serde_json::json!({ "lab": lab, "notes": notes }), |_| {
-        let mapping: String = netbox::SOURCES
-            .iter()
-            .map(|(ours, theirs)| format!("#   {ours}: {theirs}\n"))
-            .collect();
-        output::print(&format!(
-            "# Imported from NetBox. Field mapping:\n{mapping}\n{tables}"
-        ));
-        notes
-            .iter()
-            .for_each(|note| output::notice(format_args!("note: {note}")));
+        let mapping: String =
+            netbox::SOURCES.iter().map(|(ours, theirs)| format!("#   {ours}: {theirs}\n")).collect();
+        output::print(&format!("# Imported from NetBox. Field mapping:\n{mapping}\n{tables}"));
+        notes.iter().for_each(|note| output::notice(format_args!("note: {note}")));
     });
     Ok(())
 }

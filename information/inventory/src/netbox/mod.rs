@@ -63,21 +63,14 @@ pub async fn run(global: &Global, action: Action) -> Result<(), Failure> {
         Action::Import { connection, site } => {
             return import::run(global, &NetBox::new(connection)?, site.as_deref()).await;
         }
-        Action::Sync {
-            connection,
-            inventory,
-            cluster,
-            site,
-            dry_run,
-        } => (connection, inventory, cluster, site, dry_run),
+        Action::Sync { connection, inventory, cluster, site, dry_run } => {
+            (connection, inventory, cluster, site, dry_run)
+        }
     };
     if cluster.is_empty() || cluster.contains(':') {
         return Err(Failure::usage("--cluster must be a name without a colon"));
     }
-    let (netbox, lab) = (
-        NetBox::new(connection)?,
-        inventory.as_deref().map(read_inventory).transpose()?,
-    );
+    let (netbox, lab) = (NetBox::new(connection)?, inventory.as_deref().map(read_inventory).transpose()?);
     let client = find(global, Needs::Node).await?;
     let mut machines = machines::list(&client).await?;
     machines::add_networks(&client, &mut machines.all).await;
@@ -93,11 +86,9 @@ pub async fn run(global: &Global, action: Action) -> Result<(), Failure> {
     let failed = changes.iter().filter(|change| change.error.is_some()).count();
     let summary =
         output::count((changes.len() - failed) as u64, "change") + if dry_run { " to make" } else { " made" };
-    output::report(
-        global,
-        serde_json::json!({ "changes": changes, "dry_run": dry_run }),
-        |_| output::line(summary),
-    );
+    output::report(global, serde_json::json!({ "changes": changes, "dry_run": dry_run }), |_| {
+        output::line(summary)
+    });
     match failed {
         0 => Ok(()),
         _ => Err(Failure::new(

@@ -38,9 +38,7 @@ fn is_own(existing: &Value, field: &str) -> bool {
     // Earlier releases kept no record. They wrote `offline` for members and VMs, and only /32 and /128.
     match (Vec::from_iter(text(ID_FIELD).splitn(3, ':')).as_slice(), field) {
         ([_, role, _], "status") => value == "offline" && !["edge", PLANNED].contains(role),
-        ([_, _, id], _) => id
-            .parse()
-            .is_ok_and(|ip: std::net::IpAddr| IpNet::from(ip).to_string() == value),
+        ([_, _, id], _) => id.parse().is_ok_and(|ip: std::net::IpAddr| IpNet::from(ip).to_string() == value),
         _ => false,
     }
 }
@@ -54,17 +52,11 @@ pub fn merge(existing: Option<&Value>, fields: &mut Map<String, Value>) -> Strin
             fields.remove(field);
             continue;
         }
-        let value = fields
-            .get(field)
-            .or(existing.map(|existing| current(existing, field)));
+        let value = fields.get(field).or(existing.map(|existing| current(existing, field)));
         let value = value.and_then(Value::as_str).filter(|value| *value != ACTIVE);
         entries.extend(value.map(|value| format!("{field}={value}")));
     }
-    if entries.is_empty() {
-        NOTHING.into()
-    } else {
-        entries.join(" ")
-    }
+    if entries.is_empty() { NOTHING.into() } else { entries.join(" ") }
 }
 
 #[cfg(test)]
@@ -77,74 +69,25 @@ mod tests {
         let existing = json!({ field: value, "custom_fields": { ID_FIELD: id, SYNCED_FIELD: record } });
         let mut fields = Map::from_iter(wanted.map(|wanted| (field.to_owned(), wanted.into())));
         let record = merge(Some(&existing), &mut fields);
-        [
-            fields.get(field).and_then(Value::as_str).unwrap_or(value).into(),
-            record,
-        ]
+        [fields.get(field).and_then(Value::as_str).unwrap_or(value).into(), record]
     }
 
     #[test]
     fn only_a_status_that_stead_set_changes() {
         let (member, offline) = ("stead:storage:1", "status=offline");
         for (id, record, status, wanted, expected) in [
-            (
-                member,
-                Some("none"),
-                "active",
-                Some("offline"),
-                ["offline", offline],
-            ),
-            (
-                member,
-                Some(offline),
-                "offline",
-                Some("active"),
-                ["active", "none"],
-            ),
+            (member, Some("none"), "active", Some("offline"), ["offline", offline]),
+            (member, Some(offline), "offline", Some("active"), ["active", "none"]),
             (member, Some(offline), "offline", None, ["offline", offline]),
-            (
-                member,
-                Some(offline),
-                "failed",
-                Some("active"),
-                ["failed", "none"],
-            ),
-            (
-                member,
-                Some("none"),
-                "offline",
-                Some("offline"),
-                ["offline", "none"],
-            ),
-            (
-                member,
-                Some("none"),
-                "offline",
-                Some("active"),
-                ["offline", "none"],
-            ),
+            (member, Some(offline), "failed", Some("active"), ["failed", "none"]),
+            (member, Some("none"), "offline", Some("offline"), ["offline", "none"]),
+            (member, Some("none"), "offline", Some("active"), ["offline", "none"]),
             (member, None, "offline", Some("active"), ["active", "none"]),
-            (
-                member,
-                None,
-                "decommissioning",
-                Some("active"),
-                ["decommissioning", "none"],
-            ),
-            (
-                "stead:edge:1",
-                None,
-                "offline",
-                Some("decommissioning"),
-                ["offline", "none"],
-            ),
+            (member, None, "decommissioning", Some("active"), ["decommissioning", "none"]),
+            ("stead:edge:1", None, "offline", Some("decommissioning"), ["offline", "none"]),
             ("", None, "offline", Some("active"), ["offline", "none"]),
         ] {
-            assert_eq!(
-                sync(id, record, ["status", status], wanted),
-                expected,
-                "{id} {record:?} {status}"
-            );
+            assert_eq!(sync(id, record, ["status", status], wanted), expected, "{id} {record:?} {status}");
         }
     }
 

@@ -10,11 +10,8 @@ use std::fmt;
 use stead_module::Failure;
 
 /// The endpoints whose objects have stable ids, with the status of one that the cluster no longer has.
-const RETIRED: [(&str, &str); 3] = [
-    (DEVICES, "decommissioning"),
-    (VMS, "decommissioning"),
-    (ADDRESSES, "deprecated"),
-];
+const RETIRED: [(&str, &str); 3] =
+    [(DEVICES, "decommissioning"), (VMS, "decommissioning"), (ADDRESSES, "deprecated")];
 
 const NO_RECORD: &str = "warning: the token may not create the custom field stead_synced, so a sync \
     cannot tell an operator's `offline` from its own; sync once with a token that may";
@@ -65,11 +62,8 @@ fn stable_id(object: &Value) -> &str {
 }
 
 fn request_body(mut fields: Map<String, Value>) -> Value {
-    let custom = Map::from_iter(
-        [ID_FIELD, SYNCED_FIELD]
-            .into_iter()
-            .filter_map(|field| fields.remove_entry(field)),
-    );
+    let custom =
+        Map::from_iter([ID_FIELD, SYNCED_FIELD].into_iter().filter_map(|field| fields.remove_entry(field)));
     if !custom.is_empty() {
         fields.insert("custom_fields".into(), custom.into());
     }
@@ -113,17 +107,11 @@ impl Run<'_> {
             return Ok(None);
         };
         let filter = Vec::from_iter(filter.iter().map(|(field, value)| {
-            (
-                field.as_str(),
-                value.as_str().map_or_else(|| value.to_string(), str::to_owned),
-            )
+            (field.as_str(), value.as_str().map_or_else(|| value.to_string(), str::to_owned))
         }));
         let mut found = self.netbox.list(object.endpoint, &filter).await?;
         if found.len() > 1 {
-            return Err(Error::Refused(format!(
-                "{} objects in NetBox match it",
-                found.len()
-            )));
+            return Err(Error::Refused(format!("{} objects in NetBox match it", found.len())));
         }
         self.unmatched.retain(|(endpoint, own)| {
             *endpoint != object.endpoint || found.iter().all(|other| other["id"] != own["id"])
@@ -160,16 +148,14 @@ impl Run<'_> {
                 }),
             ));
         };
-        let (state, other) = (
-            existing["id"].as_u64().map_or(State::Failed, State::Exists),
-            stable_id(&existing),
-        );
+        let (state, other) =
+            (existing["id"].as_u64().map_or(State::Failed, State::Exists), stable_id(&existing));
         match other.starts_with(&self.prefix) {
             // An address that someone else has recorded keeps its assignment.
             false if *endpoint == ADDRESSES => Ok((state, None)),
-            false if !other.is_empty() => Err(Error::Refused(format!(
-                "it belongs to another cluster ({other:.100})"
-            ))),
+            false if !other.is_empty() => {
+                Err(Error::Refused(format!("it belongs to another cluster ({other:.100})")))
+            }
             _ => Ok((state, self.update(endpoint, label, &existing, owned).await?)),
         }
     }
@@ -196,20 +182,10 @@ impl Run<'_> {
             .collect();
         if !self.dry_run {
             self.netbox
-                .send(
-                    Method::PATCH,
-                    &format!("{endpoint}/{}/", existing["id"]),
-                    Some(&request_body(fields)),
-                )
+                .send(Method::PATCH, &format!("{endpoint}/{}/", existing["id"]), Some(&request_body(fields)))
                 .await?;
         }
-        Ok(Some(Change {
-            action: "update",
-            endpoint,
-            name: name.into(),
-            fields: differences,
-            error: None,
-        }))
+        Ok(Some(Change { action: "update", endpoint, name: name.into(), fields: differences, error: None }))
     }
 }
 
@@ -234,9 +210,7 @@ pub async fn run(
         Vec::new(),
     );
     for (endpoint, _) in RETIRED {
-        let found = netbox
-            .list(endpoint, &[(&format!("cf_{ID_FIELD}"), run.prefix.clone())])
-            .await?;
+        let found = netbox.list(endpoint, &[(&format!("cf_{ID_FIELD}"), run.prefix.clone())]).await?;
         run.unmatched.extend(
             found
                 .into_iter()
@@ -268,8 +242,7 @@ pub async fn run(
             stead_cli::output::notice(NO_RECORD);
             (run.can_record, result) = (false, Ok((State::Failed, None)));
         }
-        run.states
-            .push(result.as_ref().map_or(State::Failed, |(state, _)| *state));
+        run.states.push(result.as_ref().map_or(State::Failed, |(state, _)| *state));
         record(object.endpoint, &object.label, result.map(|(_, change)| change))?;
     }
     for (endpoint, status) in RETIRED {

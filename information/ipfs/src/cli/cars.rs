@@ -48,12 +48,7 @@ pub(super) async fn import(global: &Global, file: &Path, place: &str, partial: b
 pub(super) async fn pin(global: &Global, cid: String, place: &str, from: Vec<String>) -> Result<(), Failure> {
     let place = path::parse_path(place)?;
     let client = find(global, Needs::Node).await?;
-    let wanted = wire::IpfsFetch {
-        cid,
-        from,
-        bucket: place.bucket,
-        key: place.key,
-    };
+    let wanted = wire::IpfsFetch { cid, from, bucket: place.bucket, key: place.key };
     let bar = progress::count("fetching", 0, global.json);
     let wanted = json_request(Method::POST, Url::new("/api/v1/ipfs/pin"), &wanted)?;
     let done: wire::IpfsImported = client.steps(wanted, progress::follow(&bar)).await?;
@@ -65,11 +60,7 @@ pub(super) async fn pin(global: &Global, cid: String, place: &str, from: Vec<Str
 pub(super) async fn unpin(global: &Global, cid: String, place: &str) -> Result<(), Failure> {
     let place = path::parse_path(place)?;
     let client = find(global, Needs::Node).await?;
-    let wanted = wire::IpfsUnpin {
-        bucket: place.bucket,
-        key: place.key,
-        cid,
-    };
+    let wanted = wire::IpfsUnpin { bucket: place.bucket, key: place.key, cid };
     let done: wire::IpfsUnpublished = client.post(Url::new("/api/v1/ipfs/unpin"), &wanted).await?;
     if global.json {
         output::json(&done);
@@ -93,9 +84,7 @@ pub(super) async fn export(global: &Global, what: &str, file: &Path) -> Result<(
     let response = client.send(request(Method::GET, url, empty())?).await?;
     let failed = |e: &std::io::Error| Failure::io(format_args!("cannot write {}", file.display()), e);
     if file == Path::new("-") {
-        return copy(response.into_body(), tokio::io::stdout(), failed)
-            .await
-            .map(drop);
+        return copy(response.into_body(), tokio::io::stdout(), failed).await.map(drop);
     }
     // Under another name until it is whole: half a CAR is not to be taken for one.
     let half = file.with_extension("car.part");

@@ -14,10 +14,7 @@ use stead_module::failure::{self, Failure};
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
     /// Publish, pin, import and export IPFS content
-    #[command(
-        subcommand,
-        after_help = "Examples:\n  stead ipfs publish photos\n  stead ipfs ls"
-    )]
+    #[command(subcommand, after_help = "Examples:\n  stead ipfs publish photos\n  stead ipfs ls")]
     Ipfs(IpfsCommand),
 }
 
@@ -36,10 +33,7 @@ pub(crate) async fn run(global: &Global, Command::Ipfs(command): Command) -> Res
 
 fn place(text: &str) -> Result<wire::IpfsPlace, Failure> {
     let place = path::parse_path(text)?;
-    Ok(wire::IpfsPlace {
-        bucket: place.bucket,
-        prefix: place.key,
-    })
+    Ok(wire::IpfsPlace { bucket: place.bucket, prefix: place.key })
 }
 
 async fn publish(global: &Global, text: &str) -> Result<(), Failure> {
@@ -73,9 +67,7 @@ async fn unpublish(global: &Global, text: &str) -> Result<(), Failure> {
     } else if done.done {
         output::line(format_args!("{text} is no longer public"));
     } else {
-        output::line(format_args!(
-            "unpublishing {text}; some content may still be served briefly"
-        ));
+        output::line(format_args!("unpublishing {text}; some content may still be served briefly"));
     }
     Ok(())
 }
@@ -102,19 +94,12 @@ async fn list(global: &Global, client: &Client) -> Result<(), Failure> {
                 false => publication.cid.clone().unwrap_or_else(|| "building".into()),
             },
             publication.ipns.clone(),
-            publication
-                .entries
-                .map(|entries| entries.to_string())
-                .unwrap_or_default(),
+            publication.entries.map(|entries| entries.to_string()).unwrap_or_default(),
             output::count(publication.behind, "event"),
         ]);
     }
     table.print();
-    let mut pins = Table::new(&[
-        ("PINNED", Align::Left),
-        ("AT", Align::Left),
-        ("SINCE", Align::Left),
-    ]);
+    let mut pins = Table::new(&[("PINNED", Align::Left), ("AT", Align::Left), ("SINCE", Align::Left)]);
     for pin in &answer.pins {
         let partial = if pin.partial { " (partial)" } else { "" };
         pins.row([

@@ -18,12 +18,7 @@ async fn unauthorized_callers_are_refused_and_change_nothing() {
         assert_denied(ipfs.publish("box", "", caller.clone()).await);
         assert_denied(ipfs.unpublish("box", "public", caller.clone()).await);
         assert_denied(ipfs.unpin("box", "a", cid, caller.clone()).await);
-        let request = ImportRequest {
-            bucket: "box".into(),
-            key: "a".into(),
-            partial: false,
-            caller,
-        };
+        let request = ImportRequest { bucket: "box".into(), key: "a".into(), partial: false, caller };
         assert_denied(ipfs.import_car(request.clone(), frames(b"", 1)).await);
         assert_denied(ipfs.pin_from(request, cid, &[], |_| {}).await);
     }

@@ -16,12 +16,8 @@ async fn an_import_is_withheld_while_its_object_differs() {
     car.extend(b"gversion\x01\x29");
     car.extend(cid.to_bytes());
     car.extend(b"first");
-    let request = ImportRequest {
-        bucket: "box".into(),
-        key: "public/a".into(),
-        partial: false,
-        caller: node.caller(),
-    };
+    let request =
+        ImportRequest { bucket: "box".into(), key: "public/a".into(), partial: false, caller: node.caller() };
     ipfs.import_car(request, frames(&car, 1024)).await.unwrap();
     ipfs.publish("box", "public", node.caller()).await.unwrap();
 

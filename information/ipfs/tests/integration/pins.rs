@@ -25,10 +25,7 @@ impl Log for Collecting {
     async fn append(&self, append: Append) -> Result<Appended, LogError> {
         let is_pin = matches!(append.events[0].body, Body::IpfsPinned(_));
         if let Some(store) = self.store.get().filter(|_| is_pin) {
-            let options = CollectOptions {
-                grace: Duration::ZERO,
-                ..CollectOptions::default()
-            };
+            let options = CollectOptions { grace: Duration::ZERO, ..CollectOptions::default() };
             store.collect(Vec::new, options).unwrap();
         }
         self.log.append(append).await
@@ -46,27 +43,17 @@ async fn what_was_here_already_is_held_until_it_is_named() {
         let store = known.clone();
         Arc::new(Collecting { log, store })
     });
-    node.objects
-        .create_bucket("box", Default::default(), node.caller())
-        .await
-        .unwrap();
+    node.objects.create_bucket("box", Default::default(), node.caller()).await.unwrap();
     let store = node.objects.context().store.clone();
     let bytes = Bytes::from_static(b"of a DAG that nothing names any more");
     let cid = cids::raw(&bytes);
     drop(store.append_unsynced(&[(cid, bytes)]).unwrap());
     known.set(store.clone()).unwrap();
-    let request = ImportRequest {
-        bucket: "box".into(),
-        key: String::new(),
-        partial: true,
-        caller: node.caller(),
-    };
+    let request =
+        ImportRequest { bucket: "box".into(), key: String::new(), partial: true, caller: node.caller() };
     // Nobody is there, and nobody has to be.
     let from = ["http://127.0.0.1:1".to_owned()];
-    let pinned = IpfsService::from(node.objects.clone())
-        .pin_from(request, cid, &from, |_| {})
-        .await
-        .unwrap();
+    let pinned = IpfsService::from(node.objects.clone()).pin_from(request, cid, &from, |_| {}).await.unwrap();
     assert_eq!(pinned.blocks, 0, "it did not come");
     assert!(store.contains(&cid), "it is pinned, and gone");
 }

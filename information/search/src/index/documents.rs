@@ -27,8 +27,7 @@ pub fn set(
         if content.is_some_and(|content| content.identity == identity) && model == config.model && has_name {
             return Ok(());
         }
-        db.prepare_cached("DELETE FROM documents WHERE bucket = ? AND key = ?")?
-            .execute([bucket, key])?;
+        db.prepare_cached("DELETE FROM documents WHERE bucket = ? AND key = ?")?.execute([bucket, key])?;
     }
     let Some(content) = content else { return Ok(()) };
     let position = content.position as i64;
@@ -45,17 +44,16 @@ pub fn set(
              ON CONFLICT DO UPDATE SET position = max(position, excluded.position) RETURNING id",
         )?
         .query_row(
-            params![
-                content.identity,
-                queue as u8,
-                position,
-                reason,
-                content.is_document()
-            ],
+            params![content.identity, queue as u8, position, reason, content.is_document()],
             |row| row.get(0),
         )?;
-    db.prepare_cached("INSERT INTO documents VALUES (?, ?, ?, ?, ?)")?
-        .execute(params![bucket, key, id, config.model, names::add(db, key)?])?;
+    db.prepare_cached("INSERT INTO documents VALUES (?, ?, ?, ?, ?)")?.execute(params![
+        bucket,
+        key,
+        id,
+        config.model,
+        names::add(db, key)?
+    ])?;
     if let Some(model) = &config.model {
         db.prepare_cached("INSERT OR IGNORE INTO embeddings (content, model, position) VALUES (?, ?, ?)")?
             .execute(params![id, model, position])?;
@@ -89,10 +87,7 @@ pub fn retain(
 /// Removes the documents of all other buckets.
 pub fn retain_buckets(db: &Connection, buckets: &[String]) -> Result<()> {
     let buckets = serde_json::json!(buckets).to_string();
-    db.execute(
-        "DELETE FROM documents WHERE bucket NOT IN (SELECT value FROM json_each(?))",
-        [buckets],
-    )?;
+    db.execute("DELETE FROM documents WHERE bucket NOT IN (SELECT value FROM json_each(?))", [buckets])?;
     Ok(())
 }
 
@@ -137,12 +132,7 @@ pub fn count(db: &Connection, status: &mut IndexStatus) -> Result<()> {
         if let Some(reason) = reason.filter(|_| state != "pending") {
             let partial = state == "indexed";
             status.partial += if partial { files } else { 0 };
-            status.unread.push(UnreadFiles {
-                files,
-                reason,
-                package: row.get(3)?,
-                partial,
-            });
+            status.unread.push(UnreadFiles { files, reason, package: row.get(3)?, partial });
         }
     }
     Ok(())
@@ -162,13 +152,7 @@ pub fn skipped(
     )?;
     let rows = statement.query_map(params![bucket, after, all, limit as i64], |row| {
         let (key, reason, package, retrying, partial) = row.try_into()?;
-        Ok(SkippedDocument {
-            key,
-            reason,
-            package,
-            retrying,
-            partial,
-        })
+        Ok(SkippedDocument { key, reason, package, retrying, partial })
     })?;
     rows.collect()
 }

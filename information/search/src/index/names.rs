@@ -28,11 +28,7 @@ fn tokens_of(text: &str) -> String {
         spaced.push(character);
     }
     let mut words = tokens::exact(text);
-    let parts = Vec::from_iter(
-        tokens::exact(&spaced)
-            .into_iter()
-            .filter(|part| !words.contains(part)),
-    );
+    let parts = Vec::from_iter(tokens::exact(&spaced).into_iter().filter(|part| !words.contains(part)));
     words.extend(parts);
     let mut endings = Vec::new();
     for word in words.iter().filter(|word| !word.contains(char::is_numeric)) {
@@ -48,8 +44,7 @@ fn tokens_of(text: &str) -> String {
 /// Returns the id that the key's document must store. Deleting the document deletes the name.
 pub fn add(db: &Connection, key: &str) -> Result<i64> {
     let (folder, name) = key.rsplit_once('/').unwrap_or(("", key));
-    db.prepare_cached("INSERT INTO names VALUES (?, ?)")?
-        .execute([tokens_of(name), tokens_of(folder)])?;
+    db.prepare_cached("INSERT INTO names VALUES (?, ?)")?.execute([tokens_of(name), tokens_of(folder)])?;
     Ok(db.last_insert_rowid())
 }
 
@@ -70,11 +65,7 @@ fn expressions(term: &Term, word: &str, languages: &[Language]) -> [String; 3] {
         }
     }
     let similar = similar.join(" OR ");
-    [
-        format!("name: {}", quoted(&exact)),
-        format!("name: ({similar})"),
-        format!("folder: ({similar})"),
-    ]
+    [format!("name: {}", quoted(&exact)), format!("name: ({similar})"), format!("folder: ({similar})")]
 }
 
 /// How well a key matches a query.
@@ -88,10 +79,7 @@ pub struct NameMatch {
 
 /// The names that have any term or phrase, by id.
 pub fn matching(db: &Connection, query: &Terms, languages: &[Language]) -> Result<HashMap<i64, NameMatch>> {
-    let words = query
-        .terms
-        .iter()
-        .filter_map(|term| Some(expressions(term, term.word()?, languages)));
+    let words = query.terms.iter().filter_map(|term| Some(expressions(term, term.word()?, languages)));
     let phrases = query
         .phrases
         .iter()

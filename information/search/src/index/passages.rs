@@ -50,20 +50,13 @@ pub fn pending(db: &Connection, queue: Queue, limit: u32) -> Result<Vec<Pending>
     )?;
     let rows = statement.query_map(params![queue as u8, limit], |row| {
         let (id, identity, failures, bucket, key) = row.try_into()?;
-        Ok(Pending {
-            id,
-            identity,
-            failures,
-            bucket,
-            key,
-        })
+        Ok(Pending { id, identity, failures, bucket, key })
     })?;
     rows.collect()
 }
 
 pub fn has_content(db: &Connection, content: i64) -> Result<bool> {
-    db.prepare_cached("SELECT 1 FROM contents WHERE id = ?")?
-        .exists([content])
+    db.prepare_cached("SELECT 1 FROM contents WHERE id = ?")?.exists([content])
 }
 
 /// The number of failed attempts of the content with the most, and their cause.
@@ -189,11 +182,7 @@ pub(super) fn sweep(db: &Connection) -> Result<()> {
     let rows = statement.query_map([], |row| row.try_into())?;
     let mut unused = rows.collect::<Result<Vec<(i64, i64)>>>()?;
     unused.sort_unstable();
-    let erase = || {
-        unused
-            .iter()
-            .try_for_each(|(content, _)| erase_from(db, *content, 0))
-    };
+    let erase = || unused.iter().try_for_each(|(content, _)| erase_from(db, *content, 0));
     match unused.iter().map(|(_, passages)| passages).sum::<i64>() > BULK_PASSAGES {
         true => words::erase_in_bulk(db, erase)?,
         false => erase()?,

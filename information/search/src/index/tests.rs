@@ -25,15 +25,8 @@ fn analyzed(text: &str) -> Vec<(Passage, Language)> {
 
 /// Stores a document whose identity is its key, and returns the id of its content.
 fn add(db: &Connection, key: &str, text: &str) -> i64 {
-    let content = Content {
-        identity: key.to_owned(),
-        kind: Ok(Kind::Document(Format::Text)),
-        position: 1,
-    };
-    let config = IndexConfig {
-        encrypted: false,
-        model: Some("model".to_owned()),
-    };
+    let content = Content { identity: key.to_owned(), kind: Ok(Kind::Document(Format::Text)), position: 1 };
+    let config = IndexConfig { encrypted: false, model: Some("model".to_owned()) };
     documents::set(db, "bucket", key, Some(&content), &config).unwrap();
     let id = passages::pending(db, Queue::PlainText, 1).unwrap()[0].id;
     passages::store(db, &[(id, Outcome::Read(analyzed(text), None))]).unwrap();
@@ -53,10 +46,7 @@ fn found(db: &Connection, query: &str) -> Vec<i64> {
     };
     let mut scores = Vec::from_iter(scores);
     scores.sort_by(|a, b| b.1.total_cmp(&a.1));
-    scores
-        .into_iter()
-        .map(|(passage, _)| content_of(passage))
-        .collect()
+    scores.into_iter().map(|(passage, _)| content_of(passage)).collect()
 }
 
 #[test]
@@ -84,18 +74,10 @@ fn each_passage_is_searched_in_its_own_language() {
         &["fatura", "sözleşme"],
     ];
     for (id, queries) in ids.into_iter().zip(queries) {
-        queries
-            .iter()
-            .for_each(|query| assert_eq!(found(&db, query), [id], "{query}"));
+        queries.iter().for_each(|query| assert_eq!(found(&db, query), [id], "{query}"));
     }
     // The Spanish stem of the first is "car". A phrase has no other forms.
-    for query in [
-        "care",
-        "\"organ\"",
-        "\"both warranty\"",
-        "\"the car\" \"la casa\"",
-        "\"京東\"",
-    ] {
+    for query in ["care", "\"organ\"", "\"both warranty\"", "\"the car\" \"la casa\"", "\"京東\""] {
         assert_eq!(found(&db, query), [0; 0], "{query}");
     }
 }
@@ -110,23 +92,14 @@ fn a_whole_word_ranks_above_a_longer_one() {
 #[test]
 fn names_match_by_their_parts_and_folders() {
     let db = in_memory();
-    for key in [
-        "TaxReturn2023.pdf",
-        "Tax/letter.pdf",
-        "Stromrechnungen.pdf",
-        "parents.pdf",
-    ] {
+    for key in ["TaxReturn2023.pdf", "Tax/letter.pdf", "Stromrechnungen.pdf", "parents.pdf"] {
         add(&db, key, "text");
     }
     let keys = |query: &str| {
         let matches = names::matching(&db, &Terms::parse(query), &[Language::ENGLISH]).unwrap();
         let mut matches = Vec::from_iter(matches);
         matches.sort_by(|a, b| b.1.share.total_cmp(&a.1.share));
-        Vec::from_iter(
-            matches
-                .iter()
-                .map(|(name, _)| names::document(&db, *name).unwrap().unwrap().1),
-        )
+        Vec::from_iter(matches.iter().map(|(name, _)| names::document(&db, *name).unwrap().unwrap().1))
     };
     assert_eq!(keys("tax returns 2023"), ["TaxReturn2023.pdf", "Tax/letter.pdf"]);
     assert_eq!(keys("Rechnung"), ["Stromrechnungen.pdf"]);
@@ -139,17 +112,9 @@ fn a_content_that_is_read_again_keeps_the_vectors_of_its_unchanged_start() {
     let start = "first ".repeat(150) + "\n\n";
     let id = add(&db, "key", &(start.clone() + &"old ".repeat(150)));
     let stale = vectors::missing(&db, "model", 9).unwrap();
-    assert!(
-        stale
-            .iter()
-            .all(|passage| vectors::store(&db, "model", passage, &[1]).unwrap())
-    );
+    assert!(stale.iter().all(|passage| vectors::store(&db, "model", passage, &[1]).unwrap()));
     db.execute("UPDATE contents SET state = 'pending'", []).unwrap();
-    passages::store(
-        &db,
-        &[(id, Outcome::Read(analyzed(&(start + &"new ".repeat(150))), None))],
-    )
-    .unwrap();
+    passages::store(&db, &[(id, Outcome::Read(analyzed(&(start + &"new ".repeat(150))), None))]).unwrap();
     assert_eq!([found(&db, "old"), found(&db, "new")], [vec![], vec![id]]);
     assert!(!vectors::store(&db, "model", &stale[1], &[1]).unwrap());
     let missing = vectors::missing(&db, "model", 9).unwrap();
@@ -204,9 +169,7 @@ async fn a_sweep_leaves_no_word_in_the_files() {
                 memchr::memmem::find(&std::fs::read(file.unwrap().path()).unwrap(), word).is_some()
             })
         };
-        let secret = format!("zq7xk9wv {} ", "-".repeat(700))
-            .repeat(repeats)
-            .replace("- ", "-\n\n");
+        let secret = format!("zq7xk9wv {} ", "-".repeat(700)).repeat(repeats).replace("- ", "-\n\n");
         index
             .update(move |db| Ok([add(db, "kept", "public"), add(db, "secret 5tq3vv", &secret)]))
             .await
@@ -221,19 +184,11 @@ async fn a_sweep_leaves_no_word_in_the_files() {
 
 #[test]
 fn a_phrase_is_found_across_passages() {
-    let (db, words) = (
-        in_memory(),
-        Vec::from_iter((0..300).map(|number| format!("w{number}"))),
-    );
+    let (db, words) = (in_memory(), Vec::from_iter((0..300).map(|number| format!("w{number}"))));
     assert!(passages::get(&db, passage_id(add(&db, "key", &words.join(" ")), 1)).is_ok());
     let count = |words: &[String]| found(&db, &format!("\"{}\"", words.join(" "))).len();
     assert!(words.windows(3).all(|phrase| count(phrase) == 1));
-    assert!(
-        words
-            .iter()
-            .skip(2)
-            .all(|last| count(&["w0".to_owned(), last.clone()]) == 0)
-    );
+    assert!(words.iter().skip(2).all(|last| count(&["w0".to_owned(), last.clone()]) == 0));
 }
 
 #[test]
@@ -242,11 +197,7 @@ fn new_weights_queue_all_passages_again() {
     let ids = [add(&db, "north", "north"), add(&db, "east", "east")];
     vectors::set_model(&db, "model", "old").unwrap();
     for passage in vectors::missing(&db, "model", 9).unwrap() {
-        let vector = if passage.text == "north" {
-            [0.1, 0.9, -0.2]
-        } else {
-            [0.9, -0.1, 0.2]
-        };
+        let vector = if passage.text == "north" { [0.1, 0.9, -0.2] } else { [0.9, -0.1, 0.2] };
         assert!(vectors::store(&db, "model", &passage, &vectors::quantize(&vector)).unwrap());
     }
     assert!(vectors::missing(&db, "model", 9).unwrap().is_empty());
@@ -266,12 +217,7 @@ fn a_failing_content_does_not_block_others() {
     let ids = [add(&db, "first", "one"), add(&db, "second", "two")];
     let batch = vectors::missing(&db, "model", 1).unwrap();
     vectors::record_failure(&db, "model", &batch).unwrap();
-    let next = Vec::from_iter(
-        vectors::missing(&db, "model", 9)
-            .unwrap()
-            .iter()
-            .map(|one| one.content),
-    );
+    let next = Vec::from_iter(vectors::missing(&db, "model", 9).unwrap().iter().map(|one| one.content));
     assert_eq!((batch[0].content, next), (ids[0], vec![ids[1]]));
 }
 

@@ -18,13 +18,8 @@ pub struct Missing {
 }
 
 pub fn quantize(vector: &[f32]) -> Vector {
-    let largest = vector
-        .iter()
-        .fold(f32::MIN_POSITIVE, |largest, value| largest.max(value.abs()));
-    vector
-        .iter()
-        .map(|value| ((value / largest * 127.0).round() as i8).cast_unsigned())
-        .collect()
+    let largest = vector.iter().fold(f32::MIN_POSITIVE, |largest, value| largest.max(value.abs()));
+    vector.iter().map(|value| ((value / largest * 127.0).round() as i8).cast_unsigned()).collect()
 }
 
 fn signs(vector: &[u8]) -> Vec<u8> {
@@ -34,8 +29,7 @@ fn signs(vector: &[u8]) -> Vec<u8> {
 
 /// Whether the stored vectors of a model come from these weights.
 pub fn has_model(db: &Connection, model: &str, fingerprint: &str) -> Result<bool> {
-    db.prepare_cached("SELECT 1 FROM models WHERE name = ? AND fingerprint = ?")?
-        .exists([model, fingerprint])
+    db.prepare_cached("SELECT 1 FROM models WHERE name = ? AND fingerprint = ?")?.exists([model, fingerprint])
 }
 
 /// Queues all passages again if the model's weights have changed.
@@ -43,10 +37,7 @@ pub fn set_model(db: &Connection, model: &str, fingerprint: &str) -> Result<()> 
     if !has_model(db, model, fingerprint)? {
         db.execute("REPLACE INTO models VALUES (?, ?)", [model, fingerprint])?;
         db.execute("DELETE FROM vectors WHERE model = ?", [model])?;
-        db.execute(
-            "UPDATE embeddings SET passages = 0, is_done = 0, failures = 0 WHERE model = ?",
-            [model],
-        )?;
+        db.execute("UPDATE embeddings SET passages = 0, is_done = 0, failures = 0 WHERE model = ?", [model])?;
     }
     Ok(())
 }
@@ -71,12 +62,7 @@ pub fn missing(db: &Connection, model: &str, limit: usize) -> Result<Vec<Missing
         }
         for number in (done as usize..total as usize).take(limit - batch.len()) {
             let (identity, (_, text)) = (identity.clone(), passages::get(db, passage_id(content, number))?);
-            batch.push(Missing {
-                content,
-                identity,
-                number,
-                text,
-            });
+            batch.push(Missing { content, identity, number, text });
         }
         if failures > 0 || batch.len() == limit {
             break;
@@ -100,8 +86,12 @@ pub fn store(db: &Connection, model: &str, passage: &Missing, vector: &[u8]) -> 
         )?
         .execute(params![passage.content, model, passage.number as i64, id, passage.text])?;
     if changed > 0 {
-        db.prepare_cached("INSERT INTO vectors VALUES (?, ?, ?, ?)")?
-            .execute(params![model, id, signs(vector), vector])?;
+        db.prepare_cached("INSERT INTO vectors VALUES (?, ?, ?, ?)")?.execute(params![
+            model,
+            id,
+            signs(vector),
+            vector
+        ])?;
     }
     Ok(changed > 0)
 }
@@ -176,10 +166,7 @@ pub fn similarity(db: &Connection, model: &str, passage: i64, query: &[u8]) -> R
         .prepare_cached("SELECT vector FROM vectors WHERE model = ? AND passage = ?")?
         .query_row(params![model, passage], |row| row.get(0))?;
     let dot = |a: &[u8], b: &[u8]| {
-        let products = a
-            .iter()
-            .zip(b)
-            .map(|(a, b)| i64::from(a.cast_signed()) * i64::from(b.cast_signed()));
+        let products = a.iter().zip(b).map(|(a, b)| i64::from(a.cast_signed()) * i64::from(b.cast_signed()));
         products.sum::<i64>() as f64
     };
     Ok(dot(&vector, query) / (dot(&vector, &vector) * dot(query, query)).sqrt().max(1.0))

@@ -52,9 +52,7 @@ impl Writer {
                 let form = fold(word);
                 let stem = language.stem(word);
                 Tokens {
-                    plain_stem: (form != *word)
-                        .then(|| language.stem(&form))
-                        .filter(|plain| *plain != stem),
+                    plain_stem: (form != *word).then(|| language.stem(&form)).filter(|plain| *plain != stem),
                     endings: language.endings(&form, &stem),
                     form,
                     stem,
@@ -100,9 +98,7 @@ impl Writer {
 pub fn erase_in_bulk(db: &Connection, erase: impl FnOnce() -> Result<()>) -> Result<()> {
     let tables = Vec::from_iter(["forms", "stems"].into_iter().chain(migration::table(db)?));
     for table in &tables {
-        db.execute_batch(&format!(
-            "INSERT INTO {table} ({table}, rank) VALUES ('secure-delete', 0)"
-        ))?;
+        db.execute_batch(&format!("INSERT INTO {table} ({table}, rank) VALUES ('secure-delete', 0)"))?;
     }
     erase()?;
     for table in &tables {
@@ -132,12 +128,7 @@ pub fn usual_languages(db: &Connection) -> Result<Vec<Language>> {
 pub fn with_stems(db: &Connection, language: Language, expression: &str, limit: usize) -> Result<Vec<i64>> {
     let mut statement =
         db.prepare_cached("SELECT rowid FROM stems WHERE stems MATCH ? AND rowid BETWEEN ? AND ? LIMIT ?")?;
-    let range = params![
-        expression,
-        row_id(language, 0),
-        row_id(language, passage_of(-1)),
-        limit as i64
-    ];
+    let range = params![expression, row_id(language, 0), row_id(language, passage_of(-1)), limit as i64];
     let rows = statement.query_map(range, |row| row.get(0).map(passage_of))?;
     rows.collect()
 }

@@ -38,14 +38,7 @@ pub enum Command {
 
 /// One line of JSON or escaped text.
 fn event_line(global: &Global, event: &StreamEvent) -> String {
-    let StreamEvent {
-        id,
-        stream,
-        version,
-        r#type,
-        data,
-        ..
-    } = event;
+    let StreamEvent { id, stream, version, r#type, data, .. } = event;
     let version = version.map(|version| format!("@{version}")).unwrap_or_default();
     match global.json {
         true => serde_json::to_string(event).unwrap_or_default(),
@@ -59,15 +52,9 @@ fn print_event(global: &Global, event: &StreamEvent) {
 
 /// Whether a failure ends by itself once the node has restarted, or the cluster has a leader.
 fn is_temporary(failure: &Failure) -> bool {
-    [
-        codes::NOT_RUNNING,
-        codes::SHUTTING_DOWN,
-        codes::REBUILDING,
-        codes::UNAVAILABLE,
-        codes::NO_LEADER,
-    ]
-    .into_iter()
-    .any(|code| failure.is(code))
+    [codes::NOT_RUNNING, codes::SHUTTING_DOWN, codes::REBUILDING, codes::UNAVAILABLE, codes::NO_LEADER]
+        .into_iter()
+        .any(|code| failure.is(code))
 }
 
 async fn wait_to_reconnect(failure: &Failure) {
@@ -77,14 +64,7 @@ async fn wait_to_reconnect(failure: &Failure) {
 
 fn link_row(
     direction: &str,
-    Related {
-        field,
-        cid,
-        path,
-        event,
-        superseded,
-        ambiguous,
-    }: Related,
+    Related { field, cid, path, event, superseded, ambiguous }: Related,
 ) -> Vec<String> {
     let version = if path.is_none() {
         "deleted or hidden"
@@ -103,20 +83,14 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
     match command {
         Command::Stream(action) => stream::run(global, &client, action).await?,
         Command::Subscription(action) => subscription::run(global, &client, action).await?,
-        Command::Links { of } => report(
-            global,
-            client.get(Url::new("/api/v1/links").with("of", &of)).await?,
-            |links: Links| {
+        Command::Links { of } => {
+            report(global, client.get(Url::new("/api/v1/links").with("of", &of)).await?, |links: Links| {
                 let rows = links
                     .outgoing
                     .into_iter()
                     .map(|link| link_row("to", link))
                     .chain(links.incoming.into_iter().map(|link| link_row("from", link)));
-                table(
-                    &["Link", "Field", "Object or event", "Target's version"],
-                    "no links",
-                    rows,
-                );
+                table(&["Link", "Field", "Object or event", "Target's version"], "no links", rows);
                 if links.truncated {
                     output::notice("only the first 1,000 incoming links are shown");
                 }
@@ -125,8 +99,8 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
                         "database {database} could not be searched; links from its documents are missing"
                     ));
                 }
-            },
-        ),
+            })
+        }
     }
     Ok(failure::OK)
 }

@@ -97,10 +97,7 @@ pub enum Action {
         off: bool,
     },
     /// Delete a stream. Its events remain in the cluster's log
-    #[command(
-        visible_alias = "rm",
-        after_help = "Example:\n  stead stream delete orders/42"
-    )]
+    #[command(visible_alias = "rm", after_help = "Example:\n  stead stream delete orders/42")]
     Delete {
         /// The stream
         name: String,
@@ -111,21 +108,10 @@ pub enum Action {
 }
 
 async fn read(global: &Global, client: &Client, options: ReadOptions) -> Result<(), Failure> {
-    let ReadOptions {
-        source,
-        mut after,
-        r#type,
-        correlation,
-        follow,
-        raw,
-        backward,
-        limit,
-    } = options;
+    let ReadOptions { source, mut after, r#type, correlation, follow, raw, backward, limit } = options;
     let is_stream = !source.ends_with('*') && !source.starts_with("bucket/");
     if backward && !is_stream {
-        return Err(Failure::usage(
-            "--backward reads one stream, not a pattern or a bucket",
-        ));
+        return Err(Failure::usage("--backward reads one stream, not a pattern or a bucket"));
     }
     let mut remaining = limit.unwrap_or(u64::MAX);
     let mut has_connected = false;
@@ -143,9 +129,7 @@ async fn read(global: &Global, client: &Client, options: ReadOptions) -> Result<
                 .maybe("correlation_id", correlation.as_deref())
                 .maybe("wait", (follow && has_connected).then_some("20")),
         };
-        let url = url
-            .with("after", &after.to_string())
-            .with("limit", &remaining.min(1000).to_string());
+        let url = url.with("after", &after.to_string()).with("limit", &remaining.min(1000).to_string());
         let page: EventPage = match client.get(url).await {
             // The cursor advances only with a whole page, so a retry neither skips nor repeats events.
             Err(failure) if follow && has_connected && is_temporary(&failure) => {
@@ -180,11 +164,7 @@ fn print_list(streams: Vec<StreamInfo>) {
     let mut headings = vec!["Stream", "Version", "Updated"];
     headings.extend(has_rules.then_some("Retention"));
     let rows = streams.into_iter().map(|stream| {
-        let mut row = vec![
-            stream.name,
-            stream.version.to_string(),
-            format!("{:.19}", stream.updated),
-        ];
+        let mut row = vec![stream.name, stream.version.to_string(), format!("{:.19}", stream.updated)];
         row.extend(has_rules.then(|| describe(stream.retention.unwrap_or_default())));
         row
     });
@@ -193,21 +173,9 @@ fn print_list(streams: Vec<StreamInfo>) {
 
 pub async fn run(global: &Global, client: &Client, action: Action) -> Result<(), Failure> {
     match action {
-        Action::Append {
-            stream,
-            r#type,
-            payload,
-            expect,
-            key,
-            cause,
-            correlation,
-        } => {
+        Action::Append { stream, r#type, payload, expect, key, cause, correlation } => {
             stead_types::check_stream_name(&stream, false)?;
-            let text = if payload == "-" {
-                read_text("-".as_ref(), 1 << 20)?
-            } else {
-                payload
-            };
+            let text = if payload == "-" { read_text("-".as_ref(), 1 << 20)? } else { payload };
             let data = serde_json::from_str(&text)
                 .map_err(|error| Failure::usage(format!("the data is not JSON: {error}")))?;
             let request = AppendRequest {
@@ -219,15 +187,8 @@ pub async fn run(global: &Global, client: &Client, action: Action) -> Result<(),
             };
             report(
                 global,
-                client
-                    .post(Url::new("/api/v1/streams").key(&stream), &request)
-                    .await?,
-                |AppendResult {
-                     version,
-                     ids,
-                     duplicate,
-                     ..
-                 }| {
+                client.post(Url::new("/api/v1/streams").key(&stream), &request).await?,
+                |AppendResult { version, ids, duplicate, .. }| {
                     let verb = if duplicate { "already appended" } else { "appended" };
                     output::line(format_args!(
                         "{verb} event {} to {stream} at version {version}",
@@ -241,47 +202,27 @@ pub async fn run(global: &Global, client: &Client, action: Action) -> Result<(),
             let (mut all, mut after) = (Vec::new(), Some(String::new()));
             while let Some(name) = after {
                 let page: StreamPage = client
-                    .get(
-                        Url::new("/api/v1/streams")
-                            .with("prefix", &prefix)
-                            .with("after", &name),
-                    )
+                    .get(Url::new("/api/v1/streams").with("prefix", &prefix).with("after", &name))
                     .await?;
                 all.extend(page.streams);
                 after = page.next;
             }
             report(global, all, print_list);
         }
-        Action::Retention {
-            name,
-            max_events,
-            max_age,
-            off,
-        } => {
+        Action::Retention { name, max_events, max_age, off } => {
             stead_types::check_stream_name(&name, false)?;
             let max_age = max_age.as_deref().map(when::duration).transpose()?;
-            let rule = Retention {
-                max_events,
-                max_age_secs: max_age.map(|age| age.as_secs()),
-            };
-            client
-                .put(Url::new("/api/v1/stream-retention").key(&name), &rule)
-                .await?;
-            report(
-                global,
-                json!({ "stream": name, "retention": (!off).then_some(rule) }),
-                |_| match off {
-                    true => output::line(format_args!("stream {name} keeps all events")),
-                    false => output::line(format_args!("stream {name} keeps at most {}", describe(rule))),
-                },
-            );
+            let rule = Retention { max_events, max_age_secs: max_age.map(|age| age.as_secs()) };
+            client.put(Url::new("/api/v1/stream-retention").key(&name), &rule).await?;
+            report(global, json!({ "stream": name, "retention": (!off).then_some(rule) }), |_| match off {
+                true => output::line(format_args!("stream {name} keeps all events")),
+                false => output::line(format_args!("stream {name} keeps at most {}", describe(rule))),
+            });
         }
         Action::Delete { name, force } => {
             stead_types::check_stream_name(&name, false)?;
             let url = Url::new("/api/v1/streams").key(&name);
-            client
-                .call(Method::DELETE, url.with("force", &force.to_string()))
-                .await?;
+            client.call(Method::DELETE, url.with("force", &force.to_string())).await?;
             report(global, json!({ "stream": name, "deleted": true }), |_| {
                 output::line(format_args!("stream {name} deleted"));
             });

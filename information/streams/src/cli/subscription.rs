@@ -71,10 +71,7 @@ pub enum Action {
         name: String,
     },
     /// Delete a subscription. Its events remain
-    #[command(
-        visible_alias = "rm",
-        after_help = "Example:\n  stead subscription delete billing"
-    )]
+    #[command(visible_alias = "rm", after_help = "Example:\n  stead subscription delete billing")]
     Delete {
         /// The subscription
         name: String,
@@ -129,13 +126,7 @@ async fn receive(
     // Otherwise the node would send the last printed event again.
     listener.acknowledge(client, name).await?;
     let mut lines = LineReader::new(
-        client
-            .send(client::request(
-                Method::GET,
-                url(name).segment("events"),
-                client::empty(),
-            )?)
-            .await?,
+        client.send(client::request(Method::GET, url(name).segment("events"), client::empty())?).await?,
     );
     listener.has_connected = true;
     let mut receipt = String::new();
@@ -160,11 +151,7 @@ async fn receive(
 }
 
 async fn listen(global: &Global, client: &Client, name: &str, remaining: u64) -> Result<(), Failure> {
-    let mut listener = Listener {
-        remaining,
-        has_connected: false,
-        printed: None,
-    };
+    let mut listener = Listener { remaining, has_connected: false, printed: None };
     while listener.remaining > 0 {
         match receive(global, client, name, &mut listener).await {
             // A wrong address must fail instead of being retried.
@@ -197,39 +184,22 @@ pub async fn run(global: &Global, client: &Client, action: Action) -> Result<(),
         })
     };
     match action {
-        Action::Create {
-            name,
-            source,
-            types,
-            from_now,
-            webhook,
-            attempts,
-        } => {
+        Action::Create { name, source, types, from_now, webhook, attempts } => {
             let request = client::json_request(
                 Method::PUT,
                 url(&name),
-                &NewSubscription {
-                    source,
-                    types,
-                    from_now,
-                    webhook,
-                    attempts,
-                },
+                &NewSubscription { source, types, from_now, webhook, attempts },
             )?;
-            report(
-                global,
-                client::read(client.send(request).await?).await?,
-                |own: SubscriptionInfo| {
-                    output::line(format_args!(
-                        "subscription {name} has {} pending",
-                        output::count(own.pending as u64, "event")
-                    ));
-                    own.secret.inspect(|secret| {
-                        output::line(format_args!("signing secret, shown only once: {secret}"))
-                    });
-                    note_log_start(own.local_start);
-                },
-            );
+            report(global, client::read(client.send(request).await?).await?, |own: SubscriptionInfo| {
+                output::line(format_args!(
+                    "subscription {name} has {} pending",
+                    output::count(own.pending as u64, "event")
+                ));
+                own.secret.inspect(|secret| {
+                    output::line(format_args!("signing secret, shown only once: {secret}"))
+                });
+                note_log_start(own.local_start);
+            });
         }
         Action::List => report(
             global,
@@ -256,20 +226,18 @@ pub async fn run(global: &Global, client: &Client, action: Action) -> Result<(),
             done(&name, "replayed");
             note_log_start(header_position(&headers, LOCAL_START_HEADER));
         }
-        Action::Retry { name } => post(client, &name, "retry", &json!({}))
-            .await
-            .map(|_| done(&name, "retried"))?,
-        Action::Delete { name } => client
-            .call(Method::DELETE, url(&name))
-            .await
-            .map(|()| done(&name, "deleted"))?,
+        Action::Retry { name } => {
+            post(client, &name, "retry", &json!({})).await.map(|_| done(&name, "retried"))?
+        }
+        Action::Delete { name } => {
+            client.call(Method::DELETE, url(&name)).await.map(|()| done(&name, "deleted"))?
+        }
         Action::DeadLetters { name } => {
             let mut all: Vec<DeadLetterInfo> = Vec::new();
             loop {
                 let after = all.last().map_or(0, |last| last.position).to_string();
-                let page: Vec<DeadLetterInfo> = client
-                    .get(url(&name).segment("dead-letters").with("after", &after))
-                    .await?;
+                let page: Vec<DeadLetterInfo> =
+                    client.get(url(&name).segment("dead-letters").with("after", &after)).await?;
                 if page.is_empty() {
                     break;
                 }

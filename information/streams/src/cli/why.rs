@@ -15,10 +15,7 @@ pub fn is_event_id(text: &str) -> bool {
 /// The event id of a log line that stores an object and names a cause.
 pub fn caused_put(line: &Value) -> Option<String> {
     line["body"]["metadata"].get(CAUSATION)?;
-    Some(event_id(
-        line["seq"].as_u64()?,
-        serde_json::from_value(line["at"].clone()).ok()?,
-    ))
+    Some(event_id(line["seq"].as_u64()?, serde_json::from_value(line["at"].clone()).ok()?))
 }
 
 /// Fetches the causes of an event.
@@ -45,10 +42,6 @@ impl Causes {
             );
             text += &format!("{}\n", escape_line(&line));
         }
-        text + if self.complete {
-            ""
-        } else {
-            "  Earlier causes are hidden or missing.\n"
-        }
+        text + if self.complete { "" } else { "  Earlier causes are hidden or missing.\n" }
     }
 }

@@ -141,11 +141,7 @@ pub fn set_retention(tables: &mut Writer<'_, '_>, event: Recorded<RetentionSet>)
 }
 
 pub fn trim(tables: &mut Writer<'_, '_>, event: Recorded<Trimmed>) -> Folded {
-    let Trimmed {
-        stream: name,
-        retention,
-        through,
-    } = event.data;
+    let Trimmed { stream: name, retention, through } = event.data;
     // The rule may have changed since the event was proposed. So may the subscriptions, which `removable` checks.
     match tables.get(&STREAMS, &name)? {
         Some(stream) if stream.retention == retention => remove_step(tables, &name, &stream, through),

@@ -27,10 +27,7 @@ const TRIM_SUBJECT: &str = "*";
 impl Streams {
     /// A removal bypasses the trash, so a key's scope alone does not allow it. A role must.
     fn authorize_removal(&self, caller: &Caller, name: &str) -> Result<(), ApiError> {
-        let by_role = Permission::ActionOnAny {
-            action: DELETE,
-            by_key: false,
-        };
+        let by_role = Permission::ActionOnAny { action: DELETE, by_key: false };
         let operation = match by_role.allows(&caller.identity) {
             true => Operation::write(DELETE, name),
             false => Operation::administer(DELETE, name),
@@ -87,15 +84,8 @@ impl Streams {
         subscription: &Subscription,
         stream: &str,
     ) -> Result<bool, ApiError> {
-        let selection = Selection {
-            source: stream.to_owned(),
-            types: subscription.definition.types.clone(),
-        };
-        if self
-            .count(&self.system, &selection, subscription.position, 1)
-            .await?
-            > 0
-        {
+        let selection = Selection { source: stream.to_owned(), types: subscription.definition.types.clone() };
+        if self.count(&self.system, &selection, subscription.position, 1).await? > 0 {
             return Ok(true);
         }
         let tables = self.tables()?;
@@ -103,12 +93,7 @@ impl Streams {
         blocking(move || {
             let mut after = 0;
             while let Some((_, letter)) = tables
-                .scan(
-                    &DEAD_LETTERS,
-                    &prefix(&subscriber),
-                    Some(&numbered(&subscriber, after)),
-                    1,
-                )?
+                .scan(&DEAD_LETTERS, &prefix(&subscriber), Some(&numbered(&subscriber, after)), 1)?
                 .pop()
             {
                 after = letter.position;
@@ -130,9 +115,7 @@ impl Streams {
     ) -> Result<(), ApiError> {
         self.authorize_removal(caller, name)?;
         if rule.max_events == Some(0) || rule.max_age_secs == Some(0) {
-            return Err(invalid(
-                "a retention rule must keep at least 1 event and 1 second",
-            ));
+            return Err(invalid("a retention rule must keep at least 1 event and 1 second"));
         }
         existing_stream(&self.tables()?, name)?;
         let retention = (rule != Retention::default()).then_some(rule);
@@ -157,8 +140,7 @@ impl Streams {
             let is_expired = |stored: &Stored| {
                 let age_micros = now.saturating_sub(context.corrected(stored.at).as_micros());
                 let age = Duration::from_micros(age_micros.max(0).unsigned_abs());
-                rule.max_events
-                    .is_some_and(|limit| stream.version - stored.version >= limit)
+                rule.max_events.is_some_and(|limit| stream.version - stored.version >= limit)
                     || rule.max_age_secs.is_some_and(|limit| age.as_secs() >= limit)
             };
             let positions = fold::removable(&tables, &stream_name, &stream, is_expired)?;
@@ -169,14 +151,7 @@ impl Streams {
             return Ok(false);
         };
         let mut transaction = self.host.state().transaction(&self.system);
-        transaction.append(
-            TRIM_SUBJECT,
-            &Trimmed {
-                stream: name.to_owned(),
-                retention,
-                through,
-            },
-        )?;
+        transaction.append(TRIM_SUBJECT, &Trimmed { stream: name.to_owned(), retention, through })?;
         transaction.commit().await?;
         Ok(positions.len() == fold::STEP)
     }

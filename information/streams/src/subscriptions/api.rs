@@ -151,8 +151,7 @@ impl Streams {
             .tables()?
             .get(&SUBSCRIPTIONS, name)?
             .ok_or_else(|| not_found(format_args!("subscription {name:.100}")))?;
-        self.authorize_subscription(caller, &own.definition, write)
-            .map(|()| own)
+        self.authorize_subscription(caller, &own.definition, write).map(|()| own)
     }
 
     async fn change<E: EventKind>(
@@ -187,10 +186,7 @@ impl Streams {
             ));
         }
         let seal = |text: &str| context.secrets.seal(name, text, &context.rng);
-        let secret = format!(
-            "{SECRET_PREFIX}{}",
-            BASE64_STANDARD.encode(context.rng.bytes::<32>())
-        );
+        let secret = format!("{SECRET_PREFIX}{}", BASE64_STANDARD.encode(context.rng.bytes::<32>()));
         let webhook = Webhook {
             origin: parse(url)?.0.origin(),
             sealed_url: seal(url),
@@ -211,12 +207,7 @@ async fn describe(
     name: String,
     own: Subscription,
 ) -> SubscriptionInfo {
-    let Definition {
-        source,
-        types,
-        webhook,
-        owner,
-    } = own.definition;
+    let Definition { source, types, webhook, owner } = own.definition;
     let selection = Selection { source, types };
     let pending = streams.count(caller, &selection, own.position, MAX_PENDING).await;
     SubscriptionInfo {
@@ -235,27 +226,13 @@ async fn describe(
 }
 
 async fn list(Service(streams): Service<Streams>, caller: Caller) -> Reply<Vec<SubscriptionInfo>> {
-    let reports = streams
-        .host
-        .request_all(&WebhookErrors, Duration::from_secs(1))
-        .await;
-    let mut errors = BTreeMap::from_iter(
-        reports
-            .into_iter()
-            .filter_map(|(_, report)| report.ok())
-            .flatten(),
-    );
+    let reports = streams.host.request_all(&WebhookErrors, Duration::from_secs(1)).await;
+    let mut errors = BTreeMap::from_iter(reports.into_iter().filter_map(|(_, report)| report.ok()).flatten());
     let mut all = Vec::new();
     for (name, own) in streams.subscriptions()? {
-        if streams
-            .authorize_subscription(&caller, &own.definition, false)
-            .is_ok()
-        {
+        if streams.authorize_subscription(&caller, &own.definition, false).is_ok() {
             let info = describe(&streams, &caller, name, own).await;
-            all.push(SubscriptionInfo {
-                error: errors.remove(&info.name).or(info.error),
-                ..info
-            });
+            all.push(SubscriptionInfo { error: errors.remove(&info.name).or(info.error), ..info });
         }
     }
     Ok(Json(all))
@@ -263,18 +240,14 @@ async fn list(Service(streams): Service<Streams>, caller: Caller) -> Reply<Vec<S
 
 pub(super) fn check_definition(name: &str, types: &[String]) -> Result<(), ApiError> {
     if !(1..=100).contains(&name.len())
-        || !name
-            .chars()
-            .all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))
+        || !name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))
         || types.len() > 100
     {
         return Err(invalid(
             "a subscription has a name of 1 to 100 letters, digits, hyphens or underscores, and up to 100 types",
         ));
     }
-    types
-        .iter()
-        .try_for_each(|own| check_label("an event's type", own))
+    types.iter().try_for_each(|own| check_label("an event's type", own))
 }
 
 async fn create(
@@ -288,37 +261,24 @@ async fn create(
     // A webhook would outlive the token, with the full rights of its key. An administrator can create keys anyway.
     if new.webhook.is_some() && token.is_some() && !Permission::OutliveCredential.allows(&caller.identity) {
         let message = "this token cannot create or change a webhook, because the webhook would outlive it";
-        return Err(
-            ApiError::new(StatusCode::FORBIDDEN, stead_module::codes::ACCESS_DENIED, message)
-                .next("sign the request with an access key that does not expire"),
-        );
+        return Err(ApiError::new(StatusCode::FORBIDDEN, stead_module::codes::ACCESS_DENIED, message)
+            .next("sign the request with an access key that does not expire"));
     }
 
     check_definition(&name, &new.types)?;
-    streams.check_selection(
-        &caller,
-        &Selection {
-            source: new.source.clone(),
-            types: new.types.clone(),
-        },
-    )?;
+    streams.check_selection(&caller, &Selection { source: new.source.clone(), types: new.types.clone() })?;
     let mut transaction = streams.host.state().transaction(&caller);
     // A late acknowledgement can leave a deleted subscription with a revision.
     let revision = streams.tables()?.revision(&subject(&name))?;
-    let old = streams
-        .tables()?
-        .get(&SUBSCRIPTIONS, &name)?
-        .map(|own| own.definition);
+    let old = streams.tables()?.get(&SUBSCRIPTIONS, &name)?.map(|own| own.definition);
     match &old {
         Some(old)
             if old.owner != caller.identity.principal.0
                 && !Permission::OverrideOwner.allows(&caller.identity) =>
         {
             let message = format!("subscription {name} belongs to another user");
-            return Err(
-                ApiError::new(StatusCode::FORBIDDEN, stead_module::codes::ACCESS_DENIED, message)
-                    .next("choose another name"),
-            );
+            return Err(ApiError::new(StatusCode::FORBIDDEN, stead_module::codes::ACCESS_DENIED, message)
+                .next("choose another name"));
         }
         Some(old) => {
             streams.authorize_subscription(&caller, old, true)?;
@@ -330,34 +290,19 @@ async fn create(
             }
         }
         None if streams.subscriptions()?.len() >= MAX_SUBSCRIPTIONS => {
-            return Err(invalid(format!(
-                "limit exceeded: at most {MAX_SUBSCRIPTIONS} subscriptions"
-            )));
+            return Err(invalid(format!("limit exceeded: at most {MAX_SUBSCRIPTIONS} subscriptions")));
         }
         None => transaction.expect(&subject(&name), revision),
     }
     let old_webhook = old.as_ref().and_then(|old| old.webhook.as_ref());
-    let webhook = new
-        .webhook
-        .map(|url| streams.webhook(&caller, &name, &url, new.attempts, old_webhook));
+    let webhook = new.webhook.map(|url| streams.webhook(&caller, &name, &url, new.attempts, old_webhook));
     let (webhook, secret) = webhook.transpose()?.unzip();
-    let owner = old
-        .as_ref()
-        .map_or(&caller.identity.principal.0, |old| &old.owner)
-        .clone();
-    let definition = Definition {
-        source: new.source,
-        types: new.types,
-        webhook,
-        owner,
-    };
+    let owner = old.as_ref().map_or(&caller.identity.principal.0, |old| &old.owner).clone();
+    let definition = Definition { source: new.source, types: new.types, webhook, owner };
     if old.as_ref() != Some(&definition) {
         transaction.append(
             &subject(&name),
-            &Subscribed {
-                definition,
-                from: if new.from_now { streams.log_head() } else { 0 },
-            },
+            &Subscribed { definition, from: if new.from_now { streams.log_head() } else { 0 } },
         )?;
         transaction.commit().await?;
     }
@@ -388,9 +333,7 @@ async fn replay(
     Path(name): Path<String>,
     JsonBody(After { after }): JsonBody<After>,
 ) -> Result<Response, ApiError> {
-    let Subscription {
-        position, definition, ..
-    } = streams.subscription(&caller, &name, true)?;
+    let Subscription { position, definition, .. } = streams.subscription(&caller, &name, true)?;
     if after > position {
         return Err(invalid(format!(
             "subscription {name} is at position {position}, so starting after {after} would skip events"
@@ -491,16 +434,9 @@ async fn listen(
         }
         Some((Ok::<_, Infallible>(text), (feed, caller)))
     };
-    let body = Body::from_stream(futures::stream::unfold(
-        (Feed::new(streams, name, own), caller),
-        next,
-    ));
+    let body = Body::from_stream(futures::stream::unfold((Feed::new(streams, name, own), caller), next));
     Ok((
-        [
-            ("content-type", "text/event-stream"),
-            ("cache-control", "no-store"),
-            ("x-accel-buffering", "no"),
-        ],
+        [("content-type", "text/event-stream"), ("cache-control", "no-store"), ("x-accel-buffering", "no")],
         body,
     )
         .into_response())

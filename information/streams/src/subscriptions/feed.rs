@@ -29,14 +29,7 @@ pub struct Feed {
 
 impl Feed {
     pub fn new(streams: Arc<Streams>, name: String, subscription: Subscription) -> Self {
-        Self {
-            streams,
-            name,
-            dead_letter: Some(0),
-            sent: 0,
-            position: subscription.position,
-            subscription,
-        }
+        Self { streams, name, dead_letter: Some(0), sent: 0, position: subscription.position, subscription }
     }
 
     /// The stored subscription. `None` once it has changed, or the node is stopping.
@@ -48,11 +41,8 @@ impl Feed {
 
     /// The next events, possibly none. `None` as in [`Self::stored`].
     pub async fn next(&mut self, caller: &Caller) -> Result<Option<Vec<StreamEvent>>, ApiError> {
-        let (streams, definition, head) = (
-            &self.streams,
-            &self.subscription.definition,
-            self.streams.log_head(),
-        );
+        let (streams, definition, head) =
+            (&self.streams, &self.subscription.definition, self.streams.log_head());
         let Some(stored) = self.stored()? else {
             return Ok(None);
         };
@@ -65,29 +55,17 @@ impl Feed {
                 BATCH,
             )?;
             self.dead_letter = letters.last().map(|(_, letter)| letter.position);
-            let due = letters
-                .iter()
-                .filter(|(_, letter)| letter.recorded < self.subscription.retried);
+            let due = letters.iter().filter(|(_, letter)| letter.recorded < self.subscription.retried);
             return due
                 .filter_map(|(_, letter)| streams.event_at(caller, letter.position).transpose())
                 .collect::<Result<_, _>>()
                 .map(Some);
         }
-        let selection = Selection {
-            source: definition.source.clone(),
-            types: definition.types.clone(),
-        };
-        let page = streams
-            .select(caller, &selection, None, self.position, BATCH)
-            .await?;
-        (self.position, self.sent) = (
-            page.next,
-            page.events.last().map_or(self.sent, |last| last.position),
-        );
+        let selection = Selection { source: definition.source.clone(), types: definition.types.clone() };
+        let page = streams.select(caller, &selection, None, self.position, BATCH).await?;
+        (self.position, self.sent) = (page.next, page.events.last().map_or(self.sent, |last| last.position));
         if stored.position >= self.sent && self.position > stored.position + MAX_SKIPPED {
-            streams
-                .acknowledge(&streams.system, &self.name, (stored.epoch, self.position), None)
-                .await?;
+            streams.acknowledge(&streams.system, &self.name, (stored.epoch, self.position), None).await?;
         }
         if page.events.is_empty() && !page.more {
             streams.wait_past(head, IDLE).await;

@@ -33,9 +33,7 @@ pub fn log_readers() -> LogReaders {
         let tables = views.module(crate::NAME, tenant)?;
         let mut readers = Vec::new();
         for (name, own) in tables.scan(&SUBSCRIPTIONS, b"", None, usize::MAX)? {
-            let oldest = tables
-                .scan(&DEAD_LETTERS, &prefix(&String::from_utf8_lossy(&name)), None, 1)?
-                .pop();
+            let oldest = tables.scan(&DEAD_LETTERS, &prefix(&String::from_utf8_lossy(&name)), None, 1)?.pop();
             let failed = oldest.map_or(Position::MAX, |(_, letter)| letter.position.saturating_sub(1));
             let source = own.definition.source;
             if source.starts_with("bucket/") {
@@ -51,12 +49,8 @@ pub fn log_readers() -> LogReaders {
 
 pub fn start(streams: &Arc<Streams>) {
     let this = streams.clone();
-    streams
-        .host
-        .spawn_on_leader("webhooks", move || webhook::supervise(this.clone()));
-    streams.host.handle(streams, |this, WebhookErrors| async move {
-        Ok(this.errors.lock().clone())
-    });
+    streams.host.spawn_on_leader("webhooks", move || webhook::supervise(this.clone()));
+    streams.host.handle(streams, |this, WebhookErrors| async move { Ok(this.errors.lock().clone()) });
     let this = streams.clone();
     streams.host.health_check(move || {
         let (all, errors) = (this.subscriptions().unwrap_or_default(), this.errors.lock());
@@ -72,10 +66,7 @@ pub fn start(streams: &Arc<Streams>) {
         all.into_iter()
             .filter_map(problem)
             .map(|message| {
-                (
-                    DELIVERY,
-                    health::warn("subscriptions", message, "run `stead subscription list`"),
-                )
+                (DELIVERY, health::warn("subscriptions", message, "run `stead subscription list`"))
             })
             .collect()
     });
@@ -83,13 +74,8 @@ pub fn start(streams: &Arc<Streams>) {
 
 impl Streams {
     fn subscriptions(&self) -> Result<Vec<(String, Subscription)>, ApiError> {
-        let rows = self
-            .tables()?
-            .scan(&SUBSCRIPTIONS, b"", None, usize::MAX)?
-            .into_iter();
-        Ok(rows
-            .map(|(name, own)| (String::from_utf8_lossy(&name).into_owned(), own))
-            .collect())
+        let rows = self.tables()?.scan(&SUBSCRIPTIONS, b"", None, usize::MAX)?.into_iter();
+        Ok(rows.map(|(name, own)| (String::from_utf8_lossy(&name).into_owned(), own)).collect())
     }
 
     async fn acknowledge(
@@ -102,11 +88,7 @@ impl Streams {
         let mut transaction = self.host.state().transaction(caller);
         transaction.append(
             &subject(name),
-            &Acknowledged {
-                epoch,
-                position,
-                error: error.map(|text| format!("{text:.500}")),
-            },
+            &Acknowledged { epoch, position, error: error.map(|text| format!("{text:.500}")) },
         )?;
         Ok(transaction.commit().await.map(drop)?)
     }

@@ -23,25 +23,12 @@ struct Definition {
 }
 
 fn prepare(scope: &Scope, change: &Change) -> Result<state::Definition> {
-    let (
-        streams,
-        Definition {
-            source,
-            types,
-            webhook,
-            signing_secret,
-            attempts,
-        },
-    ) = (scope.host.require::<Streams>()?, change.wanted()?);
+    let (streams, Definition { source, types, webhook, signing_secret, attempts }) =
+        (scope.host.require::<Streams>()?, change.wanted()?);
     check_definition(&change.name, &types)?;
-    let old = streams
-        .tables()?
-        .get(&SUBSCRIPTIONS, &change.name)?
-        .map(|own| own.definition);
+    let old = streams.tables()?.get(&SUBSCRIPTIONS, &change.name)?.map(|own| own.definition);
     if old.is_none() && streams.subscriptions()?.len() >= MAX_SUBSCRIPTIONS {
-        return Err(ApiError::invalid(format!(
-            "limit exceeded: at most {MAX_SUBSCRIPTIONS} subscriptions"
-        )));
+        return Err(ApiError::invalid(format!("limit exceeded: at most {MAX_SUBSCRIPTIONS} subscriptions")));
     }
     let is_valid = |secret: &str| {
         secret
@@ -56,9 +43,7 @@ fn prepare(scope: &Scope, change: &Change) -> Result<state::Definition> {
             sealed_secret: context.secrets.seal(&change.name, &secret, &context.rng),
             // The cluster's administrator may be applying a URL that a tenant chose.
             allow_private: context.is_main(),
-            ..streams
-                .webhook(&scope.caller, &change.name, &url, attempts, None)?
-                .0
+            ..streams.webhook(&scope.caller, &change.name, &url, attempts, None)?.0
         }),
         _ => {
             return Err(ApiError::invalid(
@@ -67,12 +52,7 @@ fn prepare(scope: &Scope, change: &Change) -> Result<state::Definition> {
         }
     };
     let owner = old.map_or_else(|| scope.caller.identity.principal.0.clone(), |old| old.owner);
-    Ok(state::Definition {
-        source,
-        types,
-        webhook,
-        owner,
-    })
+    Ok(state::Definition { source, types, webhook, owner })
 }
 
 pub struct Subscriptions;
@@ -88,12 +68,7 @@ impl Resource for Subscriptions {
                 .is_ok_and(|who| Permission::AdministerTenant.allows(&who))
         };
         let items = view.rows(&SUBSCRIPTIONS)?.into_iter().map(|(name, own)| {
-            let state::Definition {
-                source,
-                types,
-                webhook,
-                ..
-            } = own.definition;
+            let state::Definition { source, types, webhook, .. } = own.definition;
             if webhook.iter().flat_map(|own| &own.access_key).any(is_limited) {
                 return Ok(Item::named(name));
             }
@@ -101,23 +76,10 @@ impl Resource for Subscriptions {
                 .as_ref()
                 .filter(|own| own.explicit_attempts || own.attempts != DEFAULT_ATTEMPTS)
                 .map(|own| own.attempts);
-            let signing_secret = webhook
-                .as_ref()
-                .map(|own| view.unseal(&name, &own.sealed_secret))
-                .transpose()?;
-            let webhook = webhook
-                .map(|own| view.unseal(&name, &own.sealed_url))
-                .transpose()?;
-            Ok(Item::defined(
-                name,
-                Definition {
-                    source,
-                    types,
-                    webhook,
-                    signing_secret,
-                    attempts,
-                },
-            ))
+            let signing_secret =
+                webhook.as_ref().map(|own| view.unseal(&name, &own.sealed_secret)).transpose()?;
+            let webhook = webhook.map(|own| view.unseal(&name, &own.sealed_url)).transpose()?;
+            Ok(Item::defined(name, Definition { source, types, webhook, signing_secret, attempts }))
         });
         items.collect()
     }
@@ -146,13 +108,9 @@ impl Resource for Subscriptions {
     }
 
     async fn apply(&self, scope: &Scope, change: &Change) -> Result {
-        let (definition, from) = (
-            prepare(scope, change)?,
-            scope.host.context().views.position(scope.tenant()),
-        );
-        scope
-            .append(&subject(&change.name), &Subscribed { definition, from })
-            .await
+        let (definition, from) =
+            (prepare(scope, change)?, scope.host.context().views.position(scope.tenant()));
+        scope.append(&subject(&change.name), &Subscribed { definition, from }).await
     }
 
     /// Only offboarding calls this: the kind is not reversible, so `apply --prune` does not.

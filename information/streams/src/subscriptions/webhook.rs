@@ -75,11 +75,7 @@ impl Drop for Reported<'_> {
 async fn work(streams: Arc<Streams>, name: String) -> String {
     let reported = Reported(&streams, &name);
     if let Err(failure) = deliver_all(&streams, &name).await {
-        tracing::warn!(
-            subscription = name,
-            error = failure.message,
-            "webhook delivery is paused"
-        );
+        tracing::warn!(subscription = name, error = failure.message, "webhook delivery is paused");
         reported.set(&failure.message);
         tokio::time::sleep(Duration::from_secs(2)).await;
     }
@@ -114,14 +110,8 @@ struct Target<'a> {
 
 /// The endpoint and the path of a webhook's URL. Errors omit the URL, which may hold a token.
 pub fn parse(url: &str) -> Result<(TcpEndpoint, String), ApiError> {
-    let path = url
-        .parse::<Uri>()
-        .ok()
-        .and_then(|uri| Some(uri.path_and_query()?.to_string()));
-    let parsed = TcpEndpoint::from_url(url)
-        .ok()
-        .zip(path)
-        .filter(|_| url.len() <= 2000);
+    let path = url.parse::<Uri>().ok().and_then(|uri| Some(uri.path_and_query()?.to_string()));
+    let parsed = TcpEndpoint::from_url(url).ok().zip(path).filter(|_| url.len() <= 2000);
     parsed.ok_or_else(|| {
         invalid("the webhook must be an http:// or https:// URL of at most 2,000 bytes, without credentials")
     })
@@ -143,15 +133,7 @@ impl<'a> Target<'a> {
             .map_err(|_| invalid("the webhook's secret is damaged"))?;
         let signer = Hmac::new_from_slice(&key).map_err(|error| ApiError::internal(error.to_string()))?;
         let (_, path) = parse(&unseal(&webhook.sealed_url)?)?;
-        Ok(Self {
-            streams,
-            name,
-            feed,
-            webhook,
-            path,
-            signer,
-            client: None,
-        })
+        Ok(Self { streams, name, feed, webhook, path, signer, client: None })
     }
 
     /// The webhook's creator, with its current rights.
@@ -165,10 +147,8 @@ impl<'a> Target<'a> {
         let identity = identity.ok_or_else(|| {
             invalid("its creator's access was revoked or disabled; restore it, or create the subscription again under the same name")
         })?;
-        let conditions = Conditions {
-            secure: self.webhook.origin.starts_with("https:"),
-            ..Conditions::default()
-        };
+        let conditions =
+            Conditions { secure: self.webhook.origin.starts_with("https:"), ..Conditions::default() };
         Ok(Caller::new(identity, Default::default()).with_conditions(conditions))
     }
 
@@ -198,10 +178,7 @@ impl<'a> Target<'a> {
             other => {
                 let (mut endpoint, _) = parse(&self.webhook.origin).map_err(|error| error.body.detail)?;
                 endpoint.allow_private = allow_private;
-                other.insert((
-                    HttpClient::new(Endpoint::Tcp(endpoint), host.tasks().clone()),
-                    allow_private,
-                ))
+                other.insert((HttpClient::new(Endpoint::Tcp(endpoint), host.tasks().clone()), allow_private))
             }
         };
         let (body, timestamp) = (
@@ -218,10 +195,7 @@ impl<'a> Target<'a> {
             .header("content-type", "application/json")
             .header("webhook-id", &event.id)
             .header("webhook-timestamp", timestamp)
-            .header(
-                "webhook-signature",
-                format!("v1,{}", BASE64_STANDARD.encode(signature)),
-            )
+            .header("webhook-signature", format!("v1,{}", BASE64_STANDARD.encode(signature)))
             .body(body.into());
         let exchange = async {
             let response = client
@@ -277,19 +251,13 @@ impl Consumer for Target<'_> {
             }
         };
         self.streams.counters.failures.inc();
-        tracing::warn!(
-            subscription = self.name,
-            position = event.position,
-            "a webhook delivery failed"
-        );
+        tracing::warn!(subscription = self.name, position = event.position, "a webhook delivery failed");
         Ok(attempt)
     }
 
     async fn save(&mut self, event: &StreamEvent, error: Option<&str>) -> Result<(), Failure> {
         let (streams, position) = (self.streams, (self.feed.subscription.epoch, event.position));
-        streams
-            .acknowledge(&streams.system, self.name, position, error.map(str::to_owned))
-            .await?;
+        streams.acknowledge(&streams.system, self.name, position, error.map(str::to_owned)).await?;
         if error.is_some() {
             tracing::warn!(
                 subscription = self.name,

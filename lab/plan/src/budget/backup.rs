@@ -69,11 +69,7 @@ pub(super) fn upses(lab: &Resolved, shares: &Shares<'_>, notes: &mut Vec<String>
         })
         .collect();
     let missing = |of: &dyn Fn(&UpsBudget) -> bool| {
-        let names: Vec<&str> = all
-            .iter()
-            .filter(|ups| of(ups))
-            .map(|ups| ups.name.as_str())
-            .collect();
+        let names: Vec<&str> = all.iter().filter(|ups| of(ups)).map(|ups| ups.name.as_str()).collect();
         (!names.is_empty()).then(|| listed(&names))
     };
     if let Some(names) = missing(&|ups| ups.limit_w.is_none()) {
@@ -95,19 +91,13 @@ pub(super) fn upses(lab: &Resolved, shares: &Shares<'_>, notes: &mut Vec<String>
 /// lighter one what the UPS takes itself is a larger part of what is in the battery, up to all of that besides the load.
 fn minutes(battery_wh: Interval, load: Interval, own: Interval) -> Interval {
     let last = |wh: f64, w: f64| round((wh / w.max(f64::MIN_POSITIVE) * 60.0).min(MOST_MINUTES));
-    Interval {
-        low: last(battery_wh.low, load.high + own.high),
-        high: last(battery_wh.high, load.low),
-    }
+    Interval { low: last(battery_wh.low, load.high + own.high), high: last(battery_wh.high, load.low) }
 }
 
 /// The lowest voltage of the circuits that may feed it.
 fn volts(lab: &Resolved, id: ThingId) -> Option<f64> {
     let circuits = lab.circuits_of(id);
-    let all = circuits
-        .iter()
-        .filter_map(|id| lab.circuit(*id))
-        .map(|circuit| circuit.volts);
+    let all = circuits.iter().filter_map(|id| lab.circuit(*id)).map(|circuit| circuit.volts);
     all.reduce(f64::min)
 }
 
@@ -131,11 +121,8 @@ pub(super) fn pdus(lab: &Resolved, shares: &Shares<'_>, notes: &mut Vec<String>)
             })
         })
         .collect();
-    let unknown: Vec<&str> = all
-        .iter()
-        .filter(|pdu| pdu.limit_w.is_none())
-        .map(|pdu| pdu.name.as_str())
-        .collect();
+    let unknown: Vec<&str> =
+        all.iter().filter(|pdu| pdu.limit_w.is_none()).map(|pdu| pdu.name.as_str()).collect();
     if !unknown.is_empty() {
         let names = listed(&unknown);
         notes.push(format!("Power strip rating unknown: {names}. Set `max_amps`."));

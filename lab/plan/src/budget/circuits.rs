@@ -62,10 +62,7 @@ pub struct CircuitBudget {
 
 /// Of all circuits.
 pub(super) fn all(lab: &Resolved, shares: &Shares<'_>, notes: &mut Vec<String>) -> Vec<CircuitBudget> {
-    let all: Vec<_> = lab
-        .of_kind(ThingKind::Circuit)
-        .filter_map(|(id, _)| one(lab, shares, id))
-        .collect();
+    let all: Vec<_> = lab.of_kind(ThingKind::Circuit).filter_map(|(id, _)| one(lab, shares, id)).collect();
     let unplugged: Vec<&str> = lab
         .ids()
         .filter(|(id, thing)| thing.kind.is_device() && lab.circuits_of(*id).is_empty())
@@ -120,14 +117,7 @@ fn one(lab: &Resolved, shares: &Shares<'_>, id: ThingId) -> Option<CircuitBudget
 
 fn findings(found: &CircuitBudget, steady: Verdict, cold: Verdict, staggered: Verdict) -> Vec<String> {
     let mut all = Vec::new();
-    let CircuitBudget {
-        name,
-        continuous_w,
-        limit_w,
-        cold_start_w,
-        breaker_w,
-        ..
-    } = found;
+    let CircuitBudget { name, continuous_w, limit_w, cold_start_w, breaker_w, .. } = found;
     match steady {
         Verdict::Over => all.push(format!(
             "`{name}` has a continuous load of {continuous_w:.0} W and a limit of {limit_w:.0} W: move \
@@ -160,11 +150,7 @@ fn inrush(lab: &Resolved, id: ThingId, volts: f64, amps: f64) -> Inrush {
     let mut supplies: u32 = 0;
     for at in &lab.power_order {
         let thing = lab.thing(*at);
-        let on = thing
-            .feeds
-            .iter()
-            .filter(|feed| direct[feed.0] || **feed == id)
-            .count();
+        let on = thing.feeds.iter().filter(|feed| direct[feed.0] || **feed == id).count();
         match thing.kind {
             ThingKind::Outlet | ThingKind::Pdu => direct[at.0] = on > 0,
             ThingKind::Node | ThingKind::Switch | ThingKind::Ups => {
@@ -175,10 +161,7 @@ fn inrush(lab: &Resolved, id: ThingId, volts: f64, amps: f64) -> Inrush {
     }
     Inrush {
         supplies,
-        inrush_a: Interval {
-            low: 0.0,
-            high: round(f64::from(supplies) * INRUSH_A * volts / INRUSH_V),
-        },
+        inrush_a: Interval { low: 0.0, high: round(f64::from(supplies) * INRUSH_A * volts / INRUSH_V) },
         instant_trip_a: round(amps * INSTANT),
     }
 }

@@ -26,14 +26,11 @@ pub(super) fn check(lab: &Resolved, usable: &mut [Usable]) -> Vec<String> {
         with_disks => with_disks,
     };
     let datasets = lab.lab.data.iter();
-    let mut problems: Vec<String> = datasets
-        .filter_map(|data| redundancy(&data.name, data.redundancy, nodes))
-        .collect();
+    let mut problems: Vec<String> =
+        datasets.filter_map(|data| redundancy(&data.name, data.redundancy, nodes)).collect();
     if let Some(problem) = capacity(lab, &holders, usable) {
         problems.push(problem);
-        usable
-            .iter_mut()
-            .for_each(|dataset| dataset.fits = dataset.fits.and(Some(false)));
+        usable.iter_mut().for_each(|dataset| dataset.fits = dataset.fits.and(Some(false)));
     }
     let isolated = disconnected(lab);
     if !isolated.is_empty() {
@@ -92,10 +89,7 @@ fn capacity(lab: &Resolved, holders: &[Holder], usable: &[Usable]) -> Option<Str
     }
     let demands = lab.lab.data.iter().zip(usable).filter_map(|(data, usable)| {
         let gb = data.size_gb.filter(|gb| *gb > 0.0)? / data.redundancy.to_read() as f64;
-        Some(Demand {
-            count: usable.stored,
-            gb,
-        })
+        Some(Demand { count: usable.stored, gb })
     });
     let demands: Vec<Demand> = demands.collect();
     if holders.is_empty() && !demands.is_empty() {
@@ -108,11 +102,8 @@ fn capacity(lab: &Resolved, holders: &[Holder], usable: &[Usable]) -> Option<Str
         return None;
     }
     let needed = demands.iter().map(|it| it.count as f64 * it.gb).sum::<f64>() / 1e3;
-    let cause = if needed > present {
-        ""
-    } else {
-        ", but the smaller nodes or failure domains fill up first"
-    };
+    let cause =
+        if needed > present { "" } else { ", but the smaller nodes or failure domains fill up first" };
     Some(format!(
         "Together the datasets need {needed:.1} TB of raw space. The lab has {present:.1} TB{cause}. \
          Add disks, or reduce the data or its redundancy."
@@ -133,16 +124,9 @@ fn fit_together(mut sizes: Vec<f64>, demands: &[Demand]) -> bool {
 fn overfull_racks(lab: &Resolved) -> impl Iterator<Item = String> {
     lab.of_kind(ThingKind::Rack).filter_map(|(id, _)| {
         let rack = lab.rack(id).filter(|rack| rack.kind != RackKind::Shelf)?;
-        let devices = lab
-            .ids()
-            .filter(|(device, thing)| thing.rack == Some(id) && counts(lab, *device));
+        let devices = lab.ids().filter(|(device, thing)| thing.rack == Some(id) && counts(lab, *device));
         let heights = devices.filter_map(|(_, thing)| Some(&thing.figures.as_ref()?.height_u));
-        let used = super::round(
-            heights
-                .filter(|height| height.known)
-                .map(|height| height.value)
-                .sum(),
-        );
+        let used = super::round(heights.filter(|height| height.known).map(|height| height.value).sum());
         (used > f64::from(rack.units)).then(|| {
             format!(
                 "Rack `{}` has {} U, but its devices need {used} U. Move some, or use a larger rack.",

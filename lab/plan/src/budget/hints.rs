@@ -46,18 +46,13 @@ pub(super) fn all(lab: &Resolved) -> Vec<Hint> {
         let Some(idle_w) = bare_idle(lab, id) else {
             continue;
         };
-        let own = lab
-            .common(id)
-            .and_then(|common| lab.catalogue.get(common.part.as_deref()?));
+        let own = lab.common(id).and_then(|common| lab.catalogue.get(common.part.as_deref()?));
         let fitting = lab.catalogue.parts().filter(|part| fits(part, own));
-        let mut found: Vec<Hint> = fitting
-            .filter_map(|part| compare(lab, &thing.name, idle_w, part))
-            .collect();
+        let mut found: Vec<Hint> =
+            fitting.filter_map(|part| compare(lab, &thing.name, idle_w, part)).collect();
         found.sort_by(|one, other| {
             let months = |hint: &Hint| hint.instead_price / hint.saved_kwh_per_month;
-            months(one)
-                .total_cmp(&months(other))
-                .then_with(|| one.instead.cmp(&other.instead))
+            months(one).total_cmp(&months(other)).then_with(|| one.instead.cmp(&other.instead))
         });
         found.truncate(SHOWN);
         all.extend(found);
@@ -68,22 +63,13 @@ pub(super) fn all(lab: &Resolved) -> Vec<Hint> {
 /// What a machine takes with nothing to do, at least, without its disks: they would move. None if it is not known.
 fn bare_idle(lab: &Resolved, id: ThingId) -> Option<f64> {
     let common = lab.common(id)?;
-    let disks: f64 = lab
-        .thing(id)
-        .disks
-        .iter()
-        .map(|disk| disk.idle_w.value.high)
-        .sum();
+    let disks: f64 = lab.thing(id).disks.iter().map(|disk| disk.idle_w.value.high).sum();
     if let Some(measured) = common.idle_w {
         return Some(measured.low - disks);
     }
     let part = lab.catalogue.get(common.part.as_deref()?)?;
     let idle = part.idle_w?.low;
-    Some(if part.with_disks.is_some() {
-        idle - disks
-    } else {
-        idle
-    })
+    Some(if part.with_disks.is_some() { idle - disks } else { idle })
 }
 
 /// Whether it is a machine that runs the same programs and is no older.
@@ -108,11 +94,7 @@ fn compare(lab: &Resolved, name: &str, idle_w: f64, part: &Part) -> Option<Hint>
     let dollars = lab.lab.currency.is_empty() || lab.lab.currency.eq_ignore_ascii_case("USD");
     let instead_price = part.price_usd? * lab.lab.price_per_usd.or(dollars.then_some(1.0))?;
     let saved = (idle_w - instead_idle_w) * MONTH_HOURS / 1e3;
-    let money = lab
-        .lab
-        .tariff_per_kwh
-        .map(|tariff| tariff * saved)
-        .filter(|money| *money > 0.0);
+    let money = lab.lab.tariff_per_kwh.map(|tariff| tariff * saved).filter(|money| *money > 0.0);
     let payback = money.map(|money| instead_price / money);
     if payback.is_some_and(|months| months > MOST_MONTHS) {
         return None;

@@ -222,8 +222,5 @@ fn round(value: f64) -> f64 {
 }
 
 fn rounded(value: Interval) -> Interval {
-    Interval {
-        low: round(value.low),
-        high: round(value.high),
-    }
+    Interval { low: round(value.low), high: round(value.high) }
 }

@@ -16,10 +16,7 @@ pub(super) fn sum(levels: &[Interval]) -> Option<Interval> {
         let powers: f64 = levels.iter().map(|level| power(end(level) - highest)).sum();
         Some(highest + 10.0 * ln(powers) / LN_10)
     };
-    Some(Interval {
-        low: add(|level| level.low)?,
-        high: add(|level| level.high)?,
-    })
+    Some(Interval { low: add(|level| level.low)?, high: add(|level| level.high)? })
 }
 
 /// 10 to a tenth of this, which is not above nothing.

@@ -25,19 +25,13 @@ pub struct PoeBudget {
 /// Of all switches that feed something.
 pub(super) fn all(lab: &Resolved, shares: &Shares<'_>, notes: &mut Vec<String>) -> Vec<PoeBudget> {
     let mut all = Vec::new();
-    for (id, thing) in lab
-        .of_kind(ThingKind::Switch)
-        .filter(|(id, _)| shares.feeds_any(*id))
-    {
+    for (id, thing) in lab.of_kind(ThingKind::Switch).filter(|(id, _)| shares.feeds_any(*id)) {
         let factors = shares.at(id);
         let idle = shares.sum(&factors, |figures| figures.idle_w.value);
         let hard = shares.sum(&factors, |figures| figures.stress_w.value);
         let start = shares.sum(&factors, |figures| figures.start_w.value);
         let load = span(idle, hard);
-        let budget = thing
-            .figures
-            .as_ref()
-            .and_then(|figures| figures.poe_budget_w.as_ref());
+        let budget = thing.figures.as_ref().and_then(|figures| figures.poe_budget_w.as_ref());
         let limit = budget.map(|budget| budget.value);
         all.push(PoeBudget {
             name: thing.name.clone(),
@@ -47,11 +41,8 @@ pub(super) fn all(lab: &Resolved, shares: &Shares<'_>, notes: &mut Vec<String>) 
             verdict: Verdict::of(load, limit).max(Verdict::of(start, limit)),
         });
     }
-    let unknown: Vec<&str> = all
-        .iter()
-        .filter(|switch| switch.limit_w.is_none())
-        .map(|switch| switch.name.as_str())
-        .collect();
+    let unknown: Vec<&str> =
+        all.iter().filter(|switch| switch.limit_w.is_none()).map(|switch| switch.name.as_str()).collect();
     if !unknown.is_empty() {
         let names = listed(&unknown);
         notes.push(format!("PoE budget unknown: {names}. Set `poe_budget_w`."));

@@ -12,10 +12,7 @@ pub(crate) const UPS_LOSS: Interval = Interval { low: 1.0, high: 1.25 };
 
 /// What is lost between a switch's port and the device at the cable's other end: of 15.4 W that a port gives, 12.95
 /// arrive at the end of 100 m (IEEE 802.3af, clause 33), of 30 W 25.5 (802.3at). A short cable loses almost nothing.
-pub(super) const ETHERNET_LOSS: Interval = Interval {
-    low: 1.0,
-    high: 15.4 / 12.95,
-};
+pub(super) const ETHERNET_LOSS: Interval = Interval { low: 1.0, high: 15.4 / 12.95 };
 
 /// No chain of losses is believed beyond this.
 const MOST: f64 = 16.0;
@@ -72,10 +69,7 @@ impl<'l> Shares<'l> {
                     true => Interval::exactly(1.0),
                     false => factors[feed.0],
                 };
-                Interval {
-                    low: factor.low * loss.low,
-                    high: (factor.high * loss.high).min(MOST),
-                }
+                Interval { low: factor.low * loss.low, high: (factor.high * loss.high).min(MOST) }
             };
             let ways = self.lab.thing(*id).feeds.iter().map(through);
             factors[id.0] = ways.reduce(Interval::hull).unwrap_or(Interval::ZERO);
@@ -89,10 +83,7 @@ impl<'l> Shares<'l> {
         all.filter_map(|(id, thing)| {
             let value = figure(thing.figures.as_ref()?);
             let factor = factors[id.0];
-            Some(Interval {
-                low: value.low * factor.low,
-                high: value.high * factor.high,
-            })
+            Some(Interval { low: value.low * factor.low, high: value.high * factor.high })
         })
         .sum()
     }
@@ -100,8 +91,5 @@ impl<'l> Shares<'l> {
 
 /// From rest to hard work.
 pub(super) fn span(idle: Interval, hard: Interval) -> Interval {
-    Interval {
-        low: idle.low,
-        high: hard.high.max(idle.high),
-    }
+    Interval { low: idle.low, high: hard.high.max(idle.high) }
 }

@@ -75,12 +75,7 @@ pub(super) fn holders(lab: &Resolved) -> Vec<Holder> {
     nodes
         .map(|(id, thing)| Holder {
             id,
-            size: thing
-                .disks
-                .iter()
-                .filter(|disk| disk.data)
-                .map(|disk| disk.size_gb)
-                .sum(),
+            size: thing.disks.iter().filter(|disk| disk.data).map(|disk| disk.size_gb).sum(),
         })
         .filter(|holder| holder.size > 0.0)
         .collect()
@@ -95,11 +90,7 @@ pub(super) fn usable(lab: &Resolved, totals: &Totals, notes: &mut Vec<String>) -
         kinds.push((data.name.clone(), data.redundancy, data.size_gb));
     }
     if kinds.is_empty() {
-        kinds.extend(
-            Policy::replicas(USUAL)
-                .ok()
-                .map(|policy| ("(usual)".to_owned(), policy, None)),
-        );
+        kinds.extend(Policy::replicas(USUAL).ok().map(|policy| ("(usual)".to_owned(), policy, None)));
     }
     if !holders.is_empty() {
         notes.push(
@@ -164,9 +155,7 @@ fn room(lab: &Resolved, holders: &[Holder], (policy, stored): (Policy, usize)) -
     }
     let mut levels: Vec<Vec<f64>> = vec![holders.iter().map(|holder| holder.size).collect()];
     levels.extend(domains(lab, holders));
-    let rooms = levels
-        .iter()
-        .map(|sizes| fill(sizes, stored) * policy.to_read() as f64);
+    let rooms = levels.iter().map(|sizes| fill(sizes, stored) * policy.to_read() as f64);
     rooms.reduce(f64::min).unwrap_or(0.0)
 }
 
@@ -226,16 +215,9 @@ fn fill(sizes: &[f64], copies: usize) -> f64 {
 
 /// By memory and by core.
 pub(super) fn per(lab: &Resolved, totals: &Totals) -> Per {
-    let figures = || {
-        lab.of_kind(ThingKind::Node)
-            .filter_map(|(_, node)| node.figures.as_ref())
-    };
-    let memory: Vec<f64> = figures()
-        .filter_map(|it| Some(it.memory_gb.as_ref()?.value))
-        .collect();
-    let cores: Vec<u32> = figures()
-        .filter_map(|it| Some(it.cores.as_ref()?.value))
-        .collect();
+    let figures = || lab.of_kind(ThingKind::Node).filter_map(|(_, node)| node.figures.as_ref());
+    let memory: Vec<f64> = figures().filter_map(|it| Some(it.memory_gb.as_ref()?.value)).collect();
+    let cores: Vec<u32> = figures().filter_map(|it| Some(it.cores.as_ref()?.value)).collect();
     // Where some machines do not say, a sum would be the sum of something else.
     let count = figures().count();
     let memory = (count > 0 && memory.len() == count).then(|| memory.iter().sum::<f64>());

@@ -24,11 +24,7 @@ fn limit(limit: Option<f64>) -> String {
 
 impl Display for Budget {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let name = if self.name.is_empty() {
-            "The lab"
-        } else {
-            &self.name
-        };
+        let name = if self.name.is_empty() { "The lab" } else { &self.name };
         match self.verdict {
             Verdict::Within => writeln!(f, "{name}: within its limits")?,
             Verdict::Unknown => writeln!(f, "{name}: no known limit is exceeded")?,
@@ -42,10 +38,7 @@ impl Display for Budget {
         self.each(f)?;
         for (at, hint) in self.hints.iter().enumerate() {
             if at == 0 {
-                writeln!(
-                    f,
-                    "\nPossible power savings (excluding disks; performance is not compared)"
-                )?;
+                writeln!(f, "\nPossible power savings (excluding disks; performance is not compared)")?;
             }
             saving(f, hint, &self.currency)?;
         }
@@ -67,17 +60,10 @@ impl Budget {
         for ups in &self.upses {
             writeln!(f, "\nUPS {}", ups.name)?;
             let (load, of) = (ups.load_w, limit(ups.limit_w));
-            writeln!(
-                f,
-                "  load                 {load:.1} W of {of}: {}",
-                word(ups.verdict)
-            )?;
+            writeln!(f, "  load                 {load:.1} W of {of}: {}", word(ups.verdict))?;
             writeln!(f, "  cold start           {:.1} W", ups.cold_start_w)?;
             if let (Some(idle), Some(hard)) = (ups.runtime_idle_minutes, ups.runtime_stress_minutes) {
-                writeln!(
-                    f,
-                    "  runtime              {idle:.0} min idle, {hard:.0} min at full load"
-                )?;
+                writeln!(f, "  runtime              {idle:.0} min idle, {hard:.0} min at full load")?;
             }
             let next = "Move a device to a wall outlet, or use a larger UPS.";
             advice(f, ups.verdict.is_bad(), next)?;
@@ -85,22 +71,14 @@ impl Budget {
         for pdu in &self.pdus {
             let (load, of) = (pdu.load_w, limit(pdu.limit_w));
             writeln!(f, "\nPower strip {}", pdu.name)?;
-            writeln!(
-                f,
-                "  load                 {load:.1} W of {of}: {}",
-                word(pdu.verdict)
-            )?;
+            writeln!(f, "  load                 {load:.1} W of {of}: {}", word(pdu.verdict))?;
             let next = "Move a device to another strip or outlet.";
             advice(f, pdu.verdict.is_bad(), next)?;
         }
         for switch in &self.poe {
             let (load, of) = (switch.poe_w, limit(switch.limit_w));
             writeln!(f, "\nPower over Ethernet from {}", switch.name)?;
-            writeln!(
-                f,
-                "  load                 {load:.1} W of {of}: {}",
-                word(switch.verdict)
-            )?;
+            writeln!(f, "  load                 {load:.1} W of {of}: {}", word(switch.verdict))?;
             writeln!(f, "  cold start           {:.1} W", switch.cold_start_w)?;
             let next = "Power a device from an outlet, or use a switch with a larger PoE budget.";
             advice(f, switch.verdict.is_bad(), next)?;
@@ -112,17 +90,9 @@ impl Budget {
         let all = &self.totals;
         let money = &self.currency;
         writeln!(f, "\nTotals at the wall")?;
-        writeln!(
-            f,
-            "  idle, full load      {:.1} W, {:.1} W",
-            all.idle_w, all.stress_w
-        )?;
+        writeln!(f, "  idle, full load      {:.1} W, {:.1} W", all.idle_w, all.stress_w)?;
         writeln!(f, "  heat                 {:.0} BTU/h", all.heat_btu_per_hour)?;
-        writeln!(
-            f,
-            "  energy               {:.1} kWh per month",
-            all.energy_kwh_per_month
-        )?;
+        writeln!(f, "  energy               {:.1} kWh per month", all.energy_kwh_per_month)?;
         if let Some(cost) = all.cost_per_month {
             writeln!(f, "  energy cost          {cost:.2} {money} per month")?;
         }
@@ -139,11 +109,7 @@ impl Budget {
         match all.price_unknown.len() {
             0 => writeln!(f, "  price                {}", self.price(all.price_at_least)),
             _ if all.price_at_least == 0.0 => writeln!(f, "  price                unknown"),
-            many => writeln!(
-                f,
-                "  price                {}; {many} unknown",
-                self.price(all.price_at_least)
-            ),
+            many => writeln!(f, "  price                {}; {many} unknown", self.price(all.price_at_least)),
         }
     }
 
@@ -178,16 +144,8 @@ impl Budget {
             true => format!(" ({} for now)", it.stored),
             false => String::new(),
         };
-        writeln!(
-            f,
-            "\nCapacity for {}, redundancy {}{fewer}",
-            it.name, it.redundancy
-        )?;
-        writeln!(
-            f,
-            "  usable               {:.2} TB of {:.2} TB raw",
-            it.usable_tb, it.raw_tb
-        )?;
+        writeln!(f, "\nCapacity for {}, redundancy {}{fewer}", it.name, it.redundancy)?;
+        writeln!(f, "  usable               {:.2} TB of {:.2} TB raw", it.usable_tb, it.raw_tb)?;
         if let (Some(watts), Some(price)) = (it.w_per_usable_tb, it.price_per_usable_tb_at_least) {
             writeln!(f, "  per usable TB        {watts:.1} W and {}", self.price(price))?;
         }
@@ -204,12 +162,7 @@ impl Budget {
         if self.devices.is_empty() {
             return Ok(());
         }
-        let width = self
-            .devices
-            .iter()
-            .map(|device| device.name.chars().count())
-            .max()
-            .unwrap_or(0);
+        let width = self.devices.iter().map(|device| device.name.chars().count()).max().unwrap_or(0);
         writeln!(f, "\nPower per device: idle, full load, startup")?;
         for device in &self.devices {
             let known = if device.known { "" } else { "  (estimated)" };
@@ -248,66 +201,34 @@ fn wrapped(f: &mut Formatter<'_>, text: &str) -> fmt::Result {
 }
 
 fn breaker(f: &mut Formatter<'_>, it: &CircuitBudget) -> fmt::Result {
-    writeln!(
-        f,
-        "\nCircuit {}: {} V, {} A: {}",
-        it.name,
-        it.volts,
-        it.amps,
-        word(it.verdict)
-    )?;
+    writeln!(f, "\nCircuit {}: {} V, {} A: {}", it.name, it.volts, it.amps, word(it.verdict))?;
     writeln!(
         f,
         "  continuous load      {:.1} W of {:.0} W ({:.1} %)",
         it.continuous_w, it.limit_w, it.share_percent
     )?;
-    writeln!(
-        f,
-        "  simultaneous start   {:.1} W of {:.0} W",
-        it.cold_start_w, it.breaker_w
-    )?;
-    writeln!(
-        f,
-        "  staggered start      {:.1} W of {:.0} W",
-        it.staggered_start_w, it.breaker_w
-    )?;
+    writeln!(f, "  simultaneous start   {:.1} W of {:.0} W", it.cold_start_w, it.breaker_w)?;
+    writeln!(f, "  staggered start      {:.1} W of {:.0} W", it.staggered_start_w, it.breaker_w)?;
     for step in &it.steps {
         let names: Vec<&str> = step.devices.iter().map(String::as_str).collect();
         let names = super::listed(&names);
-        writeln!(
-            f,
-            "    after {:>3} s        {names}: {:.1} W",
-            step.after_seconds, step.peak_w
-        )?;
+        writeln!(f, "    after {:>3} s        {names}: {:.1} W", step.after_seconds, step.peak_w)?;
     }
     if it.inrush.supplies > 0 {
         let inrush = &it.inrush;
-        let supplies = if inrush.supplies == 1 {
-            "supply"
-        } else {
-            "supplies"
-        };
+        let supplies = if inrush.supplies == 1 { "supply" } else { "supplies" };
         writeln!(
             f,
             "  inrush               {:.0} A ({} {supplies}); a fast breaker may trip at {:.0} A",
             inrush.inrush_a, inrush.supplies, inrush.instant_trip_a
         )?;
     }
-    it.findings
-        .iter()
-        .try_for_each(|finding| writeln!(f, "  ! {finding}"))
+    it.findings.iter().try_for_each(|finding| writeln!(f, "  ! {finding}"))
 }
 
 fn saving(f: &mut Formatter<'_>, hint: &Hint, money: &str) -> fmt::Result {
-    let Hint {
-        name,
-        idle_w,
-        instead,
-        instead_idle_w,
-        instead_price,
-        saved_kwh_per_month,
-        payback_months,
-    } = hint;
+    let Hint { name, idle_w, instead, instead_idle_w, instead_price, saved_kwh_per_month, payback_months } =
+        hint;
     write!(
         f,
         "  {name} idles at {idle_w:.1} W; {instead} at {instead_idle_w:.1} W saves {saved_kwh_per_month:.1} \

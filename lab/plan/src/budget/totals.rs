@@ -53,10 +53,7 @@ pub(super) fn of(lab: &Resolved, shares: &Shares<'_>, notes: &mut Vec<String>) -
         notes.push("Monthly cost unknown: set `tariff_per_kwh`.".to_owned());
     }
     if !silent.is_empty() {
-        notes.push(format!(
-            "Noise unknown, excluded from the total: {}.",
-            listed(&silent)
-        ));
+        notes.push(format!("Noise unknown, excluded from the total: {}.", listed(&silent)));
     }
     if !unpriced.is_empty() {
         let names: Vec<&str> = unpriced.iter().map(String::as_str).collect();
@@ -66,10 +63,7 @@ pub(super) fn of(lab: &Resolved, shares: &Shares<'_>, notes: &mut Vec<String>) -
             }
             _ => "",
         };
-        notes.push(format!(
-            "Price unknown, excluded from the total: {}.{rate}",
-            listed(&names)
-        ));
+        notes.push(format!("Price unknown, excluded from the total: {}.{rate}", listed(&names)));
     }
     Totals {
         idle_w: rounded(idle),

@@ -30,12 +30,7 @@ struct Known {
 }
 
 fn known(what: impl Into<String>, unit: &str, value: Interval, more: bool) -> Known {
-    Known {
-        what: what.into(),
-        unit: unit.to_owned(),
-        value,
-        more,
-    }
+    Known { what: what.into(), unit: unit.to_owned(), value, more }
 }
 
 /// All figures that are compared.
@@ -69,12 +64,7 @@ fn all(lab: &Judged) -> Vec<Known> {
     }
     for (verdict, count) in Counts::of(&lab.singles).each() {
         let what = format!("single failures: {verdict}");
-        all.push(known(
-            what,
-            "",
-            Interval::exactly(count as f64),
-            verdict.goes_on(),
-        ));
+        all.push(known(what, "", Interval::exactly(count as f64), verdict.goes_on()));
     }
     all
 }
@@ -116,9 +106,7 @@ pub(super) fn shifts(old: &Judged, new: &Judged) -> Vec<Shift> {
             });
         }
     }
-    let gone = was
-        .iter()
-        .filter(|before| !is.iter().any(|now| same(before, now)));
+    let gone = was.iter().filter(|before| !is.iter().any(|now| same(before, now)));
     shifts.extend(gone.map(|before| Shift {
         what: before.what.clone(),
         unit: before.unit.clone(),

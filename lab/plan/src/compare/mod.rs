@@ -53,11 +53,7 @@ struct Judged {
 impl Judged {
     fn of(lab: &Resolved) -> Self {
         let at = Forecaster::new(lab);
-        Self {
-            now: at.judge(&[]).worst(),
-            singles: at.singles(),
-            budget: at.budget,
-        }
+        Self { now: at.judge(&[]).worst(), singles: at.singles(), budget: at.budget }
     }
 }
 

@@ -57,11 +57,8 @@ fn wrapped(text: &str, width: usize) -> Vec<String> {
 /// One line, or as many as its longest cell takes.
 fn row(f: &mut Formatter<'_>, indent: usize, cells: [&str; 3], last: &str) -> fmt::Result {
     let widths = [WIDTHS[0] - indent, WIDTHS[1], WIDTHS[2]];
-    let cells: Vec<Vec<String>> = cells
-        .iter()
-        .zip(widths)
-        .map(|(text, width)| wrapped(text, width))
-        .collect();
+    let cells: Vec<Vec<String>> =
+        cells.iter().zip(widths).map(|(text, width)| wrapped(text, width)).collect();
     let lines = cells.iter().map(Vec::len).max().unwrap_or(0);
     for line in 0..lines {
         let mut text = " ".repeat(indent);
@@ -86,10 +83,7 @@ fn thing(f: &mut Formatter<'_>, change: &Change) -> fmt::Result {
     };
     row(f, 0, [&format!("{sign} {}", name.trim_end()), old, new], "")?;
     // Of what came or went the file has all there is to know.
-    let facts = change
-        .facts
-        .iter()
-        .filter(|_| change.happened == Happened::Changed);
+    let facts = change.facts.iter().filter(|_| change.happened == Happened::Changed);
     for fact in facts {
         let says = |text: &Option<String>| text.clone().unwrap_or_else(|| NOTHING.to_owned());
         row(f, 4, [&fact.field, &says(&fact.old), &says(&fact.new)], "")?;
@@ -138,11 +132,7 @@ impl Comparison {
             let turns = self.limits.iter().chain(&self.failures);
             turns.filter(|turn| turn.trend == trend).count()
         };
-        format!(
-            "Verdicts: {} better, {} worse.",
-            count(Trend::Better),
-            count(Trend::Worse)
-        )
+        format!("Verdicts: {} better, {} worse.", count(Trend::Better), count(Trend::Worse))
     }
 }
 

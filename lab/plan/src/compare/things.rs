@@ -9,9 +9,8 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Tables of the file whose entries have names, in the order in which they are told.
-const TABLES: [&str; 10] = [
-    "data", "site", "circuit", "outlet", "ups", "pdu", "rack", "switch", "node", "part",
-];
+const TABLES: [&str; 10] =
+    ["data", "site", "circuit", "outlet", "ups", "pdu", "rack", "switch", "node", "part"];
 
 /// What became of a thing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -89,11 +88,7 @@ impl Inventory {
             let mut ends = [link.from, link.to].map(|end| lab.thing(end).name.as_str());
             let unnamed = link.name == ends.join(" to ");
             ends.sort_unstable();
-            let name = if unnamed {
-                ends.join(" to ")
-            } else {
-                link.name.clone()
-            };
+            let name = if unnamed { ends.join(" to ") } else { link.name.clone() };
             let mut facts = Facts::from([("between".to_owned(), ends.join(", "))]);
             if let Some(speed) = link.mbit_per_second {
                 facts.insert("mbit_per_second".to_owned(), speed.to_string());
@@ -119,10 +114,7 @@ fn facts(entry: &Value) -> Facts {
                 for (at, disk) in value.as_array().into_iter().flatten().enumerate() {
                     let name = disk["name"].as_str().map(str::to_owned);
                     let says: Vec<String> = self::facts(disk).into_iter().map(of_disk).collect();
-                    facts.insert(
-                        name.unwrap_or_else(|| format!("disk-{}", at + 1)),
-                        says.join(", "),
-                    );
+                    facts.insert(name.unwrap_or_else(|| format!("disk-{}", at + 1)), says.join(", "));
                 }
             }
             _ => facts.extend(fact((field, value))),
@@ -198,23 +190,12 @@ pub(super) fn changes(old: &Resolved, new: &Resolved) -> Vec<Change> {
                 Happened::Changed => !facts.is_empty(),
                 _ => in_both(key),
             };
-            tells.then(|| Change {
-                kind: key.0.clone(),
-                name: key.1.clone(),
-                happened,
-                facts,
-            })
+            tells.then(|| Change { kind: key.0.clone(), name: key.1.clone(), happened, facts })
         })
         .collect();
     let place = |kind: &str| match kind {
         "lab" => 0,
-        kind => {
-            TABLES
-                .iter()
-                .position(|table| *table == kind)
-                .unwrap_or(TABLES.len())
-                + 1
-        }
+        kind => TABLES.iter().position(|table| *table == kind).unwrap_or(TABLES.len()) + 1,
     };
     changes.sort_by_key(|change| place(&change.kind));
     changes

@@ -69,11 +69,7 @@ pub(super) fn limits(old: &Budget, new: &Budget) -> Vec<Turn> {
             let verdict = if it.fits? { Limit::Within } else { Limit::Over };
             Some((format!("what there is of {}", it.name), verdict))
         });
-        let feasible = if budget.problems.is_empty() {
-            Limit::Within
-        } else {
-            Limit::Over
-        };
+        let feasible = if budget.problems.is_empty() { Limit::Within } else { Limit::Over };
         let room = room.chain([("feasibility (see `stead plan check`)".to_owned(), feasible)]);
         circuits.chain(upses).chain(pdus).chain(poe).chain(room).collect()
     };

@@ -20,30 +20,18 @@ pub(super) fn why(space: &mut Space, wish: &Wish) -> Impossible {
         found.iter().map(of).min_by(f64::total_cmp)
     };
     if let Some(budget) = wish.budget_usd {
-        let without = Wish {
-            budget_usd: None,
-            ..wish.clone()
-        };
+        let without = Wish { budget_usd: None, ..wish.clone() };
         if let Some(price) = least(&without, &|one| one.middle_price()) {
-            give.push(format!(
-                "a budget of {:.0} USD instead of {budget:.0}",
-                price.ceil()
-            ));
+            give.push(format!("a budget of {:.0} USD instead of {budget:.0}", price.ceil()));
         }
     }
     if let Some(watts) = wish.watts {
-        let without = Wish {
-            watts: None,
-            ..wish.clone()
-        };
+        let without = Wish { watts: None, ..wish.clone() };
         if let Some(most) = least(&without, &|one| one.watts.high) {
             give.push(format!("{:.0} W instead of {watts:.0}", most.ceil()));
         }
     }
-    let without = Wish {
-        usable_tb: 0.0,
-        ..wish.clone()
-    };
+    let without = Wish { usable_tb: 0.0, ..wish.clone() };
     if let Some(room) = least(&without, &|one| -one.usable_tb) {
         let most = (-room / ROOM * 10.0).floor() / 10.0;
         give.push(format!("{most:.1} TB usable instead of {}", wish.usable_tb));
@@ -56,11 +44,7 @@ pub(super) fn why(space: &mut Space, wish: &Wish) -> Impossible {
         }
     }
     if give.is_empty() {
-        let without = Wish {
-            budget_usd: None,
-            watts: None,
-            ..wish.clone()
-        };
+        let without = Wish { budget_usd: None, watts: None, ..wish.clone() };
         let price = least(&without, &|one| one.middle_price());
         let watts = least(&without, &|one| one.watts.high);
         match price.zip(watts) {

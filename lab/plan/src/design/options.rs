@@ -53,27 +53,12 @@ pub(super) const DISKS: [DiskOption; 6] = [
     disk(DiskKind::UsbSsd, None, 1_000.0, "1 TB USB SSD"),
     disk(DiskKind::UsbSsd, None, 2_000.0, "2 TB USB SSD"),
     disk(DiskKind::UsbSsd, None, 4_000.0, "4 TB USB SSD"),
-    disk(
-        DiskKind::HddSmall,
-        Some("2.5in 5TB HDD"),
-        5_000.0,
-        "2.5-inch hard disk of 5 TB",
-    ),
-    disk(
-        DiskKind::HddLarge,
-        Some("3.5in 8TB SMR HDD"),
-        8_000.0,
-        "3.5-inch hard disk of 8 TB",
-    ),
+    disk(DiskKind::HddSmall, Some("2.5in 5TB HDD"), 5_000.0, "2.5-inch hard disk of 5 TB"),
+    disk(DiskKind::HddLarge, Some("3.5in 8TB SMR HDD"), 8_000.0, "3.5-inch hard disk of 8 TB"),
 ];
 
 const fn disk(kind: DiskKind, part: Option<&'static str>, size_gb: f64, name: &'static str) -> DiskOption {
-    DiskOption {
-        kind,
-        part,
-        size_gb,
-        name,
-    }
+    DiskOption { kind, part, size_gb, name }
 }
 
 /// A machine with its disks, in figures.
@@ -135,10 +120,7 @@ fn machine(board: &Part, own: &[Part], disk: DiskOption, disks: usize) -> Option
         part: board.name.clone(),
         disk,
         disks,
-        watts: Interval {
-            low: figures.idle_w.value.low,
-            high: figures.stress_w.value.high,
-        },
+        watts: Interval { low: figures.idle_w.value.low, high: figures.stress_w.value.high },
         price: Interval::exactly(figures.price.as_ref()?.value) + each * disks as f64,
     })
 }
@@ -151,10 +133,7 @@ pub(super) fn disk_lines(disk: DiskOption) -> String {
         let _ = writeln!(text, "part = {}", quote(part));
     }
     let price = prices::disk_per_tb(disk.kind) * (disk.size_gb / 1e3);
-    let _ = writeln!(
-        text,
-        "# Estimated at {price:.0} USD. Set `price` to the actual price."
-    );
+    let _ = writeln!(text, "# Estimated at {price:.0} USD. Set `price` to the actual price.");
     text
 }
 

@@ -51,17 +51,10 @@ impl Space {
         let catalogue = Catalogue::built_in().clone().with(own);
         let witness = catalogue.get(WITNESS).and_then(|part| {
             let (idle, hard) = (part.idle_w?, part.stress_w?);
-            let hardest = [part.geekbench_w, part.hpl_w]
-                .into_iter()
-                .flatten()
-                .fold(hard, Interval::max);
+            let hardest = [part.geekbench_w, part.hpl_w].into_iter().flatten().fold(hard, Interval::max);
             Some((idle.hull(hardest), part.price_usd?))
         });
-        Self {
-            machines: options::machines(&catalogue, own),
-            witness,
-            judged: BTreeMap::new(),
-        }
+        Self { machines: options::machines(&catalogue, own), witness, judged: BTreeMap::new() }
     }
 
     /// What fits a wish, in the order of shapes and machines; of each shape, what nothing of it beats.
@@ -72,11 +65,7 @@ impl Space {
             let most = (shape.nodes * shape.disks) as f64 / shape.policy.overhead();
             space.of(*shape, most, 0).any(|one| fits(&one, wish))
         };
-        for shape in shapes
-            .iter()
-            .filter(|shape| possible(self, shape))
-            .collect::<Vec<_>>()
-        {
+        for shape in shapes.iter().filter(|shape| possible(self, shape)).collect::<Vec<_>>() {
             if !self.judged.contains_key(shape)
                 && let Some(judged) = shape.judge()
             {
@@ -102,10 +91,7 @@ impl Space {
     /// A shape with each machine that has as many disks.
     fn of(&self, shape: Shape, usable_disks: f64, survived: usize) -> impl Iterator<Item = Candidate<'_>> {
         let (rest_w, rest_price) = shape.rest(self.witness);
-        let machines = self
-            .machines
-            .iter()
-            .filter(move |machine| machine.disks == shape.disks);
+        let machines = self.machines.iter().filter(move |machine| machine.disks == shape.disks);
         machines.map(move |machine| Candidate {
             shape,
             machine,
@@ -132,11 +118,7 @@ fn fits(one: &Candidate<'_>, wish: &Wish) -> bool {
 fn front(all: Vec<Candidate<'_>>) -> Vec<Candidate<'_>> {
     let beaten = |one: &Candidate<'_>| all.iter().any(|other| other.beats(one));
     let kept: Vec<bool> = all.iter().map(|one| !beaten(one)).collect();
-    all.into_iter()
-        .zip(kept)
-        .filter(|(_, kept)| *kept)
-        .map(|(one, _)| one)
-        .collect()
+    all.into_iter().zip(kept).filter(|(_, kept)| *kept).map(|(one, _)| one).collect()
 }
 
 /// Designs for a wish, with parts of one's own besides those of the catalogue.
@@ -154,20 +136,10 @@ pub fn search(wish: &Wish, own: &[Part]) -> Result<Vec<Design>, Impossible> {
         .iter()
         .map(|(one, _)| space.judged.get(&one.0).map(|judged| judged.survives.clone()))
         .collect();
-    let designs = chosen
-        .iter()
-        .zip(survives)
-        .enumerate()
-        .filter_map(|(at, ((one, best_at), survives))| {
-            let machine = space.machines.get(one.1)?;
-            design(
-                wish,
-                own,
-                (one, machine),
-                (at + 1, best_at),
-                survives.unwrap_or_default(),
-            )
-        });
+    let designs = chosen.iter().zip(survives).enumerate().filter_map(|(at, ((one, best_at), survives))| {
+        let machine = space.machines.get(one.1)?;
+        design(wish, own, (one, machine), (at + 1, best_at), survives.unwrap_or_default())
+    });
     Ok(designs.collect())
 }
 
@@ -183,9 +155,7 @@ fn choose(all: &[Candidate<'_>]) -> Vec<(Picked, Vec<&'static str>)> {
         let (low, high) = all
             .iter()
             .map(of)
-            .fold((f64::MAX, f64::MIN), |(low, high), value| {
-                (low.min(value), high.max(value))
-            });
+            .fold((f64::MAX, f64::MIN), |(low, high), value| (low.min(value), high.max(value)));
         (low, (high - low).max(f64::MIN_POSITIVE))
     };
     let price = |one: &Candidate<'_>| one.middle_price();
@@ -195,10 +165,7 @@ fn choose(all: &[Candidate<'_>]) -> Vec<(Picked, Vec<&'static str>)> {
     let of: [Figure<'_>; 4] = [&price, &watts, &room, &kinds];
     let ranges = of.map(range);
     let balance = |one: &Candidate<'_>| {
-        let shares = of
-            .iter()
-            .zip(ranges)
-            .map(|(of, (low, width))| (of(one) - low) / width);
+        let shares = of.iter().zip(ranges).map(|(of, (low, width))| (of(one) - low) / width);
         shares.sum::<f64>()
     };
     let goals: [(&'static str, Figure<'_>); SHOWN] = [
@@ -213,9 +180,7 @@ fn choose(all: &[Candidate<'_>]) -> Vec<(Picked, Vec<&'static str>)> {
         // Equal at the goal, the cheaper one; equal at that, the first.
         let best = (0..all.len()).min_by(|one, other| {
             let (one, other) = (&all[*one], &all[*other]);
-            goal(one)
-                .total_cmp(&goal(other))
-                .then(price(one).total_cmp(&price(other)))
+            goal(one).total_cmp(&goal(other)).then(price(one).total_cmp(&price(other)))
         });
         let Some(best) = best else { continue };
         match chosen.iter_mut().find(|(at, _)| *at == best) {
@@ -227,10 +192,7 @@ fn choose(all: &[Candidate<'_>]) -> Vec<(Picked, Vec<&'static str>)> {
         .into_iter()
         .map(|(at, names)| {
             let one = &all[at];
-            (
-                (one.shape, one.machine.at, one.watts, one.price, one.usable_tb),
-                names,
-            )
+            ((one.shape, one.machine.at, one.watts, one.price, one.usable_tb), names)
         })
         .collect()
 }

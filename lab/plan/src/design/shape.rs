@@ -51,9 +51,8 @@ impl Shape {
         let apart = asks(FailureKind::Circuit) || asks(FailureKind::Outlet);
         let mut shapes = Vec::new();
         for nodes in 1..=super::MOST_NODES {
-            for (disks, policy) in [1, 2]
-                .into_iter()
-                .flat_map(|disks| policies.iter().map(move |it| (disks, *it)))
+            for (disks, policy) in
+                [1, 2].into_iter().flat_map(|disks| policies.iter().map(move |it| (disks, *it)))
             {
                 // A way of keeping data that finds no place for all copies is none.
                 if nodes * disks < policy.stored() {
@@ -106,10 +105,7 @@ impl Shape {
             false => load,
             true => {
                 let load = load + own.unwrap_or_default() * self.circuits as f64;
-                Interval {
-                    low: load.low * UPS_LOSS.low,
-                    high: load.high * UPS_LOSS.high,
-                }
+                Interval { low: load.low * UPS_LOSS.low, high: load.high * UPS_LOSS.high }
             }
         }
     }
@@ -203,10 +199,7 @@ impl Shape {
             watts: Interval::ZERO,
             price: Interval::ZERO,
         };
-        let lab = Lab::read(&self.text(&machine, "shape", 1.0))
-            .ok()?
-            .resolve()
-            .ok()?;
+        let lab = Lab::read(&self.text(&machine, "shape", 1.0)).ok()?.resolve().ok()?;
         let singles = Forecaster::new(&lab).singles();
         let survives = |kind: &FailureKind| worst_of(&singles, *kind).goes_on();
         let bytes = Placer::new(&lab.cluster_map(), self.policy).usable_bytes();

@@ -44,12 +44,8 @@ fn words(kinds: impl Iterator<Item = FailureKind>) -> String {
 }
 
 pub(super) fn explained(design: &Design, shape: &Shape, wish: &Wish) -> String {
-    let survived = SURVIVABLE
-        .into_iter()
-        .filter(|kind| design.survives.contains(kind));
-    let missing = SURVIVABLE
-        .into_iter()
-        .filter(|kind| !design.survives.contains(kind));
+    let survived = SURVIVABLE.into_iter().filter(|kind| design.survives.contains(kind));
+    let missing = SURVIVABLE.into_iter().filter(|kind| !design.survives.contains(kind));
     let mut sentences = vec![format!("Tolerates any single failure of: {}.", words(survived))];
     if design.survives.contains(&FailureKind::Power) {
         sentences.push("Runs on battery during a power cut.".to_owned());
@@ -100,11 +96,7 @@ impl fmt::Display for Design {
             .replace("most room", "most capacity")
             .replace("bears most", "most resilient");
         wrapped(f, "", &format!("{best_at}: {}", self.title))?;
-        writeln!(
-            f,
-            "    {:.0} USD, {:.1} W, {:.1} TB usable",
-            self.price_usd, self.watts, self.usable_tb
-        )?;
+        writeln!(f, "    {:.0} USD, {:.1} W, {:.1} TB usable", self.price_usd, self.watts, self.usable_tb)?;
         wrapped(f, "    ", &self.explained)
     }
 }

@@ -76,10 +76,7 @@ pub(super) fn chip(block: &mut Block, area: Area, number: usize) {
         block.rect(area.inset(2.0), 1.0, &format!("i{colour}{}", again(number, 'b')));
     }
     let style = Style::Ink(colour);
-    let middle = (
-        area.x + area.width / 2.0,
-        area.y + (area.height - style.line()) / 2.0,
-    );
+    let middle = (area.x + area.width / 2.0, area.y + (area.height - style.line()) / 2.0);
     block.text(middle, area.width, style, Anchor::Middle, &letter(number));
 }
 

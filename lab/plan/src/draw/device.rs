@@ -32,12 +32,7 @@ impl<'l> Scene<'l> {
             links[link.from.0].push(at);
             links[link.to.0].push(at);
         }
-        Self {
-            lab,
-            circuits: Circuits::new(lab),
-            side,
-            links,
-        }
+        Self { lab, circuits: Circuits::new(lab), side, links }
     }
 
     /// The other ends of a thing's network cables.
@@ -84,17 +79,11 @@ impl<'l> Scene<'l> {
         id: ThingId,
         draw: impl FnOnce(&mut Block, Area),
     ) {
-        let away = self
-            .lab
-            .node(id)
-            .is_some_and(|node| node.state == NodeState::Lost);
+        let away = self.lab.node(id).is_some_and(|node| node.state == NodeState::Lost);
         block.open(area, 3.0, if away { "away" } else { "device" }, &self.title(id));
         let stripe = Area::new(area.x + 2.0, area.y + 2.0, 0.0, area.height - 4.0);
         let left = circuits::chips(block, stripe, self.circuits.of(id)) + 7.0;
-        draw(
-            block,
-            Area::new(left, area.y, area.right() - 8.0 - left, area.height),
-        );
+        draw(block, Area::new(left, area.y, area.right() - 8.0 - left, area.height));
         block.close();
     }
 
@@ -107,49 +96,21 @@ impl<'l> Scene<'l> {
             // Watts stand in the second line where the name needs the whole first one.
             let top = area.y + (area.height - line - Style::Small.line()) / 2.0;
             let room = area.width * 0.6;
-            let taken = block.text(
-                (area.right(), top + line),
-                room,
-                Style::Small,
-                Anchor::End,
-                &watts,
-            );
+            let taken = block.text((area.right(), top + line), room, Style::Small, Anchor::End, &watts);
             block.text((area.x, top), area.width, Style::Name, Anchor::Start, name);
-            block.text(
-                (area.x, top + line),
-                area.width - taken - 8.0,
-                Style::Quiet,
-                Anchor::Start,
-                &part,
-            );
+            block.text((area.x, top + line), area.width - taken - 8.0, Style::Quiet, Anchor::Start, &part);
             return;
         }
         let top = area.y + (area.height - line) / 2.0;
-        let taken = block.text(
-            (area.right(), top + 1.5),
-            area.width * 0.5,
-            Style::Small,
-            Anchor::End,
-            &watts,
-        );
-        block.text(
-            (area.x, top),
-            area.width - taken - 8.0,
-            Style::Name,
-            Anchor::Start,
-            name,
-        );
+        let taken =
+            block.text((area.right(), top + 1.5), area.width * 0.5, Style::Small, Anchor::End, &watts);
+        block.text((area.x, top), area.width - taken - 8.0, Style::Name, Anchor::Start, name);
     }
 
     /// A device with its name and part alone.
     pub(super) fn device_named(&self, block: &mut Block, area: Area, id: ThingId) {
         self.boxed(block, area, id, |block, inner| {
-            self.lines(
-                block,
-                inner,
-                &self.lab.thing(id).name,
-                &figures::part(self.lab, id),
-            );
+            self.lines(block, inner, &self.lab.thing(id).name, &figures::part(self.lab, id));
         });
     }
 
@@ -158,13 +119,7 @@ impl<'l> Scene<'l> {
         let line = Style::Name.line();
         let top = area.y + (area.height - line - Style::Quiet.line()) / 2.0;
         block.text((area.x, top), area.width, Style::Name, Anchor::Start, name);
-        block.text(
-            (area.x, top + line),
-            area.width,
-            Style::Quiet,
-            Anchor::Start,
-            below,
-        );
+        block.text((area.x, top + line), area.width, Style::Quiet, Anchor::Start, below);
     }
 
     fn rear(&self, block: &mut Block, area: Area, id: ThingId) {
@@ -183,19 +138,12 @@ impl<'l> Scene<'l> {
         let half = (area.width - 10.0) / 2.0;
         let low = top + line;
         let feeds = self.lab.thing(id).feeds.iter();
-        let plugs: Vec<Option<usize>> = feeds
-            .map(|feed| self.circuits.of(*feed).first().copied())
-            .collect();
+        let plugs: Vec<Option<usize>> = feeds.map(|feed| self.circuits.of(*feed).first().copied()).collect();
         let none = match self.lab.thing(id).kind {
             ThingKind::Ups | ThingKind::Pdu => "",
             _ => "no cable",
         };
-        self.plugs(
-            block,
-            (area.x, low, half),
-            &plugs,
-            &names_or(&self.feeds(id), "no plug"),
-        );
+        self.plugs(block, (area.x, low, half), &plugs, &names_or(&self.feeds(id), "no plug"));
         ports(
             block,
             (area.x + half + 10.0, low, half),

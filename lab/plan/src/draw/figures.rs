@@ -76,18 +76,9 @@ mod tests {
 
     #[test]
     fn figures_have_the_digits_that_are_needed() {
-        assert_eq!(
-            watts(Interval {
-                low: 9.34,
-                high: 142.51
-            }),
-            "9.3–143 W"
-        );
+        assert_eq!(watts(Interval { low: 9.34, high: 142.51 }), "9.3–143 W");
         assert_eq!(watts(Interval::exactly(4.0)), "4 W");
-        assert_eq!(
-            (speed(2_500.0), speed(100.0)),
-            ("2.5 Gbit/s".to_owned(), "100 Mbit/s".to_owned())
-        );
+        assert_eq!((speed(2_500.0), speed(100.0)), ("2.5 Gbit/s".to_owned(), "100 Mbit/s".to_owned()));
         assert_eq!(counted(1, "cable") + &counted(2, " port"), "1 cable2  ports");
     }
 }

@@ -81,10 +81,7 @@ fn rows(lab: &Resolved) -> Vec<Row> {
     let mut rows = Vec::new();
     let mut open: Vec<(ThingId, usize)> = roots.into_iter().rev().map(|id| (id, 0)).collect();
     while let Some((id, depth)) = open.pop() {
-        rows.push(Row {
-            id,
-            depth: depth.min(MOST_DEPTH),
-        });
+        rows.push(Row { id, depth: depth.min(MOST_DEPTH) });
         // What has nothing below it first, so that lines to it are short.
         let mut children = below.remove(&id).unwrap_or_default();
         children.sort_by_key(|child| below.contains_key(child));
@@ -94,29 +91,14 @@ fn rows(lab: &Resolved) -> Vec<Row> {
 }
 
 fn carried(budget: &Budget) -> BTreeMap<&str, Carried> {
-    let one = |load, limit, verdict: Verdict| Carried {
-        load,
-        limit,
-        over: verdict.is_bad(),
-    };
-    let circuits = budget.circuits.iter().map(|it| {
-        (
-            it.name.as_str(),
-            one(it.continuous_w, Some(it.limit_w), it.verdict),
-        )
-    });
-    let upses = budget
-        .upses
+    let one = |load, limit, verdict: Verdict| Carried { load, limit, over: verdict.is_bad() };
+    let circuits = budget
+        .circuits
         .iter()
-        .map(|it| (it.name.as_str(), one(it.load_w, it.limit_w, it.verdict)));
-    let pdus = budget
-        .pdus
-        .iter()
-        .map(|it| (it.name.as_str(), one(it.load_w, it.limit_w, it.verdict)));
-    let poe = budget
-        .poe
-        .iter()
-        .map(|it| (it.name.as_str(), one(it.poe_w, it.limit_w, it.verdict)));
+        .map(|it| (it.name.as_str(), one(it.continuous_w, Some(it.limit_w), it.verdict)));
+    let upses = budget.upses.iter().map(|it| (it.name.as_str(), one(it.load_w, it.limit_w, it.verdict)));
+    let pdus = budget.pdus.iter().map(|it| (it.name.as_str(), one(it.load_w, it.limit_w, it.verdict)));
+    let poe = budget.poe.iter().map(|it| (it.name.as_str(), one(it.poe_w, it.limit_w, it.verdict)));
     circuits.chain(upses).chain(pdus).chain(poe).collect()
 }
 
@@ -157,9 +139,7 @@ fn further(
     let mut ends: Vec<usize> = Vec::new();
     for (source, targets) in &of_source {
         let lines = targets.iter().map(|(line, _)| *line).chain([*source]);
-        let (first, last) = lines.fold((usize::MAX, 0), |(low, high), line| {
-            (low.min(line), high.max(line))
-        });
+        let (first, last) = lines.fold((usize::MAX, 0), |(low, high), line| (low.min(line), high.max(line)));
         let lane = ends.iter().position(|end| *end < first).unwrap_or(ends.len());
         match ends.get_mut(lane) {
             Some(end) => *end = last,
@@ -197,12 +177,7 @@ fn thing(scene: &Scene<'_>, row: &Row, y: f64, block: &mut Block) {
     block.open(area, 3.0, "device", &format!("{}; {word}", thing.name));
     let stripe = Area::new(area.x + 2.0, y + 2.0, 0.0, TALL - 4.0);
     let left = circuits::chips(block, stripe, scene.circuits.of(row.id)).max(area.x + 2.0 + CHIP) + 7.0;
-    scene.lines(
-        block,
-        Area::new(left, y, area.right() - 8.0 - left, TALL),
-        &thing.name,
-        &word,
-    );
+    scene.lines(block, Area::new(left, y, area.right() - 8.0 - left, TALL), &thing.name, &word);
     block.close();
 }
 
@@ -237,31 +212,13 @@ fn says(scene: &Scene<'_>, id: ThingId, carried: &BTreeMap<&str, Carried>) -> Sa
                 ThingKind::Switch => format!("own draw {own}"),
                 _ => further,
             };
-            Says {
-                text,
-                more,
-                carried: limit.map(|limit| (*load, limit, *over)),
-                bad: *over,
-            }
+            Says { text, more, carried: limit.map(|limit| (*load, limit, *over)), bad: *over }
         }
         None => {
-            let text = if own.is_empty() {
-                figures::watts(load_of(lab, id))
-            } else {
-                own
-            };
+            let text = if own.is_empty() { figures::watts(load_of(lab, id)) } else { own };
             let nowhere = thing.kind.is_device() && thing.feeds.is_empty();
-            let more = if nowhere {
-                "no power source".to_owned()
-            } else {
-                further
-            };
-            Says {
-                text,
-                more,
-                carried: None,
-                bad: false,
-            }
+            let more = if nowhere { "no power source".to_owned() } else { further };
+            Says { text, more, carried: None, bad: false }
         }
     }
 }
@@ -287,38 +244,14 @@ fn beside(says: &Says, x: f64, y: f64, block: &mut Block) {
     let bar = Area::new(x, top + line + 2.0, BAR, 5.0);
     block.rect(bar, 2.5, "track");
     let part = |watts: f64| {
-        if limit > 0.0 {
-            (watts / limit).clamp(0.0, 1.0) * BAR
-        } else {
-            BAR
-        }
+        if limit > 0.0 { (watts / limit).clamp(0.0, 1.0) * BAR } else { BAR }
     };
     let (low, most) = (part(load.low), part(load.high));
     if most > 0.0 {
-        block.rect(
-            Area {
-                width: most.max(3.0),
-                ..bar
-            },
-            2.5,
-            if over { "over" } else { "most" },
-        );
+        block.rect(Area { width: most.max(3.0), ..bar }, 2.5, if over { "over" } else { "most" });
     }
     if low > 0.0 && !over {
-        block.rect(
-            Area {
-                width: low.max(3.0),
-                ..bar
-            },
-            2.5,
-            "load",
-        );
+        block.rect(Area { width: low.max(3.0), ..bar }, 2.5, "load");
     }
-    block.text(
-        (x, top + line + 9.0),
-        COLUMN,
-        Style::Quiet,
-        Anchor::Start,
-        &says.more,
-    );
+    block.text((x, top + line + 9.0), COLUMN, Style::Quiet, Anchor::Start, &says.more);
 }

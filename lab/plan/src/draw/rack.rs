@@ -79,10 +79,7 @@ fn of_site(scene: &Scene<'_>, site: Option<ThingId>) -> Option<Block> {
     let lab = scene.lab;
     let mut block = Block::default();
     let (mut x, mut y, mut row) = (0.0, 0.0, 0.0_f64);
-    for (id, _) in lab
-        .of_kind(ThingKind::Rack)
-        .filter(|(_, thing)| thing.site == site)
-    {
+    for (id, _) in lab.of_kind(ThingKind::Rack).filter(|(_, thing)| thing.site == site) {
         let rack = one(scene, id);
         if x > 0.0 && x + rack.width > ROW {
             (x, y, row) = (0.0, y + row + 2.0 * GAP, 0.0);
@@ -113,12 +110,7 @@ fn listed(scene: &Scene<'_>, head: &str, devices: &[ThingId], across: usize) -> 
     let top = Style::Quiet.line() + 4.0;
     for (at, id) in devices.iter().enumerate() {
         let (column, line) = ((at % across) as f64, (at / across) as f64);
-        let area = Area::new(
-            column * (DEVICE + GAP),
-            top + line * (UNIT + 6.0),
-            DEVICE,
-            UNIT - 2.0,
-        );
+        let area = Area::new(column * (DEVICE + GAP), top + line * (UNIT + 6.0), DEVICE, UNIT - 2.0);
         scene.device(&mut block, area, *id);
     }
     block
@@ -127,11 +119,8 @@ fn listed(scene: &Scene<'_>, head: &str, devices: &[ThingId], across: usize) -> 
 /// One rack or shelf with all that is in it.
 fn one(scene: &Scene<'_>, id: ThingId) -> Block {
     let lab = scene.lab;
-    let inside: Vec<ThingId> = lab
-        .ids()
-        .filter(|(_, thing)| thing.rack == Some(id))
-        .map(|(id, _)| id)
-        .collect();
+    let inside: Vec<ThingId> =
+        lab.ids().filter(|(_, thing)| thing.rack == Some(id)).map(|(id, _)| id).collect();
     match lab.rack(id).map(|rack| (rack.kind, rack.units)) {
         Some((RackKind::Shelf, _)) | None => shelf(scene, id, &inside),
         Some((RackKind::Nineteen, units)) => frame(scene, id, &inside, (482.6, units)),
@@ -155,38 +144,16 @@ fn frame(scene: &Scene<'_>, id: ThingId, inside: &[ThingId], (width, units): (f6
     let drawn = units.clamp(1, MOST_UNITS);
     let mut block = Block::default();
     let size = if width > 300.0 { "19 inches" } else { "10 inches" };
-    block.text(
-        (NUMBERS, 0.0),
-        width,
-        Style::Head,
-        Anchor::Start,
-        &lab.thing(id).name,
-    );
+    block.text((NUMBERS, 0.0), width, Style::Head, Anchor::Start, &lab.thing(id).name);
     let top = Style::Head.line();
-    block.text(
-        (NUMBERS, top),
-        width,
-        Style::Quiet,
-        Anchor::Start,
-        &format!("{size}, {units} U"),
-    );
+    block.text((NUMBERS, top), width, Style::Quiet, Anchor::Start, &format!("{size}, {units} U"));
     let top = top + Style::Quiet.line() + 10.0;
     let height = f64::from(drawn) * UNIT;
-    block.rect(
-        Area::new(NUMBERS - 4.0, top - 4.0, width + 8.0, height + 8.0),
-        4.0,
-        "frame",
-    );
+    block.rect(Area::new(NUMBERS - 4.0, top - 4.0, width + 8.0, height + 8.0), 4.0, "frame");
     for unit in 1..=drawn {
         let y = top + height - f64::from(unit) * UNIT;
         let middle = y + (UNIT - Style::Quiet.line()) / 2.0;
-        block.text(
-            (NUMBERS - 9.0, middle),
-            NUMBERS - 9.0,
-            Style::Quiet,
-            Anchor::End,
-            &unit.to_string(),
-        );
+        block.text((NUMBERS - 9.0, middle), NUMBERS - 9.0, Style::Quiet, Anchor::End, &unit.to_string());
         if unit < drawn {
             block.path(&line(NUMBERS, y, NUMBERS + width), "rule", "");
         }
@@ -203,11 +170,7 @@ fn frame(scene: &Scene<'_>, id: ThingId, inside: &[ThingId], (width, units): (f6
         }
     }
     if !beside.is_empty() {
-        block.put(
-            NUMBERS + width + 2.0 * GAP,
-            top - 4.0,
-            listed(scene, "No position", &beside, 1),
-        );
+        block.put(NUMBERS + width + 2.0 * GAP, top - 4.0, listed(scene, "No position", &beside, 1));
     }
     block
 }
@@ -223,24 +186,12 @@ fn shelf(scene: &Scene<'_>, id: ThingId, inside: &[ThingId]) -> Block {
     let mut block = Block::default();
     let wide = inside.len().clamp(1, ON_BOARD) as f64 * (DEVICE + GAP) + GAP;
     block.text((0.0, 0.0), wide, Style::Head, Anchor::Start, &lab.thing(id).name);
-    block.text(
-        (0.0, Style::Head.line()),
-        wide,
-        Style::Quiet,
-        Anchor::Start,
-        "shelf",
-    );
+    block.text((0.0, Style::Head.line()), wide, Style::Quiet, Anchor::Start, "shelf");
     let mut y = Style::Head.line() + Style::Quiet.line() + 10.0;
-    for board in inside
-        .chunks(ON_BOARD)
-        .chain(inside.is_empty().then_some(&[][..]))
-    {
+    for board in inside.chunks(ON_BOARD).chain(inside.is_empty().then_some(&[][..])) {
         let tall = |id: &ThingId| {
             let figures = lab.thing(*id).figures.as_ref();
-            figures
-                .map_or(1.0, |figures| figures.height_u.value)
-                .clamp(1.0, 8.0)
-                * UNIT
+            figures.map_or(1.0, |figures| figures.height_u.value).clamp(1.0, 8.0) * UNIT
         };
         let bottom = y + board.iter().map(tall).fold(UNIT, f64::max);
         for (at, device) in board.iter().enumerate() {

@@ -37,21 +37,12 @@ impl Area {
     }
 
     fn moved(self, x: f64, y: f64) -> Self {
-        Self {
-            x: self.x + x,
-            y: self.y + y,
-            ..self
-        }
+        Self { x: self.x + x, y: self.y + y, ..self }
     }
 
     /// Smaller by this much on each side.
     pub(super) fn inset(self, by: f64) -> Self {
-        Self::new(
-            self.x + by,
-            self.y + by,
-            self.width - 2.0 * by,
-            self.height - 2.0 * by,
-        )
+        Self::new(self.x + by, self.y + by, self.width - 2.0 * by, self.height - 2.0 * by)
     }
 }
 
@@ -233,10 +224,7 @@ impl Block {
             Anchor::End => (x - fitted.width, r#" text-anchor="end""#),
         };
         let stated = match fitted.stated {
-            true => format!(
-                r#" textLength="{}" lengthAdjust="spacingAndGlyphs""#,
-                number(fitted.width)
-            ),
+            true => format!(r#" textLength="{}" lengthAdjust="spacingAndGlyphs""#, number(fitted.width)),
             false => String::new(),
         };
         let title = match fitted.cut {
@@ -250,11 +238,7 @@ impl Block {
         ));
         let area = Area::new(left, y, fitted.width, style.line());
         self.reach(area.right(), area.bottom());
-        self.labels.push(Label {
-            text: fitted.text,
-            area,
-            inside: self.boxed,
-        });
+        self.labels.push(Label { text: fitted.text, area, inside: self.boxed });
         fitted.width
     }
 
@@ -285,11 +269,6 @@ impl Block {
              class=\"stead-picture {class}\" role=\"img\" aria-label=\"{title}\">\n<title>{title}</title>\n\
              <style>{style}</style>\n{body}</svg>\n"
         );
-        Picture {
-            svg,
-            width,
-            height,
-            labels: whole.labels,
-        }
+        Picture { svg, width, height, labels: whole.labels }
     }
 }

@@ -129,12 +129,7 @@ pub(super) fn fit(text: &str, size: f64, bold: bool, room: f64) -> Fitted {
     let whole = clean(text);
     let (width, known) = measure(&whole, size, bold);
     if width <= room {
-        return Fitted {
-            text: whole,
-            width,
-            stated: !known,
-            cut: false,
-        };
+        return Fitted { text: whole, width, stated: !known, cut: false };
     }
     let room = room - measure("…", size, bold).0;
     let (mut kept, mut end) = (0.0, 0);
@@ -152,12 +147,7 @@ pub(super) fn fit(text: &str, size: f64, bold: bool, room: f64) -> Fitted {
     }
     text.push('…');
     let (width, known) = measure(&text, size, bold);
-    Fitted {
-        text,
-        width,
-        stated: !known,
-        cut: true,
-    }
+    Fitted { text, width, stated: !known, cut: true }
 }
 
 #[cfg(test)]
@@ -167,15 +157,9 @@ mod tests {
     #[test]
     fn what_fits_is_whole_and_what_does_not_ends_in_dots() {
         let whole = fit("pi-1", 13.0, true, 100.0);
-        assert_eq!(
-            (whole.text.as_str(), whole.cut, whole.stated),
-            ("pi-1", false, false)
-        );
+        assert_eq!((whole.text.as_str(), whole.cut, whole.stated), ("pi-1", false, false));
         let cut = fit(&"w".repeat(200), 13.0, false, 100.0);
-        assert!(
-            cut.cut && cut.text.ends_with('…') && cut.width <= 100.0,
-            "{cut:?}"
-        );
+        assert!(cut.cut && cut.text.ends_with('…') && cut.width <= 100.0, "{cut:?}");
         assert!(cut.text.chars().count() > 5);
         // No room at all still leaves the sign that there is something.
         assert_eq!(fit("pi", 13.0, false, 1.0).text, "…");

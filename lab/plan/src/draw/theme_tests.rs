@@ -26,33 +26,15 @@ fn contrast(one: &str, other: &str) -> f64 {
 type Matrix = [[f64; 3]; 3];
 
 fn times(matrix: &Matrix, colour: [f64; 3]) -> [f64; 3] {
-    matrix.map(|row| {
-        row.iter()
-            .zip(colour)
-            .map(|(by, value)| by * value)
-            .sum::<f64>()
-            .max(0.0)
-    })
+    matrix.map(|row| row.iter().zip(colour).map(|(by, value)| by * value).sum::<f64>().max(0.0))
 }
 
 /// How people see who see all, or no red, no green, no blue: Machado, Oliveira, Fernandes 2009, severity 1.
 const EYES: [Matrix; 4] = [
     [[1.0, 0.0, 0.0], [0.0, 1.0, 0.0], [0.0, 0.0, 1.0]],
-    [
-        [0.152286, 1.052583, -0.204868],
-        [0.114503, 0.786281, 0.099216],
-        [-0.003882, -0.048116, 1.051998],
-    ],
-    [
-        [0.367322, 0.860646, -0.227968],
-        [0.280085, 0.672501, 0.047413],
-        [-0.011820, 0.042940, 0.968881],
-    ],
-    [
-        [1.255528, -0.076749, -0.178779],
-        [-0.078411, 0.930809, 0.147602],
-        [0.004733, 0.691367, 0.303900],
-    ],
+    [[0.152286, 1.052583, -0.204868], [0.114503, 0.786281, 0.099216], [-0.003882, -0.048116, 1.051998]],
+    [[0.367322, 0.860646, -0.227968], [0.280085, 0.672501, 0.047413], [-0.011820, 0.042940, 0.968881]],
+    [[1.255528, -0.076749, -0.178779], [-0.078411, 0.930809, 0.147602], [0.004733, 0.691367, 0.303900]],
 ];
 
 /// How far two colours are apart in Oklab, where 0.02 can just be seen, for whoever sees the least of it.
@@ -73,10 +55,7 @@ fn apart(one: &str, other: &str) -> f64 {
     };
     let distance = |eye| {
         let pairs = seen(eye, one).into_iter().zip(seen(eye, other));
-        pairs
-            .map(|(one, other)| (one - other).powi(2))
-            .sum::<f64>()
-            .sqrt()
+        pairs.map(|(one, other)| (one - other).powi(2)).sum::<f64>().sqrt()
     };
     EYES.iter().map(distance).fold(f64::INFINITY, f64::min)
 }
@@ -84,14 +63,7 @@ fn apart(one: &str, other: &str) -> f64 {
 #[test]
 fn text_is_read_and_lines_are_seen() {
     for palette in [&LIGHT, &DARK] {
-        let colour = |name| {
-            palette
-                .named
-                .iter()
-                .find(|(own, _)| *own == name)
-                .expect("there")
-                .1
-        };
+        let colour = |name| palette.named.iter().find(|(own, _)| *own == name).expect("there").1;
         for ground in ["ground", "surface"] {
             for text in ["text", "quiet", "bad"] {
                 let found = contrast(colour(text), colour(ground));

@@ -123,10 +123,7 @@ fn rank(kind: FailureKind) -> usize {
         FailureKind::Outlet,
         FailureKind::Supply,
     ];
-    ORDER
-        .iter()
-        .position(|other| *other == kind)
-        .unwrap_or(ORDER.len())
+    ORDER.iter().position(|other| *other == kind).unwrap_or(ORDER.len())
 }
 
 impl Forecaster<'_> {
@@ -142,10 +139,7 @@ impl Forecaster<'_> {
             let at = *known.entry((first, last)).or_insert(classes.len());
             match classes.get_mut(at) {
                 Some(class) => class.members.push(failure),
-                None => classes.push(Class {
-                    members: vec![failure],
-                    broken,
-                }),
+                None => classes.push(Class { members: vec![failure], broken }),
             }
         }
         for class in &mut classes {
@@ -184,9 +178,7 @@ impl Forecaster<'_> {
         let mut doubles = Doubles::default();
         let mut worst: Vec<(Verdict, usize, usize, u64)> = Vec::new();
         let mut scratch = Scratch::default();
-        let alone = classes
-            .iter()
-            .map(|class| self.lasting(&class.broken, &mut scratch));
+        let alone = classes.iter().map(|class| self.lasting(&class.broken, &mut scratch));
         let alone: Vec<Verdict> = alone.collect();
         for (at, one) in classes.iter().enumerate() {
             let own = one.members.len() as u64;
@@ -229,12 +221,7 @@ impl Forecaster<'_> {
 /// The worst, those first that stand for most pairs, then in their order.
 fn keep_worst(worst: &mut Vec<(Verdict, usize, usize, u64)>) {
     worst.sort_by_key(|(verdict, one, other, pairs)| {
-        (
-            std::cmp::Reverse(*verdict),
-            std::cmp::Reverse(*pairs),
-            *one,
-            *other,
-        )
+        (std::cmp::Reverse(*verdict), std::cmp::Reverse(*pairs), *one, *other)
     });
     worst.truncate(WORST);
 }

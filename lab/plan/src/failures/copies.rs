@@ -148,10 +148,7 @@ impl Family {
 
     /// The same for other kinds of data.
     pub(super) fn named(&self, names: Vec<String>) -> Self {
-        Self {
-            names,
-            ..self.clone()
-        }
+        Self { names, ..self.clone() }
     }
 
     /// Whether there is a place for it at all.

@@ -31,9 +31,9 @@ pub fn unverifiable(lab: &Resolved, kind: Kind) -> Option<String> {
             "The lab has only one site (it lists no [[site]]), and losing it loses everything.".to_owned(),
         ),
         Kind::Site => missing("site", &|id| lab.thing(id).site.is_none()),
-        Kind::Disk => missing("disk", &|id| {
-            lab.role(id) == Some(Role::Storage) && lab.thing(id).disks.is_empty()
-        }),
+        Kind::Disk => {
+            missing("disk", &|id| lab.role(id) == Some(Role::Storage) && lab.thing(id).disks.is_empty())
+        }
         Kind::Card | Kind::Cable | Kind::Switch => missing("network", &|_| lab.links.is_empty()),
         Kind::Power
             if !lab.lab.sites.is_empty() && members.iter().any(|id| has_circuit_without_site(lab, *id)) =>
@@ -47,9 +47,7 @@ pub fn unverifiable(lab: &Resolved, kind: Kind) -> Option<String> {
 }
 
 fn has_circuit_without_site(lab: &Resolved, node: ThingId) -> bool {
-    lab.circuits_of(node)
-        .iter()
-        .any(|id| lab.thing(*id).site.is_none())
+    lab.circuits_of(node).iter().any(|id| lab.thing(*id).site.is_none())
 }
 
 /// Members outside the largest connected group when nothing has failed. Empty if the lab lists no cables.

@@ -234,11 +234,7 @@ pub struct Named {
 impl Named {
     /// Of a lab's failure.
     pub fn of(failure: Failure, lab: &Resolved) -> Self {
-        Self {
-            kind: failure.kind(),
-            name: failure.name(lab),
-            text: failure.happens(lab),
-        }
+        Self { kind: failure.kind(), name: failure.name(lab), text: failure.happens(lab) }
     }
 }
 

@@ -15,13 +15,7 @@ use crate::votes;
 pub(super) fn of(at: &Forecaster<'_>, singles: &[Single]) -> Vec<String> {
     let (mut found, whole) = (at.budget.problems.clone(), at.whole());
     // From what is nearest to the machines to what feeds it.
-    let kinds = [
-        ThingKind::Switch,
-        ThingKind::Pdu,
-        ThingKind::Ups,
-        ThingKind::Outlet,
-        ThingKind::Circuit,
-    ];
+    let kinds = [ThingKind::Switch, ThingKind::Pdu, ThingKind::Ups, ThingKind::Outlet, ThingKind::Circuit];
     for kind in kinds {
         let all = at.lab.of_kind(kind);
         found.extend(all.filter_map(|(id, _)| carries(at, id, &whole)));
@@ -76,9 +70,7 @@ fn carries(at: &Forecaster<'_>, id: ThingId, whole: &Moment) -> Option<String> {
         ThingKind::Outlet | ThingKind::Circuit => format!("{} {}", thing.kind.word(), thing.name),
         _ => thing.name.clone(),
     };
-    Some(format!(
-        "{name} is a single point of failure for the {what} of {powered} machines: {verdict}."
-    ))
+    Some(format!("{name} is a single point of failure for the {what} of {powered} machines: {verdict}."))
 }
 
 /// Data that cannot be written when one machine dies, though most voters are there.
@@ -113,11 +105,7 @@ fn votes_of_one(at: &Forecaster<'_>, singles: &[Single]) -> Option<String> {
         let (together, _, needed) = single.outcome.votes;
         single.fails.kind == FailureKind::Node && single.outcome.verdict >= Verdict::Down && together < needed
     };
-    let names: Vec<&str> = singles
-        .iter()
-        .filter(needed)
-        .map(|single| single.fails.name.as_str())
-        .collect();
+    let names: Vec<&str> = singles.iter().filter(needed).map(|single| single.fails.name.as_str()).collect();
     let voters = at.voters.count();
     let vote = match (voters, at.graph.members.len()) {
         (1, 1) => "it is the only voter; add two nodes, or a node and a witness".to_owned(),

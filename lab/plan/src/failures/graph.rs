@@ -92,22 +92,14 @@ impl Graph {
             plugs_of.push(begin..plugs.len());
         }
         let members: Vec<usize> = lab.members().map(|(id, _)| id.0).collect();
-        let member_of = members
-            .iter()
-            .enumerate()
-            .map(|(at, thing)| (*thing, at))
-            .collect();
+        let member_of = members.iter().enumerate().map(|(at, thing)| (*thing, at)).collect();
         let uplinks: Vec<usize> = lab
             .of_kind(ThingKind::Switch)
             .filter(|(id, _)| lab.switch(*id).is_some_and(|switch| switch.uplink))
             .map(|(id, _)| id.0)
             .collect();
         let several_sites = lab.lab.sites.len() > 1;
-        let gateways = if several_sites {
-            uplinks.clone()
-        } else {
-            Vec::new()
-        };
+        let gateways = if several_sites { uplinks.clone() } else { Vec::new() };
         let switched = kinds.contains(&ThingKind::Switch) && !links.is_empty();
         let mut graph = Self {
             order: lab.power_order.iter().map(|id| id.0).collect(),

@@ -226,20 +226,12 @@ impl<'l> Forecaster<'l> {
             let minutes = minutes.flatten();
             let mut chain = vec![Reason::empty(self.lab, &upses, minutes)];
             chain.extend(reasons::chain(self, &[], (&broken, &last), whole));
-            Beyond {
-                minutes,
-                verdict: last.verdict,
-                chain,
-            }
+            Beyond { minutes, verdict: last.verdict, chain }
         });
         Outcome {
             verdict: first.verdict,
             chain,
-            votes: (
-                first.votes,
-                self.voters.count(),
-                votes::quorum(self.voters.count()),
-            ),
+            votes: (first.votes, self.voters.count(), votes::quorum(self.voters.count())),
             beyond,
         }
     }
@@ -264,21 +256,14 @@ impl<'l> Forecaster<'l> {
         let mut best: Option<Moment> = None;
         let none = Bits::none(self.graph.members.len());
         let reached = reaches.iter().any(|reach| reach.outside);
-        let outside = reaches
-            .iter()
-            .filter(|reach| reach.outside)
-            .map(|reach| &reach.to);
+        let outside = reaches.iter().filter(|reach| reach.outside).map(|reach| &reach.to);
         let outside: Vec<&Bits> = if reached { outside.collect() } else { vec![&none] };
         for together in outside {
             let together = together.clone();
             // Who leads has to vote, and to reach most of the voters itself.
             let votes = reaches
                 .iter()
-                .filter(|reach| {
-                    self.voters
-                        .iter()
-                        .any(|voter| reach.from.has(voter) && together.has(voter))
-                })
+                .filter(|reach| self.voters.iter().any(|voter| reach.from.has(voter) && together.has(voter)))
                 .map(|reach| self.voters.shared(&reach.to))
                 .max()
                 .unwrap_or(0);
@@ -289,14 +274,7 @@ impl<'l> Forecaster<'l> {
                 key(verdict, votes, together.count()) > key(best.verdict, best.votes, best.together.count())
             });
             if better {
-                best = Some(Moment {
-                    verdict,
-                    alive: Bits::default(),
-                    together,
-                    reached,
-                    votes,
-                    left,
-                });
+                best = Some(Moment { verdict, alive: Bits::default(), together, reached, votes, left });
             }
         }
         let mut moment = best.unwrap_or(Moment {
@@ -320,14 +298,7 @@ impl<'l> Forecaster<'l> {
         };
         let families = self.families.iter();
         families
-            .map(|family| {
-                family.left(
-                    (0..self.graph.leaves()).filter(away),
-                    &broken.lost,
-                    there,
-                    scratch,
-                )
-            })
+            .map(|family| family.left((0..self.graph.leaves()).filter(away), &broken.lost, there, scratch))
             .collect()
     }
 
@@ -360,20 +331,11 @@ fn overloaded(budget: &Budget) -> impl Iterator<Item = &str> {
 fn policies(lab: &Resolved) -> BTreeMap<Policy, Vec<String>> {
     let mut policies: BTreeMap<Policy, Vec<String>> = BTreeMap::new();
     for data in &lab.lab.data {
-        policies
-            .entry(data.redundancy)
-            .or_default()
-            .push(data.name.clone());
+        policies.entry(data.redundancy).or_default().push(data.name.clone());
     }
-    let holds = lab
-        .members()
-        .any(|(id, _)| lab.thing(id).disks.iter().any(|disk| disk.data));
+    let holds = lab.members().any(|(id, _)| lab.thing(id).disks.iter().any(|disk| disk.data));
     if policies.is_empty() && holds {
-        policies.extend(
-            Policy::replicas(USUAL)
-                .ok()
-                .map(|policy| (policy, vec!["data".to_owned()])),
-        );
+        policies.extend(Policy::replicas(USUAL).ok().map(|policy| (policy, vec!["data".to_owned()])));
     }
     policies
 }
@@ -394,10 +356,7 @@ fn voters(map: &ClusterMap) -> Bits {
     let mut gone: BTreeSet<usize> = BTreeSet::new();
     for leaves in of(NodeState::Draining).chain(of(NodeState::Down)) {
         gone.insert(leaves);
-        let spare = came
-            .iter()
-            .copied()
-            .filter(|at| !chosen.contains(at) && !gone.contains(at));
+        let spare = came.iter().copied().filter(|at| !chosen.contains(at) && !gone.contains(at));
         let spare: Vec<usize> = spare.collect();
         if let Some(better) = votes::rebalance(&chosen, |at| gone.contains(at), &spare) {
             chosen = better;

@@ -23,11 +23,7 @@ impl Graph {
         if self.links.is_empty() {
             let mut all = Bits::none(self.members.len());
             up().for_each(|member| all.set(member));
-            return vec![Reach {
-                from: all.clone(),
-                to: all,
-                outside: true,
-            }];
+            return vec![Reach { from: all.clone(), to: all, outside: true }];
         }
         let mut islands = Islands::new(self.kinds.len() + 1);
         let good = |link: usize| {
@@ -53,9 +49,7 @@ impl Graph {
                 if is_switch(end) {
                     let island = islands.of(end);
                     own[member].push(island);
-                    on.entry(island)
-                        .or_insert_with(|| Bits::none(self.members.len()))
-                        .set(member);
+                    on.entry(island).or_insert_with(|| Bits::none(self.members.len())).set(member);
                 } else if let Some(other) = self.member_of.get(&end) {
                     direct.push((member, *other));
                 }
@@ -69,9 +63,7 @@ impl Graph {
             own[member].iter().for_each(|island| to.add(&on[island]));
             let ends = direct.iter().filter(|(one, _)| *one == member);
             ends.for_each(|(_, other)| to.set(*other));
-            let known = reaches
-                .iter_mut()
-                .find(|reach| reach.outside == outside && reach.to == to);
+            let known = reaches.iter_mut().find(|reach| reach.outside == outside && reach.to == to);
             match known {
                 Some(reach) => reach.from.set(member),
                 None => {

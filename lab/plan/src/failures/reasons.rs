@@ -53,10 +53,7 @@ pub struct Reason {
 
 impl Reason {
     fn new(kind: ReasonKind, text: impl Into<String>) -> Self {
-        Self {
-            kind,
-            text: text.into(),
-        }
+        Self { kind, text: text.into() }
     }
 
     /// When these batteries are empty.
@@ -186,33 +183,22 @@ fn power(at: &Forecaster<'_>, broken: &Broken, now: &Moment, whole: &Moment) -> 
 }
 
 fn network(at: &Forecaster<'_>, now: &Moment) -> Option<Reason> {
-    let up: Vec<usize> = (0..at.graph.members.len())
-        .filter(|member| now.alive.has(at.graph.members[*member]))
-        .collect();
+    let up: Vec<usize> =
+        (0..at.graph.members.len()).filter(|member| now.alive.has(at.graph.members[*member])).collect();
     let thing = |member: &usize| at.graph.members[*member];
     if !up.is_empty() && !now.reached {
         let text = match at.graph.switched() {
-            true => format!(
-                "clients cannot reach {}",
-                listed(&named(at, up.iter().map(thing)))
-            ),
+            true => format!("clients cannot reach {}", listed(&named(at, up.iter().map(thing)))),
             false => "clients cannot reach the cluster".to_owned(),
         };
         return Some(Reason::new(ReasonKind::Unreachable, text));
     }
-    let away: Vec<usize> = up
-        .iter()
-        .copied()
-        .filter(|member| !now.together.has(*member))
-        .collect();
+    let away: Vec<usize> = up.iter().copied().filter(|member| !now.together.has(*member)).collect();
     if away.is_empty() {
         return None;
     }
     let text = match now.together.count() {
-        0 | 1 => format!(
-            "{} cannot reach each other",
-            listed(&named(at, up.iter().map(thing)))
-        ),
+        0 | 1 => format!("{} cannot reach each other", listed(&named(at, up.iter().map(thing)))),
         _ => {
             let is = if away.len() == 1 { "is" } else { "are" };
             let away = listed(&named(at, away.iter().map(thing)));
@@ -226,11 +212,7 @@ fn copies(at: &Forecaster<'_>, now: &Moment, decides: bool) -> Vec<Reason> {
     let mut reasons = Vec::new();
     for (family, left) in at.families.iter().zip(&now.left) {
         let what = format!("{} ({})", family.names.join(", "), family.policy);
-        let piece = if family.policy.to_read() > 1 {
-            "shards"
-        } else {
-            "replicas"
-        };
+        let piece = if family.policy.to_read() > 1 { "shards" } else { "replicas" };
         let (read, kind) = (family.policy.to_read(), ReasonKind::Copies);
         if !family.has_place() {
             let (most, wanted) = (family.most, family.policy.stored());
@@ -243,10 +225,7 @@ fn copies(at: &Forecaster<'_>, now: &Moment, decides: bool) -> Vec<Reason> {
             };
             reasons.push(Reason::new(kind, text));
         } else if left.unread && decides {
-            let text = format!(
-                "part of {what} has {} {piece} online, and reads need {read}",
-                left.now
-            );
+            let text = format!("part of {what} has {} {piece} online, and reads need {read}", left.now);
             reasons.push(Reason::new(kind, text));
         } else if left.unwritten && left.alone && decides {
             let text = format!("writes to {what} need several nodes, but only one is online");

@@ -128,9 +128,7 @@ fn outcome(f: &mut fmt::Formatter<'_>, outcome: &Outcome) -> fmt::Result {
 
 fn counted(counts: &Counts) -> String {
     let each = counts.each().into_iter().rev().filter(|(_, count)| *count > 0);
-    let texts: Vec<String> = each
-        .map(|(verdict, count)| format!("{count} {verdict}"))
-        .collect();
+    let texts: Vec<String> = each.map(|(verdict, count)| format!("{count} {verdict}")).collect();
     texts.join(", ")
 }
 
@@ -146,23 +144,11 @@ fn price(price: Option<Interval>, currency: &str, assumed: bool) -> String {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = if self.name.is_empty() {
-            "This lab"
-        } else {
-            &self.name
-        };
+        let name = if self.name.is_empty() { "This lab" } else { &self.name };
         if self.voters.is_empty() {
-            return writeln!(
-                f,
-                "{name}: no voters, so there is no cluster and no data is stored."
-            );
+            return writeln!(f, "{name}: no voters, so there is no cluster and no data is stored.");
         }
-        writeln!(
-            f,
-            "{name}: {} single failures: {}.",
-            self.counts.all(),
-            counted(&self.counts)
-        )?;
+        writeln!(f, "{name}: {} single failures: {}.", self.counts.all(), counted(&self.counts))?;
         writeln!(f, "Voters: {}.\n", self.voters.join(", "))?;
         if self.now.verdict != Verdict::Safe {
             f.write_str("CURRENT STATE\n")?;
@@ -200,17 +186,9 @@ fn helps(f: &mut fmt::Formatter<'_>, number: usize, fix: &Fix) -> fmt::Result {
     const SHOWN: usize = 4;
     let price = price(fix.price, &fix.currency, fix.price_assumed);
     let removed = fix.removed_percent;
-    wrapped(
-        f,
-        &format!("{number}."),
-        &format!("{} ({price}; {removed:.1} % less risk)", fix.title),
-    )?;
-    let mut better: Vec<String> = fix
-        .better
-        .iter()
-        .take(SHOWN)
-        .map(|(name, was, now)| format!("{name}: {was} → {now}"))
-        .collect();
+    wrapped(f, &format!("{number}."), &format!("{} ({price}; {removed:.1} % less risk)", fix.title))?;
+    let mut better: Vec<String> =
+        fix.better.iter().take(SHOWN).map(|(name, was, now)| format!("{name}: {was} → {now}")).collect();
     if fix.better.len() > SHOWN {
         better.push(format!("{} more", fix.better.len() - SHOWN));
     }
@@ -227,24 +205,12 @@ fn helps(f: &mut fmt::Formatter<'_>, number: usize, fix: &Fix) -> fmt::Result {
 }
 
 fn pairs(f: &mut fmt::Formatter<'_>, doubles: &Doubles) -> fmt::Result {
-    writeln!(
-        f,
-        "\nDOUBLE FAILURES\n{} pairs: {}.",
-        doubles.counts.all(),
-        counted(&doubles.counts)
-    )?;
+    writeln!(f, "\nDOUBLE FAILURES\n{} pairs: {}.", doubles.counts.all(), counted(&doubles.counts))?;
     if doubles.worst.is_empty() {
         return f.write_str("No pair is worse than its worst single failure.\n");
     }
-    writeln!(
-        f,
-        "{} are worse than either failure alone. The worst:",
-        doubles.worse_together
-    )?;
-    for Pair {
-        outcome: done, pairs, ..
-    } in &doubles.worst
-    {
+    writeln!(f, "{} are worse than either failure alone. The worst:", doubles.worse_together)?;
+    for Pair { outcome: done, pairs, .. } in &doubles.worst {
         outcome(f, done)?;
         if *pairs > 1 {
             wrapped(f, "", &format!("{pairs} pairs have the same effect"))?;

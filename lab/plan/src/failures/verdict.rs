@@ -23,13 +23,7 @@ pub enum Verdict {
 
 impl Verdict {
     /// All, from good to bad.
-    pub const ALL: [Self; 5] = [
-        Self::Safe,
-        Self::Slower,
-        Self::ReadOnly,
-        Self::Down,
-        Self::DataLost,
-    ];
+    pub const ALL: [Self; 5] = [Self::Safe, Self::Slower, Self::ReadOnly, Self::Down, Self::DataLost];
 
     /// Its words.
     pub fn words(self) -> &'static str {

@@ -18,10 +18,7 @@ fn plan(text: &str) {
             let budget = Budget::of(&lab);
             let json = serde_json::to_string(&budget).expect("JSON");
             for circuit in &budget.circuits {
-                assert!(
-                    circuit.continuous_w.high.is_finite() && circuit.continuous_w.low >= 0.0,
-                    "{json}"
-                );
+                assert!(circuit.continuous_w.high.is_finite() && circuit.continuous_w.low >= 0.0, "{json}");
                 assert!(circuit.continuous_w.low <= circuit.continuous_w.high, "{json}");
             }
             assert!(!budget.to_string().is_empty());

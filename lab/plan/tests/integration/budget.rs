@@ -5,10 +5,7 @@ use stead_plan::lab::Lab;
 use stead_plan::{Budget, ClusterMap, Interval, Node, Placer, Policy};
 
 fn budget(text: &str) -> Budget {
-    let lab = Lab::read(text)
-        .expect("a file")
-        .resolve()
-        .expect("a lab that holds together");
+    let lab = Lab::read(text).expect("a file").resolve().expect("a lab that holds together");
     Budget::of(&lab)
 }
 
@@ -46,15 +43,8 @@ fn breakers_by_the_table() {
             budget(&lab).circuits.remove(0)
         };
         let full = at(limit);
-        assert_eq!(
-            (full.limit_w, full.breaker_w),
-            (limit, breaker),
-            "{volts} V {amps} A"
-        );
-        assert_eq!(
-            (full.verdict, full.share_percent),
-            (Verdict::Within, range(100.0, 100.0))
-        );
+        assert_eq!((full.limit_w, full.breaker_w), (limit, breaker), "{volts} V {amps} A");
+        assert_eq!((full.verdict, full.share_percent), (Verdict::Within, range(100.0, 100.0)));
         assert_eq!(at(limit + 1.0).verdict, Verdict::Over, "{volts} V {amps} A");
         assert_eq!(at(limit / 2.0).share_percent, range(50.0, 50.0));
     }
@@ -71,10 +61,7 @@ fn between_rest_and_work_a_limit_may_be_passed_and_others_take_their_part() {
                 [[outlet]]\nname = \"o\"\ncircuit = \"c\"\n";
     let found = budget(&format!("{busy}{}", node("n", "\"o\"", 100.0, 200.0)));
     assert_eq!(found.circuits[0].continuous_w, range(1_000.0, 1_200.0));
-    assert_eq!(
-        (found.circuits[0].limit_w, found.verdict),
-        (1_800.0, Verdict::Within)
-    );
+    assert_eq!((found.circuits[0].limit_w, found.verdict), (1_800.0, Verdict::Within));
 }
 
 #[test]
@@ -94,17 +81,9 @@ fn a_start_that_is_too_much_at_once_is_borne_in_groups() {
     assert_eq!(found.cold_start_w, range(2.0 * 196.0, 2.0 * 336.0));
     assert_eq!(found.verdict, Verdict::MayBeOver);
     assert_eq!(found.staggered_start_w, range(100.0 + 196.0, 200.0 + 336.0));
-    let steps: Vec<_> = found
-        .steps
-        .iter()
-        .map(|step| (step.after_seconds, step.devices.join(" ")))
-        .collect();
+    let steps: Vec<_> = found.steps.iter().map(|step| (step.after_seconds, step.devices.join(" "))).collect();
     assert_eq!(steps, [(0, "a".to_owned()), (30, "b".to_owned())]);
-    assert!(
-        found.findings[0].contains("a staggered start stays within"),
-        "{:?}",
-        found.findings
-    );
+    assert!(found.findings[0].contains("a staggered start stays within"), "{:?}", found.findings);
 }
 
 #[test]
@@ -115,11 +94,7 @@ fn switches_start_before_machines_and_voters_before_others() {
         + &node("n", "\"s\"", 5.0, 10.0)
         + "[[switch]]\nname = \"s\"\npower = [\"o\"]\nidle_w = 10\nstress_w = 10\npoe_budget_w = 60\n";
     let found = budget(&lab);
-    let groups: Vec<_> = found.circuits[0]
-        .steps
-        .iter()
-        .map(|step| step.devices.join(" "))
-        .collect();
+    let groups: Vec<_> = found.circuits[0].steps.iter().map(|step| step.devices.join(" ")).collect();
     assert_eq!(groups, ["s", "n", "other"]);
     // What arrives as 10 W may be 10 x 15.4 / 12.95 at the switch.
     assert_eq!(found.poe[0].poe_w, range(5.0, 11.892));
@@ -139,10 +114,7 @@ fn power_over_ethernet_and_strips_have_limits_too() {
     assert_eq!(poe(15.0), Verdict::Over);
     let strip = "[[pdu]]\nname = \"p\"\npower = [\"o\"]\nmax_amps = 2\nidle_w = 0\nstress_w = 0\n";
     let found = budget(&(wall(120, 15) + strip + &node("n", "\"p\"", 250.0, 250.0)));
-    assert_eq!(
-        (found.pdus[0].limit_w, found.pdus[0].verdict),
-        (Some(240.0), Verdict::Over)
-    );
+    assert_eq!((found.pdus[0].limit_w, found.pdus[0].verdict), (Some(240.0), Verdict::Over));
 }
 
 #[test]
@@ -150,10 +122,7 @@ fn a_battery_lasts_as_long_as_its_watt_hours() {
     let ups = "[[ups]]\nname = \"u\"\npower = [\"o\"]\nmax_w = 360\nbattery_wh = [60, 80]\nidle_w = 4\nstress_w = 4\n";
     let found = budget(&(wall(230, 16) + ups + &node("n", "\"u\"", 20.0, 60.0)));
     let ups = &found.upses[0];
-    assert_eq!(
-        (ups.load_w, ups.limit_w, ups.verdict),
-        (range(20.0, 60.0), Some(360.0), Verdict::Within)
-    );
+    assert_eq!((ups.load_w, ups.limit_w, ups.verdict), (range(20.0, 60.0), Some(360.0), Verdict::Within));
     // At least with the 4 W that it takes itself.
     assert_eq!(ups.runtime_idle_minutes, Some(range(150.0, 240.0)));
     assert_eq!(ups.runtime_stress_minutes, Some(range(56.25, 80.0)));
@@ -162,10 +131,7 @@ fn a_battery_lasts_as_long_as_its_watt_hours() {
     assert_eq!(found.circuits[0].continuous_w, range(24.0, 4.0 + 75.0));
     let bare = "[[ups]]\nname = \"u\"\npower = [\"o\"]\npart = \"UPS\"\n";
     let found = budget(&(wall(230, 16) + bare + &node("n", "\"u\"", 20.0, 60.0)));
-    assert_eq!(
-        (found.upses[0].verdict, found.upses[0].runtime_idle_minutes),
-        (Verdict::Unknown, None)
-    );
+    assert_eq!((found.upses[0].verdict, found.upses[0].runtime_idle_minutes), (Verdict::Unknown, None));
     assert!(found.is_within() && found.notes.iter().any(|note| note.contains("battery_wh")));
 }
 
@@ -215,10 +181,7 @@ fn usable_space_follows_the_copies() {
     assert_eq!((three.raw_tb, three.usable_tb), (3.0, 1.0));
     assert_eq!(three.w_per_usable_tb, Some(range(30.0, 60.0)));
     assert_eq!(three.price_per_usable_tb_at_least, Some(300.0));
-    assert_eq!(
-        lab("redundancy = \"2 strict\"", &[1_000, 1_000, 1_000]).usable_tb,
-        1.5
-    );
+    assert_eq!(lab("redundancy = \"2 strict\"", &[1_000, 1_000, 1_000]).usable_tb, 1.5);
     assert_eq!(lab("redundancy = \"2\"", &[1_000, 1_000, 8_000]).usable_tb, 2.0);
     assert_eq!(lab("redundancy = \"2+1\"", &[1_000, 1_000, 1_000]).usable_tb, 2.0);
     for (redundancy, sizes, stored, room) in [
@@ -230,14 +193,8 @@ fn usable_space_follows_the_copies() {
         let fewer = lab(&format!("redundancy = \"{redundancy}\""), sizes);
         assert_eq!((fewer.stored, fewer.usable_tb), (stored, room), "{redundancy}");
     }
-    assert_eq!(
-        lab("redundancy = \"2\"\nsize_gb = 900", &[1_000, 1_000]).fits,
-        Some(true)
-    );
-    assert_eq!(
-        lab("redundancy = \"2\"\nsize_gb = 1100", &[1_000, 1_000]).fits,
-        Some(false)
-    );
+    assert_eq!(lab("redundancy = \"2\"\nsize_gb = 900", &[1_000, 1_000]).fits, Some(true));
+    assert_eq!(lab("redundancy = \"2\"\nsize_gb = 1100", &[1_000, 1_000]).fits, Some(false));
 }
 
 #[test]
@@ -247,14 +204,8 @@ fn fewer_machines_than_copies_are_said_with_what_would_be_enough() {
     let found = budget(&(data.to_owned() + &node("a", "", 1.0, 1.0) + disks));
     assert!(found.is_within(), "{found}");
     let text = found.to_string();
-    assert!(
-        text.contains("redundancy 3 (1 for now)\n  usable               1.00 TB of 1.00 TB"),
-        "{text}"
-    );
-    assert!(
-        text.contains("`d` has only 1 replica until a second storage node is added."),
-        "{text}"
-    );
+    assert!(text.contains("redundancy 3 (1 for now)\n  usable               1.00 TB of 1.00 TB"), "{text}");
+    assert!(text.contains("`d` has only 1 replica until a second storage node is added."), "{text}");
 }
 
 #[test]
@@ -286,19 +237,10 @@ fn what_is_known_of_some_is_not_told_as_if_of_all() {
         budget(&(one + &node("b", "\"o\"", 1.0, 2.0))).to_string()
     };
     let text = lab("noise_dba = 31\n", "price = 20\n");
-    assert!(
-        text.contains("noise                at least 31 dB(A) at 1 m; 1 unknown\n"),
-        "{text}"
-    );
-    assert!(
-        text.contains("price                at least 20.00 EUR; 1 unknown\n"),
-        "{text}"
-    );
+    assert!(text.contains("noise                at least 31 dB(A) at 1 m; 1 unknown\n"), "{text}");
+    assert!(text.contains("price                at least 20.00 EUR; 1 unknown\n"), "{text}");
     let text = lab("noise_dba = 0\n", "");
-    assert!(
-        !text.contains("dB(A)") && text.contains("price                unknown\n"),
-        "{text}"
-    );
+    assert!(!text.contains("dB(A)") && text.contains("price                unknown\n"), "{text}");
 }
 
 #[test]
@@ -326,15 +268,9 @@ fn an_old_tower_is_weighed_against_what_idles_low() {
     let hints = budget(&lab).hints;
     assert!(hints.iter().all(|hint| hint.name == "tower"), "{hints:?}");
     let best = &hints[0];
-    assert_eq!(
-        (best.instead.as_str(), best.idle_w, best.instead_idle_w),
-        ("Radxa X4", 66.0, 9.1)
-    );
+    assert_eq!((best.instead.as_str(), best.idle_w, best.instead_idle_w), ("Radxa X4", 66.0, 9.1));
     // 56.9 W are 41.565 kWh a month, 12.47 a month at 0.30; 79.90 / 12.47 = 6.4 months.
-    assert_eq!(
-        (best.saved_kwh_per_month, best.payback_months),
-        (41.565, Some(6.408))
-    );
+    assert_eq!((best.saved_kwh_per_month, best.payback_months), (41.565, Some(6.408)));
 }
 
 #[test]
@@ -342,10 +278,7 @@ fn a_budget_reads_well_and_is_the_same_each_time() {
     let text = include_str!("../labs/three-cm4.toml");
     let found = budget(text);
     let report = found.to_string();
-    assert!(
-        report.starts_with("three CM4 and a router: within its limits\n"),
-        "{report}"
-    );
+    assert!(report.starts_with("three CM4 and a router: within its limits\n"), "{report}");
     assert_eq!(report, budget(text).to_string());
     let json = serde_json::to_value(&found).expect("JSON");
     // Every figure of watts and amperes reads alike, a limit too.
@@ -369,11 +302,7 @@ fn prices_are_in_dollars_where_no_money_is_named() {
 fn a_long_chain_of_batteries_stays_finite() {
     let mut lab = wall(230, 16);
     for at in 0..3_000 {
-        let from = if at == 0 {
-            "o".to_owned()
-        } else {
-            format!("u{}", at - 1)
-        };
+        let from = if at == 0 { "o".to_owned() } else { format!("u{}", at - 1) };
         lab += &format!("[[ups]]\nname = \"u{at}\"\npower = [\"{from}\"]\n");
     }
     lab += &node("n", "\"u2999\"", 5.0, 5.0);
@@ -383,15 +312,9 @@ fn a_long_chain_of_batteries_stays_finite() {
 #[test]
 fn the_documented_reports_are_those_of_the_documented_labs() {
     let page = include_str!("../../../../docs/showcases/planner.md");
-    for lab in [
-        include_str!("../labs/attic.toml"),
-        include_str!("../labs/three-cm4.toml"),
-    ] {
+    for lab in [include_str!("../labs/attic.toml"), include_str!("../labs/three-cm4.toml")] {
         let report = budget(lab).to_string();
-        assert!(
-            page.contains(&report),
-            "docs/showcases/planner.md should have:\n{report}"
-        );
+        assert!(page.contains(&report), "docs/showcases/planner.md should have:\n{report}");
     }
 }
 
@@ -416,18 +339,12 @@ fn placed_until_full(sizes: &[(f64, &str)], policy: Policy) -> f64 {
         node.domains.site = Some((*site).to_owned());
         node
     };
-    let map = ClusterMap {
-        nodes: sizes.iter().enumerate().map(node).collect(),
-    };
+    let map = ClusterMap { nodes: sizes.iter().enumerate().map(node).collect() };
     let placer = Placer::new(&map, policy);
     let mut copies = vec![0_u32; sizes.len()];
     for key in 0..KEYS {
         for copy in placer.place(&key.to_be_bytes()).copies {
-            let at = map
-                .nodes
-                .iter()
-                .position(|node| node.id == copy.node)
-                .expect("a node");
+            let at = map.nodes.iter().position(|node| node.id == copy.node).expect("a node");
             copies[at] += 1;
         }
     }
@@ -444,10 +361,7 @@ fn usable_space_is_what_placement_reaches() {
         (&[(1e3, "x"), (2e3, "x"), (3e3, "x"), (4e3, "x")], "3"),
         (&[(1e3, "x"), (1e3, "x"), (4e3, "y")], "2"),
         (&[(1e3, "x"), (1e3, "x"), (1e3, "x"), (1e3, "y")], "2"),
-        (
-            &[(1e3, "x"), (1e3, "x"), (1e3, "x"), (1e3, "x"), (1e3, "x")],
-            "2+1",
-        ),
+        (&[(1e3, "x"), (1e3, "x"), (1e3, "x"), (1e3, "x"), (1e3, "x")], "2+1"),
     ] {
         let mut lab = format!("[[data]]\nname = \"d\"\nredundancy = \"{redundancy}\"\n");
         for site in ["x", "y"] {
@@ -461,9 +375,6 @@ fn usable_space_is_what_placement_reaches() {
         }
         let bound = budget(&lab).usable[0].usable_tb * 1e3;
         let placed = placed_until_full(sizes, redundancy.parse().expect("a policy"));
-        assert!(
-            (placed / bound - 1.0).abs() < 0.05,
-            "{sizes:?} {redundancy}: {placed} of {bound}"
-        );
+        assert!((placed / bound - 1.0).abs() < 0.05, "{sizes:?} {redundancy}: {placed} of {bound}");
     }
 }

@@ -32,10 +32,7 @@ fn every_figure_of_every_metered_board() {
         assert_eq!(found.stress_w, one(figure(stress)), "{name}");
         assert_eq!(found.geekbench_w, one(figure(geekbench)), "{name}");
         assert_eq!(found.hpl_w, one(figure(hpl)), "{name}");
-        assert_eq!(
-            (found.source.as_str(), found.method.as_str()),
-            (source, "metered at the plug")
-        );
+        assert_eq!((found.source.as_str(), found.method.as_str()), (source, "metered at the plug"));
         boards += 1;
     }
     assert_eq!(boards, 45);
@@ -50,11 +47,7 @@ fn some_by_hand() {
     assert_eq!((tower.price_usd, tower.year), (Some(60.0), Some(2009)));
     let mini = part("GMKtec NucBox G3 Plus");
     assert_eq!((mini.idle_w, mini.stress_w), (one(Some(9.3)), one(Some(25.0))));
-    assert_eq!(
-        part("Qualcomm Snapdragon X Dev Kit").stress_w,
-        None,
-        "unknown stays unknown"
-    );
+    assert_eq!(part("Qualcomm Snapdragon X Dev Kit").stress_w, None, "unknown stays unknown");
 }
 
 #[test]
@@ -81,36 +74,18 @@ fn every_figure_of_what_is_no_board() {
         ("7200rpm HDD", range(6.0, 8.0), None, range(8.0, 12.0)),
     ] {
         let found = part(name);
-        assert_eq!(
-            (found.idle_w, found.typical_w, found.stress_w),
-            (idle, typical, stress),
-            "{name}"
-        );
+        assert_eq!((found.idle_w, found.typical_w, found.stress_w), (idle, typical, stress), "{name}");
     }
     let rows = include_str!("../facts/other_power.csv").lines().skip(1).count();
     assert_eq!(rows, 17, "as many as are above");
     for (name, kind, start, standby) in [
-        (
-            "3.5in 5TB SMR HDD",
-            DiskKind::HddLarge,
-            range(10.0, 24.0),
-            range(0.0, 0.75),
-        ),
-        (
-            "3.5in 8TB SMR HDD",
-            DiskKind::HddLarge,
-            range(10.0, 24.0),
-            range(0.0, 0.75),
-        ),
+        ("3.5in 5TB SMR HDD", DiskKind::HddLarge, range(10.0, 24.0), range(0.0, 0.75)),
+        ("3.5in 8TB SMR HDD", DiskKind::HddLarge, range(10.0, 24.0), range(0.0, 0.75)),
         ("2.5in 5TB HDD", DiskKind::HddSmall, same(3.75), same(0.18)),
         ("7200rpm HDD", DiskKind::HddLarge, range(20.0, 25.0), None),
     ] {
         let found = part(name);
-        assert_eq!(
-            (found.disk_kind, found.start_w, found.standby_w),
-            (Some(kind), start, standby),
-            "{name}"
-        );
+        assert_eq!((found.disk_kind, found.start_w, found.standby_w), (Some(kind), start, standby), "{name}");
     }
     assert_eq!(part("MikroTik RB5009UPr+S+IN").poe_budget_w, Some(130.0));
     assert!(

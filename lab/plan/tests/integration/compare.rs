@@ -28,16 +28,12 @@ fn better() -> String {
 
 #[test]
 fn what_says_the_same_is_the_same() {
-    let other = THREE.replace("# Three Raspberry", "# Four").replace(
-        "volts = 120\namps = 20",
-        "amps = 20\nvolts = 120.0\ncontinuous_percent = 80",
-    );
+    let other = THREE
+        .replace("# Three Raspberry", "# Four")
+        .replace("volts = 120\namps = 20", "amps = 20\nvolts = 120.0\ncontinuous_percent = 80");
     let same = compared(THREE, &other);
     assert!(same.is_same(), "{same}");
-    assert_eq!(
-        same.to_string(),
-        "No differences between old.toml and new.toml.\n"
-    );
+    assert_eq!(same.to_string(), "No differences between old.toml and new.toml.\n");
 }
 
 #[test]
@@ -50,22 +46,13 @@ fn things_figures_and_verdicts_are_told_with_which_way_they_went() {
     assert_eq!(of("second").happened, Happened::Came);
     let plugs = &of("cm4-1").facts;
     let power = plugs.iter().find(|fact| fact.field == "power").expect("plugs");
-    assert_eq!(
-        (power.old.as_deref(), power.new.as_deref()),
-        (Some("router"), Some("router, second"))
-    );
+    assert_eq!((power.old.as_deref(), power.new.as_deref()), (Some("router"), Some("router, second")));
     assert!(plugs.iter().any(|fact| fact.field == "disk-1"), "{plugs:?}");
     assert!(
         !found.things.iter().any(|change| change.kind == "cable"),
         "cables of what came are not told besides: {found}"
     );
-    let figure = |what: &str| {
-        found
-            .figures
-            .iter()
-            .find(|shift| shift.what == what)
-            .map(|it| it.trend)
-    };
+    let figure = |what: &str| found.figures.iter().find(|shift| shift.what == what).map(|it| it.trend);
     assert_eq!(figure("at work"), Some(Trend::Worse));
     assert_eq!(figure("single failures: down"), Some(Trend::Better));
     let turn = |what: &str| {
@@ -84,11 +71,7 @@ fn things_figures_and_verdicts_are_told_with_which_way_they_went() {
 fn a_cable_between_what_stays_is_a_thing() {
     let faster = format!("{THREE}\n[[cable]]\nname = \"second cable\"\nfrom = \"cm4-1\"\nto = \"router\"\n");
     let found = compared(THREE, &faster);
-    let cables: Vec<_> = found
-        .things
-        .iter()
-        .map(|it| (it.kind.as_str(), it.name.as_str()))
-        .collect();
+    let cables: Vec<_> = found.things.iter().map(|it| (it.kind.as_str(), it.name.as_str())).collect();
     assert_eq!(cables, [("cable", "second cable")]);
 }
 

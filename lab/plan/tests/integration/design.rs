@@ -23,10 +23,7 @@ fn what_is_proposed_holds() {
     assert!((1..=SHOWN).contains(&designs.len()));
     for design in &designs {
         println!("{design}");
-        let lab = Lab::read(&design.lab_toml)
-            .expect("a file")
-            .resolve()
-            .expect("a lab");
+        let lab = Lab::read(&design.lab_toml).expect("a file").resolve().expect("a lab");
         let budget = Budget::of(&lab);
         assert!(budget.totals.continuous_w.high <= 60.0, "{design}");
         assert_eq!(budget.usable[0].fits, Some(true), "{design}: {:?}", budget.usable);
@@ -58,26 +55,9 @@ fn breakers_and_power_cuts_are_borne_where_that_is_asked() {
 #[test]
 fn what_cannot_be_is_said_with_what_can() {
     let none = search(&wish(7.6, 300.0, 60.0, &[FailureKind::Node]), &[]).expect_err("none");
-    assert!(
-        none.give.iter().any(|line| line.contains("instead of 300")),
-        "{none:?}"
-    );
-    assert!(
-        none.give
-            .iter()
-            .any(|line| line.contains("TB usable instead of 7.6")),
-        "{none:?}"
-    );
-    assert!(
-        none.give
-            .contains(&"no tolerance for this failure: node".to_owned()),
-        "{none:?}"
-    );
+    assert!(none.give.iter().any(|line| line.contains("instead of 300")), "{none:?}");
+    assert!(none.give.iter().any(|line| line.contains("TB usable instead of 7.6")), "{none:?}");
+    assert!(none.give.contains(&"no tolerance for this failure: node".to_owned()), "{none:?}");
     let none = search(&wish(10_000.0, 400.0, 1e9, &[]), &[]).expect_err("none");
-    assert!(
-        none.give
-            .iter()
-            .any(|line| line.contains("TB usable instead of 10000")),
-        "{none:?}"
-    );
+    assert!(none.give.iter().any(|line| line.contains("TB usable instead of 10000")), "{none:?}");
 }

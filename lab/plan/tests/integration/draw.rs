@@ -68,10 +68,7 @@ fn no_text_lies_over_another_and_each_is_inside_its_box() {
                     assert!(contains(inside, label.area), "{machines}: {label:?}");
                 }
                 for other in &picture.labels[at + 1..] {
-                    assert!(
-                        !overlap(label.area, other.area),
-                        "{machines}: {label:?} and {other:?}"
-                    );
+                    assert!(!overlap(label.area, other.area), "{machines}: {label:?} and {other:?}");
                 }
             }
         }
@@ -94,15 +91,9 @@ fn the_page_says_of_failures_what_is_forecast_of_them_and_no_sum_of_nothing() {
         panic!("one switch: {runbook:?}");
     };
     assert_eq!(what, "hub fails");
-    assert!(
-        says.starts_with("clients cannot reach a and b → ") && says.contains(" → down. "),
-        "{says}"
-    );
+    assert!(says.starts_with("clients cannot reach a and b → ") && says.contains(" → down. "), "{says}");
     let page = report(&lab, &budget, &runbook);
-    assert!(
-        page.contains(says) && page.contains("<td class=\"n\">unknown</td>"),
-        "{page}"
-    );
+    assert!(page.contains(says) && page.contains("<td class=\"n\">unknown</td>"), "{page}");
 }
 
 #[test]
@@ -136,8 +127,5 @@ fn the_page_says_which_limit_is_passed_and_counts_prices_as_the_budget_does() {
     let (full, _) = page(&text.replace("size_gb = 900", "size_gb = 90000"));
     assert!(full.contains(" TB; does not fit</td>"), "{full}");
     let (three, unknown) = page(include_str!("../labs/three-cm4.toml"));
-    assert!(
-        three.contains(&format!("{unknown} of unknown price, without cables")),
-        "{three}"
-    );
+    assert!(three.contains(&format!("{unknown} of unknown price, without cables")), "{three}");
 }

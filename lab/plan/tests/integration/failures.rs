@@ -23,10 +23,7 @@ fn plans() -> impl Strategy<Value = Plan> {
             poe,
             state: "active",
         });
-    let switch = (
-        prop::collection::vec(0_usize..8, 1..3),
-        prop::option::of(0_usize..8),
-    );
+    let switch = (prop::collection::vec(0_usize..8, 1..3), prop::option::of(0_usize..8));
     (
         1_usize..4,
         prop::collection::vec(0_usize..4, 0..3),
@@ -217,11 +214,7 @@ fn a_machine_has_one_copy_on_whichever_of_its_disks() {
         let lab = Lab::read(&text).expect("a file").resolve().expect("a lab");
         let (at, node) = (Forecaster::new(&lab), lab.by_name("a").expect("it"));
         for disk in [1, 2] {
-            assert_eq!(
-                at.judge(&[Failure::Disk { node, disk }]).verdict,
-                verdict,
-                "{text}"
-            );
+            assert_eq!(at.judge(&[Failure::Disk { node, disk }]).verdict, verdict, "{text}");
         }
     }
 }
@@ -266,8 +259,5 @@ fn a_lab_without_a_cluster_says_so() {
     let lab = Lab::read("name = \"box\"\n[[node]]\nname = \"desk\"\nrole = \"other\"\n");
     let lab = lab.expect("a file").resolve().expect("a lab");
     let said = Report::of(&Forecaster::new(&lab), false).to_string();
-    assert_eq!(
-        said,
-        "box: no voters, so there is no cluster and no data is stored.\n"
-    );
+    assert_eq!(said, "box: no voters, so there is no cluster and no data is stored.\n");
 }

@@ -5,10 +5,7 @@ use stead_plan::lab::Resolved;
 use stead_plan::{Budget, Lab};
 
 fn resolve(text: &str) -> Resolved {
-    Lab::read(text)
-        .expect("valid TOML")
-        .resolve()
-        .expect("a valid lab")
+    Lab::read(text).expect("valid TOML").resolve().expect("a valid lab")
 }
 
 fn data(name: &str, redundancy: &str, gb: u32) -> String {
@@ -25,10 +22,7 @@ fn nodes(sizes: &[u32], fields: &str) -> String {
 fn check(good: &str, bad: &str, problem: &str) {
     let (good, bad) = (Budget::of(&resolve(good)), Budget::of(&resolve(bad)));
     assert!(good.is_within(), "{good}");
-    assert!(
-        !bad.is_within() && bad.problems.concat().contains(problem),
-        "{bad}"
-    );
+    assert!(!bad.is_within() && bad.problems.concat().contains(problem), "{bad}");
 }
 
 #[test]
@@ -47,11 +41,7 @@ fn shards_and_strict_replicas_need_a_storage_node_each() {
     check(&lab("2+2"), &lab("4+2"), "6 shards need 6");
     check(&lab("5"), &lab("5 strict"), "5 replicas need 5");
     for state in ["draining", "lost"] {
-        check(
-            &(lab("2+2") + "state = 'down'"),
-            &format!("{}state = '{state}'", lab("2+2")),
-            "has 3",
-        );
+        check(&(lab("2+2") + "state = 'down'"), &format!("{}state = '{state}'", lab("2+2")), "has 3");
     }
 }
 
@@ -75,10 +65,7 @@ fn physical_limits_are_checked() {
 #[test]
 fn a_failure_that_the_inventory_omits_is_not_survived() {
     use FailureKind::{Cable, Circuit, Node, Power, Site, Switch, Ups};
-    let (bare, complete) = (
-        resolve(&nodes(&[1; 3], "")),
-        resolve(include_str!("../labs/three-cm4.toml")),
-    );
+    let (bare, complete) = (resolve(&nodes(&[1; 3], "")), resolve(include_str!("../labs/three-cm4.toml")));
     for kind in [Site, Power, Circuit, Ups, Switch, Cable] {
         assert!(unverifiable(&bare, kind).is_some(), "{kind:?}");
         assert_eq!(unverifiable(&complete, kind), None);

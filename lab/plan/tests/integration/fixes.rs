@@ -76,15 +76,10 @@ fn it_can_be_pasted_and_passes_no_limit() {
     for text in [
         ATTIC.to_owned(),
         // The battery has a plug for the tower, and not the watts.
-        ATTIC
-            .replace("plugs = 4", "plugs = 8")
-            .replace("max_w = 390", "max_w = 150"),
+        ATTIC.replace("plugs = 4", "plugs = 8").replace("max_w = 390", "max_w = 150"),
         THREE.to_owned(),
         // Two copies of this have room, three have not.
-        THREE.replace(
-            "redundancy = \"2 strict\"",
-            "redundancy = \"2 strict\"\nsize_gb = 1400",
-        ),
+        THREE.replace("redundancy = \"2 strict\"", "redundancy = \"2 strict\"\nsize_gb = 1400"),
         full(),
     ] {
         let before = lab(&text);
@@ -106,14 +101,8 @@ fn it_can_be_pasted_and_passes_no_limit() {
 fn one_switch_and_one_building_are_too_few() {
     let fixes = fixes(ATTIC);
     for (title, better) in [
-        (
-            "a second switch",
-            ("switch".to_owned(), Verdict::Down, Verdict::Safe),
-        ),
-        (
-            "in another building",
-            ("site home".to_owned(), Verdict::DataLost, Verdict::Down),
-        ),
+        ("a second switch", ("switch".to_owned(), Verdict::Down, Verdict::Safe)),
+        ("in another building", ("site home".to_owned(), Verdict::DataLost, Verdict::Down)),
     ] {
         let mends = |fix: &Fix| fix.title.contains(title) && fix.better.contains(&better);
         assert!(fixes.iter().any(mends), "{title}: {fixes:#?}");

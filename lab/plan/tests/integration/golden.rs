@@ -46,9 +46,7 @@ fn all_of_it() {
     let singles = at.singles();
     let of = |name: &str| {
         let is = |named: &Named| named.name == name;
-        let found = singles
-            .iter()
-            .find(|single| is(&single.fails) || single.same.iter().any(is));
+        let found = singles.iter().find(|single| is(&single.fails) || single.same.iter().any(is));
         found.map(|single| single.outcome.worst())
     };
     for (name, verdict) in [
@@ -93,16 +91,10 @@ fn it_says_so_by_itself_and_what_helps() {
     assert_eq!(first.title, "Store everything as `2` instead of `2 strict`.");
     assert_eq!(first.change, ["# [[data]] everything:", "redundancy = \"2\""]);
     // A second switch, and supplies of their own, help only together.
-    let both = report
-        .fixes
-        .iter()
-        .find(|fix| fix.title.contains("supply") && fix.title.contains("second switch"));
+    let both =
+        report.fixes.iter().find(|fix| fix.title.contains("supply") && fix.title.contains("second switch"));
     let router = ("router".to_owned(), Verdict::Down, Verdict::Safe);
-    assert!(
-        both.is_some_and(|fix| fix.better.contains(&router)),
-        "{:#?}",
-        report.fixes
-    );
+    assert!(both.is_some_and(|fix| fix.better.contains(&router)), "{:#?}", report.fixes);
     let text = report.to_string();
     assert!(text.lines().all(|line| line.chars().count() <= 100), "{text}");
     assert_eq!(text, Report::of(&Forecaster::new(&lab), true).to_string());

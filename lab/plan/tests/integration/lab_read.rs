@@ -17,10 +17,7 @@ fn told(text: &str) -> (Kind, (usize, usize), String, String) {
 fn an_empty_file_is_an_empty_lab_and_unicode_is_welcome() {
     assert_eq!(Lab::read(""), Ok(Lab::default()));
     let lab = Lab::read("name = \"Мой 🏠\"\n[[site]]\nname = \"größe 東京\"\n").expect("a lab");
-    assert_eq!(
-        (lab.name.as_str(), lab.sites[0].name.as_str()),
-        ("Мой 🏠", "größe 東京")
-    );
+    assert_eq!((lab.name.as_str(), lab.sites[0].name.as_str()), ("Мой 🏠", "größe 東京"));
 }
 
 #[test]
@@ -80,10 +77,7 @@ fn figures_are_finite_at_least_nothing_and_without_units() {
     }
     let (_, place, message, next) = node("idle_w = \"65 W\"");
     assert_eq!(place, (3, 10));
-    assert_eq!(
-        message,
-        "`idle_w` must be a number in watts, not the string \"65 W\""
-    );
+    assert_eq!(message, "`idle_w` must be a number in watts, not the string \"65 W\"");
     assert_eq!(next, "Write `idle_w = 65` if that is 65 watts.");
     let (_, _, _, next) = node("memory_gb = \"1TB\"");
     assert_eq!(next, "Write `memory_gb = 1000` if that is 1000 gigabytes.");
@@ -96,10 +90,7 @@ fn everything_that_is_misspelt_is_told_at_once_in_the_order_of_the_file() {
     let text = "curency = \"EUR\"\n[[node]]\nname = \"a\"\nidel_w = 3\ndisk = [{ kind = \"sssd\" }]\n\
                 [[switch]]\nname = \"s\"\nport = 8\n[[node]]\ncores = 4\n";
     let errors = Lab::read_or_all(text).expect_err("four mistakes and a missing name");
-    let told: Vec<_> = errors
-        .iter()
-        .map(|error| (error.kind, error.place.expect("a place").line))
-        .collect();
+    let told: Vec<_> = errors.iter().map(|error| (error.kind, error.place.expect("a place").line)).collect();
     assert_eq!(
         told,
         [
@@ -126,15 +117,9 @@ fn no_text_of_a_file_steers_a_terminal() {
         assert_eq!(told(line).0, Kind::BadText, "{line}");
     }
     assert_eq!(told("[[site]]\nname = \"a\\u2066b\"").0, Kind::BadName);
-    for line in [
-        "\"a\\u001bc\" = 3",
-        "[[rack]]\nname = \"r\"\nkind = \"\\u001b[2J\"",
-    ] {
+    for line in ["\"a\\u001bc\" = 3", "[[rack]]\nname = \"r\"\nkind = \"\\u001b[2J\""] {
         let (_, _, message, next) = told(line);
-        assert!(
-            !message.chars().chain(next.chars()).any(steers),
-            "{message:?} {next:?}"
-        );
+        assert!(!message.chars().chain(next.chars()).any(steers), "{message:?} {next:?}");
     }
 }
 

@@ -10,8 +10,7 @@ fn resolved(lab: &Lab) -> Resolved {
     let text = toml::to_string(lab).expect("text");
     let read = Lab::read(&text).unwrap_or_else(|error| panic!("{error:?}\n{text}"));
     assert_eq!(&read, lab, "what is written reads back");
-    read.resolve()
-        .unwrap_or_else(|errors| panic!("{errors:?}\n{text}"))
+    read.resolve().unwrap_or_else(|errors| panic!("{errors:?}\n{text}"))
 }
 
 #[test]
@@ -75,12 +74,7 @@ fn what_is_no_answer_is_refused_and_odd_ones_are_borne() {
     let made = import(odd).expect("a lab");
     assert_eq!((made.lab.nodes.len(), made.lab.outlets.len()), (7, 1));
     assert_eq!(made.notes.len(), 3, "{:?}", made.notes);
-    let mut names: Vec<_> = made
-        .lab
-        .nodes
-        .iter()
-        .map(|node| node.common.name.as_str())
-        .collect();
+    let mut names: Vec<_> = made.lab.nodes.iter().map(|node| node.common.name.as_str()).collect();
     names.sort();
     names.dedup();
     assert_eq!(names.len(), 7);

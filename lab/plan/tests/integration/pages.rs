@@ -8,10 +8,7 @@ use stead_plan::{Budget, Lab};
 
 fn has(shown: &str) {
     let page = include_str!("../../../../docs/showcases/planner.md");
-    assert!(
-        page.contains(shown.trim_end()),
-        "docs/showcases/planner.md should have:\n{shown}"
-    );
+    assert!(page.contains(shown.trim_end()), "docs/showcases/planner.md should have:\n{shown}");
 }
 
 #[test]
@@ -52,10 +49,7 @@ fn designs_are_as_the_page_shows_them() {
         has(&design.to_string());
     }
     has(NOT_COMPARED);
-    let less = Wish {
-        budget_usd: Some(300.0),
-        ..wish
-    };
+    let less = Wish { budget_usd: Some(300.0), ..wish };
     for give in search(&less, &[]).expect_err("none").give {
         has(&format!("Possible with {give}.\n"));
     }
@@ -70,11 +64,7 @@ fn pictures_are_as_they_are_drawn() {
     let feeds = power(&three, &Budget::of(&three), Theme::Light).svg;
     for (name, shown, drawn) in [
         ("rack", include_str!("../../../../docs/pictures/rack.svg"), rack),
-        (
-            "power",
-            include_str!("../../../../docs/pictures/power.svg"),
-            feeds,
-        ),
+        ("power", include_str!("../../../../docs/pictures/power.svg"), feeds),
     ] {
         assert!(
             shown == drawn,

@@ -61,30 +61,18 @@ fn what_people_type_is_understood() {
         ("home burns down", "site home is lost (fire, flood, theft)"),
         ("circuit kitchen trips", "circuit kitchen trips"),
         ("kitchen", "circuit kitchen trips"),
-        (
-            "pull the cable between n1 and switch-1",
-            "the cable n1 to switch-1 fails",
-        ),
+        ("pull the cable between n1 and switch-1", "the cable n1 to switch-1 fails"),
         ("pull n1 from switch-2", "the cable n1 to switch-2 fails"),
         ("unplug n1 from wall", "the power supply of n1 at wall fails"),
-        (
-            "the power supply of n2 fails",
-            "the power supply of n2 at wall fails",
-        ),
+        ("the power supply of n2 fails", "the power supply of n2 at wall fails"),
         ("nic of n2 dies", "the network card of n2 to switch-1 fails"),
-        (
-            "network card of n1 to switch-2",
-            "the network card of n1 to switch-2 fails",
-        ),
+        ("network card of n1 to switch-2", "the network card of n1 to switch-2 fails"),
         ("ups-1 battery is dead", "the battery of ups-1 is dead"),
         ("unplug ups-1", "the power supply of ups-1 at wall fails"),
         ("ups-1 fails", "ups-1 fails"),
         ("turn off n1, n2", "n1 is off and n2 is off"),
         ("n1 and n2 are off", "n1 is off and n2 is off"),
-        (
-            "unplug switch-1, n1 and n2 die",
-            "switch-1 fails, n1 dies and n2 dies",
-        ),
+        ("unplug switch-1, n1 and n2 die", "switch-1 fails, n1 dies and n2 dies"),
         ("\"living room\" reboots", "living room is off"),
         ("living room dies", "living room dies"),
         ("n1 dies and n1 dies", "n1 dies"),
@@ -92,11 +80,7 @@ fn what_people_type_is_understood() {
         ("What would happen if someone unplugs n2?", "n2 is off"),
     ] {
         let understood = understand(&lab, typed).map(|it| it.text);
-        assert_eq!(
-            understood.as_deref().map_err(|e| e.message.as_str()),
-            Ok(taken),
-            "{typed}"
-        );
+        assert_eq!(understood.as_deref().map_err(|e| e.message.as_str()), Ok(taken), "{typed}");
     }
 }
 
@@ -105,46 +89,18 @@ fn what_is_not_understood_is_said_with_what_would_be() {
     let lab = lab();
     for (typed, why, next) in [
         ("", "the scenario is empty", "Name the item that fails."),
-        (
-            "unplug swich-1",
-            "\"swich-1\" is neither an inventory name",
-            "Did you mean `switch-1`?",
-        ),
+        ("unplug swich-1", "\"swich-1\" is neither an inventory name", "Did you mean `switch-1`?"),
         ("paint n1", "\"paint\" is neither an inventory name", "Use names"),
-        (
-            "unplug",
-            "no inventory item is named",
-            "Name the item that fails.",
-        ),
-        (
-            "disk of n1 dies",
-            "n1 has 2 disks",
-            "Specify one or `all disks`: disk-1, disk-2.",
-        ),
-        (
-            "disk-1 dies",
-            "several machines have a disk",
-            "Specify the machine",
-        ),
+        ("unplug", "no inventory item is named", "Name the item that fails."),
+        ("disk of n1 dies", "n1 has 2 disks", "Specify one or `all disks`: disk-1, disk-2."),
+        ("disk-1 dies", "several machines have a disk", "Specify the machine"),
         ("disk-1 of n2", "n2 has no such disk", "system"),
         ("cable of n1", "there are 2 cables", "Specify one"),
         ("battery of n1", "n1 has no battery", "Name a UPS."),
         ("home", "a site can only lose power", "`home burns down`"),
-        (
-            "n1 n2 die",
-            "more than one item is named",
-            "Separate them with `and`.",
-        ),
-        (
-            "pull the cable between n2 and switch-2",
-            "there are 0 cables",
-            "Name another item.",
-        ),
-        (
-            "\"nobody\" dies",
-            "\"nobody\" is neither an inventory name",
-            "Use names",
-        ),
+        ("n1 n2 die", "more than one item is named", "Separate them with `and`."),
+        ("pull the cable between n2 and switch-2", "there are 0 cables", "Name another item."),
+        ("\"nobody\" dies", "\"nobody\" is neither an inventory name", "Use names"),
     ] {
         let refused = understand(&lab, typed).expect_err(typed);
         assert!(refused.message.contains(why), "{typed}: {}", refused.message);
@@ -208,24 +164,16 @@ disk = [{ kind = "ssd", size_gb = 1000 }]
 #[test]
 fn what_is_said_of_several_things_is_meant_of_each() {
     let lab = Lab::read(TWO_SITES).expect("a file").resolve().expect("a lab");
-    let (wall, corner) = (
-        "the power supply of ups-1 at wall fails",
-        "the power supply of ups-2 at corner fails",
-    );
+    let (wall, corner) =
+        ("the power supply of ups-1 at wall fails", "the power supply of ups-2 at corner fails");
     let inputs = format!("{wall} and {corner}");
     for (typed, taken) in [
         ("ups-1 is on battery", wall),
         ("ups-1 and ups-2 run on their batteries", inputs.as_str()),
         ("a1, a2 and a3 lose power", "a1 is off, a2 is off and a3 is off"),
-        (
-            "a1, router and a3 lose power",
-            "a1 is off, router fails and a3 is off",
-        ),
+        ("a1, router and a3 lose power", "a1 is off, router fails and a3 is off"),
         ("a1 and a2 have no power", "a1 is off and a2 is off"),
-        (
-            "lose power at home and at office",
-            "the power at home goes out and the power at office goes out",
-        ),
+        ("lose power at home and at office", "the power at home goes out and the power at office goes out"),
         ("there is no power at office", "the power at office goes out"),
         ("a blackout at home", "the power at home goes out"),
         ("home is on fire", "site home is lost (fire, flood, theft)"),
@@ -237,27 +185,14 @@ fn what_is_said_of_several_things_is_meant_of_each() {
             "ups-1 and ups-2 batteries are dead",
             "the battery of ups-1 is dead and the battery of ups-2 is dead",
         ),
-        (
-            "disks of a1, a2 and a3 die",
-            "disk-1 of a1 dies, disk-1 of a2 dies and disk-1 of a3 dies",
-        ),
+        ("disks of a1, a2 and a3 die", "disk-1 of a1 dies, disk-1 of a2 dies and disk-1 of a3 dies"),
         // Of another kind of thing, all of it is meant.
-        (
-            "the battery of ups-1 and a1 die",
-            "the battery of ups-1 is dead and a1 dies",
-        ),
-        (
-            "the power at home and a1 fail",
-            "the power at home goes out and a1 dies",
-        ),
+        ("the battery of ups-1 and a1 die", "the battery of ups-1 is dead and a1 dies"),
+        ("the power at home and a1 fail", "the power at home goes out and a1 dies"),
         ("the disk on a1 dies", "disk-1 of a1 dies"),
     ] {
         let understood = understand(&lab, typed).map(|it| it.text);
-        assert_eq!(
-            understood.as_deref().map_err(|e| e.message.as_str()),
-            Ok(taken),
-            "{typed}"
-        );
+        assert_eq!(understood.as_deref().map_err(|e| e.message.as_str()), Ok(taken), "{typed}");
     }
 }
 
@@ -293,10 +228,7 @@ fn what_is_no_failure_is_not_taken_for_one() {
     for (typed, why) in [
         ("a1 is on battery", "a1 has no battery"),
         ("loose is on battery", "loose has no power source"),
-        (
-            "pull a1 from router and a2",
-            "the connection to unplug is ambiguous",
-        ),
+        ("pull a1 from router and a2", "the connection to unplug is ambiguous"),
     ] {
         let refused = understand(&lab, typed).expect_err(typed);
         assert!(refused.message.contains(why), "{typed}: {}", refused.message);

@@ -33,18 +33,14 @@ struct Failed {
 
 impl Power {
     fn failed(&mut self, error: PowerError) {
-        self.failed.push(Failed {
-            source: error.place,
-            why: error.why.to_string(),
-        });
+        self.failed.push(Failed { source: error.place, why: error.why.to_string() });
     }
 
     /// What of it is no answer.
     fn failure(&self) -> Option<Failure> {
         let failed = self.failed.iter();
-        let mut wrong: Vec<String> = failed
-            .map(|failed| format!("{}: {}", failed.source, failed.why))
-            .collect();
+        let mut wrong: Vec<String> =
+            failed.map(|failed| format!("{}: {}", failed.source, failed.why)).collect();
         for UpsAt { source, ups } in &self.ups {
             if let Supply::Unknown(why) = &ups.supply {
                 wrong.push(format!("{source}: state of UPS {} is unknown: {why}", ups.name));
@@ -67,10 +63,7 @@ pub(super) async fn read(global: &Global, args: &PowerRead) -> Result<u8, Failur
                     Err(error) => power.failed(error),
                 }
                 let upses = look.upses.into_iter();
-                power.ups.extend(upses.map(|ups| UpsAt {
-                    source: source.name(),
-                    ups,
-                }));
+                power.ups.extend(upses.map(|ups| UpsAt { source: source.name(), ups }));
             }
             Err(error) => power.failed(error),
         }
@@ -97,10 +90,7 @@ fn sources(args: &PowerRead) -> Result<Vec<Source>, Failure> {
     }
     texts
         .iter()
-        .map(|text| {
-            text.parse()
-                .map_err(|error: PowerError| Failure::usage(error.to_string()))
-        })
+        .map(|text| text.parse().map_err(|error: PowerError| Failure::usage(error.to_string())))
         .collect()
 }
 
@@ -135,8 +125,7 @@ fn show(power: &Power) {
             ups.name.clone(),
             fed_by(&ups.supply),
             number(ups.charge_percent, "%"),
-            ups.runtime_seconds
-                .map_or(String::new(), |seconds| output::duration(seconds as u64)),
+            ups.runtime_seconds.map_or(String::new(), |seconds| output::duration(seconds as u64)),
             number(ups.load_percent, "%"),
             notes(ups),
         ]);

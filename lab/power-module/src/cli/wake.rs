@@ -28,10 +28,7 @@ pub async fn node(global: &Global, name: &str, wait: bool) -> Result<u8, Failure
         let spinner = progress::spinner("wakes", global.json);
         let begun = Instant::now();
         let mut called = begun;
-        progress::message(
-            &spinner,
-            &format!("{name}: wake packet sent by {}", callers(&woken)),
-        );
+        progress::message(&spinner, &format!("{name}: wake packet sent by {}", callers(&woken)));
         while !answers(&client, &woken.node).await? {
             if begun.elapsed() > PATIENCE {
                 let message = format!("{name} did not wake within {} s", PATIENCE.as_secs());
@@ -99,10 +96,7 @@ pub(super) async fn start(global: &Global, args: &PowerStart) -> Result<u8, Fail
         true if args.no_wait => output::line("waking nodes in this order"),
         true => output::line("all woken nodes are online"),
         false => {
-            let message = format!(
-                "still offline after several wake attempts: {}",
-                end.missing.join(", ")
-            );
+            let message = format!("still offline after several wake attempts: {}", end.missing.join(", "));
             return Err(Failure::new(codes::WAKE, message));
         }
     }
@@ -132,12 +126,7 @@ async fn until_over(global: &Global, client: &Client) -> Result<wire::StartPlan,
             spinner.finish_and_clear();
             return Ok(plan);
         }
-        let away: Vec<&str> = plan
-            .steps
-            .iter()
-            .flat_map(|step| &step.nodes)
-            .map(String::as_str)
-            .collect();
+        let away: Vec<&str> = plan.steps.iter().flat_map(|step| &step.nodes).map(String::as_str).collect();
         progress::message(&spinner, &format!("still offline: {}", away.join(", ")));
         tokio::time::sleep(TICK).await;
     }
@@ -153,9 +142,7 @@ fn show(plan: &wire::StartPlan) {
     ]);
     for step in &plan.steps {
         let over = step.limit_watts.is_some_and(|limit| step.watts > limit);
-        let limit = step
-            .limit_watts
-            .map_or("not set".to_owned(), |limit| format!("{limit} W"));
+        let limit = step.limit_watts.map_or("not set".to_owned(), |limit| format!("{limit} W"));
         table.row([
             format!("{} s", step.at_seconds),
             step.nodes.join(", "),
@@ -166,9 +153,6 @@ fn show(plan: &wire::StartPlan) {
     }
     table.print();
     if !plan.by_hand.is_empty() {
-        output::line(format!(
-            "start manually (MAC address unknown): {}",
-            plan.by_hand.join(", ")
-        ));
+        output::line(format!("start manually (MAC address unknown): {}", plan.by_hand.join(", ")));
     }
 }

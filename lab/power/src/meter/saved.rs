@@ -46,11 +46,7 @@ impl Meter {
             month_wh: track.month_wh,
             unseen_seconds: track.unseen.as_secs(),
         };
-        Saved {
-            version: VERSION,
-            month: self.month,
-            devices: self.devices.iter().map(device).collect(),
-        }
+        Saved { version: VERSION, month: self.month, devices: self.devices.iter().map(device).collect() }
     }
 
     /// Goes on from what was kept, on a meter that has taken nothing yet. What devices with a counter drew meanwhile is

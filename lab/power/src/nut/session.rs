@@ -17,10 +17,7 @@ pub(super) struct Session {
 
 /// Server's words that are about one UPS, and not about what was asked.
 const SILENT: &[(&str, &str)] = &[
-    (
-        "DATA-STALE",
-        "stale data: the driver has lost contact with the UPS",
-    ),
+    ("DATA-STALE", "stale data: the driver has lost contact with the UPS"),
     ("DRIVER-NOT-CONNECTED", "the driver is not running"),
     ("UNKNOWN-UPS", "the UPS was removed during the query"),
 ];
@@ -31,10 +28,7 @@ impl Session {
         stream.set_nodelay(true)?;
         let (from, out) = stream.into_split();
         let most = u64::try_from(MAX_REPLY_BYTES).unwrap_or(u64::MAX);
-        Ok(Self {
-            lines: BufReader::new(from.take(most)),
-            out,
-        })
+        Ok(Self { lines: BufReader::new(from.take(most)), out })
     }
 
     /// Says goodbye. Nothing hangs on the answer.
@@ -101,10 +95,7 @@ impl Session {
         let mut variables = BTreeMap::new();
         for line in listed {
             let [variable, value] = line.as_slice() else {
-                return Err(Why::answer(format!(
-                    "a variable listed as {}",
-                    quote(&line.join(" "))
-                )));
+                return Err(Why::answer(format!("a variable listed as {}", quote(&line.join(" ")))));
             };
             variables.insert(variable.clone(), value.clone());
         }
@@ -127,10 +118,7 @@ fn refused(error: &str) -> Why {
 pub(super) fn word(text: &str) -> Result<&str, Why> {
     let fits = |c: char| c.is_ascii_alphanumeric() || ".-_".contains(c);
     if text.is_empty() || !text.chars().all(fits) {
-        return Err(Why::answer(format!(
-            "{} is not a valid UPS or variable name",
-            quote(text)
-        )));
+        return Err(Why::answer(format!("{} is not a valid UPS or variable name", quote(text))));
     }
     Ok(text)
 }
@@ -179,14 +167,8 @@ mod tests {
     #[test]
     fn words_lose_their_quotes() {
         let split = |line| words(line).unwrap();
-        assert_eq!(
-            split("VAR rack ups.mfr \"A P C\""),
-            ["VAR", "rack", "ups.mfr", "A P C"]
-        );
-        assert_eq!(
-            split(r#"UPS rack "the \"big\" one \\ left""#)[2],
-            r#"the "big" one \ left"#
-        );
+        assert_eq!(split("VAR rack ups.mfr \"A P C\""), ["VAR", "rack", "ups.mfr", "A P C"]);
+        assert_eq!(split(r#"UPS rack "the \"big\" one \\ left""#)[2], r#"the "big" one \ left"#);
         assert_eq!(split("VAR rack ups.id \"\""), ["VAR", "rack", "ups.id", ""]);
         assert_eq!(split("  OK  "), ["OK"]);
         assert!(words("VAR rack ups.mfr \"APC").is_err());

@@ -47,9 +47,7 @@ async fn device(answer: impl Fn(&str) -> String + Send + Sync + 'static) -> Stri
                 }
             }
             let path = first.split(' ').nth(1).unwrap_or_default();
-            let _ = to
-                .write_all(answer(&format!("{path} {authorization}")).as_bytes())
-                .await;
+            let _ = to.write_all(answer(&format!("{path} {authorization}")).as_bytes()).await;
         }
     });
     address
@@ -80,10 +78,7 @@ fn short(readings: &[Reading]) -> Vec<(&str, Option<f64>, Option<f64>)> {
     let one = |reading: &'_ Reading| (reading.watts, reading.energy_wh);
     let values = readings.iter().map(one);
     let names = readings.iter().map(|reading| reading.device.as_str());
-    names
-        .zip(values)
-        .map(|(name, (watts, energy))| (name, watts, energy))
-        .collect()
+    names.zip(values).map(|(name, (watts, energy))| (name, watts, energy)).collect()
 }
 
 #[tokio::test]
@@ -96,11 +91,7 @@ async fn a_shelly_of_any_generation_is_read() {
     let readings = shelly(&address).await.unwrap();
     assert_eq!(
         short(&readings),
-        [
-            ("em1:0", Some(501.8), None),
-            ("switch:0", Some(8.9), Some(6.532)),
-            ("switch:1", Some(0.0), None),
-        ]
+        [("em1:0", Some(501.8), None), ("switch:0", Some(8.9), Some(6.532)), ("switch:1", Some(0.0), None),]
     );
     assert_eq!(readings[0].source, format!("shelly {address}"));
     assert!(readings[0].at_micros > 1_700_000_000_000_000);
@@ -165,10 +156,7 @@ async fn a_tasmota_is_read_with_its_login_and_channels() {
     let readings = tasmota(&format!("admin:p&w@{address}")).await.unwrap();
     assert_eq!(
         short(&readings),
-        [
-            ("energy:0", Some(12.0), Some(1500.0)),
-            ("energy:1", Some(3.5), Some(250.0))
-        ]
+        [("energy:0", Some(12.0), Some(1500.0)), ("energy:1", Some(3.5), Some(250.0))]
     );
     let refused = tasmota(&address).await.unwrap_err();
     assert!(matches!(refused.why, Why::Login(_)), "{refused}");
@@ -182,26 +170,18 @@ async fn what_measures_nothing_or_lies_is_an_error_that_names_the_device() {
         (r#"{"em1:0":{"act_power":-1e9}}"#, "implausible value"),
         (r#"{"switch:0":{"apower":1e9}}"#, "implausible value"),
         (r#"{"switch:0":{"apower":"12"}}"#, "invalid response"),
-        (
-            r#"{"switch:0":{"apower":12,"errors":["power_meter_failure"]}}"#,
-            "meter failure",
-        ),
+        (r#"{"switch:0":{"apower":12,"errors":["power_meter_failure"]}}"#, "meter failure"),
         ("[]", "invalid response"),
         ("{", "invalid response"),
     ];
     for (answer, wanted) in cases {
         let address = device(move |_| ok(answer)).await;
         let error = shelly(&address).await.unwrap_err().to_string();
-        assert!(
-            error.starts_with(&format!("shelly {address}: ")) && error.contains(wanted),
-            "{error}"
-        );
+        assert!(error.starts_with(&format!("shelly {address}: ")) && error.contains(wanted), "{error}");
     }
-    for answer in [
-        r#"{"StatusSNS":{}}"#,
-        r#"{"Command":"Unknown"}"#,
-        r#"{"StatusSNS":{"ENERGY":{"Power":[]}}}"#,
-    ] {
+    for answer in
+        [r#"{"StatusSNS":{}}"#, r#"{"Command":"Unknown"}"#, r#"{"StatusSNS":{"ENERGY":{"Power":[]}}}"#]
+    {
         let address = device(move |_| ok(answer)).await;
         assert!(tasmota(&address).await.is_err(), "{answer}");
     }
@@ -216,15 +196,9 @@ async fn a_device_cannot_take_time_or_memory() {
     let large = "x".repeat(MAX_REPLY_BYTES + 1);
     let (known, body) = (ok(&large), large.clone());
     let address = device(move |_| known.clone()).await;
-    assert_eq!(
-        shelly(&address).await.unwrap_err().why,
-        Why::TooLong(MAX_REPLY_BYTES)
-    );
+    assert_eq!(shelly(&address).await.unwrap_err().why, Why::TooLong(MAX_REPLY_BYTES));
     let address = device(move |_| format!("HTTP/1.1 200 OK\r\n\r\n{body}")).await;
-    assert_eq!(
-        tasmota(&address).await.unwrap_err().why,
-        Why::TooLong(MAX_REPLY_BYTES)
-    );
+    assert_eq!(tasmota(&address).await.unwrap_err().why, Why::TooLong(MAX_REPLY_BYTES));
 
     // One that takes the connection and says nothing.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -237,8 +211,5 @@ async fn a_device_cannot_take_time_or_memory() {
 
     // One that is not there.
     drop(listener);
-    assert!(matches!(
-        shelly(&address).await.unwrap_err().why,
-        Why::Unreachable(_)
-    ));
+    assert!(matches!(shelly(&address).await.unwrap_err().why, Why::Unreachable(_)));
 }

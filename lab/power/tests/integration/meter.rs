@@ -28,10 +28,7 @@ fn fresh_devices_add_up_and_parts_do_not() {
     assert_eq!(meter.watts(micros(0)), None);
     meter.take(&reading("a", 0, Some(40.0), None)).unwrap();
     meter.take(&reading("b", 30, Some(2.5), None)).unwrap();
-    let part = Reading {
-        part_of: Some("a".into()),
-        ..reading("a core", 30, Some(11.0), None)
-    };
+    let part = Reading { part_of: Some("a".into()), ..reading("a core", 30, Some(11.0), None) };
     meter.take(&part).unwrap();
     assert_eq!(meter.watts(micros(60)), Some(42.5));
     assert_eq!(meter.watts(micros(61)), Some(2.5));
@@ -53,22 +50,16 @@ fn watts_are_integrated_over_short_gaps_only() {
 fn a_counter_is_believed_first_and_its_reset_is_no_energy() {
     let mut meter = Meter::new(None);
     meter.take(&reading("a", 0, Some(100.0), Some(5000.0))).unwrap();
-    meter
-        .take(&reading("a", 86_400, Some(100.0), Some(7000.0)))
-        .unwrap();
+    meter.take(&reading("a", 86_400, Some(100.0), Some(7000.0))).unwrap();
     assert!((meter.month_wh() - 2000.0).abs() < 1e-9);
     // Begun anew: the watts are taken.
     meter.take(&reading("a", 86_436, Some(100.0), Some(0.5))).unwrap();
     assert!((meter.month_wh() - 2001.0).abs() < 1e-9);
     // A jump is refused, and measured anew from where it is.
-    let jump = meter
-        .take(&reading("a", 86_446, Some(100.0), Some(9e6)))
-        .unwrap_err();
+    let jump = meter.take(&reading("a", 86_446, Some(100.0), Some(9e6))).unwrap_err();
     assert!(jump.to_string().contains("implausible value"), "{jump}");
     assert_eq!(meter.watts(micros(86_446)), None);
-    meter
-        .take(&reading("a", 86_456, Some(100.0), Some(9e6 + 1.0)))
-        .unwrap();
+    meter.take(&reading("a", 86_456, Some(100.0), Some(9e6 + 1.0))).unwrap();
     assert!((meter.month_wh() - 2002.0).abs() < 1e-9);
 }
 
@@ -113,12 +104,8 @@ fn the_breaker_warns_then_counts_three_hours_then_is_over() {
 #[test]
 fn a_restart_does_not_begin_the_month_anew() {
     let mut before = Meter::new(None);
-    before
-        .take(&reading("plug", 0, Some(100.0), Some(500.0)))
-        .unwrap();
-    before
-        .take(&reading("plug", 60, Some(100.0), Some(502.0)))
-        .unwrap();
+    before.take(&reading("plug", 0, Some(100.0), Some(500.0))).unwrap();
+    before.take(&reading("plug", 60, Some(100.0), Some(502.0))).unwrap();
     before.take(&reading("rapl", 60, Some(30.0), None)).unwrap();
     let kept = serde_json::to_string(&before.saved()).unwrap();
 
@@ -126,17 +113,12 @@ fn a_restart_does_not_begin_the_month_anew() {
     after.resume(serde_json::from_str(&kept).unwrap()).unwrap();
     assert_eq!((after.month_wh(), after.watts(micros(61))), (2.0, None));
     // The counter went on while nobody looked; the other did not say.
-    after
-        .take(&reading("plug", 86_460, Some(100.0), Some(2902.0)))
-        .unwrap();
+    after.take(&reading("plug", 86_460, Some(100.0), Some(2902.0))).unwrap();
     after.take(&reading("rapl", 86_460, Some(30.0), None)).unwrap();
     assert!((after.month_wh() - 2402.0).abs() < 1e-9);
     assert_eq!(after.unseen(), Duration::from_secs(86_400));
 
-    for (right, wrong) in [
-        ("\"version\":1", "\"version\":2"),
-        ("\"month_wh\":2.0", "\"month_wh\":-2.0"),
-    ] {
+    for (right, wrong) in [("\"version\":1", "\"version\":2"), ("\"month_wh\":2.0", "\"month_wh\":-2.0")] {
         assert!(kept.contains(right), "{kept}");
         let saved = serde_json::from_str(&kept.replace(right, wrong)).unwrap();
         let mut meter = Meter::new(None);
@@ -149,9 +131,7 @@ fn a_restart_does_not_begin_the_month_anew() {
 fn devices_that_are_gone_leave_with_the_month() {
     let mut meter = Meter::new(None);
     for at in 0..256 {
-        meter
-            .take(&reading(&format!("d{at}"), 0, Some(1.0), None))
-            .unwrap();
+        meter.take(&reading(&format!("d{at}"), 0, Some(1.0), None)).unwrap();
     }
     let next_month = 12 * 86_400;
     assert!(meter.take(&reading("new", next_month, Some(1.0), None)).is_ok());

@@ -30,10 +30,7 @@ const ONE: &str = "BEGIN LIST UPS\nUPS rack \"The rack\"\nEND LIST UPS\n";
 
 /// One UPS with these variables.
 fn variables(pairs: &[(&str, &str)]) -> String {
-    let lines: String = pairs
-        .iter()
-        .map(|(name, value)| format!("VAR rack {name} \"{value}\"\n"))
-        .collect();
+    let lines: String = pairs.iter().map(|(name, value)| format!("VAR rack {name} \"{value}\"\n")).collect();
     format!("BEGIN LIST VAR rack\n{lines}END LIST VAR rack\n")
 }
 
@@ -59,19 +56,10 @@ async fn a_ups_is_read_and_its_power_is_a_reading() {
     .await;
     let upses = nut.read().await.unwrap();
     assert_eq!(upses.len(), 1);
-    assert_eq!(
-        (upses[0].name.as_str(), &upses[0].supply),
-        ("rack", &Supply::Mains)
-    );
-    assert_eq!(
-        (upses[0].charge_percent, upses[0].runtime_seconds),
-        (Some(98.0), Some(1860.0))
-    );
+    assert_eq!((upses[0].name.as_str(), &upses[0].supply), ("rack", &Supply::Mains));
+    assert_eq!((upses[0].charge_percent, upses[0].runtime_seconds), (Some(98.0), Some(1860.0)));
     let readings = Source::Nut(nut).read(&Clock::system()).await.unwrap();
-    assert_eq!(
-        (readings[0].device.as_str(), readings[0].watts),
-        ("rack", Some(144.0))
-    );
+    assert_eq!((readings[0].device.as_str(), readings[0].watts), ("rack", Some(144.0)));
 }
 
 #[tokio::test]
@@ -108,10 +96,7 @@ async fn nonsense_is_refused() {
     ];
     for case in cases {
         let error = rack(case.clone()).await.read().await.unwrap_err();
-        assert!(
-            matches!(error.why, Why::TooLong(_) | Why::Answer(_)),
-            "{error}: {case:.40}"
-        );
+        assert!(matches!(error.why, Why::TooLong(_) | Why::Answer(_)), "{error}: {case:.40}");
         assert!(!error.to_string().contains('\u{1b}'));
     }
     let listed = "BEGIN LIST UPS\nUPS \"a\nFSD b\" \"x\"\nEND LIST UPS\n";

@@ -5,12 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use stead_power::{Supply, Ups, Verdict, Watch};
 
-const WORDS: &[&str] = &[
-    "OL", "OB", "LB", "FSD", "CHRG", "DISCHRG", "RB", "CAL", "OFF", "WAIT", "ALARM", "x",
-];
-const NUMBERS: &[&str] = &[
-    "0", "50", "100", "101", "-1", "NaN", "inf", "1e99", "", "12,5", "100000",
-];
+const WORDS: &[&str] =
+    &["OL", "OB", "LB", "FSD", "CHRG", "DISCHRG", "RB", "CAL", "OFF", "WAIT", "ALARM", "x"];
+const NUMBERS: &[&str] = &["0", "50", "100", "101", "-1", "NaN", "inf", "1e99", "", "12,5", "100000"];
 
 prop_compose! {
     fn any_ups()(

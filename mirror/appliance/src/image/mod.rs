@@ -50,9 +50,7 @@ impl Image {
     /// Writes the image. Only its owner can read it, because it contains the enrolment token.
     pub fn assemble(self, base: &Path, token: &str) -> Result<PathBuf> {
         self.work.add("etc/stead/token", token, 0o600)?;
-        run(script(ASSEMBLE_SCRIPT)
-            .arg(base)
-            .current_dir(self.work.directory()))?;
+        run(script(ASSEMBLE_SCRIPT).arg(base).current_dir(self.work.directory()))?;
         let disk = self.work.directory().join("disk.img");
         fs::set_permissions(&disk, Permissions::from_mode(0o600))?;
         fs::rename(disk, &self.output)?;

@@ -45,24 +45,12 @@ fn netdev(Bond { mode, .. }: &Bond) -> String {
 
 fn addresses(network: &Network, selector: &str) -> String {
     // Upstreams allow mirrors by address, so a static node must not acquire another one.
-    let mode = if network.addresses.is_empty() {
-        "DHCP=yes"
-    } else {
-        "IPv6AcceptRA=no"
-    };
+    let mode = if network.addresses.is_empty() { "DHCP=yes" } else { "IPv6AcceptRA=no" };
     let mut unit = format!("[Match]\n{selector}\n\n[Network]\n{mode}\n");
-    unit.extend(
-        network
-            .addresses
-            .iter()
-            .map(|address| format!("Address={address}\n")),
-    );
+    unit.extend(network.addresses.iter().map(|address| format!("Address={address}\n")));
     unit.extend(network.dns.iter().map(|server| format!("DNS={server}\n")));
     unit.extend(
-        network
-            .gateways
-            .iter()
-            .map(|gateway| format!("\n[Route]\nGateway={gateway}\nGatewayOnLink=yes\n")),
+        network.gateways.iter().map(|gateway| format!("\n[Route]\nGateway={gateway}\nGatewayOnLink=yes\n")),
     );
     unit
 }

@@ -40,11 +40,7 @@ impl SecretKey {
     pub(crate) fn sign<M: Message>(&self, message: &M) -> Signed {
         let payload = serde_json::to_string(message).expect("messages have only string keys");
         let signature = SigningKey::from_bytes(&self.0).sign(signed_text::<M>(&payload).as_bytes());
-        Signed {
-            key: self.public(),
-            payload,
-            signature: signature.to_bytes(),
-        }
+        Signed { key: self.public(), payload, signature: signature.to_bytes() }
     }
 }
 

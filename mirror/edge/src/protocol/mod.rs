@@ -241,11 +241,7 @@ pub struct Verifier {
 impl Verifier {
     /// `key` must be the same on all members, and must survive a restore.
     pub fn new(key: SecretKey, rng: Rng) -> Self {
-        Self {
-            key,
-            rng,
-            sequences: Mutex::default(),
-        }
+        Self { key, rng, sequences: Mutex::default() }
     }
 
     /// The key for [`Token::generate`].
@@ -310,12 +306,7 @@ impl Verifier {
             Reply::Update(update) => Some(update.instructions()),
             _ => None,
         };
-        let body = ResponseBody {
-            edge: request.key,
-            nonce: request.nonce,
-            reply,
-            instructions,
-        };
+        let body = ResponseBody { edge: request.key, nonce: request.nonce, reply, instructions };
         self.key.sign(&body).to_bytes()
     }
 }
@@ -352,12 +343,8 @@ impl Identity {
 
     /// Returns the signed request body.
     pub fn request(&self, poll: Poll) -> Vec<u8> {
-        let body = RequestBody {
-            cluster: self.cluster,
-            node: self.node.clone(),
-            proof: self.proof.clone(),
-            poll,
-        };
+        let body =
+            RequestBody { cluster: self.cluster, node: self.node.clone(), proof: self.proof.clone(), poll };
         self.key.sign(&body).to_bytes()
     }
 

@@ -25,12 +25,7 @@ fn one_member_accepts_a_request_once() {
         panic!("the first request was accepted");
     };
     for sequence in [sequence, sequence.wrapping_add(1)] {
-        let request = first
-            .open(&edge.request(Poll {
-                sequence,
-                ..Poll::default()
-            }))
-            .unwrap();
+        let request = first.open(&edge.request(Poll { sequence, ..Poll::default() })).unwrap();
         assert!(first.check_sequence(&request).is_ok());
         assert!(first.check_sequence(&request).is_err());
         assert!(member(1).check_sequence(&request).is_err());
@@ -41,42 +36,21 @@ fn one_member_accepts_a_request_once() {
 fn a_request_is_bound_to_its_node_key_and_cluster() {
     let body = String::from_utf8(edge().request(Poll::default())).unwrap();
     let renamed = body.replace(r#"\"a\""#, r#"\"b\""#);
-    assert!(matches!(
-        member(1).open(renamed.as_bytes()),
-        Err(ProtocolError::Signature)
-    ));
-    assert!(matches!(
-        member(2).open(body.as_bytes()),
-        Err(ProtocolError::Mismatch("cluster"))
-    ));
-    let copied_proof = Identity {
-        proof: edge().proof,
-        ..edge()
-    }
-    .request(Poll::default());
-    assert!(matches!(
-        member(1).open(&copied_proof),
-        Err(ProtocolError::Mismatch("edge"))
-    ));
+    assert!(matches!(member(1).open(renamed.as_bytes()), Err(ProtocolError::Signature)));
+    assert!(matches!(member(2).open(body.as_bytes()), Err(ProtocolError::Mismatch("cluster"))));
+    let copied_proof = Identity { proof: edge().proof, ..edge() }.request(Poll::default());
+    assert!(matches!(member(1).open(&copied_proof), Err(ProtocolError::Mismatch("edge"))));
 }
 
 #[test]
 fn a_response_is_bound_to_its_request() {
     let (own, nonce) = (edge(), [7; 16]);
-    let request = member(1)
-        .open(&own.request(Poll {
-            nonce,
-            ..Poll::default()
-        }))
-        .unwrap();
+    let request = member(1).open(&own.request(Poll { nonce, ..Poll::default() })).unwrap();
     let body = member(1).reply(&request, Reply::Revoked);
     assert!(matches!(own.open(&body, Some(nonce)), Ok(Reply::Revoked)));
     assert!(own.open(&body, Some([8; 16])).is_err());
     assert!(edge().open(&body, Some(nonce)).is_err());
-    assert!(
-        own.open(&member(2).reply(&request, Reply::Revoked), Some(nonce))
-            .is_err()
-    );
+    assert!(own.open(&member(2).reply(&request, Reply::Revoked), Some(nonce)).is_err());
 }
 
 #[test]

@@ -37,12 +37,7 @@ pub struct Token {
 impl Token {
     /// Creates a token with a new secret.
     pub fn generate(node: &str, cluster: PublicKey, contact: Contact, rng: &Rng) -> Self {
-        Self {
-            node: node.to_owned(),
-            cluster,
-            contact,
-            secret: SecretKey::generate(rng),
-        }
+        Self { node: node.to_owned(), cluster, contact, secret: SecretKey::generate(rng) }
     }
 
     /// The public identifier, which appears as [`Request::token`](super::Request::token).

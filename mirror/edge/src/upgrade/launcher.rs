@@ -43,9 +43,7 @@ impl Role for Edge {
 
     fn configure(&self, command: &mut Command, trial: Option<&Candidate>) -> io::Result<ProcessGroup> {
         let group = ProcessGroup::new()?;
-        command
-            .env(TRIAL_VARIABLE, serde_json::to_string(&trial)?)
-            .process_group(group.id());
+        command.env(TRIAL_VARIABLE, serde_json::to_string(&trial)?).process_group(group.id());
         Ok(group)
     }
 }

@@ -54,8 +54,7 @@ impl Upgrader {
     }
 
     pub fn observe(&self, identity: &Identity, update: &Update) {
-        self.latest
-            .send_replace(Some(Arc::new((identity.clone(), update.clone()))));
+        self.latest.send_replace(Some(Arc::new((identity.clone(), update.clone()))));
     }
 
     pub fn report(&self) -> Option<UpgradeReport> {
@@ -83,11 +82,7 @@ impl Upgrader {
             let _ = std::fs::remove_file(self.releases.path().join(DOWNLOAD_FILE));
             self.set_report(state.last.clone());
             let is_new = |latest: &Latest| offer(latest).is_some_and(|new| new.rollout != state.last.rollout);
-            let latest = updates
-                .wait_for(is_new)
-                .await
-                .ok()
-                .and_then(|latest| latest.clone());
+            let latest = updates.wait_for(is_new).await.ok().and_then(|latest| latest.clone());
             let (Some(upgrade), Some((identity, update))) = (offer(&latest), latest.as_deref()) else {
                 continue;
             };
@@ -120,10 +115,7 @@ impl Upgrader {
         let mut file = tokio::fs::File::create(&path).await?;
         let (mut hasher, mut offset, mut failures) = (Sha256::new(), 0, 0);
         while offset < upgrade.size {
-            match client
-                .get(&format!("{}/{}/{offset}", Upgrade::PATH, upgrade.sha256))
-                .await
-            {
+            match client.get(&format!("{}/{}/{offset}", Upgrade::PATH, upgrade.sha256)).await {
                 Ok(chunk) if chunk.is_empty() => break,
                 Ok(chunk) => {
                     hasher.update(&chunk);
@@ -142,12 +134,7 @@ impl Upgrader {
             return Err("the download does not match the signed digest".into());
         }
         if let Some(keys) = self.keys.clone() {
-            let signature = hex::decode(
-                upgrade
-                    .signature
-                    .as_ref()
-                    .ok_or("this edge requires --signature")?,
-            )?;
+            let signature = hex::decode(upgrade.signature.as_ref().ok_or("this edge requires --signature")?)?;
             let (path, scratch) = (path.clone(), self.releases.path().to_owned());
             blocking(move || verify_signature(&keys, &path, &signature, &scratch)).await?;
         }
@@ -178,37 +165,23 @@ impl Upgrader {
     }
 
     async fn check_health(&self, known_errors: usize) -> Result {
-        let latest = self
-            .latest
-            .borrow()
-            .clone()
-            .ok_or("the cluster has not responded")?;
+        let latest = self.latest.borrow().clone().ok_or("the cluster has not responded")?;
         let (node, report) = (&latest.1.assignment.node, self.site.report().await);
         let errors = errors(&report);
         if errors.len() > known_errors {
             return Err(errors.join("; ").into());
         }
-        let ip = self
-            .bind
-            .or(node.hostname.parse().ok().filter(IpAddr::is_loopback));
+        let ip = self.bind.or(node.hostname.parse().ok().filter(IpAddr::is_loopback));
         let address = SocketAddr::new(ip.unwrap_or(Ipv4Addr::LOCALHOST.into()), node.http_port);
-        let client: HttpClient = HttpClient::new(
-            Endpoint::tcp(&address.to_string()),
-            self.site.runtime.tasks.clone(),
-        );
-        let published = report
-            .projects
-            .iter()
-            .filter(|(_, project)| project.revision.is_some());
-        let paths: Vec<_> = published
-            .map(|(name, _)| format!("/{name}/"))
-            .chain([HEALTH_PATH.into()])
-            .collect();
+        let client: HttpClient =
+            HttpClient::new(Endpoint::tcp(&address.to_string()), self.site.runtime.tasks.clone());
+        let published = report.projects.iter().filter(|(_, project)| project.revision.is_some());
+        let paths: Vec<_> =
+            published.map(|(name, _)| format!("/{name}/")).chain([HEALTH_PATH.into()]).collect();
         for path in paths {
             let request = http::Request::head(&path).header(http::header::USER_AGENT, PROBE_USER_AGENT);
-            let status = timeout(CHECK_TIMEOUT, client.send(request.body(Default::default())?))
-                .await??
-                .status();
+            let status =
+                timeout(CHECK_TIMEOUT, client.send(request.body(Default::default())?)).await??.status();
             if !status.is_success() {
                 return Err(format!("{path}: HTTP status {status}").into());
             }
@@ -224,9 +197,6 @@ impl Upgrader {
 }
 
 fn errors(report: &Report) -> Vec<String> {
-    let syncs = report
-        .projects
-        .values()
-        .filter_map(|project| Some(&project.error.as_ref()?.message));
+    let syncs = report.projects.values().filter_map(|project| Some(&project.error.as_ref()?.message));
     report.errors.iter().chain(syncs).cloned().collect()
 }

@@ -50,11 +50,7 @@ impl Extent {
 
 /// Tests a relative path, which ends with a slash if it is a directory.
 fn filter(exclude: &[String], include: &[String]) -> impl Fn(&str) -> bool + use<> {
-    let project = Project {
-        exclude: exclude.into(),
-        include: include.into(),
-        ..Project::default()
-    };
+    let project = Project { exclude: exclude.into(), include: include.into(), ..Project::default() };
     move |path| !Selection::default().covers(&project, path)
 }
 
@@ -67,9 +63,8 @@ fn find(files: &dyn Files, root: &str, select: &dyn Fn(&str) -> bool) -> Vec<Str
     let mut pending = children("", files.entries(root).unwrap_or_default());
     while let Some(path) = pending.pop().filter(|_| found.len() <= MAX_EXAMPLES) {
         let absolute = join(root, &path);
-        let entries = files
-            .entries(&absolute)
-            .filter(|_| files.resolve(&absolute).is_none_or(|real| real == absolute));
+        let entries =
+            files.entries(&absolute).filter(|_| files.resolve(&absolute).is_none_or(|real| real == absolute));
         let shown = format!("{path}{}", if entries.is_some() { "/" } else { "" });
         if select(&shown) {
             found.push(shown);
@@ -92,12 +87,7 @@ pub fn restrictions(
     let urls = routes.iter().map(|route| (route.url.as_str(), &route.path));
     let urls = urls.chain(root.iter().map(|path| ("", path)));
     let mut views: Vec<_> = urls.map(|(url, path)| (url, path, &site.restrictions)).collect();
-    views.extend(
-        daemon
-            .modules
-            .iter()
-            .map(|module| ("", &module.path, &module.restrictions)),
-    );
+    views.extend(daemon.modules.iter().map(|module| ("", &module.path, &module.restrictions)));
     for replica in replicas {
         // The document root repeats most routes, and each check may search a whole tree.
         let mut checked = BTreeSet::new();
@@ -118,10 +108,7 @@ pub fn restrictions(
                 {
                     replica.restrictions.insert(position);
                     let message = format!("`{name}` may restrict {}", replica.path);
-                    context.report(
-                        place,
-                        format_args!("{message}, but Stead would serve it to everyone"),
-                    );
+                    context.report(place, format_args!("{message}, but Stead would serve it to everyone"));
                 }
             }
         }
@@ -131,18 +118,9 @@ pub fn restrictions(
 /// Reports existing files that the sync command excludes, and excludes nested projects from their parents.
 pub fn exclusions(context: &mut Context, replicas: &mut [Replica]) {
     let paths: Vec<_> = replicas.iter().map(|replica| replica.path.clone()).collect();
-    for Replica {
-        place,
-        path,
-        settings,
-        ..
-    } in replicas
-    {
+    for Replica { place, path, settings, .. } in replicas {
         let nested = paths.iter().filter_map(|other| relative(other, path));
-        let nested: Vec<_> = nested
-            .filter(|rest| !rest.is_empty())
-            .map(|rest| format!("{rest}/"))
-            .collect();
+        let nested: Vec<_> = nested.filter(|rest| !rest.is_empty()).map(|rest| format!("{rest}/")).collect();
         let is_excluded = filter(&settings.exclude, &settings.include);
         // Parents of nested projects are searched, not reported.
         let is_local = |file: &str| {
@@ -163,8 +141,6 @@ pub fn exclusions(context: &mut Context, replicas: &mut [Replica]) {
         }
         let missing = nested.iter().filter(|project| !is_excluded(project));
         let patterns = missing.map(|project| format!("/{project}"));
-        settings
-            .exclude
-            .extend(patterns.filter(|pattern| syntax::pattern(pattern).is_ok()));
+        settings.exclude.extend(patterns.filter(|pattern| syntax::pattern(pattern).is_ok()));
     }
 }

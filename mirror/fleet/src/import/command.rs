@@ -110,10 +110,7 @@ pub fn parse(
     arguments: &[String],
     directory: Option<&str>,
 ) -> Result<Job, String> {
-    let mut job = Job {
-        place: place.clone(),
-        ..Job::default()
-    };
+    let mut job = Job { place: place.clone(), ..Job::default() };
     let (mut words, mut operands) = (arguments.iter().map(String::as_str), Vec::new());
     let (mut deletes, mut port) = (false, None);
     while let Some(word) = words.next() {
@@ -134,12 +131,9 @@ pub fn parse(
                 return Err("it copies nothing".into());
             }
             let unknown = flags.chars().filter(|letter| !IMPLIED_LETTERS.contains(*letter));
-            job.dropped
-                .extend(unknown.map(|letter| format!("option -{letter} not imported")));
+            job.dropped.extend(unknown.map(|letter| format!("option -{letter} not imported")));
             if let Some((letter, value)) = rest.split_at_checked(1) {
-                let value = Some(value)
-                    .filter(|value| !value.is_empty())
-                    .or_else(|| words.next());
+                let value = Some(value).filter(|value| !value.is_empty()).or_else(|| words.next());
                 let name = match letter {
                     "e" => "rsh",
                     "f" => "filter",
@@ -182,14 +176,8 @@ impl Job {
         };
         let (authority, path) = parts.ok_or("the source is not an rsync daemon")?;
         let (user, host) = authority.rsplit_once('@').unwrap_or(("", authority));
-        let port = port
-            .filter(|_| !host.contains(':'))
-            .map(|port| format!(":{port}"))
-            .unwrap_or_default();
-        let upstream = format!(
-            "rsync://{host}{port}/{}",
-            path.trim_end_matches('/').replace("//", "/")
-        );
+        let port = port.filter(|_| !host.contains(':')).map(|port| format!(":{port}")).unwrap_or_default();
+        let upstream = format!("rsync://{host}{port}/{}", path.trim_end_matches('/').replace("//", "/"));
         if user.contains(':') || path.contains('*') || syntax::upstream(&upstream).is_err() {
             return Err("expected a source of the form rsync://HOST/MODULE/PATH".into());
         }
@@ -207,10 +195,8 @@ impl Job {
                 self.path.extend(["/", name]);
                 let Settings { include, exclude, .. } = &mut self.settings;
                 let prefix = format!("/{name}/");
-                for pattern in include
-                    .iter_mut()
-                    .chain(exclude)
-                    .filter(|pattern| pattern.starts_with(&prefix))
+                for pattern in
+                    include.iter_mut().chain(exclude).filter(|pattern| pattern.starts_with(&prefix))
                 {
                     pattern.drain(..=name.len());
                 }
@@ -234,38 +220,27 @@ impl Job {
             "exclude-from" | "include-from" => context.read(&self.place, value).ok().map(|text| {
                 for (_, line) in text.statements() {
                     if self.rule(name == "include-from", &line).is_none() {
-                        self.dropped
-                            .push(format!("the rule {line:?} in {value} is not imported"));
+                        self.dropped.push(format!("the rule {line:?} in {value} is not imported"));
                     }
                 }
             }),
             "bwlimit" if value == "0" => Some(()),
             "bwlimit" => {
                 let limit = value.to_uppercase();
-                let rate = format!("{limit}iB/s")
-                    .parse()
-                    .or_else(|_| format!("{limit}KiB/s").parse());
+                let rate = format!("{limit}iB/s").parse().or_else(|_| format!("{limit}KiB/s").parse());
                 rate.ok().map(|rate| self.settings.bandwidth_limit = Some(rate))
             }
-            "timeout" => value
-                .parse::<u16>()
-                .ok()
-                .filter(|seconds| *seconds > 0)
-                .map(|seconds| {
-                    self.settings.timeout = (seconds != 600).then_some(Period(seconds.into()));
-                }),
-            "password-file" => value
-                .starts_with('/')
-                .then(|| self.settings.password_file = Some(value.into())),
+            "timeout" => value.parse::<u16>().ok().filter(|seconds| *seconds > 0).map(|seconds| {
+                self.settings.timeout = (seconds != 600).then_some(Period(seconds.into()));
+            }),
+            "password-file" => {
+                value.starts_with('/').then(|| self.settings.password_file = Some(value.into()))
+            }
             _ => None,
         };
         if converted.is_none() {
             let is_filter = name == "filter" || name.contains("clude");
-            let shown = if is_filter {
-                format!(" {value}")
-            } else {
-                String::new()
-            };
+            let shown = if is_filter { format!(" {value}") } else { String::new() };
             self.dropped.push(format!("option --{name}{shown} not imported"));
         }
     }
@@ -281,11 +256,7 @@ impl Job {
                 "rule order not imported: the include {pattern} now overrides earlier excludes"
             ));
         }
-        let list = if include {
-            &mut self.settings.include
-        } else {
-            &mut self.settings.exclude
-        };
+        let list = if include { &mut self.settings.include } else { &mut self.settings.exclude };
         list.push(pattern.into());
         Some(())
     }

@@ -42,9 +42,7 @@ impl Files for BTreeMap<String, String> {
 
     fn entries(&self, path: &str) -> Option<Vec<String>> {
         let prefix = format!("{}/", path.trim_end_matches('/'));
-        let below = self
-            .range(prefix.clone()..)
-            .map_while(|(key, _)| key.strip_prefix(&prefix));
+        let below = self.range(prefix.clone()..).map_while(|(key, _)| key.strip_prefix(&prefix));
         let names: BTreeSet<_> = below.filter_map(|rest| rest.split('/').next()).collect();
         let visible = names.iter().filter(|name| !name.is_empty());
         (!names.is_empty()).then(|| visible.map(|&name| name.into()).collect())
@@ -96,19 +94,14 @@ impl Text {
         }
         Ok(Self {
             file: file.into(),
-            content: stead_text::strip_bom(&content)
-                .replace("\r\n", "\n")
-                .replace('\r', "\n"),
+            content: stead_text::strip_bom(&content).replace("\r\n", "\n").replace('\r', "\n"),
             origins: Vec::new(),
         })
     }
 
     /// The position of a line, counted from 0.
     pub fn place(&self, index: usize) -> Place {
-        Place {
-            file: self.file.clone(),
-            line: self.origins.get(index).copied().unwrap_or(index + 1),
-        }
+        Place { file: self.file.clone(), line: self.origins.get(index).copied().unwrap_or(index + 1) }
     }
 
     /// Trimmed lines without blank ones and comments. A trailing backslash continues a line.
@@ -140,12 +133,7 @@ pub struct Context<'a> {
 
 impl<'a> Context<'a> {
     pub fn new(files: &'a dyn Files, on_host: bool, dropped: &'a mut BTreeSet<Dropped>) -> Self {
-        Self {
-            files,
-            on_host,
-            dropped,
-            work: 0,
-        }
+        Self { files, on_host, dropped, work: 0 }
     }
 
     pub fn report(&mut self, place: &Place, message: impl Display) {
@@ -183,18 +171,13 @@ impl<'a> Context<'a> {
     /// Reads the files that match a pattern. An unreadable one is an error, because it could restrict access.
     pub fn include(&mut self, place: &Place, pattern: &str) -> Result<Vec<Text>, Error> {
         if !self.on_host {
-            self.report(
-                place,
-                format_args!("{pattern} is not in the repository; check it on the hosts"),
-            );
+            self.report(place, format_args!("{pattern} is not in the repository; check it on the hosts"));
             return Ok(Vec::new());
         }
         let mut paths = vec![String::new()];
         for part in pattern.split_inclusive('/') {
             let name = part.trim_end_matches('/');
-            let wildcard = glob::Pattern::new(name)
-                .ok()
-                .filter(|_| name.contains(['*', '?', '[']));
+            let wildcard = glob::Pattern::new(name).ok().filter(|_| name.contains(['*', '?', '[']));
             let mut next = Vec::new();
             for parent in &paths {
                 let Some(wildcard) = &wildcard else {
@@ -203,9 +186,7 @@ impl<'a> Context<'a> {
                 };
                 let entries = self.list(place, parent)?.unwrap_or_default();
                 self.spend(place, STEP * entries.len())?;
-                let found = entries
-                    .iter()
-                    .filter(|entry| !entry.starts_with('.') && wildcard.matches(entry));
+                let found = entries.iter().filter(|entry| !entry.starts_with('.') && wildcard.matches(entry));
                 next.extend(found.map(|entry| format!("{parent}{entry}{}", &part[name.len()..])));
             }
             paths = next;
@@ -250,9 +231,6 @@ pub fn file_name(path: &str) -> &str {
 pub fn beside(file: &str, path: &str) -> String {
     match path.starts_with('/') {
         true => path.into(),
-        false => format!(
-            "{}/{path}",
-            file.rsplit_once('/').map_or(".", |(parent, _)| parent)
-        ),
+        false => format!("{}/{path}", file.rsplit_once('/').map_or(".", |(parent, _)| parent)),
     }
 }

@@ -34,12 +34,7 @@ pub fn entries(text: &Text) -> Option<Vec<Entry>> {
             fields.push(field);
             rest = tail.trim_start();
         }
-        Some(Entry {
-            place,
-            is_job,
-            interval: interval(&fields),
-            command: rest.into(),
-        })
+        Some(Entry { place, is_job, interval: interval(&fields), command: rest.into() })
     });
     let entries: Vec<_> = entries.collect::<Option<_>>()?;
     entries.iter().any(|entry| entry.is_job).then_some(entries)

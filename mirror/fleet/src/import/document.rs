@@ -34,32 +34,19 @@ impl Document {
         let (key, value) = (path.iter().map(|&key| key.into()).collect(), value.into());
         let (_, kept) = self.optional.entry(key).or_insert((place.clone(), value.clone()));
         if kept.to_string() != value.to_string() {
-            context.report(
-                place,
-                format_args!("{} differs between hosts; kept {kept}", path.join(".")),
-            );
+            context.report(place, format_args!("{} differs between hosts; kept {kept}", path.join(".")));
         }
     }
 
     pub fn add_aliases(&mut self, context: &mut Context, aliases: &[Alias]) {
         for alias in aliases {
-            self.offer(
-                context,
-                &alias.place,
-                &["alias", alias.protocol, &alias.name],
-                &alias.target,
-            );
+            self.offer(context, &alias.place, &["alias", alias.protocol, &alias.name], &alias.target);
         }
     }
 
     /// Writes a replica's project. `exclude` are the patterns that all of its replicas share.
     pub fn add_project(&mut self, context: &mut Context, replica: &Replica, exclude: &[String]) {
-        let Replica {
-            place,
-            name,
-            settings,
-            ..
-        } = replica;
+        let Replica { place, name, settings, .. } = replica;
         let project = table(&mut self.file, &["project", name]);
         project["upstream"] = value(&settings.upstream);
         for (key, patterns) in [("exclude", exclude), ("include", &settings.include)] {
@@ -77,24 +64,12 @@ impl Document {
             });
             InlineTable::from_iter([("user", user.as_str()), ("password_file", &file)]).into()
         });
-        let freshness = settings
-            .freshness_file
-            .as_ref()
-            .map(|file| InlineTable::from_iter([("file", file)]));
+        let freshness = settings.freshness_file.as_ref().map(|file| InlineTable::from_iter([("file", file)]));
         let keys: [(_, Option<Value>); 6] = [
             ("description", replica.description.as_ref().map(Value::from)),
-            (
-                "schedule",
-                settings.schedule.map(|period| period.to_string().into()),
-            ),
-            (
-                "bandwidth_limit",
-                settings.bandwidth_limit.map(|rate| rate.to_string().into()),
-            ),
-            (
-                "timeout",
-                settings.timeout.map(|period| period.to_string().into()),
-            ),
+            ("schedule", settings.schedule.map(|period| period.to_string().into())),
+            ("bandwidth_limit", settings.bandwidth_limit.map(|rate| rate.to_string().into())),
+            ("timeout", settings.timeout.map(|period| period.to_string().into())),
             ("freshness", freshness.map(Value::from)),
             ("credentials", credentials),
         ];

@@ -58,25 +58,14 @@ impl<'a> Host<'a> {
         name: &'a str,
         sources: Vec<&'a VariableFile>,
     ) -> Result<Self, Error> {
-        let mut variables: Variables = sources
-            .iter()
-            .rev()
-            .flat_map(|file| file.values.clone())
-            .collect();
+        let mut variables: Variables = sources.iter().rev().flat_map(|file| file.values.clone()).collect();
         variables.insert("inventory_hostname".into(), name.into());
-        let mut host = Self {
-            name,
-            sources,
-            ..Self::default()
-        };
+        let mut host = Self { name, sources, ..Self::default() };
         let no_files = BTreeMap::new();
         let context = &mut Context::new(&no_files, false, dropped);
         let script = host.read_script(context, repository, &mut variables)?;
         let render = |template: &Option<Template>| {
-            template
-                .as_ref()
-                .map(|template| template.render(&variables))
-                .transpose()
+            template.as_ref().map(|template| template.render(&variables)).transpose()
         };
         let daemon = render(&repository.rsyncd)?.map(|text| rsyncd::read(context, &text));
         let daemon = daemon.transpose()?.unwrap_or_default();
@@ -85,18 +74,14 @@ impl<'a> Host<'a> {
             let known = layout::known(context, &script.jobs, &daemon);
             routes::site(context, text, Some(name), &known)?
         } else {
-            let root = script
-                .jobs
-                .iter()
-                .find_map(|job| Some(&job.path[..job.path.find("/mirror/")? + 7]));
+            let root = script.jobs.iter().find_map(|job| Some(&job.path[..job.path.find("/mirror/")? + 7]));
             Site::plain(repository.script.source.place(0), root.unwrap_or(DEFAULT_ROOT))
         };
 
         let base = script.hub.as_deref().unwrap_or(PLACEHOLDER);
         let mut jobs = script.jobs;
         jobs.extend(host.assume_jobs(context, repository, &site, base));
-        jobs.iter_mut()
-            .for_each(|job| job.settings.schedule = repository.schedule);
+        jobs.iter_mut().for_each(|job| job.settings.schedule = repository.schedule);
         // The host's directories are unknown, except for those that its configuration names.
         let known = layout::known(context, &jobs, &daemon);
         let directories: BTreeMap<_, _> = known
@@ -107,29 +92,19 @@ impl<'a> Host<'a> {
             .collect();
         let context = &mut Context::new(&directories, false, context.dropped);
         host.layout = layout::arrange(context, &jobs, &site, &daemon)?;
-        for replica in host
-            .layout
-            .replicas
-            .iter_mut()
-            .filter(|replica| replica.settings.upstream.is_empty())
+        for replica in host.layout.replicas.iter_mut().filter(|replica| replica.settings.upstream.is_empty())
         {
             replica.settings.upstream = join(base, &replica.name);
-            let message = format_args!(
-                "no command syncs {}; assuming {}",
-                replica.path, replica.settings.upstream
-            );
+            let message =
+                format_args!("no command syncs {}; assuming {}", replica.path, replica.settings.upstream);
             context.report(&replica.place, message);
         }
         host.map_topics(context);
 
-        host.set_ports(
-            nginx.as_ref().map(|_| &site),
-            daemon.port.as_ref().map(|(_, port)| *port),
-        );
+        host.set_ports(nginx.as_ref().map(|_| &site), daemon.port.as_ref().map(|(_, port)| *port));
         host.lets_encrypt = site.https_port.is_some()
             && nginx.is_some_and(|text| text.content.contains("/letsencrypt/live/"));
-        host.serve
-            .extend(site.access_log.map(|place| ("access_log", (place, true.into()))));
+        host.serve.extend(site.access_log.map(|place| ("access_log", (place, true.into()))));
         host.serve
             .extend(render(&repository.robots)?.map(|text| ("robots", (text.place(0), text.content.into()))));
         if let Some(text) = render(&repository.nftables)? {
@@ -141,10 +116,7 @@ impl<'a> Host<'a> {
     /// The name in `hostedprojects` that a replica comes from.
     pub fn label(&self, replica: &'a Replica) -> &str {
         let syncs = |job: &Job| job.path == replica.path && job.settings.exclude == replica.settings.exclude;
-        let part = self
-            .parts
-            .iter()
-            .find(|(_, script)| script.jobs.iter().any(syncs));
+        let part = self.parts.iter().find(|(_, script)| script.jobs.iter().any(syncs));
         part.map_or(&replica.name, |(name, _)| name)
     }
 
@@ -156,32 +128,22 @@ impl<'a> Host<'a> {
     ) -> Result<Script, Error> {
         let mut read = |context: &mut Context, names: &[String]| {
             variables.insert("hostedprojects".into(), names.iter().collect::<Value>());
-            script::read(
-                context,
-                &repository.script.render(variables)?,
-                repository.upstream,
-            )
+            script::read(context, &repository.script.render(variables)?, repository.upstream)
         };
         let place = self.sources[0].place("hostedprojects");
-        let names = self
-            .sources
-            .iter()
-            .find_map(|file| file.fields.hostedprojects.as_deref())
-            .unwrap_or_default();
+        let names =
+            self.sources.iter().find_map(|file| file.fields.hostedprojects.as_deref()).unwrap_or_default();
         if names.is_empty() {
             context.report(&place, format_args!("{} has no `hostedprojects`", self.name));
         } else if names.len() > MAX_HOSTED_PROJECTS {
-            return Err(place.error(format_args!(
-                "the limit is {MAX_HOSTED_PROJECTS} `hostedprojects`"
-            )));
+            return Err(place.error(format_args!("the limit is {MAX_HOSTED_PROJECTS} `hostedprojects`")));
         }
         let mut unused = BTreeSet::new();
         let silent = &mut Context::new(context.files, false, &mut unused);
         let always = read(silent, &[])?;
         for name in names {
             let mut part = read(silent, std::slice::from_ref(name))?;
-            part.jobs
-                .retain(|job| !always.jobs.contains(job) || job.path.ends_with(&format!("/{name}")));
+            part.jobs.retain(|job| !always.jobs.contains(job) || job.path.ends_with(&format!("/{name}")));
             self.parts.push((name, part));
         }
         read(context, names)
@@ -198,10 +160,7 @@ impl<'a> Host<'a> {
         let mut jobs = Vec::new();
         for (name, _) in self.parts.iter().filter(|(_, part)| part.jobs.is_empty()) {
             let (place, upstream) = (self.sources[0].place(&format!("- {name}")), join(base, name));
-            let Some(path) = site
-                .path(&format!("/{name}/"))
-                .filter(|_| syntax::name(name).is_ok())
-            else {
+            let Some(path) = site.path(&format!("/{name}/")).filter(|_| syntax::name(name).is_ok()) else {
                 context.report(
                     &place,
                     format_args!("{name} not imported: found no rsync command or URL for it"),
@@ -217,16 +176,8 @@ impl<'a> Host<'a> {
                 let message = format_args!("no usable rsync command for {name}; assuming {upstream}");
                 context.report(&repository.script.find(name), message);
             }
-            let settings = Settings {
-                upstream,
-                ..Settings::default()
-            };
-            jobs.push(Job {
-                place,
-                path,
-                settings,
-                ..Job::default()
-            });
+            let settings = Settings { upstream, ..Settings::default() };
+            jobs.push(Job { place, path, settings, ..Job::default() });
         }
         jobs
     }
@@ -236,11 +187,7 @@ impl<'a> Host<'a> {
             let paths: Vec<_> = part.jobs.iter().map(|job| context.real(&job.path)).collect();
             for replica in &self.layout.replicas {
                 if paths.iter().any(|path| relative(path, &replica.path).is_some()) {
-                    self.topics.extend(
-                        part.topics
-                            .iter()
-                            .map(|topic| (topic.clone(), replica.name.clone())),
-                    );
+                    self.topics.extend(part.topics.iter().map(|topic| (topic.clone(), replica.name.clone())));
                 }
             }
         }
@@ -252,9 +199,7 @@ impl<'a> Host<'a> {
             Some(site) => Some(site.https_port.unwrap_or(0)),
             None => tls_setup.map(|enabled| if enabled { 443 } else { 0 }),
         };
-        self.tls = https
-            .filter(|port| *port != 0)
-            .map(|_| self.sources[0].place("tls_setup"));
+        self.tls = https.filter(|port| *port != 0).map(|_| self.sources[0].place("tls_setup"));
         let ports = [
             ("http_port", site.and_then(|site| site.http_port), 80),
             ("https_port", https, 443),
@@ -271,9 +216,8 @@ impl<'a> Host<'a> {
         for (place, line) in text.statements() {
             if let Some((_, class)) = line.split_once("dscp set ") {
                 let class = class.split([' ', ';']).next().unwrap_or_default();
-                let number = class
-                    .strip_prefix("0x")
-                    .map_or_else(|| class.parse(), |hex| u8::from_str_radix(hex, 16));
+                let number =
+                    class.strip_prefix("0x").map_or_else(|| class.parse(), |hex| u8::from_str_radix(hex, 16));
                 let setting = match number {
                     Ok(number) if number % 8 == 0 => format!("cs{}", number / 8).into(),
                     Ok(number) => i64::from(number).into(),

@@ -34,11 +34,7 @@ pub fn import_repository(inventory: &Inventory, files: &dyn Files) -> Result<Mig
     let mut variables = Vec::new();
     for (hostname, text) in &inventory.hosts {
         let short = format!("host_vars/{hostname}.yml");
-        let file = if files.resolve(&short).is_some() {
-            short
-        } else {
-            format!("host_vars/{hostname}.yaml")
-        };
+        let file = if files.resolve(&short).is_some() { short } else { format!("host_vars/{hostname}.yaml") };
         // A range such as `edge[1:9]` covers all names with its prefix, and a name may end with a port.
         let covers = |key: &String| match key.split_once('[') {
             Some((prefix, _)) => hostname.starts_with(prefix),
@@ -59,16 +55,9 @@ pub fn import_repository(inventory: &Inventory, files: &dyn Files) -> Result<Mig
         .chain(&groups)
         .any(|file| file.fields.hostedprojects.iter().flatten().next().is_some())
     {
-        return Err(Error::new(
-            IMPORT,
-            "found no host_vars file with `hostedprojects`",
-        ));
+        return Err(Error::new(IMPORT, "found no host_vars file with `hostedprojects`"));
     }
-    report_variables(
-        context,
-        &repository,
-        &Vec::from_iter(variables.iter().chain(&groups)),
-    );
+    report_variables(context, &repository, &Vec::from_iter(variables.iter().chain(&groups)));
     let mut hosts = Vec::new();
     for (hostname, own) in hostnames.into_iter().zip(&variables) {
         let sources = [own].into_iter().chain(groups.iter().rev()).collect();
@@ -103,31 +92,20 @@ fn open<'a>(context: &mut Context, inventory: &'a Inventory) -> Result<Repositor
         let Some(path) = paths.iter().find(|path| files.resolve(path).is_some()) else {
             return Ok(None);
         };
-        let content = files
-            .read(path)
-            .map_err(|reason| Error::new(IMPORT, format!("cannot read {path}: {reason}")))?;
+        let content =
+            files.read(path).map_err(|reason| Error::new(IMPORT, format!("cannot read {path}: {reason}")))?;
         Text::new(path, &content).map(Some)
     };
     let template = |name: &str| {
-        let text = find(&[
-            &format!("templates/{name}"),
-            &format!("templates/{name}.j2"),
-            &format!("files/{name}"),
-        ])?;
-        text.map(|text| Template::new(&text.file, &text.content))
-            .transpose()
+        let text =
+            find(&[&format!("templates/{name}"), &format!("templates/{name}.j2"), &format!("files/{name}")])?;
+        text.map(|text| Template::new(&text.file, &text.content)).transpose()
     };
     let mut schedule = None;
     for name in files.entries("files/cron.d").unwrap_or_default() {
         let text = find(&[&format!("files/cron.d/{name}")])?.unwrap_or_default();
-        for entry in cron::entries(&text)
-            .unwrap_or_default()
-            .into_iter()
-            .filter(|entry| entry.is_job)
-        {
-            match entry
-                .interval
-                .filter(|_| schedule.is_none() && entry.command.ends_with("update-mirror.sh"))
+        for entry in cron::entries(&text).unwrap_or_default().into_iter().filter(|entry| entry.is_job) {
+            match entry.interval.filter(|_| schedule.is_none() && entry.command.ends_with("update-mirror.sh"))
             {
                 Some(interval) => schedule = Some(interval),
                 None => context.report(&entry.place, "cron job not imported"),
@@ -170,11 +148,8 @@ fn group_vars(context: &mut Context) -> Result<Vec<VariableFile>, Error> {
 
 /// Reports each variable that is defined but unused, or used but undefined, once.
 fn report_variables(context: &mut Context, repository: &Repository, files: &[&VariableFile]) {
-    let mut seen: BTreeSet<_> = CONVERTED
-        .iter()
-        .chain(&["inventory_hostname"])
-        .map(|&name| name.to_owned())
-        .collect();
+    let mut seen: BTreeSet<_> =
+        CONVERTED.iter().chain(&["inventory_hostname"]).map(|&name| name.to_owned()).collect();
     for template in repository.templates() {
         for name in template.variables() {
             if seen.insert(name.clone()) && files.iter().all(|file| !file.values.contains_key(&name)) {
@@ -227,26 +202,18 @@ fn add_projects(
             if (&settings.upstream, &settings.include) != (&expected.upstream, &expected.include)
                 || !(own.is_empty() || replica.subtrees.is_empty())
             {
-                return Err(replica.place.error(format_args!(
-                    "the source or filters conflict with another job for /{project}/"
-                )));
+                return Err(replica
+                    .place
+                    .error(format_args!("the source or filters conflict with another job for /{project}/")));
             }
             document.add_project(context, replica, &shared);
             if own.is_empty() {
-                entries[index].extend(
-                    replica
-                        .subtrees
-                        .iter()
-                        .map(|subtree| format!("{project}/{subtree}")),
-                );
+                entries[index].extend(replica.subtrees.iter().map(|subtree| format!("{project}/{subtree}")));
                 entries[index].extend(replica.subtrees.is_empty().then(|| project.clone()));
                 continue;
             }
             let label = hosts[index].label(replica);
-            let mut variant = label
-                .strip_prefix(&format!("{project}-"))
-                .unwrap_or(label)
-                .to_owned();
+            let mut variant = label.strip_prefix(&format!("{project}-")).unwrap_or(label).to_owned();
             while *variants.entry(variant.clone()).or_insert_with(|| own.clone()) != own {
                 variant.push('_');
             }
@@ -262,11 +229,7 @@ fn add_nodes(context: &mut Context, document: &mut Document, hosts: &[Host], ent
     let label = |host: &Host| host.name.split('.').next().unwrap_or_default().to_owned();
     for (host, projects) in hosts.iter().zip(entries) {
         let unique = hosts.iter().filter(|other| label(other) == label(host)).count() == 1;
-        let mut name = if unique {
-            label(host)
-        } else {
-            host.name.replace('.', "-")
-        };
+        let mut name = if unique { label(host) } else { host.name.replace('.', "-") };
         while table(&mut document.file, &["node"]).contains_key(&name) {
             name.push('_');
         }
@@ -277,10 +240,7 @@ fn add_nodes(context: &mut Context, document: &mut Document, hosts: &[Host], ent
         host_vars::describe(context, document, &name, &host.sources);
         for (key, (place, setting)) in &host.serve {
             let same = |other: &Host| {
-                other
-                    .serve
-                    .get(key)
-                    .is_some_and(|(_, other)| other.to_string() == setting.to_string())
+                other.serve.get(key).is_some_and(|(_, other)| other.to_string() == setting.to_string())
             };
             let path = ["node", &name, "serve", key];
             document.offer(
@@ -294,9 +254,6 @@ fn add_nodes(context: &mut Context, document: &mut Document, hosts: &[Host], ent
     if hosts.iter().any(|host| host.lets_encrypt) {
         table(&mut document.file, &["acme"]);
     } else if let Some(place) = hosts.iter().find_map(|host| host.tls.as_ref()) {
-        context.report(
-            place,
-            "the inventory uses TLS; add an [acme] table to obtain certificates",
-        );
+        context.report(place, "the inventory uses TLS; add an [acme] table to obtain certificates");
     }
 }

@@ -55,14 +55,9 @@ pub fn known(context: &Context, jobs: &[Job], daemon: &Daemon) -> Known {
 
 pub fn arrange(context: &mut Context, jobs: &[Job], site: &Site, daemon: &Daemon) -> Result<Layout, Error> {
     let too_many = |place: &Place| {
-        place.error(format_args!(
-            "the limit is {MAX_ITEMS} commands, modules or directories"
-        ))
+        place.error(format_args!("the limit is {MAX_ITEMS} commands, modules or directories"))
     };
-    let places = jobs
-        .iter()
-        .map(|job| &job.place)
-        .chain(daemon.modules.iter().map(|module| &module.place));
+    let places = jobs.iter().map(|job| &job.place).chain(daemon.modules.iter().map(|module| &module.place));
     if let Some(place) = places.into_iter().nth(MAX_ITEMS) {
         return Err(too_many(place));
     }
@@ -76,24 +71,16 @@ pub fn arrange(context: &mut Context, jobs: &[Job], site: &Site, daemon: &Daemon
     }
 
     let modules = daemon.modules.iter().map(|module| (&module.path, &module.place));
-    let public: BTreeMap<_, _> = modules
-        .chain(routes.iter().map(|route| (&route.path, &route.place)))
-        .collect();
-    let public_root = root.as_ref().filter(|_| {
-        site.select("/")
-            .is_some_and(|location| location.blocker.is_none())
-    });
+    let public: BTreeMap<_, _> =
+        modules.chain(routes.iter().map(|route| (&route.path, &route.place))).collect();
+    let public_root =
+        root.as_ref().filter(|_| site.select("/").is_some_and(|location| location.blocker.is_none()));
     replicas.retain(|replica| {
         // An enclosing module does not override nginx's restrictions.
-        let in_root = root
-            .as_ref()
-            .is_some_and(|root| relative(&replica.path, root).is_some());
+        let in_root = root.as_ref().is_some_and(|root| relative(&replica.path, root).is_some());
         let contains = |path: &String| relative(&replica.path, path).is_some();
         let is_public = routes.iter().any(|route| contains(&route.path))
-            || known
-                .modules
-                .iter()
-                .any(|path| *path == replica.path || (contains(path) && !in_root))
+            || known.modules.iter().any(|path| *path == replica.path || (contains(path) && !in_root))
             || public_root == Some(&replica.path);
         if !is_public {
             context.report(
@@ -110,20 +97,13 @@ pub fn arrange(context: &mut Context, jobs: &[Job], site: &Site, daemon: &Daemon
             && routes.iter().any(|route| overlaps(&route.path));
         if !divided && Some(path) != root.as_ref() && !replicas.iter().any(|replica| overlaps(&replica.path))
         {
-            replicas.push(Replica {
-                place: place.clone(),
-                path: path.clone(),
-                ..Replica::default()
-            });
+            replicas.push(Replica { place: place.clone(), path: path.clone(), ..Replica::default() });
         }
     }
     replicas.retain(|Replica { place, path, .. }| {
         let is_private = context.files.is_private_directory(path);
         if is_private {
-            context.report(
-                place,
-                format_args!("{path} not imported: it is not world-readable"),
-            );
+            context.report(place, format_args!("{path} not imported: it is not world-readable"));
         }
         !is_private
     });
@@ -132,10 +112,7 @@ pub fn arrange(context: &mut Context, jobs: &[Job], site: &Site, daemon: &Daemon
         audit::exclusions(context, &mut replicas);
     }
     super::names::assign(&mut replicas, &routes, daemon);
-    let mut layout = Layout {
-        replicas,
-        aliases: Vec::new(),
-    };
+    let mut layout = Layout { replicas, aliases: Vec::new() };
     layout.add_routes(context, site, &routes);
     layout.add_modules(context, daemon);
     Ok(layout)
@@ -146,10 +123,7 @@ impl Replica {
     fn hide_private(&mut self, context: &mut Context, site: &Site, url: &str, directory: &str) {
         let base = format!("/{url}/").replace("//", "/");
         for location in &site.locations {
-            let below = location
-                .prefix
-                .strip_prefix(&base)
-                .filter(|below| !below.is_empty());
+            let below = location.prefix.strip_prefix(&base).filter(|below| !below.is_empty());
             let (Some(below), Some(blocker)) = (below, &location.blocker) else {
                 continue;
             };
@@ -158,11 +132,7 @@ impl Replica {
                 Pattern::Regex(_) => continue,
                 _ => format!("/{}", join(directory, below)),
             };
-            let caveat = if self.settings.include.is_empty() {
-                ""
-            } else {
-                " unless `include` matches"
-            };
+            let caveat = if self.settings.include.is_empty() { "" } else { " unless `include` matches" };
             let message = format!("{pattern} is excluded from {}{caveat}", self.name);
             context.report(blocker, format_args!("{message}; move it away before adopting"));
             if !self.private.contains(&pattern) {
@@ -184,12 +154,7 @@ impl Layout {
 
     fn add_alias(&mut self, place: &Place, protocol: &'static str, name: &str, target: String) {
         if name != target {
-            self.aliases.push(Alias {
-                place: place.clone(),
-                protocol,
-                name: name.into(),
-                target,
-            });
+            self.aliases.push(Alias { place: place.clone(), protocol, name: name.into(), target });
         }
     }
 
@@ -221,14 +186,9 @@ impl Layout {
             self.add_alias(&route.place, "http", &route.url, target);
         }
         for replica in self.replicas.iter().filter(|_| !site.locations.is_empty()) {
-            if routes
-                .iter()
-                .all(|route| relative(&replica.path, &route.path).is_none())
-            {
-                let message = format_args!(
-                    "all of {} becomes public over HTTP, at /{}/",
-                    replica.path, replica.name
-                );
+            if routes.iter().all(|route| relative(&replica.path, &route.path).is_none()) {
+                let message =
+                    format_args!("all of {} becomes public over HTTP, at /{}/", replica.path, replica.name);
                 context.report(&replica.place, message);
             }
         }
@@ -254,9 +214,7 @@ impl Layout {
                     Some((rest, Replica { name: project, .. })) => Some(format!(
                         "a module with several projects serves each under its name, so {rest}/ would move to {project}/"
                     )),
-                    None => contained
-                        .is_empty()
-                        .then(|| "it contains no imported project".into()),
+                    None => contained.is_empty().then(|| "it contains no imported project".into()),
                 };
                 if let Some(obstacle) = obstacle {
                     context.report(place, format_args!("module {name} not imported: {obstacle}"));
@@ -273,20 +231,12 @@ impl Layout {
                 self.add_alias(place, "rsync", name, "/".into());
             }
             if comment.is_some() {
-                context.report(
-                    place,
-                    format_args!("the comment of module {name} is not imported"),
-                );
+                context.report(place, format_args!("the comment of module {name} is not imported"));
             }
         }
-        for Module {
-            place, name, path, ..
-        } in &daemon.private
-        {
+        for Module { place, name, path, .. } in &daemon.private {
             for replica in &self.replicas {
-                let overlaps = relative(path, &replica.path)
-                    .or(relative(&replica.path, path))
-                    .is_some();
+                let overlaps = relative(path, &replica.path).or(relative(&replica.path, path)).is_some();
                 if overlaps && !path.is_empty() {
                     let project = &replica.name;
                     let message = format!("files of the restricted module {name} become public");

@@ -11,14 +11,8 @@ use std::collections::BTreeSet;
 /// Prefers the last segment of a URL, then a module's name. A name never hides another URL or module.
 pub fn assign(replicas: &mut [Replica], routes: &[Route], daemon: &Daemon) {
     let urls = routes.iter().map(|route| (route.url.as_str(), &route.path));
-    let public: Vec<_> = urls
-        .chain(
-            daemon
-                .modules
-                .iter()
-                .map(|module| (module.name.as_str(), &module.path)),
-        )
-        .collect();
+    let public: Vec<_> =
+        urls.chain(daemon.modules.iter().map(|module| (module.name.as_str(), &module.path))).collect();
     let mut taken: BTreeSet<_> = RESERVED.iter().map(|&name| name.to_owned()).collect();
     for replica in replicas {
         let mut own: Vec<_> = public
@@ -33,18 +27,10 @@ pub fn assign(replicas: &mut [Replica], routes: &[Route], daemon: &Daemon) {
         let base: String = base.trim_matches('-').chars().take(50).collect();
         let base = if base.is_empty() { "project".into() } else { base };
         let numbered = (2..).map(|number| format!("{base}-{number}"));
-        let mut candidates = own
-            .iter()
-            .map(|&name| name.to_owned())
-            .chain([base.clone()])
-            .chain(numbered);
+        let mut candidates = own.iter().map(|&name| name.to_owned()).chain([base.clone()]).chain(numbered);
         let hides = |name: &str| {
-            let mut others = public
-                .iter()
-                .filter(|(_, path)| relative(path, &replica.path).is_none());
-            routes
-                .iter()
-                .all(|route| route.url != name || route.path != replica.path)
+            let mut others = public.iter().filter(|(_, path)| relative(path, &replica.path).is_none());
+            routes.iter().all(|route| route.url != name || route.path != replica.path)
                 && (others.any(|(other, _)| relative(&other.to_lowercase(), &name.to_lowercase()).is_some())
                     || routes.iter().any(|route| relative(&route.url, name).is_some()))
         };

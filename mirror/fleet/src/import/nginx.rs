@@ -100,19 +100,14 @@ const HARMLESS: &[&str] = &[
 ];
 
 fn is_listed(names: &[&str], name: &str) -> bool {
-    names
-        .iter()
-        .any(|known| name == *known || (known.ends_with('_') && name.starts_with(known)))
+    names.iter().any(|known| name == *known || (known.ends_with('_') && name.starts_with(known)))
 }
 
 /// Whether an unconverted directive can keep clients from files.
 fn may_restrict(directive: &Directive) -> bool {
     match directive.name.as_str() {
         "if" => directive.block.iter().any(may_restrict),
-        "return" => directive
-            .arguments
-            .last()
-            .is_none_or(|url| url != "https://$host$request_uri"),
+        "return" => directive.arguments.last().is_none_or(|url| url != "https://$host$request_uri"),
         "try_files" => directive.value() != "$uri",
         name => name.ends_with("_pass") || !is_listed(HARMLESS, name),
     }
@@ -120,11 +115,7 @@ fn may_restrict(directive: &Directive) -> bool {
 
 fn compile(expression: &str, ignore_case: bool) -> Option<regex_lite::Regex> {
     let mut builder = regex_lite::RegexBuilder::new(expression);
-    builder
-        .case_insensitive(ignore_case)
-        .size_limit(64 << 10)
-        .build()
-        .ok()
+    builder.case_insensitive(ignore_case).size_limit(64 << 10).build().ok()
 }
 
 pub enum Pattern {
@@ -168,17 +159,9 @@ struct Scope {
 impl Site {
     /// A site that serves one directory.
     pub fn plain(place: Place, root: &str) -> Self {
-        let scope = Scope {
-            mapping: Some((String::new(), root.into())),
-            ..Scope::default()
-        };
+        let scope = Scope { mapping: Some((String::new(), root.into())), ..Scope::default() };
         let locations = vec![scope.location(&place, Pattern::Prefix { skips_regexes: false }, "", false)];
-        Self {
-            place,
-            locations,
-            follows_symlinks: true,
-            ..Self::default()
-        }
+        Self { place, locations, follows_symlinks: true, ..Self::default() }
     }
 
     /// `http` is the enclosing block, or an empty one.
@@ -187,9 +170,7 @@ impl Site {
         let mut site = Self {
             place: server.place.clone(),
             follows_symlinks: last("disable_symlinks").is_none_or(|directive| directive.value() == "off"),
-            access_log: last("access_log")
-                .filter(|log| log.value() != "off")
-                .map(|log| log.place.clone()),
+            access_log: last("access_log").filter(|log| log.value() != "off").map(|log| log.place.clone()),
             ..Self::default()
         };
         for listen in server.children("listen") {
@@ -201,23 +182,13 @@ impl Site {
                 );
             }
             let is_tls = listen.arguments.iter().any(|argument| argument == "ssl");
-            let slot = if is_tls {
-                &mut site.https_port
-            } else {
-                &mut site.http_port
-            };
+            let slot = if is_tls { &mut site.https_port } else { &mut site.http_port };
             if *slot.get_or_insert(port.parse().unwrap_or(80)) != port.parse().unwrap_or(80) {
-                context.report(
-                    &listen.place,
-                    format_args!("the additional port {port} is not imported"),
-                );
+                context.report(&listen.place, format_args!("the additional port {port} is not imported"));
             }
         }
         if !lists_directories(http, false) && !lists_directories(server, true) {
-            context.report(
-                &server.place,
-                "this server has no `autoindex`, but Stead lists every directory",
-            );
+            context.report(&server.place, "this server has no `autoindex`, but Stead lists every directory");
         }
         context.spend(&server.place, STEP * http.block.len())?;
         let mut unconverted = Vec::new();
@@ -242,9 +213,7 @@ impl Site {
     /// `extent` is that of the enclosing block.
     fn add_restrictions(&mut self, directives: &[&Directive], extent: &Extent) {
         for directive in directives {
-            let own = (directive.name == "rewrite")
-                .then(|| compile(directive.value(), false))
-                .flatten();
+            let own = (directive.name == "rewrite").then(|| compile(directive.value(), false)).flatten();
             self.restrictions.push(Restriction {
                 place: directive.place.clone(),
                 name: directive.name.clone(),
@@ -269,15 +238,8 @@ impl Site {
             inherited.restrict("handler", None);
             let mut unconverted = Vec::new();
             let scope = inherited.enter(context, block, prefix, &mut unconverted);
-            let has_own_path = block
-                .children("root")
-                .chain(block.children("alias"))
-                .next()
-                .is_some();
-            context.spend(
-                &block.place,
-                STEP + scope.mapping.as_ref().map_or(0, |(_, path)| path.len()),
-            )?;
+            let has_own_path = block.children("root").chain(block.children("alias")).next().is_some();
+            context.spend(&block.place, STEP + scope.mapping.as_ref().map_or(0, |(_, path)| path.len()))?;
             let is_regex = modifier.starts_with('~');
             let regex = is_regex.then(|| compile(prefix, modifier == "~*")).flatten();
             let extent = match &regex {
@@ -294,10 +256,7 @@ impl Site {
                 "~" | "~*" => {
                     if has_own_path
                         || block.children("location").next().is_some()
-                        || scope
-                            .blockers
-                            .iter()
-                            .any(|blocker| !outer.blockers.contains(blocker))
+                        || scope.blockers.iter().any(|blocker| !outer.blockers.contains(blocker))
                     {
                         let message =
                             "regular expression not imported: matching files in a project become public";
@@ -309,12 +268,9 @@ impl Site {
                         _ => continue,
                     }
                 }
-                _ => Pattern::Prefix {
-                    skips_regexes: modifier == "^~",
-                },
+                _ => Pattern::Prefix { skips_regexes: modifier == "^~" },
             };
-            self.locations
-                .push(scope.location(&block.place, pattern, prefix, has_own_path));
+            self.locations.push(scope.location(&block.place, pattern, prefix, has_own_path));
             self.add_locations(context, block, &scope)?;
         }
         Ok(())
@@ -322,18 +278,12 @@ impl Site {
 
     /// A location with its own `root` or `alias` hides the directory that its parent would serve there.
     fn add_overlays(&mut self, context: &mut Context) -> Result<(), Error> {
-        let prefixes = || {
-            self.locations
-                .iter()
-                .filter(|location| !matches!(location.pattern, Pattern::Regex(_)))
-        };
+        let prefixes =
+            || self.locations.iter().filter(|location| !matches!(location.pattern, Pattern::Regex(_)));
         for location in prefixes().filter(|location| location.has_own_path && location.prefix != "/") {
             context.spend(&location.place, self.locations.len())?;
             let parents = prefixes().filter_map(|parent| {
-                let rest = location
-                    .prefix
-                    .strip_prefix(&parent.prefix)
-                    .filter(|rest| !rest.is_empty())?;
+                let rest = location.prefix.strip_prefix(&parent.prefix).filter(|rest| !rest.is_empty())?;
                 Some((parent.path.as_ref()?, rest))
             });
             let Some((path, rest)) = parents.min_by_key(|(_, rest)| rest.len()) else {
@@ -341,12 +291,7 @@ impl Site {
             };
             let hidden = context.real(&format!("{path}{rest}"));
             let exists = context.files.resolve(&hidden).is_some() || context.files.entries(&hidden).is_some();
-            if exists
-                && location
-                    .path
-                    .as_ref()
-                    .is_none_or(|own| context.real(own) != hidden)
-            {
+            if exists && location.path.as_ref().is_none_or(|own| context.real(own) != hidden) {
                 self.restrictions.push(Restriction {
                     place: location.place.clone(),
                     name: "location".into(),
@@ -368,11 +313,7 @@ impl Site {
             })
             .max_by_key(|location| location.prefix.len())?;
         // A rule for a directory that does not match its files affects only the index page.
-        let file = if url.ends_with('/') {
-            format!("{url}file")
-        } else {
-            url.into()
-        };
+        let file = if url.ends_with('/') { format!("{url}file") } else { url.into() };
         let regex = all()
             .filter(|_| !matches!(longest.pattern, Pattern::Prefix { skips_regexes: true }))
             .find(|location| matches!(&location.pattern, Pattern::Regex(regex) if regex.is_match(&file)));
@@ -382,11 +323,7 @@ impl Site {
     /// The file or directory behind a URL path, regardless of access rules.
     pub fn path(&self, url: &str) -> Option<String> {
         let location = self.select(url)?;
-        Some(format!(
-            "{}{}",
-            location.path.as_ref()?,
-            url.strip_prefix(&location.prefix)?
-        ))
+        Some(format!("{}{}", location.path.as_ref()?, url.strip_prefix(&location.prefix)?))
     }
 }
 
@@ -399,10 +336,7 @@ fn lists_directories(block: &Directive, recursive: bool) -> bool {
 
 impl Scope {
     fn location(&self, place: &Place, pattern: Pattern, prefix: &str, has_own_path: bool) -> Location {
-        let mapping = self
-            .mapping
-            .as_ref()
-            .filter(|_| !matches!(pattern, Pattern::Regex(_)));
+        let mapping = self.mapping.as_ref().filter(|_| !matches!(pattern, Pattern::Regex(_)));
         Location {
             place: place.clone(),
             pattern,
@@ -415,8 +349,7 @@ impl Scope {
 
     fn restrict(&mut self, kind: &str, place: Option<&Place>) {
         self.blockers.retain(|(name, _)| name != kind);
-        self.blockers
-            .extend(place.map(|place| (kind.into(), place.clone())));
+        self.blockers.extend(place.map(|place| (kind.into(), place.clone())));
     }
 
     /// Applies the directives of a block, and reports those without an equivalent.
@@ -429,17 +362,11 @@ impl Scope {
         unconverted: &mut Vec<&'a Directive>,
     ) -> Self {
         // A block's own `allow` and `deny` rules replace the inherited ones, and the first match wins.
-        let mut rules = block
-            .block
-            .iter()
-            .filter(|rule| rule.name == "allow" || rule.name == "deny")
-            .peekable();
+        let mut rules =
+            block.block.iter().filter(|rule| rule.name == "allow" || rule.name == "deny").peekable();
         if rules.peek().is_some() {
             let general = rules.find(|rule| ["all", "0.0.0.0/0"].contains(&rule.value()));
-            self.restrict(
-                "deny",
-                general.filter(|rule| rule.name == "deny").map(|rule| &rule.place),
-            );
+            self.restrict("deny", general.filter(|rule| rule.name == "deny").map(|rule| &rule.place));
         }
         for directive in &block.block {
             let (name, value, place) = (directive.name.as_str(), directive.value(), &directive.place);

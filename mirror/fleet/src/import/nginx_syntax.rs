@@ -38,12 +38,7 @@ pub fn parse(context: &mut Context, text: &Text) -> Result<Vec<Directive>, Error
 impl<'a> Parser<'a> {
     fn new(text: &'a Text, main: &'a str) -> Self {
         let chars = text.content.chars().peekable();
-        Self {
-            text,
-            main,
-            chars,
-            line: 0,
-        }
+        Self { text, main, chars, line: 0 }
     }
 
     fn next(&mut self) -> Option<char> {
@@ -92,9 +87,8 @@ impl<'a> Parser<'a> {
                 }
                 (Some('}'), None) if opened.is_some() => return Ok(directives),
                 (None, None) => {
-                    return opened.map_or(Ok(directives), |start| {
-                        Err(start.error("the closing } is missing"))
-                    });
+                    return opened
+                        .map_or(Ok(directives), |start| Err(start.error("the closing } is missing")));
                 }
                 (Some(c @ (';' | '{' | '}')), None) => {
                     return Err(place.error(format_args!("unexpected {c}")));
@@ -105,12 +99,7 @@ impl<'a> Parser<'a> {
                 }
                 (Some(first), None) => {
                     let name = self.word(first, &place)?;
-                    current = Some(Directive {
-                        place,
-                        name,
-                        arguments: Vec::new(),
-                        block: Vec::new(),
-                    });
+                    current = Some(Directive { place, name, arguments: Vec::new(), block: Vec::new() });
                 }
             }
         }
@@ -124,10 +113,7 @@ impl<'a> Parser<'a> {
             if quote.is_none() && self.chars.peek().is_none_or(ends) {
                 return Ok(word);
             }
-            match self
-                .next()
-                .ok_or_else(|| place.error("the closing quote is missing"))?
-            {
+            match self.next().ok_or_else(|| place.error("the closing quote is missing"))? {
                 c if Some(c) == quote => return Ok(word),
                 '\\' => word.push(self.chars.next_if(|c| "\"'\\".contains(*c)).unwrap_or('\\')),
                 c => word.push(c),

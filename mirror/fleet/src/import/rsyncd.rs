@@ -88,10 +88,7 @@ struct Parser {
 pub fn read(context: &mut Context, text: &Text) -> Result<Daemon, Error> {
     let mut parser = Parser::default();
     parser.parse(context, text, 0)?;
-    let mut daemon = Daemon {
-        port: parser.port,
-        ..Daemon::default()
-    };
+    let mut daemon = Daemon { port: parser.port, ..Daemon::default() };
     for (place, name, mut parameters) in parser.sections.into_values() {
         context.spend(&place, STEP * parser.defaults.len())?;
         // A later [global] section also applies to earlier modules.
@@ -102,14 +99,10 @@ pub fn read(context: &mut Context, text: &Text) -> Result<Daemon, Error> {
         let value = |key: &str| parameters.get(key).map(|(_, _, value)| value.clone());
         let path = value("path").filter(|path| path.starts_with('/') && !path.contains(['%', '$']));
         let path = context.real(&path.unwrap_or_default());
-        if let Some((_, (place, parameter, _))) = parameters
-            .iter()
-            .find(|(key, (_, _, value))| restricts(key, value))
+        if let Some((_, (place, parameter, _))) =
+            parameters.iter().find(|(key, (_, _, value))| restricts(key, value))
         {
-            context.report(
-                place,
-                format_args!("module {name} not imported: `{parameter}` restricts it"),
-            );
+            context.report(place, format_args!("module {name} not imported: `{parameter}` restricts it"));
             daemon.private.push(Module {
                 place: place.clone(),
                 name,
@@ -120,10 +113,7 @@ pub fn read(context: &mut Context, text: &Text) -> Result<Daemon, Error> {
             continue;
         }
         if path.is_empty() {
-            context.report(
-                &place,
-                format_args!("module {name} not imported: it has no fixed directory"),
-            );
+            context.report(&place, format_args!("module {name} not imported: it has no fixed directory"));
             continue;
         }
         let mut restrictions = Vec::new();
@@ -144,21 +134,11 @@ pub fn read(context: &mut Context, text: &Text) -> Result<Daemon, Error> {
                 restrictions.push(Restriction {
                     place: place.clone(),
                     name: parameter.clone(),
-                    extent: if is_plain {
-                        Extent::Excluded(words)
-                    } else {
-                        Extent::Prefix(String::new())
-                    },
+                    extent: if is_plain { Extent::Excluded(words) } else { Extent::Prefix(String::new()) },
                 });
             }
         }
-        daemon.modules.push(Module {
-            place,
-            name,
-            path,
-            comment: value("comment"),
-            restrictions,
-        });
+        daemon.modules.push(Module { place, name, path, comment: value("comment"), restrictions });
     }
     Ok(daemon)
 }
@@ -168,9 +148,7 @@ fn is_no(value: &str) -> bool {
 }
 
 fn restricts(key: &str, value: &str) -> bool {
-    let everyone = value
-        .split([' ', ',', '\t'])
-        .any(|host| host == "*" || host.ends_with("/0"));
+    let everyone = value.split([' ', ',', '\t']).any(|host| host == "*" || host.ends_with("/0"));
     match key {
         "authusers" => true,
         "hostsallow" => !everyone,
@@ -187,29 +165,22 @@ impl Parser {
         for (place, line) in text.statements() {
             place.check_depth(depth)?;
             if let Some(header) = line.strip_prefix('[') {
-                let (name, _) = header
-                    .split_once(']')
-                    .ok_or_else(|| place.error("the closing ] is missing"))?;
+                let (name, _) =
+                    header.split_once(']').ok_or_else(|| place.error("the closing ] is missing"))?;
                 let name = name.split_whitespace().collect::<Vec<_>>().join(" ");
                 self.current = Some(name.to_lowercase()).filter(|key| key != "global");
                 if let Some(key) = self.current.clone() {
                     context.spend(
                         &place,
-                        self.defaults
-                            .values()
-                            .map(|(_, _, value)| STEP + value.len())
-                            .sum(),
+                        self.defaults.values().map(|(_, _, value)| STEP + value.len()).sum(),
                     )?;
-                    self.sections
-                        .entry(key)
-                        .or_insert((place, name, self.defaults.clone()));
+                    self.sections.entry(key).or_insert((place, name, self.defaults.clone()));
                 }
             } else if let Some(directive) = line.strip_prefix('&') {
                 self.include(context, &place, directive, depth)?;
             } else {
-                let (name, value) = line
-                    .split_once('=')
-                    .ok_or_else(|| place.error("expected NAME = VALUE"))?;
+                let (name, value) =
+                    line.split_once('=').ok_or_else(|| place.error("expected NAME = VALUE"))?;
                 let (name, value) = (name.trim().to_lowercase(), value.trim());
                 // A no-break space in `auth users` must not make a module public.
                 let key = name.replace(char::is_whitespace, "");
@@ -242,13 +213,7 @@ impl Parser {
             pattern = format!("{}/*.{extension}", pattern.trim_end_matches('/'));
         }
         for text in context.include(place, &pattern)? {
-            context.spend(
-                place,
-                self.defaults
-                    .values()
-                    .map(|(_, _, value)| STEP + value.len())
-                    .sum(),
-            )?;
+            context.spend(place, self.defaults.values().map(|(_, _, value)| STEP + value.len()).sum())?;
             let outer = isolated.then(|| (self.defaults.clone(), self.current.take()));
             self.parse(context, &text, depth + 1)?;
             if let Some(outer) = outer {

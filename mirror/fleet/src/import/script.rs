@@ -74,10 +74,7 @@ struct Interpreter<'a, 'b> {
 pub fn read(context: &mut Context, text: &Text, upstream: Option<&str>) -> Result<Script, Error> {
     let mut this = Interpreter {
         context,
-        script: Script {
-            hub: upstream.map(String::from),
-            ..Script::default()
-        },
+        script: Script { hub: upstream.map(String::from), ..Script::default() },
         variables: Variables::default(),
         functions: BTreeMap::new(),
         active: BTreeSet::new(),
@@ -91,23 +88,15 @@ pub fn read(context: &mut Context, text: &Text, upstream: Option<&str>) -> Resul
         Some(entries) => this.run_cron(entries)?,
         None => this.run_text(text, 0)?,
     }
-    for (name, (commands, range)) in this
-        .functions
-        .iter()
-        .filter(|(name, _)| !this.called.contains(*name))
-    {
-        for command in commands[range.clone()]
-            .iter()
-            .filter(|command| file_name(&command.words[0]) == "rsync")
+    for (name, (commands, range)) in this.functions.iter().filter(|(name, _)| !this.called.contains(*name)) {
+        for command in
+            commands[range.clone()].iter().filter(|command| file_name(&command.words[0]) == "rsync")
         {
             let message = format_args!("rsync command not imported: found no call of the function {name}");
             this.context.report(&command.place, message);
         }
     }
-    let hub = this
-        .variables
-        .get("UPSTREAM")
-        .map(|host| format!("rsync://{}", host.concat()));
+    let hub = this.variables.get("UPSTREAM").map(|host| format!("rsync://{}", host.concat()));
     this.script.hub = this.script.hub.or(hub.filter(|hub| is_known(hub)));
     Ok(this.script)
 }
@@ -119,22 +108,14 @@ impl Interpreter<'_, '_> {
 
     /// As a variable, the working directory becomes unknown after a branch that changes it.
     fn set_directory(&mut self, path: Option<String>) {
-        self.variables
-            .set("PWD", vec![path.unwrap_or_else(|| "$PWD".into())]);
+        self.variables.set("PWD", vec![path.unwrap_or_else(|| "$PWD".into())]);
     }
 
     fn change_directory(&mut self, arguments: &[String]) {
-        let target = arguments
-            .iter()
-            .find(|word| !word.starts_with('-'))
-            .and_then(|path| {
-                let base = if path.starts_with('/') {
-                    String::new()
-                } else {
-                    self.directory()?
-                };
-                Some(self.context.real(&format!("{base}/{path}")))
-            });
+        let target = arguments.iter().find(|word| !word.starts_with('-')).and_then(|path| {
+            let base = if path.starts_with('/') { String::new() } else { self.directory()? };
+            Some(self.context.real(&format!("{base}/{path}")))
+        });
         // Subshells are not tracked, so a path that does not exist is probably wrong.
         self.set_directory(target.filter(|path| self.context.files.entries(path).is_some()));
     }
@@ -146,13 +127,9 @@ impl Interpreter<'_, '_> {
             (self.schedule, self.in_cron) = (entry.interval, true);
             self.run_inline(&entry.place, &entry.command, 0)?;
             if entry.is_job && self.script.jobs.len() == before {
-                self.context.report(
-                    &entry.place,
-                    "cron job not imported: found no usable rsync command",
-                );
+                self.context.report(&entry.place, "cron job not imported: found no usable rsync command");
             } else if entry.is_job && entry.interval.is_none() {
-                self.context
-                    .report(&entry.place, "schedule not imported; the default is 4h");
+                self.context.report(&entry.place, "schedule not imported; the default is 4h");
             }
         }
         Ok(())
@@ -216,10 +193,8 @@ impl Interpreter<'_, '_> {
         let mut expanded = Vec::new();
         for word in words {
             let fields = self.variables.words(word);
-            self.context.spend(
-                place,
-                word.len() + fields.iter().map(|field| field.len() + 16).sum::<usize>(),
-            )?;
+            self.context
+                .spend(place, word.len() + fields.iter().map(|field| field.len() + 16).sum::<usize>())?;
             expanded.extend(fields);
         }
         Ok(expanded)
@@ -227,27 +202,18 @@ impl Interpreter<'_, '_> {
 
     /// Returns false if the word is not an assignment.
     fn assign(&mut self, place: &Place, word: &str) -> Result<bool, Error> {
-        let Some((target, value)) = word
-            .split_once('=')
-            .filter(|(name, _)| is_name(name.trim_end_matches('+')))
+        let Some((target, value)) =
+            word.split_once('=').filter(|(name, _)| is_name(name.trim_end_matches('+')))
         else {
             return Ok(false);
         };
         let name = target.trim_end_matches('+');
-        let old = self
-            .variables
-            .get(name)
-            .filter(|_| name != target)
-            .unwrap_or_default()
-            .to_vec();
+        let old = self.variables.get(name).filter(|_| name != target).unwrap_or_default().to_vec();
         let new = match value.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')) {
             Some(body) => [old, self.expand(place, &shell::elements(place, body)?)?].concat(),
             None => vec![old.concat() + &self.variables.scalar(value)],
         };
-        self.context.spend(
-            place,
-            word.len() + new.iter().map(|field| field.len() + 16).sum::<usize>(),
-        )?;
+        self.context.spend(place, word.len() + new.iter().map(|field| field.len() + 16).sum::<usize>())?;
         // An option that any branch appends counts, so appending does not make a value unknown.
         if name != target {
             self.variables.unset(name);
@@ -257,14 +223,8 @@ impl Interpreter<'_, '_> {
     }
 
     fn simple_command(&mut self, place: &Place, mut words: &[String], depth: usize) -> Result<(), Error> {
-        if words
-            .iter()
-            .any(|word| word.contains("$(rsync ") || word.contains("`rsync "))
-        {
-            self.context.report(
-                place,
-                "rsync command not imported: it is in a command substitution",
-            );
+        if words.iter().any(|word| word.contains("$(rsync ") || word.contains("`rsync ")) {
+            self.context.report(place, "rsync command not imported: it is in a command substitution");
         }
         while let [first, rest @ ..] = words
             && (DECLARATIONS.contains(&first.as_str())
@@ -285,10 +245,9 @@ impl Interpreter<'_, '_> {
             }
             ("." | "source", [path, ..]) => match self.context.read(place, &beside(&place.file, path)) {
                 Ok(text) => self.run_text(&text, depth)?,
-                Err(_) => self.context.report(
-                    place,
-                    format_args!("cannot read {path}; its settings are not imported"),
-                ),
+                Err(_) => self
+                    .context
+                    .report(place, format_args!("cannot read {path}; its settings are not imported")),
             },
             ("cd", _) => self.change_directory(arguments),
             ("pushd", _) => {
@@ -300,11 +259,7 @@ impl Interpreter<'_, '_> {
                 self.set_directory(previous);
             }
             ("shift", []) => {
-                _ = self
-                    .variables
-                    .arguments
-                    .as_mut()
-                    .map(|list| list.drain(..list.len().min(1)).count())
+                _ = self.variables.arguments.as_mut().map(|list| list.drain(..list.len().min(1)).count())
             }
             (name, _) if BYSTANDERS.contains(&name) => {}
             _ => self.execute(place, &words, depth)?,
@@ -353,23 +308,14 @@ impl Interpreter<'_, '_> {
                 return Ok(());
             }
         }
-        if words
-            .iter()
-            .any(|word| word.starts_with("rsync://") || file_name(word).starts_with("ftpsync"))
-        {
-            self.context.report(
-                place,
-                "command not imported: only plain rsync commands are converted",
-            );
+        if words.iter().any(|word| word.starts_with("rsync://") || file_name(word).starts_with("ftpsync")) {
+            self.context.report(place, "command not imported: only plain rsync commands are converted");
         }
         Ok(())
     }
 
     fn add_job(&mut self, place: &Place, arguments: &[String]) {
-        let host = self
-            .variables
-            .get("UPSTREAM")
-            .map_or_else(|| "$UPSTREAM".into(), <[String]>::concat);
+        let host = self.variables.get("UPSTREAM").map_or_else(|| "$UPSTREAM".into(), <[String]>::concat);
         let prefix = format!("rsync://{host}/");
         let rebase = |word: &String| match (&self.script.hub, word.strip_prefix(&prefix)) {
             (Some(hub), Some(rest)) => format!("{hub}/{rest}"),
@@ -382,9 +328,7 @@ impl Interpreter<'_, '_> {
                 job.settings.schedule = self.schedule;
                 self.script.jobs.push(job);
             }
-            Err(reason) => self
-                .context
-                .report(place, format_args!("rsync command not imported: {reason}")),
+            Err(reason) => self.context.report(place, format_args!("rsync command not imported: {reason}")),
         }
     }
 }

@@ -45,10 +45,7 @@ pub fn import_server(server: &Server, files: &dyn Files) -> Result<Migration, Er
         }
         jobs.extend(found);
     }
-    let daemon = server
-        .rsyncd
-        .as_ref()
-        .map(|path| rsyncd::read(context, &read(path)?));
+    let daemon = server.rsyncd.as_ref().map(|path| rsyncd::read(context, &read(path)?));
     let daemon = daemon.transpose()?.unwrap_or_default();
     let site = match &server.nginx {
         Some(path) => {
@@ -74,13 +71,8 @@ pub fn import_server(server: &Server, files: &dyn Files) -> Result<Migration, Er
     if let Some(place) = &site.access_log {
         document.offer(context, place, &["serve", "access_log"], true);
     }
-    let is_public = site
-        .select("/robots.txt")
-        .is_some_and(|location| location.blocker.is_none());
-    if let Some(path) = site
-        .path("/robots.txt")
-        .filter(|path| is_public && files.resolve(path).is_some())
-    {
+    let is_public = site.select("/robots.txt").is_some_and(|location| location.blocker.is_none());
+    if let Some(path) = site.path("/robots.txt").filter(|path| is_public && files.resolve(path).is_some()) {
         match read(&path) {
             Ok(text) => document.offer(context, &site.place, &["serve", "robots"], text.content),
             Err(error) => context.report(&site.place, format_args!("/robots.txt not imported: {error}")),
@@ -90,46 +82,25 @@ pub fn import_server(server: &Server, files: &dyn Files) -> Result<Migration, Er
 }
 
 fn add_project(context: &mut Context, document: &mut Document, mut replica: Replica, base: Option<&str>) {
-    let Replica {
-        place,
-        name,
-        path,
-        settings,
-        subtrees,
-        private,
-        ..
-    } = &mut replica;
+    let Replica { place, name, path, settings, subtrees, private, .. } = &mut replica;
     let is_unknown = settings.upstream.is_empty();
     if is_unknown {
         settings.upstream = join(base.unwrap_or(PLACEHOLDER), name);
-        context.report(
-            place,
-            format_args!("no command syncs {path}; assuming {}", settings.upstream),
-        );
+        context.report(place, format_args!("no command syncs {path}; assuming {}", settings.upstream));
     }
     // Without nodes, filters select the subtrees.
     let mut levels = BTreeSet::new();
     for subtree in subtrees.iter().map(|subtree| format!("/{subtree}/")) {
-        levels.extend(
-            subtree
-                .match_indices('/')
-                .map(|(end, _)| subtree[..=end].to_owned()),
-        );
+        levels.extend(subtree.match_indices('/').map(|(end, _)| subtree[..=end].to_owned()));
     }
     let is_selected = |level: &String| subtrees.iter().any(|subtree| subtree == level.trim_matches('/'));
-    settings.exclude.extend(
-        levels
-            .iter()
-            .filter(|level| !is_selected(level))
-            .map(|level| format!("{level}*")),
-    );
+    settings
+        .exclude
+        .extend(levels.iter().filter(|level| !is_selected(level)).map(|level| format!("{level}*")));
     settings.include.extend(levels.into_iter().skip(1));
 
     let entries = context.files.entries(path).unwrap_or_default();
-    let lists: Vec<_> = entries
-        .iter()
-        .filter(|name| name.starts_with("fullfiletimelist-"))
-        .collect();
+    let lists: Vec<_> = entries.iter().filter(|name| name.starts_with("fullfiletimelist-")).collect();
     if let [list] = lists[..] {
         settings.freshness_file.get_or_insert_with(|| list.clone());
     }

@@ -56,10 +56,7 @@ pub fn parse(text: &Text) -> Result<Vec<Command>, Error> {
                     }
                     _ => {
                         open = !PREFIXES.contains(&word.as_str());
-                        commands.push(Command {
-                            place,
-                            words: vec![word],
-                        });
+                        commands.push(Command { place, words: vec![word] });
                     }
                 }
             }
@@ -95,12 +92,7 @@ impl Lexer<'_> {
                 _ if Some(c) == inner => _ = open.pop(),
                 _ if inner == Some('\'') => {}
                 '\\' => {
-                    word.extend(
-                        self.next()
-                            .filter(|c| *c != '\n')
-                            .into_iter()
-                            .flat_map(|c| ['\\', c]),
-                    );
+                    word.extend(self.next().filter(|c| *c != '\n').into_iter().flat_map(|c| ['\\', c]));
                     continue;
                 }
                 '#' if inner == Some(')') && word.ends_with([' ', '\t', '\n', '(']) => {

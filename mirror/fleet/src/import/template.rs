@@ -20,10 +20,7 @@ impl Template {
     pub fn new(file: &str, content: &str) -> Result<Self, Error> {
         let source = Text::new(file, content)?;
         let mut environment = Environment::new();
-        let syntax = SyntaxConfig::builder()
-            .trim_blocks(true)
-            .keep_trailing_newline(true)
-            .build();
+        let syntax = SyntaxConfig::builder().trim_blocks(true).keep_trailing_newline(true).build();
         environment.set_syntax(syntax.map_err(|error| failure(&source, &error))?);
         environment.set_fuel(Some(FUEL));
         environment.set_recursion_limit(100);
@@ -44,9 +41,8 @@ impl Template {
     /// The variables that the template reads.
     pub fn variables(&self) -> BTreeSet<String> {
         let template = self.environment.get_template("main").into_iter();
-        let mut names: BTreeSet<_> = template
-            .flat_map(|template| template.undeclared_variables(false))
-            .collect();
+        let mut names: BTreeSet<_> =
+            template.flat_map(|template| template.undeclared_variables(false)).collect();
         for (name, _) in self.environment.globals() {
             names.remove(name);
         }
@@ -79,22 +75,12 @@ impl Template {
             }
         }
         let file = self.source.file.clone();
-        Ok(Text {
-            file,
-            content,
-            origins,
-        })
+        Ok(Text { file, content, origins })
     }
 }
 
 fn failure(source: &Text, error: &minijinja::Error) -> Error {
-    let detail = error
-        .detail()
-        .map(|detail| format!(": {detail}"))
-        .unwrap_or_default();
+    let detail = error.detail().map(|detail| format!(": {detail}")).unwrap_or_default();
     let place = source.place(error.line().unwrap_or(1).saturating_sub(1));
-    place.error(format_args!(
-        "cannot render the template: {}{detail}",
-        error.kind()
-    ))
+    place.error(format_args!("cannot render the template: {}{detail}", error.kind()))
 }

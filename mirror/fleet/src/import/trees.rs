@@ -26,25 +26,18 @@ pub fn synced(context: &mut Context, jobs: &[Job], root: Option<&str>, modules: 
 
     let mut replicas = Vec::<Replica>::new();
     for (path, job) in &latest {
-        job.dropped
+        job.dropped.iter().for_each(|message| context.report(&job.place, message));
+        if replicas
             .iter()
-            .for_each(|message| context.report(&job.place, message));
-        if replicas.iter().any(|replica| {
-            replica
-                .subtrees
-                .iter()
-                .any(|subtree| join(&replica.path, subtree) == *path)
-        }) {
+            .any(|replica| replica.subtrees.iter().any(|subtree| join(&replica.path, subtree) == *path))
+        {
             continue;
         }
         // In an inventory, a URL's first segment is the project. On a host, only a module implies a parent.
         let top = root
             .filter(|_| !context.on_host)
             .and_then(|root| Some(join(root, relative(path, root)?.split('/').next()?)));
-        let mut parents = top
-            .iter()
-            .chain(modules)
-            .filter(|parent| Some(parent.as_str()) != root);
+        let mut parents = top.iter().chain(modules).filter(|parent| Some(parent.as_str()) != root);
         let grouped = parents.find_map(|parent| group(context, &latest, jobs, parent, path));
         replicas.push(grouped.unwrap_or_else(|| Replica {
             place: job.place.clone(),
@@ -71,10 +64,7 @@ pub fn synced(context: &mut Context, jobs: &[Job], root: Option<&str>, modules: 
                     format_args!("{rest} becomes freshness.file; it must change with every update"),
                 );
             }
-            _ => context.report(
-                &job.place,
-                format_args!("{path} not imported: it is a single file"),
-            ),
+            _ => context.report(&job.place, format_args!("{path} not imported: it is a single file")),
         }
     }
     replicas
@@ -90,22 +80,11 @@ fn group(
 ) -> Option<Replica> {
     relative(path, parent).filter(|rest| !rest.is_empty())?;
     let (mut subtrees, mut anchored, mut common) = (Vec::new(), Vec::new(), None);
-    for (subtree, job) in latest
-        .iter()
-        .filter_map(|(path, job)| Some((relative(path, parent)?, job)))
-    {
+    for (subtree, job) in latest.iter().filter_map(|(path, job)| Some((relative(path, parent)?, job))) {
         let upstream = job.settings.upstream.strip_suffix(&format!("/{subtree}"))?;
-        let (own, exclude): (Vec<_>, _) = job
-            .settings
-            .exclude
-            .iter()
-            .cloned()
-            .partition(|pattern| pattern.starts_with('/'));
-        let settings = Settings {
-            upstream: upstream.into(),
-            exclude,
-            ..job.settings.clone()
-        };
+        let (own, exclude): (Vec<_>, _) =
+            job.settings.exclude.iter().cloned().partition(|pattern| pattern.starts_with('/'));
+        let settings = Settings { upstream: upstream.into(), exclude, ..job.settings.clone() };
         if !settings.include.is_empty() || *common.get_or_insert_with(|| settings.clone()) != settings {
             return None;
         }
@@ -114,25 +93,16 @@ fn group(
     }
     let mut settings = common?;
     settings.exclude.extend(anchored);
-    syntax::upstream(&settings.upstream)
-        .and(syntax::disjoint(&subtrees))
-        .ok()?;
+    syntax::upstream(&settings.upstream).and(syntax::disjoint(&subtrees)).ok()?;
     // A sync would delete any other content of the parent.
     let is_synced = |name: &String| {
-        jobs.iter()
-            .any(|job| relative(&context.real(&job.path), &join(parent, name)).is_some())
+        jobs.iter().any(|job| relative(&context.real(&job.path), &join(parent, name)).is_some())
     };
-    context
-        .files
-        .entries(parent)
-        .unwrap_or_default()
-        .iter()
-        .all(is_synced)
-        .then(|| Replica {
-            place: latest[path].place.clone(),
-            path: parent.into(),
-            settings,
-            subtrees,
-            ..Replica::default()
-        })
+    context.files.entries(parent).unwrap_or_default().iter().all(is_synced).then(|| Replica {
+        place: latest[path].place.clone(),
+        path: parent.into(),
+        settings,
+        subtrees,
+        ..Replica::default()
+    })
 }

@@ -12,17 +12,8 @@ const MAX_ALIASES: usize = 5000;
 /// No valid alias is longer.
 const MAX_PATH_BYTES: usize = 500;
 /// The first path segments that edges and the redirector use themselves.
-const ROUTES: &[&str] = &[
-    ".well-known",
-    "_stead",
-    "api",
-    "edge",
-    "metalink",
-    "mirrorlist",
-    "robots.txt",
-    "status",
-    "trigger",
-];
+const ROUTES: &[&str] =
+    &[".well-known", "_stead", "api", "edge", "metalink", "mirrorlist", "robots.txt", "status", "trigger"];
 
 /// Additional public names of projects and their directories. Each value is `PROJECT` or `PROJECT/DIRECTORY`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

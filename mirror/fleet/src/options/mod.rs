@@ -74,20 +74,13 @@ impl Options {
 
     /// Whether other edges may copy a project from a node.
     pub fn may_supply(&self, node: &str, project: &str) -> bool {
-        self.projects
-            .get(project)
-            .is_none_or(|project| project.fill_from_siblings)
-            && self
-                .nodes
-                .get(node)
-                .is_none_or(|node| node.supply_siblings != Some(false))
+        self.projects.get(project).is_none_or(|project| project.fill_from_siblings)
+            && self.nodes.get(node).is_none_or(|node| node.supply_siblings != Some(false))
     }
 
     /// Whether a node may confirm manifests alone.
     pub fn is_trusted(&self, node: &str) -> bool {
-        self.nodes
-            .get(node)
-            .is_some_and(|node| node.trusted == Some(true))
+        self.nodes.get(node).is_some_and(|node| node.trusted == Some(true))
     }
 
     /// The whole file as one JSON document, from which both types can be deserialized.

@@ -102,11 +102,7 @@ fn topic_filter(filter: &str) -> Verdict {
     let mut levels = filter.rsplit('/').enumerate();
     let valid = levels
         .all(|(index, level)| level == "+" || (index, level) == (0, "#") || !level.contains(['+', '#']));
-    expect(
-        valid,
-        filter,
-        "a topic with `+` only as a whole level, and `#` only as the last",
-    )
+    expect(valid, filter, "a topic with `+` only as a whole level, and `#` only as the last")
 }
 
 /// Matches a topic against a filter. A leading wildcard does not match the broker's own `$` topics.
@@ -119,10 +115,7 @@ pub(crate) fn topic_matches(filter: &str, topic: &str) -> bool {
         if wanted == "#" {
             return true;
         }
-        if !levels
-            .next()
-            .is_some_and(|level| wanted == "+" || wanted == level)
-        {
+        if !levels.next().is_some_and(|level| wanted == "+" || wanted == level) {
             return false;
         }
     }

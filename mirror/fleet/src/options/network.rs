@@ -10,14 +10,8 @@ use std::collections::BTreeSet;
 
 const MAX_PORTS: usize = 16;
 /// The kernel's modes, except `broadcast`, which sends every packet on every port.
-const MODES: &[&str] = &[
-    "802.3ad",
-    "active-backup",
-    "balance-xor",
-    "balance-rr",
-    "balance-tlb",
-    "balance-alb",
-];
+const MODES: &[&str] =
+    &["802.3ad", "active-backup", "balance-xor", "balance-rr", "balance-tlb", "balance-alb"];
 
 /// The options in a node's `network` table.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -40,10 +34,7 @@ pub struct Bond {
 
 impl Default for Bond {
     fn default() -> Self {
-        Self {
-            ports: Vec::new(),
-            mode: MODES[0].into(),
-        }
+        Self { ports: Vec::new(), mode: MODES[0].into() }
     }
 }
 
@@ -62,17 +53,9 @@ impl NetworkOptions {
         );
         check.values("bond.ports", &bond.ports, port);
         let distinct: BTreeSet<_> = bond.ports.iter().map(|port| port.to_lowercase()).collect();
-        check.require(
-            "bond.ports",
-            distinct.len() == bond.ports.len(),
-            "a port is listed twice",
-        );
+        check.require("bond.ports", distinct.len() == bond.ports.len(), "a port is listed twice");
         check.values("bond.mode", [&bond.mode], |mode| {
-            expect(
-                MODES.contains(&mode),
-                mode,
-                &format!("one of {}", MODES.join(", ")),
-            )
+            expect(MODES.contains(&mode), mode, &format!("one of {}", MODES.join(", ")))
         });
     }
 }

@@ -89,9 +89,7 @@ impl Serving {
         );
         check.require(
             "robots",
-            self.robots
-                .as_ref()
-                .is_none_or(|text| text.len() <= MAX_ROBOTS_BYTES),
+            self.robots.as_ref().is_none_or(|text| text.len() <= MAX_ROBOTS_BYTES),
             "the limit is 16 KiB",
         );
     }
@@ -158,14 +156,7 @@ mod tests {
 
     #[test]
     fn dscp_names_have_their_standard_values() {
-        for (name, value) in [
-            ("cs0", 0),
-            ("le", 1),
-            ("CS1", 8),
-            ("af11", 10),
-            ("af43", 38),
-            ("63", 63),
-        ] {
+        for (name, value) in [("cs0", 0), ("le", 1), ("CS1", 8), ("af11", 10), ("af43", 38), ("63", 63)] {
             assert_eq!(Dscp::parse(name), Some(Dscp(value)));
         }
         for name in ["cs8", "af14", "64", "-1", ""] {
@@ -184,9 +175,6 @@ mod tests {
         };
         assert_eq!(limit("::ffff:10.2.0.1"), Some(("10.0.0.0/8".into(), 2_000_000)));
         assert_eq!(limit("10.1.0.1"), None);
-        assert_eq!(
-            limit("2001:db8:1:2::1"),
-            Some(("2001:db8:1::/48".into(), 1_000_000))
-        );
+        assert_eq!(limit("2001:db8:1:2::1"), Some(("2001:db8:1::/48".into(), 1_000_000)));
     }
 }

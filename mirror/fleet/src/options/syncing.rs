@@ -21,12 +21,7 @@ pub struct ProjectOptions {
 
 impl Default for ProjectOptions {
     fn default() -> Self {
-        Self {
-            credentials: None,
-            upstream_slots: 1,
-            fill_from_siblings: true,
-            allow_rollback: false,
-        }
+        Self { credentials: None, upstream_slots: 1, fill_from_siblings: true, allow_rollback: false }
     }
 }
 

@@ -87,20 +87,9 @@ impl<'a, 'b> AccessLogs<'a, 'b> {
 
     /// The average over the hours that the logs span.
     pub fn finish(mut self) -> Demand<'a> {
-        let gaps = self
-            .hours
-            .iter()
-            .zip(self.hours.iter().skip(1))
-            .map(|(earlier, later)| later - earlier);
-        let hours = 1 + gaps
-            .map(|gap| if gap > MAX_GAP_HOURS { 1 } else { gap })
-            .sum::<i64>();
-        for bytes in self
-            .totals
-            .rates
-            .values_mut()
-            .flat_map(|regions| regions.values_mut())
-        {
+        let gaps = self.hours.iter().zip(self.hours.iter().skip(1)).map(|(earlier, later)| later - earlier);
+        let hours = 1 + gaps.map(|gap| if gap > MAX_GAP_HOURS { 1 } else { gap }).sum::<i64>();
+        for bytes in self.totals.rates.values_mut().flat_map(|regions| regions.values_mut()) {
             *bytes *= 24.0 / hours as f64;
         }
         self.totals
@@ -114,9 +103,7 @@ impl<'a, 'b> AccessLogs<'a, 'b> {
             }
             let text = String::from_utf8_lossy(&line);
             if text.trim().contains('\r') && summary == LogSummary::default() {
-                return Err(io::Error::other(
-                    "lines end with a carriage return; convert them to LF",
-                ));
+                return Err(io::Error::other("lines end with a carriage return; convert them to LF"));
             } else if !text.trim().is_empty() {
                 match Request::parse(stead_text::strip_bom(&text)).map(|request| self.count(&request)) {
                     Some(true) => summary.downloads += 1,
@@ -132,10 +119,7 @@ impl<'a, 'b> AccessLogs<'a, 'b> {
     /// Returns whether the request is a download of a project.
     fn count(&mut self, request: &Request) -> bool {
         self.hours.insert(request.time.as_second() / 3600);
-        let Some(target) = request
-            .line
-            .strip_prefix("GET ")
-            .filter(|_| matches!(request.status, 200 | 206))
+        let Some(target) = request.line.strip_prefix("GET ").filter(|_| matches!(request.status, 200 | 206))
         else {
             return false;
         };
@@ -156,11 +140,7 @@ impl<'a, 'b> AccessLogs<'a, 'b> {
             self.regions.clear();
         }
         let region = request.address.and_then(|address| {
-            let locate = || {
-                self.totals
-                    .scope
-                    .client_region(self.totals.fleet, &(self.locate)(address))
-            };
+            let locate = || self.totals.scope.client_region(self.totals.fleet, &(self.locate)(address));
             self.regions.entry(address).or_insert_with(locate).clone()
         });
         self.totals.add(project, path, region, request.bytes as f64)
@@ -181,18 +161,14 @@ impl<'a> Request<'a> {
         let (head, rest) = text.split_once("] \"")?;
         let (client, time) = head.rsplit_once('[')?;
         // Apache logs a quote within the request as `\"`.
-        let (end, _) = rest
-            .match_indices('"')
-            .find(|(end, _)| !rest[..*end].ends_with('\\'))?;
+        let (end, _) = rest.match_indices('"').find(|(end, _)| !rest[..*end].ends_with('\\'))?;
         let mut fields = rest[end + 1..].split_whitespace();
         Some(Self {
             address: client.split_whitespace().nth_back(2)?.parse().ok(),
             time: Timestamp::strptime("%d/%b/%Y:%H:%M:%S %z", time).ok()?,
             line: &rest[..end],
             status: fields.next()?.parse().ok()?,
-            bytes: fields
-                .next()
-                .and_then(|bytes| if bytes == "-" { Some(0) } else { bytes.parse().ok() })?,
+            bytes: fields.next().and_then(|bytes| if bytes == "-" { Some(0) } else { bytes.parse().ok() })?,
         })
     }
 }

@@ -13,12 +13,7 @@ pub type Part<'a> = (&'a str, &'a str);
 /// All parts. The rest of a project follows its subtrees.
 pub fn parts(fleet: &Fleet) -> impl Iterator<Item = Part<'_>> {
     fleet.projects.iter().flat_map(|(name, project)| {
-        project
-            .subtrees
-            .keys()
-            .map(String::as_str)
-            .chain([""])
-            .map(|subtree| (name.as_str(), subtree))
+        project.subtrees.keys().map(String::as_str).chain([""]).map(|subtree| (name.as_str(), subtree))
     })
 }
 
@@ -47,27 +42,15 @@ impl<'a> Member<'a> {
             let declared = &fleet.projects[project].subtrees;
             disk.is_none()
                 || part.variant.is_some()
-                || part
-                    .subtrees
-                    .iter()
-                    .any(|subtree| !declared.contains_key(subtree))
+                || part.subtrees.iter().any(|subtree| !declared.contains_key(subtree))
                 || (part.is_whole() && sizes.get(project).is_none())
         });
-        let mut fixed_bytes = entries(&fixed)
-            .iter()
-            .filter_map(|entry| sizes.largest(entry))
-            .fold(0, u64::saturating_add);
+        let mut fixed_bytes =
+            entries(&fixed).iter().filter_map(|entry| sizes.largest(entry)).fold(0, u64::saturating_add);
         if disk.is_some_and(|disk| fixed_bytes > disk) {
             (fixed, fixed_bytes) = Default::default();
         }
-        Self {
-            name,
-            node: &fleet.nodes[name],
-            disk,
-            current,
-            fixed,
-            fixed_bytes,
-        }
+        Self { name, node: &fleet.nodes[name], disk, current, fixed, fixed_bytes }
     }
 }
 
@@ -85,26 +68,13 @@ impl<'a> Catalog<'a> {
             let first = items.len();
             for subtree in project.subtrees.keys() {
                 let size = sizes.largest(&format!("{name}/{subtree}")).unwrap_or(0).max(1);
-                items.push(Item {
-                    size,
-                    first: items.len(),
-                    ..Item::default()
-                });
+                items.push(Item { size, first: items.len(), ..Item::default() });
             }
             let subtrees = items[first..].iter().map(|item| item.size).sum();
-            let size = sizes
-                .largest(name)
-                .map_or(MAX_BYTES + 1, |size| size.max(1).saturating_sub(subtrees));
-            items.push(Item {
-                size,
-                first,
-                ..Item::default()
-            });
+            let size = sizes.largest(name).map_or(MAX_BYTES + 1, |size| size.max(1).saturating_sub(subtrees));
+            items.push(Item { size, first, ..Item::default() });
         }
-        Self {
-            parts: parts(fleet).collect(),
-            items,
-        }
+        Self { parts: parts(fleet).collect(), items }
     }
 
     pub fn problem(&self, members: &[Member], demand: impl Fn(&Part<'a>) -> u64) -> Problem {
@@ -112,11 +82,7 @@ impl<'a> Catalog<'a> {
         for (item, part @ (project, subtree)) in items.iter_mut().zip(&self.parts) {
             item.demand = demand(part);
             for (host, member) in members.iter().enumerate() {
-                let copy = member
-                    .current
-                    .get(*project)
-                    .filter(|held| held.spans(subtree))
-                    .map(|_| host);
+                let copy = member.current.get(*project).filter(|held| held.spans(subtree)).map(|_| host);
                 if member.fixed.contains_key(*project) {
                     item.blocked.push(host);
                     item.pinned.extend(copy);
@@ -127,10 +93,7 @@ impl<'a> Catalog<'a> {
         }
         let hosts = members.iter().map(|member| Host {
             disk: member.disk.map_or(0, |disk| disk - member.fixed_bytes),
-            egress: member
-                .node
-                .egress
-                .map_or(u64::MAX, |rate| rate.0.saturating_mul(DAY_SECS)),
+            egress: member.node.egress.map_or(u64::MAX, |rate| rate.0.saturating_mul(DAY_SECS)),
         });
         Problem::new(items, hosts.collect())
     }
@@ -148,11 +111,7 @@ impl<'a> Catalog<'a> {
                 plan.used_bytes += item.size;
                 plan.download_bytes += if held { 0 } else { item.size };
                 let subtrees = &mut selections.entry(project.into()).or_default().subtrees;
-                if subtree.is_empty() {
-                    subtrees.clear()
-                } else {
-                    subtrees.push(subtree.into())
-                }
+                if subtree.is_empty() { subtrees.clear() } else { subtrees.push(subtree.into()) }
             } else if held && item.size <= MAX_BYTES {
                 plan.delete_bytes = plan.delete_bytes.saturating_add(item.size);
             }

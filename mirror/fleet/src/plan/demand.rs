@@ -69,12 +69,7 @@ pub struct Demand<'a> {
 impl<'a> Demand<'a> {
     /// No demand.
     pub fn new(fleet: &'a Fleet, scope: Scope, source: Source) -> Self {
-        Self {
-            fleet,
-            scope,
-            source,
-            rates: BTreeMap::new(),
-        }
+        Self { fleet, scope, source, rates: BTreeMap::new() }
     }
 
     /// Zipf-distributed demand in an arbitrary but repeatable order. The total equals the egress budgets.
@@ -84,10 +79,10 @@ impl<'a> Demand<'a> {
         let mut parts: Vec<_> = super::catalog::parts(fleet).collect();
         parts.sort_by_cached_key(|part| uniform(part).to_bits());
         let weights = (1..=parts.len()).map(|rank| (rank as f64).powf(-EXPONENT));
-        let egress = fleet.nodes.values().map(|node| {
-            node.egress
-                .map_or(BYTES_PER_UNLIMITED_NODE, |rate| rate.0 as f64 * DAY_SECS as f64)
-        });
+        let egress = fleet
+            .nodes
+            .values()
+            .map(|node| node.egress.map_or(BYTES_PER_UNLIMITED_NODE, |rate| rate.0 as f64 * DAY_SECS as f64));
         let scale = egress.sum::<f64>() / weights.clone().sum::<f64>();
         let mut demand = Self::new(fleet, scope, Source::Synthetic);
         for ((project, subtree), weight) in parts.into_iter().zip(weights) {
@@ -115,12 +110,7 @@ impl<'a> Demand<'a> {
         let Some((name, project)) = self.fleet.projects.get_key_value(project) else {
             return false;
         };
-        *self
-            .rates
-            .entry((name, project.subtree_of(path)))
-            .or_default()
-            .entry(region)
-            .or_default() += amount;
+        *self.rates.entry((name, project.subtree_of(path))).or_default().entry(region).or_default() += amount;
         true
     }
 }

@@ -93,10 +93,7 @@ pub struct NodePlan {
 impl Plan {
     /// The placement that results from adopting this plan.
     pub fn placement(&self, current: &Placement) -> Placement {
-        let planned = self
-            .nodes
-            .iter()
-            .map(|(name, node)| (name.clone(), group(&node.projects)));
+        let planned = self.nodes.iter().map(|(name, node)| (name.clone(), group(&node.projects)));
         current.clone().into_iter().chain(planned).collect()
     }
 }
@@ -106,33 +103,22 @@ pub fn plan(demand: &Demand, current: &Placement, sizes: &Sizes, options: Option
     let fleet = demand.fleet;
     let mut regions = BTreeMap::<_, Vec<_>>::new();
     for (name, node) in fleet.nodes.iter().filter(|(_, node)| !node.drain) {
-        let disk = node
-            .disk
-            .filter(|_| options.all_nodes || node.projects == Projects::Auto)
-            .map(|disk| disk.0);
+        let disk =
+            node.disk.filter(|_| options.all_nodes || node.projects == Projects::Auto).map(|disk| disk.0);
         let member = Member::new(fleet, sizes, name, disk, fleet.selections(name, current));
-        regions
-            .entry(demand.scope.region(&node.location))
-            .or_default()
-            .push(member);
+        regions.entry(demand.scope.region(&node.location)).or_default().push(member);
     }
     if regions.values().flatten().all(|member| member.disk.is_none()) {
         return Err(Error::new(PLACEMENT, "the fleet has no `auto` nodes to plan"));
     }
     let catalog = Catalog::new(fleet, sizes);
     if catalog.items.iter().all(|item| item.size > MAX_BYTES) {
-        return Err(Error::new(
-            PLACEMENT,
-            "no project has a declared or measured size",
-        ));
+        return Err(Error::new(PLACEMENT, "no project has a declared or measured size"));
     }
     match demand.rates.values().flat_map(BTreeMap::values).sum::<f64>() {
         ..1.0 => return Err(Error::new(DEMAND, "found no downloads of the fleet's projects")),
         1e18.. => {
-            return Err(Error::new(
-                DEMAND,
-                "the demand exceeds the limit of 1000 PB per day",
-            ));
+            return Err(Error::new(DEMAND, "the demand exceeds the limit of 1000 PB per day"));
         }
         _ => {}
     }
@@ -162,15 +148,8 @@ pub fn plan(demand: &Demand, current: &Placement, sizes: &Sizes, options: Option
         totals.current += problem.flow(&problem.current()).served;
         totals.planned += problem.flow(&layout).served;
         totals.upper_bound += bound;
-        for (host, member) in members
-            .iter()
-            .enumerate()
-            .filter(|(_, member)| member.disk.is_some())
-        {
-            nodes.insert(
-                member.name.to_owned(),
-                catalog.node_plan(&problem, &layout, host, member),
-            );
+        for (host, member) in members.iter().enumerate().filter(|(_, member)| member.disk.is_some()) {
+            nodes.insert(member.name.to_owned(), catalog.node_plan(&problem, &layout, host, member));
         }
     }
     Ok(Plan {
@@ -179,11 +158,7 @@ pub fn plan(demand: &Demand, current: &Placement, sizes: &Sizes, options: Option
         items: catalog.items.len(),
         bytes_per_day: totals,
         gain_percent: (totals.current > 0).then(|| 100.0 * (ratio(totals.planned, totals.current) - 1.0)),
-        gap_percent: 100.0
-            * ratio(
-                totals.upper_bound.saturating_sub(totals.planned),
-                totals.upper_bound,
-            ),
+        gap_percent: 100.0 * ratio(totals.upper_bound.saturating_sub(totals.planned), totals.upper_bound),
         warnings: warnings(fleet, sizes, regions.values().flatten(), &nodes),
         nodes,
     })
@@ -197,42 +172,20 @@ fn warnings<'a>(
 ) -> Vec<String> {
     let after: Vec<_> = members
         .map(|member| {
-            nodes
-                .get(member.name)
-                .map_or_else(|| member.current.clone(), |node| group(&node.projects))
+            nodes.get(member.name).map_or_else(|| member.current.clone(), |node| group(&node.projects))
         })
         .collect();
     let is_lost = |entry: &&String| {
         let (project, part) = Selection::parse(entry);
-        !after
-            .iter()
-            .any(|held| held.get(project).is_some_and(|held| held.contains(&part)))
+        !after.iter().any(|held| held.get(project).is_some_and(|held| held.contains(&part)))
     };
-    let lost: BTreeSet<_> = nodes
-        .values()
-        .flat_map(|node| &node.removed)
-        .filter(is_lost)
-        .collect();
-    let unknown = fleet
-        .projects
-        .keys()
-        .filter(|name| sizes.get(name).is_none())
-        .collect();
-    [
-        ("no complete copy remains of", lost),
-        ("not placed, because `size` is unknown", unknown),
-    ]
-    .into_iter()
-    .filter(|(_, names)| !names.is_empty())
-    .map(|(text, names)| {
-        format!(
-            "{text}: {}",
-            names
-                .into_iter()
-                .map(String::as_str)
-                .collect::<Vec<_>>()
-                .join(", ")
-        )
-    })
-    .collect()
+    let lost: BTreeSet<_> = nodes.values().flat_map(|node| &node.removed).filter(is_lost).collect();
+    let unknown = fleet.projects.keys().filter(|name| sizes.get(name).is_none()).collect();
+    [("no complete copy remains of", lost), ("not placed, because `size` is unknown", unknown)]
+        .into_iter()
+        .filter(|(_, names)| !names.is_empty())
+        .map(|(text, names)| {
+            format!("{text}: {}", names.into_iter().map(String::as_str).collect::<Vec<_>>().join(", "))
+        })
+        .collect()
 }

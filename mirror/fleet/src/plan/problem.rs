@@ -58,16 +58,10 @@ pub fn ratio(numerator: u64, denominator: u64) -> f64 {
 impl Problem {
     pub fn new(items: Vec<Item>, mut hosts: Vec<Host>) -> Self {
         let demand = items.iter().map(|item| item.demand).sum();
-        hosts
-            .iter_mut()
-            .for_each(|host| host.egress = host.egress.min(demand));
+        hosts.iter_mut().for_each(|host| host.egress = host.egress.min(demand));
         let mut by_density: Vec<_> = (0..items.len()).collect();
         by_density.sort_by(|a, b| items[*b].density().total_cmp(&items[*a].density()));
-        Self {
-            items,
-            hosts,
-            by_density,
-        }
+        Self { items, hosts, by_density }
     }
 
     pub fn current(&self) -> Layout {
@@ -121,11 +115,7 @@ impl Problem {
                 while end.is_none()
                     && let Some(&host) = queue.get(next)
                 {
-                    let mut loads = flow.loads[host]
-                        .iter()
-                        .enumerate()
-                        .rev()
-                        .filter(|(_, load)| load.1 > 0);
+                    let mut loads = flow.loads[host].iter().enumerate().rev().filter(|(_, load)| load.1 > 0);
                     end = loads.find_map(|(slot, load)| visit(&mut queue, load.0, Some((host, slot))));
                     next += 1;
                 }
@@ -161,11 +151,7 @@ impl Problem {
 
     fn cut(&self, pooled: &[bool]) -> u64 {
         let side = |wanted| {
-            self.hosts
-                .iter()
-                .zip(pooled)
-                .filter(move |(_, pooled)| **pooled == wanted)
-                .map(|(host, _)| host)
+            self.hosts.iter().zip(pooled).filter(move |(_, pooled)| **pooled == wanted).map(|(host, _)| host)
         };
         let largest = side(true).map(|host| host.disk).max().unwrap_or(0);
         let mut free: u64 = side(true).map(|host| host.disk).sum();
@@ -174,21 +160,14 @@ impl Problem {
             let item = &self.items[index];
             if item.pinned.iter().any(|host| pooled[*host]) {
                 served += item.demand;
-            } else if self.items[item.first..=index]
-                .iter()
-                .map(|part| part.size)
-                .sum::<u64>()
-                <= largest
-            {
+            } else if self.items[item.first..=index].iter().map(|part| part.size).sum::<u64>() <= largest {
                 let stored = item.size.min(free);
                 free -= stored;
                 let share = (u128::from(item.demand) * u128::from(stored)).checked_div(item.size.into());
                 served += share.map_or(item.demand, |share| share as u64);
             }
         }
-        side(false)
-            .map(|host| host.egress)
-            .fold(served, u64::saturating_add)
+        side(false).map(|host| host.egress).fold(served, u64::saturating_add)
     }
 }
 

@@ -42,9 +42,7 @@ impl Problem {
     /// Returns a layout within the disk budgets. It removes copies only from hosts that are over budget, unless
     /// that raises the bytes served by more than the fraction `min_gain`.
     pub fn solve(&self, bound: u64, min_gain: f64, rounds: usize) -> Layout {
-        let movable: Vec<_> = (0..self.hosts.len())
-            .filter(|host| self.hosts[*host].disk > 0)
-            .collect();
+        let movable: Vec<_> = (0..self.hosts.len()).filter(|host| self.hosts[*host].disk > 0).collect();
         let retention = CHURN_FACTOR * min_gain * ratio(bound, self.hosts.iter().map(|host| host.disk).sum());
         let score = |layout: &Layout| {
             let evicted = self.evicted(layout);
@@ -67,9 +65,7 @@ impl Problem {
                 seed,
             };
             if seed >= SLICES.len() {
-                strategy.hosts = (0..=draw(0, 4))
-                    .map(|key| movable[draw(2 + key, movable.len())])
-                    .collect();
+                strategy.hosts = (0..=draw(0, 4)).map(|key| movable[draw(2 + key, movable.len())]).collect();
                 strategy.noise = [0.0, 0.2, 1.5][draw(1, 3)];
             }
             let layout = self.recreate(&best.1, &strategy);
@@ -79,11 +75,7 @@ impl Problem {
             }
         }
         let (baseline, best) = (self.replicate(baseline), self.replicate(best.1));
-        let threshold = if self.evicted(&best) > self.evicted(&baseline) {
-            min_gain
-        } else {
-            0.0
-        };
+        let threshold = if self.evicted(&best) > self.evicted(&baseline) { min_gain } else { 0.0 };
         let worthwhile =
             self.flow(&best).served as f64 > self.flow(&baseline).served as f64 * (1.0 + threshold);
         if worthwhile { best } else { baseline }
@@ -98,13 +90,7 @@ impl Problem {
         let retention = 1.0 + self.items.iter().map(|item| item.density()).sum::<f64>();
         self.recreate(
             &current,
-            &Strategy {
-                hosts: (0..self.hosts.len()).collect(),
-                retention,
-                slices: 1,
-                noise: 0.0,
-                seed: 0,
-            },
+            &Strategy { hosts: (0..self.hosts.len()).collect(), retention, slices: 1, noise: 0.0, seed: 0 },
         )
     }
 
@@ -120,9 +106,7 @@ impl Problem {
 
     fn recreate(&self, layout: &Layout, strategy: &Strategy) -> Layout {
         let mut layout = layout.clone();
-        layout
-            .iter_mut()
-            .for_each(|hosts| hosts.retain(|host| !strategy.hosts.contains(host)));
+        layout.iter_mut().for_each(|hosts| hosts.retain(|host| !strategy.hosts.contains(host)));
         let mut flow = self.flow(&layout);
         let mut free: Vec<_> = self.hosts.iter().map(|host| host.disk).collect();
         let bias: Vec<_> = (0..self.hosts.len())
@@ -162,10 +146,7 @@ impl Problem {
     fn actions(&self, unmet: &[u64], strategy: &Strategy) -> Vec<(f64, Action, usize)> {
         let mut actions = Vec::new();
         for &index in &self.by_density {
-            let held = self.items[index]
-                .held
-                .iter()
-                .any(|host| strategy.hosts.contains(host));
+            let held = self.items[index].held.iter().any(|host| strategy.hosts.contains(host));
             if unmet[index] > 0 {
                 let value = self.marginal_density(unmet, index)
                     * uniform((strategy.seed, index)).powf(strategy.noise);
@@ -212,14 +193,9 @@ impl Problem {
 
     /// Fills unused disk with replicas for failover, starting with the items that have the fewest copies.
     fn replicate(&self, mut layout: Layout) -> Layout {
-        let free = self
-            .free_disk(&layout)
-            .unwrap_or_default()
-            .into_iter()
-            .zip(&self.hosts);
-        let mut free: Vec<_> = free
-            .map(|(free, host)| free.saturating_sub(host.disk * HEADROOM_PERCENT / 100))
-            .collect();
+        let free = self.free_disk(&layout).unwrap_or_default().into_iter().zip(&self.hosts);
+        let mut free: Vec<_> =
+            free.map(|(free, host)| free.saturating_sub(host.disk * HEADROOM_PERCENT / 100)).collect();
         let mut open = self.by_density.clone();
         for copies in 0..self.hosts.len() {
             open.retain(|&index| {

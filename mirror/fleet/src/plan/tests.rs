@@ -5,10 +5,7 @@ use super::*;
 use crate::route::{Client, uniform};
 use crate::{Location, Traffic};
 
-const OPTIONS: Options = Options {
-    all_nodes: false,
-    min_gain_percent: 1.0,
-};
+const OPTIONS: Options = Options { all_nodes: false, min_gain_percent: 1.0 };
 
 fn small_problem(seed: usize) -> Problem {
     let draw = |key: &str, index: usize, limit: f64| (uniform((seed, key, index)) * limit) as u64;
@@ -30,12 +27,7 @@ fn small_problem(seed: usize) -> Problem {
     items[0].held = (0..hosts).filter(|host| draw("held", *host, 2.0) == 1).collect();
     Problem::new(
         items,
-        (0..hosts)
-            .map(|i| Host {
-                disk: draw("disk", i, 40.0),
-                egress: draw("egress", i, 250.0),
-            })
-            .collect(),
+        (0..hosts).map(|i| Host { disk: draw("disk", i, 40.0), egress: draw("egress", i, 250.0) }).collect(),
     )
 }
 
@@ -51,12 +43,8 @@ fn is_feasible(problem: &Problem, layout: &Layout) -> bool {
 /// The value of a layout by the max-flow min-cut theorem.
 fn min_cut(problem: &Problem, layout: &Layout) -> u64 {
     let cut = |mask: usize| {
-        let egress = problem
-            .hosts
-            .iter()
-            .enumerate()
-            .filter(|(i, _)| mask >> i & 1 == 1)
-            .map(|(_, host)| host.egress);
+        let egress =
+            problem.hosts.iter().enumerate().filter(|(i, _)| mask >> i & 1 == 1).map(|(_, host)| host.egress);
         let open = problem
             .items
             .iter()
@@ -76,11 +64,7 @@ fn flow_bound_and_search_agree_with_brute_force() {
         let mut optimum = 0;
         for mask in 0..1 << (hosts * items) {
             let layout: Layout = (0..items)
-                .map(|i| {
-                    (0..hosts)
-                        .filter(|host| mask >> (i * hosts + host) & 1 == 1)
-                        .collect()
-                })
+                .map(|i| (0..hosts).filter(|host| mask >> (i * hosts + host) & 1 == 1).collect())
                 .collect();
             if is_feasible(&problem, &layout) {
                 let served = min_cut(&problem, &layout);
@@ -122,10 +106,7 @@ fn large_plans_are_near_the_bound_and_stable() {
             let bound = problem.upper_bound();
             let layout = problem.solve(bound, 0.01, 40);
             let share = ratio(problem.flow(&layout).served, bound);
-            assert!(
-                is_feasible(problem, &layout) && share >= 0.95,
-                "egress {egress}: {share}"
-            );
+            assert!(is_feasible(problem, &layout) && share >= 0.95, "egress {egress}: {share}");
             layout
         };
         let first = solve(&large_problem(egress, 0.0, &Layout::new()));
@@ -167,17 +148,10 @@ fn fleet() -> Fleet {
 fn regions_get_their_own_content_within_budgets() {
     let fleet = fleet();
     let mut demand = Demand::new(&fleet, Scope::Continent, Source::Statistics);
-    for (node, project, subtree, bytes) in [
-        ("eu", "big", "new", 900),
-        ("eu", "iso", "", 100),
-        ("na", "iso", "", 1 << 40),
-    ] {
-        let row = Traffic {
-            project: project.into(),
-            subtree: subtree.into(),
-            bytes,
-            ..Traffic::default()
-        };
+    for (node, project, subtree, bytes) in
+        [("eu", "big", "new", 900), ("eu", "iso", "", 100), ("na", "iso", "", 1 << 40)]
+    {
+        let row = Traffic { project: project.into(), subtree: subtree.into(), bytes, ..Traffic::default() };
         demand.add_traffic(node, &row, DAY_SECS, None);
     }
     let replan = |current: &Placement| plan(&demand, current, &Sizes::measure(&fleet, []), OPTIONS).unwrap();
@@ -186,18 +160,12 @@ fn regions_get_their_own_content_within_budgets() {
     assert_eq!(first.nodes["eu"].added, ["big/new"]);
     assert_eq!(first.nodes["eu"].delete_bytes, 80_000_000_000);
     assert_eq!(first.nodes["na"].projects, ["iso"]);
-    assert_eq!(
-        (first.bytes_per_day.current, first.bytes_per_day.planned),
-        (100, 900 + 86_400_000)
-    );
+    assert_eq!((first.bytes_per_day.current, first.bytes_per_day.planned), (100, 900 + 86_400_000));
 
     let adopted = first.placement(&Placement::new());
     fleet.check_placement(&adopted).unwrap();
     assert_eq!(replan(&adopted).placement(&adopted), adopted);
-    assert_eq!(
-        replan(&holding("iso:lts")).nodes["eu"].projects,
-        ["big/new", "iso:lts"]
-    );
+    assert_eq!(replan(&holding("iso:lts")).nodes["eu"].projects, ["big/new", "iso:lts"]);
     let trimmed = replan(&holding("big"));
     assert_eq!(trimmed.nodes["eu"].download_bytes, 0);
     assert_eq!(trimmed.warnings, ["no complete copy remains of: big"]);
@@ -212,20 +180,9 @@ Mar  1 hub nginx[7]: 2001:db8::1 - - [01/Mar/2026:12:10:00 +0100] "GET /pub/big/
 192.0.2.7 - - [01/Mar/2026:01:00:00 +0000] "GET /pub/other/a HTTP/1.1" 200 5
 192.0.2.7 - - [01/Mar"#;
     let fleet = fleet();
-    let locate = |address| Client {
-        address,
-        asn: None,
-        location: Location::default(),
-    };
+    let locate = |address| Client { address, asn: None, location: Location::default() };
     let mut logs = AccessLogs::new(&fleet, Scope::Continent, "/pub/", &locate);
-    assert_eq!(
-        logs.read("log", log.as_bytes()),
-        Ok(LogSummary {
-            downloads: 2,
-            ignored: 3,
-            malformed: 1
-        })
-    );
+    assert_eq!(logs.read("log", log.as_bytes()), Ok(LogSummary { downloads: 2, ignored: 3, malformed: 1 }));
     assert_eq!(logs.read("log", &b"{}\n"[..]).unwrap_err().code, 505);
     let rates = logs.finish().rates;
     assert_eq!(rates[&("big", "new")], [(Some("NA".into()), 2000.0)].into());

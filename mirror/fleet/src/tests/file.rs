@@ -17,12 +17,7 @@ fn errors_name_the_line_and_the_cause() {
         ("upstream", "upstraem", 2, "did you mean \"upstream\""),
         ("[node.ams]", "[nodes.ams]", 7, "did you mean \"node\""),
         ("latitude", "lattitude", 12, "did you mean \"latitude\""),
-        (
-            "size = \"300 GB\"",
-            "apt.suite = \"x\"",
-            3,
-            "did you mean \"suites\"",
-        ),
+        ("size = \"300 GB\"", "apt.suite = \"x\"", 3, "did you mean \"suites\""),
         ("size = \"300 GB\"", "freshness = \"TIME\"", 3, "must be a table"),
         ("\"1 TB\"", "1000", 9, "such as \"2 TB\""),
         ("1 TB", "1 Tb", 9, "invalid size"),
@@ -43,10 +38,7 @@ fn errors_name_the_line_and_the_cause() {
         ("[\"epel/9\"]", "\"auto\"", 21, "disk: required"),
     ] {
         let message = edited(from, to).unwrap_err().message;
-        assert!(
-            message.starts_with(&format!("line {line}: ")) && message.contains(cause),
-            "{to}: {message}"
-        );
+        assert!(message.starts_with(&format!("line {line}: ")) && message.contains(cause), "{to}: {message}");
         assert!(!message.contains("hunter2"));
     }
     assert!(Fleet::parse(&format!("a = {}", "[".repeat(100_000))).is_err());
@@ -68,18 +60,9 @@ fn the_diff_shows_values_and_ignores_spelling() {
     };
     assert!(changes(parse(&format!("\u{feff}{}", FLEET.replace('\n', "\r\n")))).is_empty());
     assert!(changes(edited("1 TB", "1000GB")).is_empty());
-    assert_eq!(
-        changes(edited("1 TB", "2 TB")),
-        [r#"~ node.ams.disk: "1 TB" -> "2 TB""#]
-    );
-    assert_eq!(
-        changes(edited("64500", "[64500, 64501]")),
-        ["~ node.sjc.asn: +64501"]
-    );
-    assert_eq!(
-        changes(edited("node.fra", "node.ber")),
-        ["+ node.ber", "- node.fra"]
-    );
+    assert_eq!(changes(edited("1 TB", "2 TB")), [r#"~ node.ams.disk: "1 TB" -> "2 TB""#]);
+    assert_eq!(changes(edited("64500", "[64500, 64501]")), ["~ node.sjc.asn: +64501"]);
+    assert_eq!(changes(edited("node.fra", "node.ber")), ["+ node.ber", "- node.fra"]);
 }
 
 #[test]
@@ -89,20 +72,13 @@ fn budgets_use_declared_or_measured_sizes() {
     };
     assert_eq!(check(&edited("1 TB", "300 GB").unwrap(), &[]), Ok(vec![]));
     assert_eq!(
-        check(&edited("1 TB", "250 GB").unwrap(), &[])
-            .unwrap_err()
-            .message,
+        check(&edited("1 TB", "250 GB").unwrap(), &[]).unwrap_err().message,
         "node ams needs 300.00 GB, which is 50.00 GB over its disk budget of 250 GB (epel 300.00 GB)"
     );
     let undeclared = edited("size = \"300 GB\"", "").unwrap();
     assert!(check(&undeclared, &[]).unwrap()[0].contains("unknown"));
     let report = r#"{"projects": {"epel": {"revision": "a", "bytes": 2000000000000}}}"#;
-    assert_eq!(
-        check(&undeclared, &[serde_json::from_str(report).unwrap()])
-            .unwrap_err()
-            .code,
-        501
-    );
+    assert_eq!(check(&undeclared, &[serde_json::from_str(report).unwrap()]).unwrap_err().code, 501);
 }
 
 #[test]
@@ -111,21 +87,14 @@ fn assignments_resolve_variants_and_siblings_and_tolerate_new_fields() {
     let assignment = assign(fleet(), "fra").unwrap();
     let epel = &assignment.projects["epel"];
     assert_eq!(epel.project.exclude, ["aarch64/"]);
-    assert_eq!(
-        Vec::from_iter(epel.siblings.iter().map(|sibling| &sibling.http)),
-        ["http://ams.test/epel"]
-    );
+    assert_eq!(Vec::from_iter(epel.siblings.iter().map(|sibling| &sibling.http)), ["http://ams.test/epel"]);
     let mut json = serde_json::json!(assignment);
     json["node"]["future"] = 1.into();
     assert_eq!(serde_json::from_value::<Assignment>(json).unwrap(), assignment);
 
     assert_eq!(assign(fleet(), LOCAL_NODE), None);
     let single = parse("[project.demo]\nupstream = \"rsync://127.0.0.1:8730/demo\"").unwrap();
-    assert!(
-        assign(single, LOCAL_NODE).unwrap().projects["demo"]
-            .selection
-            .is_whole()
-    );
+    assert!(assign(single, LOCAL_NODE).unwrap().projects["demo"].selection.is_whole());
 }
 
 #[test]
@@ -136,12 +105,7 @@ fn a_node_that_becomes_auto_keeps_its_content() {
     assert_eq!(auto.check_placement(&placement), Ok(()));
     assert!(fleet().check_placement(&placement).is_err());
     placement.insert("sjc".into(), [("epel".into(), Selection::default())].into());
-    assert!(
-        auto.check_placement(&placement)
-            .unwrap_err()
-            .message
-            .contains("100.00 GB over")
-    );
+    assert!(auto.check_placement(&placement).unwrap_err().message.contains("100.00 GB over"));
 }
 
 #[test]

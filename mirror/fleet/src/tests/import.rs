@@ -32,14 +32,8 @@ fn convert(
     script: &str,
     more: &[(&str, &str)],
 ) -> Result<Migration, crate::Error> {
-    let directories = [
-        "/www/a/sub/",
-        "/www/pub/b/",
-        "/www/secret/",
-        "/www/vault/",
-        "/opt/hidden/",
-    ]
-    .map(|path| (path, ""));
+    let directories =
+        ["/www/a/sub/", "/www/pub/b/", "/www/secret/", "/www/vault/", "/opt/hidden/"].map(|path| (path, ""));
     let files = [("/nginx", nginx), ("/rsyncd", rsyncd), ("/script", script)];
     let files = files.iter().chain(&directories).chain(more);
     let files: BTreeMap<String, String> = files.map(|&(path, text)| (path.into(), text.into())).collect();
@@ -60,10 +54,7 @@ fn document(migration: &Migration) -> Value {
 fn assert_reported(migration: &Migration, expected: &[&str]) {
     let warnings = &migration.imported.warnings;
     for start in expected {
-        assert!(
-            warnings.iter().any(|warning| warning.starts_with(start)),
-            "{start}: {warnings:#?}"
-        );
+        assert!(warnings.iter().any(|warning| warning.starts_with(start)), "{start}: {warnings:#?}");
     }
 }
 
@@ -97,10 +88,7 @@ fn public_names_are_kept_and_private_ones_reported() {
     );
     let windows = |text: &str| format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let again = convert(&windows(NGINX), &windows(RSYNCD), &windows(SCRIPT), &[]).unwrap();
-    assert_eq!(
-        (again.imported.text, again.dropped),
-        (migration.imported.text, migration.dropped)
-    );
+    assert_eq!((again.imported.text, again.dropped), (migration.imported.text, migration.dropped));
 }
 
 #[test]
@@ -114,14 +102,8 @@ fn access_rules_are_inherited_as_the_servers_do() {
         ("/comment", "comment = x"),
     ];
     let migration = convert(nginx, rsyncd, "", &more).unwrap();
-    assert_eq!(
-        Vec::from_iter(migration.trees.iter().map(|tree| &tree.project)),
-        ["a", "b"]
-    );
-    assert_reported(
-        &migration,
-        &["/d/b.conf:2: all of /www/pub/b becomes public over HTTP"],
-    );
+    assert_eq!(Vec::from_iter(migration.trees.iter().map(|tree| &tree.project)), ["a", "b"]);
+    assert_reported(&migration, &["/d/b.conf:2: all of /www/pub/b becomes public over HTTP"]);
 }
 
 #[test]
@@ -129,24 +111,12 @@ fn a_project_at_the_document_root_keeps_its_urls_and_restrictions() {
     let nginx =
         "server { root /www/a; location /staff { deny all; }\nlocation ~ /$ { proxy_pass http://x; } }";
     let rsyncd = "[push]\npath = /www/a\nauth users = u";
-    let migration = convert(
-        nginx,
-        rsyncd,
-        "rsync -a hub.test::a /www/a",
-        &[("/www/a/staff/", "")],
-    )
-    .unwrap();
-    assert_eq!(
-        document(&migration)["alias"],
-        json!({ "http": { "sub": "a/sub" } })
-    );
+    let migration = convert(nginx, rsyncd, "rsync -a hub.test::a /www/a", &[("/www/a/staff/", "")]).unwrap();
+    assert_eq!(document(&migration)["alias"], json!({ "http": { "sub": "a/sub" } }));
     assert_eq!(migration.trees[0].private, ["/staff*"]);
     assert_reported(
         &migration,
-        &[
-            "/nginx:2: regular expression",
-            "/rsyncd:3: files of the restricted module",
-        ],
+        &["/nginx:2: regular expression", "/rsyncd:3: files of the restricted module"],
     );
 }
 
@@ -154,16 +124,10 @@ fn a_project_at_the_document_root_keeps_its_urls_and_restrictions() {
 fn cron_jobs_are_followed_and_guesses_are_refused() {
     let cron = "MAILTO = root\n5 1,9,17 * * * user /pull a\n@daily ftpsync\n0 0 * * * /guess";
     let more = [
-        (
-            "/pull",
-            "#!/bin/sh\n. /conf\nrsync -aL --exclude-from /list $HUB/$1/x/ /www/$1/sub/",
-        ),
+        ("/pull", "#!/bin/sh\n. /conf\nrsync -aL --exclude-from /list $HUB/$1/x/ /www/$1/sub/"),
         ("/conf", "HUB=${HUB:-rsync://hub.test:8730}"),
         ("/list", "# comment\n- *.iso"),
-        (
-            "/guess",
-            "#!/bin/sh\ncase $1 in a) M=a;; *) M=b;; esac\nrsync hub.test::$M /www/vault",
-        ),
+        ("/guess", "#!/bin/sh\ncase $1 in a) M=a;; *) M=b;; esac\nrsync hub.test::$M /www/vault"),
     ];
     let migration = convert("", "[a]\npath = /www/a/sub", cron, &more).unwrap();
     let expected = json!({ "upstream": "rsync://hub.test:8730/a/x", "exclude": ["*.iso"], "schedule": "8h" });
@@ -221,11 +185,7 @@ fn unconverted_rules_mark_the_directories_that_they_may_restrict() {
         ("if ($outside) { return 403; }", "", both),
         (r"location ~ /\.ht { deny all; } rewrite ^/x /a/;", "", none),
         ("add_header A b; try_files $uri $uri/ =404;", "", none),
-        (
-            "if ($scheme = http) { return 301 https://$host$request_uri; }",
-            "",
-            none,
-        ),
+        ("if ($scheme = http) { return 301 https://$host$request_uri; }", "", none),
         ("", "pre-xfer exec = /check", a),
         ("", "exclude = /sub/*.key", a),
         ("", "exclude = lost+found/\nmax connections = 9", none),
@@ -233,21 +193,10 @@ fn unconverted_rules_mark_the_directories_that_they_may_restrict() {
         let config = format!("server {{ root /www; location ~ ^/(secret|vault)/ {{ internal; }} {nginx} }}");
         let modules = format!("[b]\npath = /www/pub/b\n[a]\npath = /www/a\n{rsyncd}");
         let migration = convert(&config, &modules, "", &[("/www/a/sub/x.key", "")]).unwrap();
-        let marked = migration
-            .trees
-            .iter()
-            .filter(|tree| !tree.restrictions.is_empty());
+        let marked = migration.trees.iter().filter(|tree| !tree.restrictions.is_empty());
+        assert_eq!(Vec::from_iter(marked.map(|tree| &tree.project)), expected, "{nginx}{rsyncd}");
         assert_eq!(
-            Vec::from_iter(marked.map(|tree| &tree.project)),
-            expected,
-            "{nginx}{rsyncd}"
-        );
-        assert_eq!(
-            migration
-                .imported
-                .warnings
-                .concat()
-                .contains("may restrict /www/a,"),
+            migration.imported.warnings.concat().contains("may restrict /www/a,"),
             !expected.is_empty()
         );
     }
@@ -261,10 +210,7 @@ fn local_files_are_reported_and_nested_projects_excluded() {
         rsync -a --delete hub.test::other /www/a/sub";
     let more = [("/www/a/x/HEADER.html", ""), ("/www/a/sub/HEADER.html", "")];
     let migration = convert("server { root /www; }", "", script, &more).unwrap();
-    assert_eq!(
-        document(&migration)["project"]["a"]["exclude"],
-        json!(["HEADER.html", "/absent", "/sub/"])
-    );
+    assert_eq!(document(&migration)["project"]["a"]["exclude"], json!(["HEADER.html", "/absent", "/sub/"]));
     let warning = "/script:1: /www/a has excluded files, which Stead will not serve: x/HEADER.html";
     assert!(migration.imported.warnings.contains(&warning.into()));
 }
@@ -297,11 +243,7 @@ fn relative_destinations_follow_the_working_directory() {
 
 #[test]
 fn cycles_and_runaway_input_fail_with_a_position() {
-    let loops = format!(
-        "{}:{}",
-        "for a in 1 2 3 4 5 6 7 8 9; do ".repeat(9),
-        "; done".repeat(9)
-    );
+    let loops = format!("{}:{}", "for a in 1 2 3 4 5 6 7 8 9; do ".repeat(9), "; done".repeat(9));
     for (nginx, rsyncd, script, expected) in [
         ("include /nginx;", "", "", "/nginx:1: nesting"),
         (&"a {".repeat(100), "", "", "/nginx:1: nesting"),
@@ -311,12 +253,7 @@ fn cycles_and_runaway_input_fail_with_a_position() {
         ("", &"#".repeat(2 << 20), "", "/rsyncd:1: the file exceeds"),
         ("", "", "\necho 'a", "/script:2: the closing '"),
         ("", "", &loops, "/script:1: the configuration is too large"),
-        (
-            "",
-            "[a]\npath = /www/a\nlist = no",
-            "",
-            "found no public directory\n/rsyncd:3",
-        ),
+        ("", "[a]\npath = /www/a\nlist = no", "", "found no public directory\n/rsyncd:3"),
     ] {
         let message = convert(nginx, rsyncd, script, &[]).unwrap_err().message;
         assert!(message.starts_with(expected), "{message}");
@@ -326,13 +263,8 @@ fn cycles_and_runaway_input_fail_with_a_position() {
         script: "\n{% for a in range(9999) %}{% for b in range(9999) %}x{% endfor %}{% endfor %}".into(),
         upstream: None,
     };
-    let message = import_repository(&inventory, &BTreeMap::new())
-        .unwrap_err()
-        .message;
-    assert!(
-        message.starts_with("templates/update-mirror.sh:2: cannot render"),
-        "{message}"
-    );
+    let message = import_repository(&inventory, &BTreeMap::new()).unwrap_err().message;
+    assert!(message.starts_with("templates/update-mirror.sh:2: cannot render"), "{message}");
 }
 
 fn check(result: Result<Migration, crate::Error>) -> Result<(), TestCaseError> {
@@ -342,12 +274,7 @@ fn check(result: Result<Migration, crate::Error>) -> Result<(), TestCaseError> {
                 Fleet::parse(&migration.imported.text).unwrap().0.projects.len(),
                 migration.trees.len()
             );
-            prop_assert!(
-                migration
-                    .dropped
-                    .iter()
-                    .all(|dropped| (1..=12).contains(&dropped.line))
-            );
+            prop_assert!(migration.dropped.iter().all(|dropped| (1..=12).contains(&dropped.line)));
         }
         Err(error) => prop_assert!(error.message.starts_with('/'), "{error}"),
     }

@@ -47,9 +47,6 @@ fn mistakes_are_named_without_the_password() {
         ("broker = 'mqtt://hub'", "expected 1 to 1000 entries"),
     ] {
         let message = Fleet::parse(&file(keys)).unwrap_err().message;
-        assert!(
-            message.contains(expected) && !message.contains("hunter2"),
-            "{message}"
-        );
+        assert!(message.contains(expected) && !message.contains("hunter2"), "{message}");
     }
 }

@@ -6,11 +6,8 @@ use crate::route::*;
 /// The best node for a client in Amsterdam, when `fra` sends `load` bytes per second.
 fn best(address: &str, asn: Option<u32>, load: u64) -> (&'static str, Reason) {
     static FLEET: std::sync::LazyLock<crate::Fleet> = std::sync::LazyLock::new(fleet);
-    let client = Client {
-        address: address.parse().unwrap(),
-        asn,
-        location: FLEET.nodes["ams"].location.clone(),
-    };
+    let client =
+        Client { address: address.parse().unwrap(), asn, location: FLEET.nodes["ams"].location.clone() };
     let candidates = FLEET.nodes.iter().map(|(name, node)| Candidate {
         name,
         node,
@@ -44,14 +41,8 @@ fn nearby_nodes_share_networks_by_spare_egress() {
 #[test]
 fn paths_are_escaped_in_lists_and_metalinks() {
     let path = "9/a \"<&\n+.rpm";
-    let links = [Link {
-        url: file_url("http://a.test", "epel", path),
-        country: Some("NL".into()),
-    }];
-    assert_eq!(
-        mirror_list(&links),
-        "http://a.test/epel/9/a%20%22%3C%26%0A%2B.rpm\n"
-    );
+    let links = [Link { url: file_url("http://a.test", "epel", path), country: Some("NL".into()) }];
+    assert_eq!(mirror_list(&links), "http://a.test/epel/9/a%20%22%3C%26%0A%2B.rpm\n");
     let xml = metalink(path, None, &links);
     assert!(
         xml.contains(r#"<file name="a &quot;&lt;&amp;_+.rpm">"#)

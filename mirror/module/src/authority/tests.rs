@@ -19,10 +19,7 @@ fn fleet(recorded: &[&str], votes: &[(&str, &str, u64)]) -> View {
     snapshot.fleet = from_value(file.clone()).unwrap();
     snapshot.options = from_value(file).unwrap();
     snapshot.hosted = snapshot.fleet.resolve(&snapshot.placement);
-    let record = |hash: &&str| Record {
-        manifest: manifest(hash),
-        voters: Vec::new(),
-    };
+    let record = |hash: &&str| Record { manifest: manifest(hash), voters: Vec::new() };
     let records = recorded.iter().map(record).collect();
     let event = ManifestConfirmed { records };
     snapshot.manifests.insert("manifest/p".into(), (1, event));
@@ -40,12 +37,7 @@ fn fleet(recorded: &[&str], votes: &[(&str, &str, u64)]) -> View {
         observation.http.add(Ok(()));
         (node.to_string(), observation)
     });
-    View {
-        snapshot: Arc::new(snapshot),
-        observations: Arc::new(observations.collect()),
-        now,
-        now_secs: 0,
-    }
+    View { snapshot: Arc::new(snapshot), observations: Arc::new(observations.collect()), now, now_secs: 0 }
 }
 
 fn claim_of<'a>(view: &'a mut View, node: &str) -> &'a mut Claim {

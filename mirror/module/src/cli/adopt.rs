@@ -43,10 +43,7 @@ pub async fn run(global: &Global, Args { project, directory }: Args) -> Result<u
         return Ok(OK);
     }
     for (path, reason) in adopted.skipped.iter().take(MAX_SHOWN) {
-        output::notice(format_args!(
-            "warning: not serving {}: {reason}",
-            output::escape_line(path)
-        ));
+        output::notice(format_args!("warning: not serving {}: {reason}", output::escape_line(path)));
     }
     if let Some(more @ 1..) = adopted.skipped.len().checked_sub(MAX_SHOWN) {
         output::notice(format_args!("warning: skipped {more} more; --json lists them"));
@@ -65,15 +62,9 @@ fn mirror_directory(data: &Path) -> Result<PathBuf, Failure> {
     if !settings.exists() && !data.join("format").exists() {
         return Ok(data.into());
     }
-    let text = if settings.exists() {
-        super::read_file(&settings)?
-    } else {
-        String::new()
-    };
+    let text = if settings.exists() { super::read_file(&settings)? } else { String::new() };
     let table: toml::Table = toml::from_str(stead_text::strip_bom(&text))
         .map_err(|error| Failure::usage(format!("{}: {}", settings.display(), error.message())))?;
-    let setting = table
-        .get("mirror")
-        .and_then(|mirror| mirror.get("directory")?.as_str());
+    let setting = table.get("mirror").and_then(|mirror| mirror.get("directory")?.as_str());
     Ok(data.join(setting.unwrap_or(directory::DEFAULT)))
 }

@@ -33,11 +33,7 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
     let (fleet, hosted) = hosted(global, args.file.as_deref()).await?;
     let mut urls = Vec::new();
     for list in args.lists {
-        let files = if list.is_dir() {
-            directory_entries(&list)?
-        } else {
-            vec![list]
-        };
+        let files = if list.is_dir() { directory_entries(&list)? } else { vec![list] };
         for file in files.iter().filter(|file| !file.is_dir()) {
             urls.extend(listed_urls(&read_text(file)?));
         }

@@ -56,16 +56,11 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
         dir: given_directory(global)?.ok_or_else(no_directory)?,
         token: match &args.token_file {
             Some(file) => Some(super::read_file(file)?),
-            None => std::env::var("STEAD_EDGE_TOKEN")
-                .ok()
-                .filter(|token| !token.is_empty()),
+            None => std::env::var("STEAD_EDGE_TOKEN").ok().filter(|token| !token.is_empty()),
         },
         bind: args.bind,
         upgrade_keys: args.upgrade_key.as_deref().map(super::read_file).transpose()?,
-        certificate: args
-            .tls_cert
-            .zip(args.tls_key)
-            .map(|(chain, key)| CertificateFiles { chain, key }),
+        certificate: args.tls_cert.zip(args.tls_key).map(|(chain, key)| CertificateFiles { chain, key }),
     };
     let mut signals = StopSignals::listen()?;
     let stop = async {
@@ -74,11 +69,7 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
     if args.accept_upgrades && !upgrade::is_launched() {
         return upgrade::launch(&options.dir, stop).await;
     }
-    let runtime = Runtime {
-        clock: Clock::system(),
-        tasks: Tasks::new(),
-        metrics: Metrics::new(),
-    };
+    let runtime = Runtime { clock: Clock::system(), tasks: Tasks::new(), metrics: Metrics::new() };
     Edge::open(options, runtime)?.run(stop).await?;
     Ok(failure::OK)
 }

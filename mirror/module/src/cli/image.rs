@@ -60,52 +60,31 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
     let (name, (text, _)) = (args.node, load_fleet(global, None).await?);
     let (mut fleet, mut options) = Fleet::parse(&text).map_err(errors::fleet)?;
     let options = options.nodes.remove(&name).unwrap_or_default();
-    let unknown = || {
-        errors::failure(
-            &errors::NOT_FOUND,
-            format!("the fleet has no node named {name:?}"),
-        )
-    };
+    let unknown = || errors::failure(&errors::NOT_FOUND, format!("the fleet has no node named {name:?}"));
     let appliance = Appliance {
         name: name.clone(),
         node: fleet.nodes.remove(&name).ok_or_else(unknown)?,
-        binary: args
-            .binary
-            .map_or_else(std::env::current_exe, Ok)
-            .map_err(failed)?,
+        binary: args.binary.map_or_else(std::env::current_exe, Ok).map_err(failed)?,
         ssh_keys: args.ssh_key.as_deref().map(read_file).transpose()?,
         upgrade_keys: args.upgrade_key.as_deref().map(read_file).transpose()?,
     };
     let output = args.output.unwrap_or_else(|| format!("{name}.img").into());
     let image = Image::prepare(&appliance, &options, &output).map_err(failed)?;
-    let cache = args
-        .cache
-        .or_else(|| Some(std::env::home_dir()?.join(".cache/stead")));
+    let cache = args.cache.or_else(|| Some(std::env::home_dir()?.join(".cache/stead")));
     let cache = cache.ok_or_else(|| Failure::usage("there is no home directory").next("add --cache DIR"))?;
 
     let spinner = progress::spinner("Building", global.json);
     progress::message(&spinner, "the base system (a few minutes, unless it is cached)");
-    let base = Base {
-        suite: args.suite,
-        sources: args.sources,
-        packages: args.include,
-    };
+    let base = Base { suite: args.suite, sources: args.sources, packages: args.include };
     let base = blocking(move || base.build(&cache)).await.map_err(failed)?;
     progress::message(&spinner, "the disk image");
-    let request = wire::NewToken {
-        ttl_secs: args.expires.map(|ttl| ttl.as_secs()),
-    };
+    let request = wire::NewToken { ttl_secs: args.expires.map(|ttl| ttl.as_secs()) };
     let route = url("nodes").segment(&name).segment("token");
     let wire::Token { token, url } = find(global, Needs::Node).await?.post(route, &request).await?;
-    let path = blocking(move || image.assemble(&base, &token))
-        .await
-        .map_err(failed)?;
+    let path = blocking(move || image.assemble(&base, &token)).await.map_err(failed)?;
     spinner.finish_and_clear();
 
-    if ["://127.", "://[::1]", "://localhost"]
-        .iter()
-        .any(|host| url.contains(host))
-    {
+    if ["://127.", "://[::1]", "://localhost"].iter().any(|host| url.contains(host)) {
         output::notice(format_args!(
             "warning: an appliance cannot reach {url}; set `url` under [fleet] and build the image again"
         ));

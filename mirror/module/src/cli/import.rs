@@ -66,9 +66,7 @@ impl Files for Disk {
 
     fn entries(&self, path: &str) -> Option<Vec<String>> {
         let entries = std::fs::read_dir(self.0.join(path)).ok()?.flatten();
-        let mut names: Vec<_> = entries
-            .map(|entry| entry.file_name().to_string_lossy().into())
-            .collect();
+        let mut names: Vec<_> = entries.map(|entry| entry.file_name().to_string_lossy().into()).collect();
         names.sort();
         Some(names)
     }
@@ -132,11 +130,7 @@ pub fn run(global: &Global, args: Args) -> Result<u8, Failure> {
     output::notice(format_args!(
         "Imported {projects}.\nNext: stop the old sync jobs, and adopt the trees into the edge's data directory:"
     ));
-    for tree in migration
-        .trees
-        .iter()
-        .filter(|tree| Path::new(&tree.directory).is_dir())
-    {
+    for tree in migration.trees.iter().filter(|tree| Path::new(&tree.directory).is_dir()) {
         output::notice(adopt_command(tree));
     }
     output::notice("docs/how-to/mirror-migration.md describes each step.");
@@ -146,10 +140,7 @@ pub fn run(global: &Global, args: Args) -> Result<u8, Failure> {
 /// The command is commented out if it could publish private files.
 fn adopt_command(tree: &Tree) -> String {
     let directory = shlex::try_quote(&tree.directory).unwrap_or_default();
-    let command = format!(
-        "stead mirror adopt {} {directory} --data \"$EDGE_DATA\"",
-        tree.project
-    );
+    let command = format!("stead mirror adopt {} {directory} --data \"$EDGE_DATA\"", tree.project);
     let mut lines = Vec::new();
     if !tree.private.is_empty() {
         lines.push(format!("Move {} out of the tree first:", tree.private.join(", ")));
@@ -167,23 +158,14 @@ fn adopt_command(tree: &Tree) -> String {
 }
 
 fn from_inventory(dir: PathBuf, upstream: Option<String>) -> Result<Migration, Failure> {
-    let host_vars = Some(dir.join("host_vars"))
-        .filter(|path| path.is_dir())
-        .unwrap_or(dir);
-    let mut inventory = Inventory {
-        upstream,
-        ..Inventory::default()
-    };
+    let host_vars = Some(dir.join("host_vars")).filter(|path| path.is_dir()).unwrap_or(dir);
+    let mut inventory = Inventory { upstream, ..Inventory::default() };
     let mut skipped = Vec::new();
     for path in directory_entries(&host_vars)? {
         let extension = path.extension().unwrap_or_default();
         if extension == "yaml" || extension == "yml" {
             let hostname = path.file_stem().unwrap_or_default().to_string_lossy();
-            if inventory
-                .hosts
-                .insert(hostname.to_string(), read_text(&path)?)
-                .is_some()
-            {
+            if inventory.hosts.insert(hostname.to_string(), read_text(&path)?).is_some() {
                 let message = format!("{hostname} has more than one YAML file");
                 return Err(Failure::usage(message).next("merge the files"));
             }
@@ -193,11 +175,7 @@ fn from_inventory(dir: PathBuf, upstream: Option<String>) -> Result<Migration, F
     }
     let root = host_vars.join("..");
     let scripts = ["templates/update-mirror.sh", "templates/update-mirror.sh.j2"];
-    if let Some(script) = scripts
-        .iter()
-        .map(|path| root.join(path))
-        .find(|path| path.exists())
-    {
+    if let Some(script) = scripts.iter().map(|path| root.join(path)).find(|path| path.exists()) {
         inventory.script = read_text(&script)?;
     }
     let mut migration = import_repository(&inventory, &Disk(root)).map_err(errors::fleet)?;
@@ -208,10 +186,8 @@ fn from_inventory(dir: PathBuf, upstream: Option<String>) -> Result<Migration, F
 }
 
 fn create(path: &Path, text: &str) -> Result<(), Failure> {
-    std::fs::File::create_new(path)
-        .and_then(|mut file| file.write_all(text.as_bytes()))
-        .map_err(|error| {
-            Failure::io(format_args!("cannot create {}", path.display()), &error)
-                .next("choose a new file in a writable directory")
-        })
+    std::fs::File::create_new(path).and_then(|mut file| file.write_all(text.as_bytes())).map_err(|error| {
+        Failure::io(format_args!("cannot create {}", path.display()), &error)
+            .next("choose a new file in a writable directory")
+    })
 }

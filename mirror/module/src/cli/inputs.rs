@@ -22,9 +22,7 @@ pub fn open(path: &Path) -> Result<Box<dyn Read>, Failure> {
     if path == Path::new("-") {
         return Ok(Box::new(io::stdin()));
     }
-    Ok(Box::new(
-        std::fs::File::open(path).map_err(|error| unreadable(path, &error))?,
-    ))
+    Ok(Box::new(std::fs::File::open(path).map_err(|error| unreadable(path, &error))?))
 }
 
 pub fn read_text(path: &Path) -> Result<String, Failure> {
@@ -34,10 +32,7 @@ pub fn read_text(path: &Path) -> Result<String, Failure> {
 
 pub fn read_limited(path: &Path, limit: usize) -> Result<String, Failure> {
     let mut bytes = Vec::new();
-    open(path)?
-        .take(limit as u64 + 1)
-        .read_to_end(&mut bytes)
-        .map_err(|error| unreadable(path, &error))?;
+    open(path)?.take(limit as u64 + 1).read_to_end(&mut bytes).map_err(|error| unreadable(path, &error))?;
     if bytes.len() > limit {
         let message = format!("{} exceeds the limit of {} KiB", path.display(), limit >> 10);
         return Err(Failure::new(codes::TOO_LARGE, message).next("check that this is the intended file"));
@@ -47,12 +42,9 @@ pub fn read_limited(path: &Path, limit: usize) -> Result<String, Failure> {
 
 /// The sorted entries of a directory, without hidden ones.
 pub fn directory_entries(dir: &Path) -> Result<Vec<PathBuf>, Failure> {
-    let entries: Vec<_> = std::fs::read_dir(dir)
-        .and_then(Iterator::collect)
-        .map_err(|error| unreadable(dir, &error))?;
-    let visible = entries
-        .iter()
-        .filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
+    let entries: Vec<_> =
+        std::fs::read_dir(dir).and_then(Iterator::collect).map_err(|error| unreadable(dir, &error))?;
+    let visible = entries.iter().filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
     let mut paths: Vec<_> = visible.map(std::fs::DirEntry::path).collect();
     paths.sort();
     Ok(paths)
@@ -73,30 +65,14 @@ pub async fn hosted(global: &Global, file: Option<&Path>) -> Result<(Fleet, Plac
                 .projects
                 .into_iter()
                 .filter(|(project, copy)| copy.revision.is_some() && node.projects.contains_key(project));
-            hosted.insert(
-                name,
-                published
-                    .map(|(project, copy)| (project, copy.selection))
-                    .collect(),
-            );
+            hosted.insert(name, published.map(|(project, copy)| (project, copy.selection)).collect());
         }
     }
-    let unknown: Vec<_> = fleet
-        .nodes
-        .keys()
-        .map(String::as_str)
-        .filter(|name| !hosted.contains_key(*name))
-        .collect();
+    let unknown: Vec<_> =
+        fleet.nodes.keys().map(String::as_str).filter(|name| !hosted.contains_key(*name)).collect();
     if !unknown.is_empty() {
-        let which = if file.is_some() {
-            "with --file, `auto` nodes"
-        } else {
-            "nodes without a report"
-        };
-        output::notice(format_args!(
-            "warning: {which} count as empty: {}",
-            unknown.join(", ")
-        ));
+        let which = if file.is_some() { "with --file, `auto` nodes" } else { "nodes without a report" };
+        output::notice(format_args!("warning: {which} count as empty: {}", unknown.join(", ")));
     }
     Ok((fleet, hosted))
 }

@@ -65,11 +65,7 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
         return Err(Failure::usage("--min-gain must be from 0 to 100"));
     }
     let (text, current, status) = if args.file.is_some() {
-        (
-            load_fleet(global, args.file.as_deref()).await?.0,
-            Placement::new(),
-            wire::Status::default(),
-        )
+        (load_fleet(global, args.file.as_deref()).await?.0, Placement::new(), wire::Status::default())
     } else {
         let client = find(global, Needs::Node).await?;
         let file: wire::FleetFile = client.get(url("fleet")).await?;
@@ -84,31 +80,19 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
     let demand = if args.synthetic {
         Demand::synthetic(&fleet, scope)
     } else if args.access_log.is_empty() {
-        statistics(
-            &fleet,
-            scope,
-            &find(global, Needs::Node).await?.get(url("traffic")).await?,
-        )
+        statistics(&fleet, scope, &find(global, Needs::Node).await?.get(url("traffic")).await?)
     } else {
         access_logs(global, &fleet, file_options.aliases, scope, &args)?
     };
     let has_auto = fleet.nodes.values().any(|node| node.projects == Projects::Auto);
-    let options = Options {
-        all_nodes: args.all_nodes || !(has_auto || args.apply),
-        min_gain_percent: args.min_gain,
-    };
-    let sizes = Sizes::measure(
-        &fleet,
-        status.nodes.values().filter_map(|node| node.report.as_ref()),
-    );
+    let options =
+        Options { all_nodes: args.all_nodes || !(has_auto || args.apply), min_gain_percent: args.min_gain };
+    let sizes = Sizes::measure(&fleet, status.nodes.values().filter_map(|node| node.report.as_ref()));
     let plan = plan(&demand, &current, &sizes, options).map_err(errors::fleet)?;
     let mut applied = false;
     if args.apply {
         let client = find(global, Needs::Node).await?;
-        applied = client
-            .post::<wire::Applied>(url("placement"), &plan.placement(&current))
-            .await?
-            .applied;
+        applied = client.post::<wire::Applied>(url("placement"), &plan.placement(&current)).await?.applied;
     }
 
     if global.json {
@@ -118,37 +102,24 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
         return Ok(OK);
     }
     print(&plan);
-    output::line(
-        if plan
-            .nodes
-            .values()
-            .all(|node| node.added.is_empty() && node.removed.is_empty())
-        {
-            "No changes."
-        } else if args.apply {
-            "Plan applied. Follow the syncs with `stead mirror status`."
-        } else if options.all_nodes || args.file.is_some() {
-            "To adopt a plan, apply a file with projects = \"auto\", then plan with --apply."
-        } else {
-            "To adopt this plan, repeat the command with --apply."
-        },
-    );
+    output::line(if plan.nodes.values().all(|node| node.added.is_empty() && node.removed.is_empty()) {
+        "No changes."
+    } else if args.apply {
+        "Plan applied. Follow the syncs with `stead mirror status`."
+    } else if options.all_nodes || args.file.is_some() {
+        "To adopt a plan, apply a file with projects = \"auto\", then plan with --apply."
+    } else {
+        "To adopt this plan, repeat the command with --apply."
+    });
     Ok(OK)
 }
 
 fn located(address: IpAddr, origin: &wire::Origin) -> Client {
-    Client {
-        address,
-        asn: origin.asn,
-        location: origin.location.clone(),
-    }
+    Client { address, asn: origin.asn, location: origin.location.clone() }
 }
 
 fn statistics<'a>(fleet: &'a Fleet, scope: Scope, traffic: &wire::FleetTraffic) -> Demand<'a> {
-    let (mut demand, unknown) = (
-        Demand::new(fleet, scope, Source::Statistics),
-        wire::Origin::default(),
-    );
+    let (mut demand, unknown) = (Demand::new(fleet, scope, Source::Statistics), wire::Origin::default());
     for name in fleet.nodes.keys() {
         let Some(node) = traffic.nodes.get(name) else {
             output::notice(format_args!("warning: node {name} has not reported its traffic"));
@@ -156,10 +127,7 @@ fn statistics<'a>(fleet: &'a Fleet, scope: Scope, traffic: &wire::FleetTraffic) 
         };
         for row in &node.rows {
             let client = row.network.map(|network| {
-                located(
-                    network.addr(),
-                    traffic.networks.get(&network.to_string()).unwrap_or(&unknown),
-                )
+                located(network.addr(), traffic.networks.get(&network.to_string()).unwrap_or(&unknown))
             });
             demand.add_traffic(name, row, node.secs, client.as_ref());
         }
@@ -176,20 +144,11 @@ fn access_logs<'a>(
 ) -> Result<Demand<'a>, Failure> {
     let geo = Geo::open(&args.mmdb)?;
     let locate = |address| located(address, &geo.lookup(address));
-    let mut logs = AccessLogs::new(
-        fleet,
-        scope,
-        args.strip_prefix.as_deref().unwrap_or_default(),
-        &locate,
-    )
-    .with_aliases(aliases);
+    let mut logs = AccessLogs::new(fleet, scope, args.strip_prefix.as_deref().unwrap_or_default(), &locate)
+        .with_aliases(aliases);
     for path in &args.access_log {
         let (name, file) = (path.display().to_string(), inputs::open(path)?);
-        let bar = progress::bytes(
-            &name,
-            path.metadata().map_or(0, |metadata| metadata.len()),
-            global.json,
-        );
+        let bar = progress::bytes(&name, path.metadata().map_or(0, |metadata| metadata.len()), global.json);
         let summary = logs.read(&name, BufReader::new(bar.wrap_read(file)));
         bar.finish_and_clear();
         let summary = summary.map_err(errors::fleet)?;
@@ -207,15 +166,9 @@ fn print(plan: &Plan) {
     let size = |bytes| Size(bytes).rounded();
     let (mut download, mut delete) = (0, 0);
     for (name, node) in &plan.nodes {
-        output::line(format_args!(
-            "{name}: {} of {}",
-            size(node.used_bytes),
-            size(node.disk_bytes)
-        ));
+        output::line(format_args!("{name}: {} of {}", size(node.used_bytes), size(node.disk_bytes)));
         for (sign, entries) in [('-', &node.removed), ('+', &node.added)] {
-            entries
-                .iter()
-                .for_each(|entry| output::line(format_args!("  {sign} {entry}")));
+            entries.iter().for_each(|entry| output::line(format_args!("  {sign} {entry}")));
         }
         download = node.download_bytes.saturating_add(download);
         delete = node.delete_bytes.saturating_add(delete);
@@ -226,10 +179,9 @@ fn print(plan: &Plan) {
         Source::Synthetic => "synthetic: these figures do not predict traffic",
     };
     let totals = plan.bytes_per_day;
-    let gain = plan.gain_percent.map_or_else(
-        || format!("{}/day", size(totals.planned)),
-        |gain| format!("{gain:+.1}%"),
-    );
+    let gain = plan
+        .gain_percent
+        .map_or_else(|| format!("{}/day", size(totals.planned)), |gain| format!("{gain:+.1}%"));
     output::line(format_args!(
         "\nDemand       {}/day ({source})\n\
          Current      {}/day\n\

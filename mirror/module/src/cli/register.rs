@@ -37,12 +37,7 @@ pub struct Args {
     #[arg(long, short)]
     file: Option<PathBuf>,
     /// Fedora: the file that contains the MirrorManager site password
-    #[arg(
-        long,
-        value_name = "FILE",
-        required_if_eq("format", "fedora"),
-        requires = "format"
-    )]
+    #[arg(long, value_name = "FILE", required_if_eq("format", "fedora"), requires = "format")]
     password_file: Option<PathBuf>,
     /// Fedora: the site name [default: the fleet's name]
     #[arg(long, requires = "password_file")]
@@ -74,23 +69,11 @@ struct Document<'a> {
 pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
     let (fleet, hosted) = hosted(global, args.file.as_deref()).await?;
     let is_almalinux = args.project == "almalinux" && args.template.is_none();
-    let format = args.format.unwrap_or(if is_almalinux {
-        Format::Almalinux
-    } else {
-        Format::Text
-    });
-    let mirrors = select(
-        register::mirrors(&fleet, &hosted, &args.project).map_err(errors::fleet)?,
-        &args,
-        format,
-    )?;
+    let format = args.format.unwrap_or(if is_almalinux { Format::Almalinux } else { Format::Text });
+    let mirrors =
+        select(register::mirrors(&fleet, &hosted, &args.project).map_err(errors::fleet)?, &args, format)?;
     let template = args.template.as_deref().map(read_text).transpose()?;
-    let password = args
-        .password_file
-        .as_deref()
-        .map(read_text)
-        .transpose()?
-        .unwrap_or_default();
+    let password = args.password_file.as_deref().map(read_text).transpose()?.unwrap_or_default();
 
     let mut documents = Vec::new();
     for mirror in &mirrors {
@@ -98,32 +81,17 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
             Format::Almalinux => (mirror.almalinux(), "yml"),
             Format::Fedora => {
                 let site = fedora_site(&args, fleet.site.name.as_deref(), password.trim())?;
-                (
-                    mirror.fedora(&site, &directories(global, &args, mirror).await?),
-                    "xml",
-                )
+                (mirror.fedora(&site, &directories(global, &args, mirror).await?), "xml")
             }
             Format::Text => (
                 mirror.render(template.as_deref().unwrap_or(DEFAULT_TEMPLATE)),
-                args.template
-                    .as_ref()
-                    .and_then(|path| path.extension()?.to_str())
-                    .unwrap_or("txt"),
+                args.template.as_ref().and_then(|path| path.extension()?.to_str()).unwrap_or("txt"),
             ),
         };
         let hostname = &mirror.node.hostname;
-        let shared = fleet
-            .nodes
-            .values()
-            .filter(|node| node.hostname == *hostname)
-            .count()
-            > 1;
+        let shared = fleet.nodes.values().filter(|node| node.hostname == *hostname).count() > 1;
         let file = format!("{}.{extension}", if shared { mirror.name } else { hostname }).into();
-        documents.push(Document {
-            node: mirror.name,
-            file,
-            text: text.map_err(errors::fleet)?,
-        });
+        documents.push(Document { node: mirror.name, file, text: text.map_err(errors::fleet)? });
     }
     if let Some(dir) = &args.output {
         for Document { file, text, .. } in &mut documents {
@@ -136,9 +104,7 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
     if global.json {
         output::json(&serde_json::json!({ "documents": documents }));
     } else if args.output.is_some() {
-        documents
-            .iter()
-            .for_each(|document| output::line(format_args!("Wrote {}", document.file.display())));
+        documents.iter().for_each(|document| output::line(format_args!("Wrote {}", document.file.display())));
     } else {
         output::document(&Vec::from_iter(documents.into_iter().map(|document| document.text)).join("\n"));
     }
@@ -152,30 +118,20 @@ fn failure(message: String, next: &str) -> Failure {
 fn select<'a>(mut mirrors: Vec<Mirror<'a>>, args: &Args, format: Format) -> Result<Vec<Mirror<'a>>, Failure> {
     const NEXT: &str =
         "check `stead mirror status`, or pass --file to register nodes before their first sync";
-    if let Some(name) = args
-        .nodes
-        .iter()
-        .find(|name| mirrors.iter().all(|mirror| mirror.name != *name))
-    {
-        return Err(failure(
-            format!("no node named {name:?} hosts {}", args.project),
-            NEXT,
-        ));
+    if let Some(name) = args.nodes.iter().find(|name| mirrors.iter().all(|mirror| mirror.name != *name)) {
+        return Err(failure(format!("no node named {name:?} hosts {}", args.project), NEXT));
     }
     mirrors.retain(|mirror| args.nodes.is_empty() || args.nodes.iter().any(|name| name == mirror.name));
-    for partial in mirrors.extract_if(.., |mirror| {
-        format == Format::Almalinux && !mirror.selection.is_whole()
-    }) {
+    for partial in
+        mirrors.extract_if(.., |mirror| format == Format::Almalinux && !mirror.selection.is_whole())
+    {
         output::notice(format_args!(
             "warning: skipped {}: this format cannot describe a partial copy",
             partial.name
         ));
     }
     if mirrors.is_empty() {
-        return Err(failure(
-            format!("no node in the fleet file hosts {}", args.project),
-            NEXT,
-        ));
+        return Err(failure(format!("no node in the fleet file hosts {}", args.project), NEXT));
     }
     Ok(mirrors)
 }
@@ -190,9 +146,7 @@ fn fedora_site<'a>(
         (None, "fedora") => "Fedora Linux",
         (None, "epel") => "Fedora EPEL",
         _ => {
-            return Err(Failure::usage(
-                "this project needs --category, for example \"Fedora EPEL\"",
-            ));
+            return Err(Failure::usage("this project needs --category, for example \"Fedora EPEL\""));
         }
     };
     if password.is_empty() {
@@ -203,11 +157,7 @@ fn fedora_site<'a>(
         .as_deref()
         .or(fleet_name)
         .ok_or_else(|| Failure::usage("a check-in needs --site, or `name` in the [fleet] table"))?;
-    Ok(FedoraSite {
-        name,
-        password,
-        category,
-    })
+    Ok(FedoraSite { name, password, category })
 }
 
 /// Lists the directories of a node's copy.
@@ -223,10 +173,7 @@ async fn directories(global: &Global, args: &Args, mirror: &Mirror<'_>) -> Resul
         Some(tree) => Path::new(".").join(tree).join(""),
         None => format!(
             "{}/{}/",
-            mirror
-                .node
-                .rsync_url()
-                .ok_or_else(|| failed("its rsync_port is 0"))?,
+            mirror.node.rsync_url().ok_or_else(|| failed("its rsync_port is 0"))?,
             args.project
         )
         .into(),
@@ -241,9 +188,7 @@ async fn directories(global: &Global, args: &Args, mirror: &Mirror<'_>) -> Resul
         "--include=*/",
         "--exclude=*",
     ]);
-    rsync
-        .args(args.tree.is_none().then_some("--contimeout=30"))
-        .arg(source);
+    rsync.args(args.tree.is_none().then_some("--contimeout=30")).arg(source);
     let spinner = progress::spinner(&format!("Listing {}", mirror.name), global.json);
     let listing = stead_runtime::blocking(move || rsync.output()).await;
     spinner.finish_and_clear();
@@ -253,20 +198,14 @@ async fn directories(global: &Global, args: &Args, mirror: &Mirror<'_>) -> Resul
     }
     // Each line is `MODE SIZE DATE HH:MM:SS PATH`.
     let text = String::from_utf8_lossy(&listing.stdout);
-    let paths = text
-        .lines()
-        .filter_map(|line| Some(line.strip_prefix('d')?.split_once(':')?.1.split_once(' ')?.1));
+    let paths =
+        text.lines().filter_map(|line| Some(line.strip_prefix('d')?.split_once(':')?.1.split_once(' ')?.1));
     Ok(paths.filter(|path| *path != ".").map(String::from).collect())
 }
 
 fn write(path: &Path, text: &str, secret: bool) -> io::Result<()> {
     let mode = if secret { 0o600 } else { 0o666 };
-    let mut file = std::fs::File::options()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(mode)
-        .open(path)?;
+    let mut file = std::fs::File::options().write(true).create(true).truncate(true).mode(mode).open(path)?;
     if secret {
         // The file may have existed with another mode.
         file.set_permissions(std::fs::Permissions::from_mode(mode))?;

@@ -121,10 +121,8 @@ fn copies(status: &wire::Status) -> Table {
             };
             let report = node.project_report(project);
             let details = status.copy_details(name, project).cloned().unwrap_or_default();
-            let from = details
-                .turn
-                .as_ref()
-                .and_then(|turn| Some(format!("from {}", turn.sibling.as_ref()?.name)));
+            let from =
+                details.turn.as_ref().and_then(|turn| Some(format!("from {}", turn.sibling.as_ref()?.name)));
             let sync = match report.map(|report| report.state) {
                 Some(SyncState::Syncing) => from.as_deref().unwrap_or("running"),
                 _ if details.waiting.is_some() || details.turn.is_some() => "waiting",

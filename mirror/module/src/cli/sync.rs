@@ -94,10 +94,9 @@ fn print(outcome: &Outcome) {
     }
     match &outcome.error {
         None => output::line(format_args!("Synced {copy}: {files}, {size}")),
-        Some(error) => output::notice(Failure {
-            message: format!("{copy}: {}", error.message),
-            ..error.clone()
-        }),
+        Some(error) => {
+            output::notice(Failure { message: format!("{copy}: {}", error.message), ..error.clone() })
+        }
     }
 }
 
@@ -115,10 +114,7 @@ async fn wait(
         let status: wire::Status = client.get(url("status")).await?;
         let (waited, mut transferred) = (started.elapsed(), 0u64);
         pending.retain(|(name, project)| {
-            let node = status
-                .nodes
-                .get(name)
-                .filter(|node| node.projects.contains_key(project));
+            let node = status.nodes.get(name).filter(|node| node.projects.contains_key(project));
             let report = node.and_then(|node| node.project_report(project));
             let finished = node.and_then(|node| final_report(node, project, requested.request));
             let error = match (finished, reason_to_stop(node, project, waited, timeout)) {
@@ -145,10 +141,7 @@ async fn wait(
             false
         });
         let (done, left, size) = (outcomes.len(), pending.len(), output::size(transferred));
-        progress::message(
-            &spinner,
-            &format!("{done} finished, {left} remaining, {size} received"),
-        );
+        progress::message(&spinner, &format!("{done} finished, {left} remaining, {size} received"));
     }
     spinner.finish_and_clear();
     Ok(outcomes)
@@ -177,18 +170,12 @@ fn reason_to_stop(
         let next = "enrol it with `stead mirror token NODE`, or remove it from the fleet file";
         Some(unfinished(format!("the node is {}", node.state.name())).next(next))
     } else if silence >= REPORT_TIMEOUT_SECS {
-        Some(unfinished(format!(
-            "the node has not reported for {}",
-            output::duration(silence)
-        )))
+        Some(unfinished(format!("the node has not reported for {}", output::duration(silence))))
     } else if node.project_report(project).is_none() && waited.as_secs() >= REPORT_TIMEOUT_SECS {
         // An outdated edge keeps reporting, but the cluster ignores its copies.
         Some(unfinished("the node reports no status for this project".into()))
     } else {
         let timeout = timeout.filter(|timeout| waited >= *timeout)?;
-        Some(unfinished(format!(
-            "timed out after {}",
-            humantime::format_duration(timeout)
-        )))
+        Some(unfinished(format!("timed out after {}", humantime::format_duration(timeout))))
     }
 }

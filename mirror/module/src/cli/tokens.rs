@@ -54,9 +54,7 @@ pub struct PushArgs {
 }
 
 pub async fn enrol(global: &Global, args: TokenArgs) -> Result<u8, Failure> {
-    let request = wire::NewToken {
-        ttl_secs: args.expires.map(|ttl| ttl.as_secs()),
-    };
+    let request = wire::NewToken { ttl_secs: args.expires.map(|ttl| ttl.as_secs()) };
     let route = url("nodes").segment(&args.node).segment("token");
     let token = find(global, Needs::Node).await?.post(route, &request).await?;
     let usage = "Run `stead mirror edge --token-file FILE` on the edge. It must reach";
@@ -89,10 +87,7 @@ fn print(global: &Global, token: &wire::Token, usage: &str) -> u8 {
 }
 
 async fn delete(global: &Global, route: Url, message: String) -> Result<u8, Failure> {
-    find(global, Needs::Node)
-        .await?
-        .call(Method::DELETE, route)
-        .await?;
+    find(global, Needs::Node).await?.call(Method::DELETE, route).await?;
     match global.json {
         true => output::json(&serde_json::json!({ "revoked": true })),
         false => output::line(message),

@@ -46,21 +46,14 @@ pub async fn run(global: &Global, args: Args) -> Result<u8, Failure> {
         output::json(&serde_json::json!({ "secs": secs, "traffic": totals }));
         return Ok(OK);
     }
-    let columns = [
-        ("NAME", Align::Left),
-        ("REQUESTS", Align::Right),
-        ("SENT", Align::Right),
-    ];
+    let columns = [("NAME", Align::Left), ("REQUESTS", Align::Right), ("SENT", Align::Right)];
     let mut table = Table::new(&columns).or("No traffic.");
     for total in totals {
         table.row([total.name, total.requests.to_string(), output::size(total.bytes)]);
     }
     table.print();
     let nodes = output::count(traffic.nodes.len() as u64, "node");
-    output::notice(format_args!(
-        "Reported by {nodes} for up to {}.",
-        output::duration(secs)
-    ));
+    output::notice(format_args!("Reported by {nodes} for up to {}.", output::duration(secs)));
     Ok(OK)
 }
 
@@ -83,10 +76,7 @@ fn totals(traffic: &wire::FleetTraffic, by: Group) -> Vec<Total> {
             total.bytes = total.bytes.saturating_add(row.bytes);
         }
     }
-    let mut totals: Vec<_> = groups
-        .into_iter()
-        .map(|(name, total)| Total { name, ..total })
-        .collect();
+    let mut totals: Vec<_> = groups.into_iter().map(|(name, total)| Total { name, ..total }).collect();
     totals.sort_by_key(|total| Reverse(total.bytes));
     totals
 }

@@ -99,26 +99,16 @@ async fn start(client: &Client, args: Start) -> Result<RolloutStatus, Failure> {
         let failure = Failure::usage(format!("{} is not a Linux executable", args.file.display()));
         return Err(failure.next("extract the stead executable from its package or archive"));
     }
-    let signature = args
-        .signature
-        .map(|file| read_binary(&file, MAX_SIGNATURE_BYTES))
-        .transpose()?;
+    let signature = args.signature.map(|file| read_binary(&file, MAX_SIGNATURE_BYTES)).transpose()?;
     let route = url("upgrade")
         .with("sha256", &hex::encode(Sha256::digest(&executable)))
         .with("soak_secs", &args.soak.as_secs().to_string())
         .with("timeout_secs", &args.health_timeout.as_secs().to_string())
         .maybe("signature", signature.map(hex::encode).as_deref())
-        .maybe(
-            "nodes",
-            (!args.node.is_empty()).then(|| args.node.join(",")).as_deref(),
-        );
+        .maybe("nodes", (!args.node.is_empty()).then(|| args.node.join(",")).as_deref());
     // The node would close the connection if it refused a large upload, and the reason would be lost.
-    client
-        .call(http::Method::POST, route.clone().with("dry_run", "true"))
-        .await?;
-    client
-        .send(request(http::Method::POST, route, bytes_body(executable.into()))?)
-        .await?;
+    client.call(http::Method::POST, route.clone().with("dry_run", "true")).await?;
+    client.send(request(http::Method::POST, route, bytes_body(executable.into()))?).await?;
     client.get(url("upgrade")).await
 }
 
@@ -137,12 +127,7 @@ fn read_binary(file: &Path, limit: u64) -> Result<Vec<u8>, Failure> {
 
 fn summary(status: &RolloutStatus) -> String {
     let rollout = &status.rollout;
-    let mut text = format!(
-        "{:?} at stage {} of {}",
-        rollout.state,
-        rollout.stage + 1,
-        rollout.stages.len()
-    );
+    let mut text = format!("{:?} at stage {} of {}", rollout.state, rollout.stage + 1, rollout.stages.len());
     for (label, nodes) in [("offline", &status.offline), ("not included", &status.skipped)] {
         if !nodes.is_empty() {
             text += &format!("; {label}: {}", nodes.join(", "));
@@ -152,25 +137,13 @@ fn summary(status: &RolloutStatus) -> String {
 }
 
 fn print(status: &RolloutStatus) {
-    let mut table = Table::new(&[
-        ("Stage", Align::Right),
-        ("Node", Align::Left),
-        ("State", Align::Left),
-    ]);
+    let mut table = Table::new(&[("Stage", Align::Right), ("Node", Align::Left), ("State", Align::Left)]);
     for (number, stage) in (1u32..).zip(&status.rollout.stages) {
         for (node, report) in stage.iter().filter_map(|node| status.nodes.get_key_value(node)) {
-            table.row([
-                number.to_string(),
-                node.clone(),
-                format!("{:?}", report.state).to_lowercase(),
-            ]);
+            table.row([number.to_string(), node.clone(), format!("{:?}", report.state).to_lowercase()]);
         }
     }
-    output::line(format_args!(
-        "Release {:.12}: {}",
-        status.rollout.upgrade.sha256,
-        summary(status)
-    ));
+    output::line(format_args!("Release {:.12}: {}", status.rollout.upgrade.sha256, summary(status)));
     table.print();
     for (node, report) in &status.nodes {
         if let Some(error) = &report.error

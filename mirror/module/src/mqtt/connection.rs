@@ -63,10 +63,7 @@ impl Connection {
 
         let mut connect = Connect::new(id);
         connect.keep_alive = KEEP_ALIVE_SECS;
-        connect.login = mqtt
-            .user
-            .clone()
-            .map(|user| Login::new(user, password.unwrap_or_default()));
+        connect.login = mqtt.user.clone().map(|user| Login::new(user, password.unwrap_or_default()));
         this.send(|buffer| connect.write(buffer)).await?;
         let Packet::ConnAck(response) = this.next_packet().await? else {
             return Err(protocol_error(Error::IncorrectPacketFormat));
@@ -79,9 +76,7 @@ impl Connection {
             code => return Err(format!("the connection was refused ({code:?})")),
         }
 
-        let filters = mqtt
-            .filters()
-            .map(|filter| SubscribeFilter::new(filter.clone(), QoS::AtMostOnce));
+        let filters = mqtt.filters().map(|filter| SubscribeFilter::new(filter.clone(), QoS::AtMostOnce));
         let mut subscribe = Subscribe::new_many(filters);
         subscribe.pkid = 1;
         this.send(|buffer| subscribe.write(buffer)).await?;

@@ -35,11 +35,7 @@ pub(crate) struct Validators {
 
 impl Validators {
     pub fn new(mtime: i64, size: u64) -> Self {
-        Self {
-            etag: format!("\"{mtime:x}-{size:x}\""),
-            modified: http_date(mtime),
-            size,
-        }
+        Self { etag: format!("\"{mtime:x}-{size:x}\""), modified: http_date(mtime), size }
     }
 
     pub fn select(&self, head: &Head) -> Selection {
@@ -53,9 +49,7 @@ impl Validators {
             return Selection::PreconditionFailed;
         }
         let unchanged = match head.header(IF_NONE_MATCH) {
-            Some(tags) => tags
-                .split(',')
-                .any(|tag| matches(tag.trim().trim_start_matches("W/"))),
+            Some(tags) => tags.split(',').any(|tag| matches(tag.trim().trim_start_matches("W/"))),
             None => date(IF_MODIFIED_SINCE).is_some_and(|since| self.modified <= since),
         };
         if unchanged {
@@ -78,8 +72,6 @@ fn parse_ranges(value: &str, size: u64) -> Option<Vec<Range<u64>>> {
     let ranges = Vec::from_iter(requested.into_iter().filter_map(|range| range.resolve(size)));
 
     // Overlapping ranges must not add up to more than the file.
-    ranges.iter().try_fold(size, |remaining, range| {
-        remaining.checked_sub(range.end - range.start)
-    })?;
+    ranges.iter().try_fold(size, |remaining, range| remaining.checked_sub(range.end - range.start))?;
     (size > 0 && ranges.len() <= MAX_RANGES).then_some(ranges)
 }

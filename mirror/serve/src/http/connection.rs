@@ -51,10 +51,7 @@ struct Connection<'a> {
 }
 
 pub(super) async fn serve(endpoint: &Endpoint, stream: TcpStream, peer: Peer) -> io::Result<()> {
-    let client = peer
-        .remote
-        .map(|remote| remote.ip())
-        .filter(|address| !endpoint.proxies.contains(*address));
+    let client = peer.remote.map(|remote| remote.ip()).filter(|address| !endpoint.proxies.contains(*address));
     let slot = client.map(|address| endpoint.clients.acquire(address));
     if let Some(None) = slot {
         endpoint.server.runtime.metrics.refused(endpoint.options.name);
@@ -67,21 +64,13 @@ pub(super) async fn serve(endpoint: &Endpoint, stream: TcpStream, peer: Peer) ->
         }
         None => Transport::plain(stream),
     };
-    let mut connection = Connection {
-        endpoint,
-        transport,
-        input: Vec::new(),
-        peer,
-    };
+    let mut connection = Connection { endpoint, transport, input: Vec::new(), peer };
     match connection.run().await {
         Ok(()) => {}
         Err(Abort::Io(error)) => return Err(error),
         Err(Abort::Reject(status)) => {
             if let Some(client) = peer.remote {
-                let entry = Entry {
-                    status: status.as_u16(),
-                    ..Entry::default()
-                };
+                let entry = Entry { status: status.as_u16(), ..Entry::default() };
                 endpoint.server.log_access(client.ip(), &entry);
             }
             let (head, _) = Response::new(status).finish(connection.unix_time(), false);
@@ -133,10 +122,7 @@ impl Connection<'_> {
     }
 
     async fn read_body(&mut self, head: &Head) -> Result<Bytes, Abort> {
-        if head
-            .header(EXPECT)
-            .is_some_and(|value| value.eq_ignore_ascii_case("100-continue"))
-        {
+        if head.header(EXPECT).is_some_and(|value| value.eq_ignore_ascii_case("100-continue")) {
             self.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n").await?;
         }
         // The budget is charged as data arrives, so a declared length alone reserves nothing.
@@ -144,10 +130,7 @@ impl Connection<'_> {
         while body.len() < head.body_bytes {
             self.transport.read(&mut body).await?;
             while permits.len() < body.len() / UNBUDGETED_BYTES {
-                let permit = self
-                    .endpoint
-                    .body_budget
-                    .try_acquire_many(UNBUDGETED_BYTES as u32);
+                let permit = self.endpoint.body_budget.try_acquire_many(UNBUDGETED_BYTES as u32);
                 permits.push(permit.map_err(|_| StatusCode::SERVICE_UNAVAILABLE)?);
             }
         }
@@ -156,28 +139,20 @@ impl Connection<'_> {
     }
 
     async fn respond(&mut self, mut head: Head, body: Bytes, keep_alive: bool) -> Result<(), Abort> {
-        let Endpoint {
-            server,
-            options,
-            proxies,
-            tls,
-            ..
-        } = self.endpoint;
+        let Endpoint { server, options, proxies, tls, .. } = self.endpoint;
         let started = server.runtime.clock.instant();
         let peer = match self.peer.remote {
             // Not called for other clients, because it logs the address of one that sends forwarding headers.
-            Some(remote) if proxies.contains(remote.ip()) => proxies
-                .resolve(self.peer, &mut head.parts.headers)
-                .map_err(|_| StatusCode::BAD_REQUEST)?,
+            Some(remote) if proxies.contains(remote.ip()) => {
+                proxies.resolve(self.peer, &mut head.parts.headers).map_err(|_| StatusCode::BAD_REQUEST)?
+            }
             _ => {
                 head.parts.headers.remove(SECURE_TRANSPORT);
                 self.peer
             }
         };
         if tls.is_some() && peer == self.peer {
-            head.parts
-                .headers
-                .insert(SECURE_TRANSPORT, HeaderValue::from_static("true"));
+            head.parts.headers.insert(SECURE_TRANSPORT, HeaderValue::from_static("true"));
         }
         let assignment = server.assignment();
         let resolved = head.path.resolve(&server.options.load().aliases);
@@ -246,7 +221,5 @@ fn log(server: &Server, client: IpAddr, Head { parts, .. }: &Head, status: u16, 
 }
 
 async fn within<T>(limit: Duration, read: impl Future<Output = Result<T, Abort>>) -> Result<T, Abort> {
-    timeout(limit, read)
-        .await
-        .map_err(|_| StatusCode::REQUEST_TIMEOUT)?
+    timeout(limit, read).await.map_err(|_| StatusCode::REQUEST_TIMEOUT)?
 }

@@ -14,12 +14,7 @@ use stead_mirror_fleet::{AssignedProject, Assignment};
 
 /// Rows beyond this size, about 100,000 files, are omitted.
 const MAX_PAGE_BYTES: usize = 16 << 20;
-const ENCODED: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'.')
-    .remove(b'_')
-    .remove(b'~')
-    .remove(b'/');
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
 const STYLE: &str = ":root{color-scheme:light dark}\
     body{font:1rem/1.5 system-ui,sans-serif;max-width:64rem;margin:2rem auto;padding:0 1rem}\
     h1{font-size:1.4rem}h1,a{overflow-wrap:anywhere}table{width:100%;border-collapse:collapse}\
@@ -34,19 +29,10 @@ pub(super) fn encode_path(path: &[u8]) -> impl Display {
 pub(super) fn root(assignment: &Assignment, aliases: &BTreeSet<&str>) -> String {
     let row = |(name, assigned): (&String, &AssignedProject)| {
         let description = assigned.project.description.as_deref().unwrap_or_default();
-        format!(
-            "<tr><td>{}<td>{}\n",
-            link(name.as_bytes(), "/"),
-            html_text(description)
-        )
+        format!("<tr><td>{}<td>{}\n", link(name.as_bytes(), "/"), html_text(description))
     };
     let alias = |name: &&str| format!("<tr><td>{}<td>\n", link(name.as_bytes(), "/"));
-    let rows: String = assignment
-        .projects
-        .iter()
-        .map(row)
-        .chain(aliases.iter().map(alias))
-        .collect();
+    let rows: String = assignment.projects.iter().map(row).chain(aliases.iter().map(alias)).collect();
     let title = assignment.site.name.as_deref().unwrap_or("Software mirror");
     header(assignment, title) + "<tr><th>Project<th>Description\n" + &rows + "</table>\n"
 }
@@ -75,10 +61,7 @@ pub(super) fn directory(
         let metadata =
             match trees.open_blocking(path.project(), &path.relative().join(OsStr::from_bytes(name))) {
                 Err(error)
-                    if matches!(
-                        error.kind(),
-                        io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied
-                    ) =>
+                    if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied) =>
                 {
                     continue;
                 }
@@ -112,10 +95,7 @@ fn directory_header(assignment: &Assignment, path: &TreePath) -> String {
 fn header(assignment: &Assignment, title: &str) -> String {
     let url = assignment.node.sponsor_url.as_deref();
     let url = url.filter(|url| url.starts_with("https://") || url.starts_with("http://"));
-    let sponsor = match (
-        assignment.node.sponsor.as_deref().or(url).map(html_text),
-        url.map(html_text),
-    ) {
+    let sponsor = match (assignment.node.sponsor.as_deref().or(url).map(html_text), url.map(html_text)) {
         (Some(name), Some(url)) => format!("<p>Sponsored by <a href=\"{url}\">{name}</a></p>\n"),
         (Some(name), None) => format!("<p>Sponsored by {name}</p>\n"),
         (None, _) => String::new(),

@@ -90,18 +90,9 @@ pub fn check_request_parser(input: &[u8], size: u64) {
     };
     assert!(head.head_bytes <= input.len());
     assert!(head.path.relative().is_relative());
-    assert!(
-        head.path
-            .as_bytes()
-            .split(|byte| *byte == b'/')
-            .all(|name| name != b".." && !name.contains(&0))
-    );
+    assert!(head.path.as_bytes().split(|byte| *byte == b'/').all(|name| name != b".." && !name.contains(&0)));
     if let Selection::Ranges(ranges) = Validators::new(0, size).select(&head) {
-        assert!(
-            ranges
-                .iter()
-                .all(|range| range.start < range.end && range.end <= size)
-        );
+        assert!(ranges.iter().all(|range| range.start < range.end && range.end <= size));
         assert!(ranges.iter().map(|range| range.end - range.start).sum::<u64>() <= size);
     }
 }

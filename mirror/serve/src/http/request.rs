@@ -52,17 +52,11 @@ impl Head {
     pub fn wants_digest(&self) -> bool {
         let accepts = |item: &str| item.trim().strip_prefix("sha-256=").and_then(decimal) > Some(0);
         self.parts.method == Method::HEAD
-            && self
-                .header(WANT_REPR_DIGEST)
-                .is_some_and(|list| list.split(',').any(accepts))
+            && self.header(WANT_REPR_DIGEST).is_some_and(|list| list.split(',').any(accepts))
     }
 
     pub fn keep_alive(&self) -> bool {
-        let mut options = self
-            .header(CONNECTION)
-            .unwrap_or_default()
-            .split(',')
-            .map(str::trim);
+        let mut options = self.header(CONNECTION).unwrap_or_default().split(',').map(str::trim);
         match self.parts.version {
             Version::HTTP_10 => options.any(|option| option.eq_ignore_ascii_case("keep-alive")),
             _ => !options.any(|option| option.eq_ignore_ascii_case("close")),
@@ -75,17 +69,12 @@ fn to_parts(parsed: &httparse::Request) -> Option<Parts> {
         0 => (Version::HTTP_10, 0..=1),
         _ => (Version::HTTP_11, 1..=1),
     };
-    let mut request = http::Request::builder()
-        .method(parsed.method?)
-        .uri(parsed.path?)
-        .version(version);
+    let mut request = http::Request::builder().method(parsed.method?).uri(parsed.path?).version(version);
     for header in parsed.headers.iter() {
         request = request.header(header.name, header.value);
     }
     let (parts, ()) = request.body(()).ok()?.into_parts();
-    hosts
-        .contains(&parts.headers.get_all(HOST).iter().count())
-        .then_some(parts)
+    hosts.contains(&parts.headers.get_all(HOST).iter().count()).then_some(parts)
 }
 
 /// Accepts only one `Content-Length`, so a proxy cannot disagree about where the request ends.
@@ -94,9 +83,7 @@ fn body_bytes(parts: &Parts) -> Result<usize, StatusCode> {
         return Err(StatusCode::LENGTH_REQUIRED);
     }
     let mut values = parts.headers.get_all(CONTENT_LENGTH).iter();
-    let length = values
-        .next()
-        .map_or(Some(0), |value| decimal(value.to_str().ok()?));
+    let length = values.next().map_or(Some(0), |value| decimal(value.to_str().ok()?));
     match length.filter(|_| values.next().is_none()) {
         Some(length @ ..=MAX_BODY_BYTES) => Ok(length as usize),
         Some(_) => Err(StatusCode::PAYLOAD_TOO_LARGE),

@@ -31,11 +31,7 @@ impl Response {
         let mut head = String::with_capacity(384);
         let reason = status.canonical_reason().unwrap_or_default();
         head.extend(["HTTP/1.1 ", status.as_str(), " ", reason, "\r\n"]);
-        Self {
-            status,
-            head,
-            body: Vec::new(),
-        }
+        Self { status, head, body: Vec::new() }
     }
 
     /// A response whose body is the status line.
@@ -44,17 +40,13 @@ impl Response {
     }
 
     pub fn text(self, text: String) -> Self {
-        self.header("Content-Type", "text/plain; charset=utf-8")
-            .bytes(text)
+        self.header("Content-Type", "text/plain; charset=utf-8").bytes(text)
     }
 
     pub fn page(html: impl Into<Bytes>) -> Self {
         Self::new(StatusCode::OK)
             .header("Content-Type", "text/html; charset=utf-8")
-            .header(
-                "Content-Security-Policy",
-                "default-src 'none'; style-src 'unsafe-inline'",
-            )
+            .header("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'")
             .header("Cache-Control", "no-cache")
             .bytes(html)
     }
@@ -68,9 +60,9 @@ impl Response {
             Selection::PreconditionFailed => Self::error(StatusCode::PRECONDITION_FAILED),
             Selection::NotModified => Self::new(StatusCode::NOT_MODIFIED),
             Selection::Ranges(ranges) => Self::partial(&file, &ranges, size, media_type),
-            Selection::Whole => Self::new(StatusCode::OK)
-                .header("Content-Type", media_type)
-                .range(&file, 0..size),
+            Selection::Whole => {
+                Self::new(StatusCode::OK).header("Content-Type", media_type).range(&file, 0..size)
+            }
         };
         if media_type.ends_with("html") || media_type.ends_with("xml") {
             // Upstream scripts must not run on a host name that may also serve the console.
@@ -102,10 +94,7 @@ impl Response {
                         .range(file, range.clone());
                 }
                 response
-                    .header(
-                        "Content-Type",
-                        format_args!("multipart/byteranges; boundary={boundary}"),
-                    )
+                    .header("Content-Type", format_args!("multipart/byteranges; boundary={boundary}"))
                     .bytes(format!("\r\n--{boundary}--\r\n"))
             }
         }

@@ -36,16 +36,14 @@ impl AsRef<[u8]> for Page {
 impl Endpoint {
     /// Serves a path inside an assigned project. It differs from the requested path if that has an alias.
     pub(super) async fn serve_tree(&self, head: &Head, path: &TreePath) -> Response {
-        self.open(head, path)
-            .await
-            .unwrap_or_else(|error| match error.kind() {
-                ErrorKind::NotFound => Response::error(StatusCode::NOT_FOUND),
-                ErrorKind::PermissionDenied => Response::error(StatusCode::FORBIDDEN),
-                _ => {
-                    tracing::warn!(%error, project = path.project(), "cannot read a mirror tree");
-                    Response::error(StatusCode::INTERNAL_SERVER_ERROR)
-                }
-            })
+        self.open(head, path).await.unwrap_or_else(|error| match error.kind() {
+            ErrorKind::NotFound => Response::error(StatusCode::NOT_FOUND),
+            ErrorKind::PermissionDenied => Response::error(StatusCode::FORBIDDEN),
+            _ => {
+                tracing::warn!(%error, project = path.project(), "cannot read a mirror tree");
+                Response::error(StatusCode::INTERNAL_SERVER_ERROR)
+            }
+        })
     }
 
     async fn open(&self, head: &Head, path: &TreePath) -> io::Result<Response> {
@@ -79,10 +77,9 @@ impl Endpoint {
             && response.status == StatusCode::OK
             && let Some(digest) = self.server.digest(path, file, metadata).await?
         {
-            return Ok(response.header(
-                "Repr-Digest",
-                format!("sha-256=:{}:", BASE64_STANDARD.encode(digest)),
-            ));
+            return Ok(
+                response.header("Repr-Digest", format!("sha-256=:{}:", BASE64_STANDARD.encode(digest)))
+            );
         }
         Ok(response)
     }

@@ -169,9 +169,8 @@ async fn admit(transfer: &mut Transfer<'_>, range: &Range<u64>, limit: u64) -> R
 
 fn sendfile(writer: &OwnedWriteHalf, file: &File, mut range: Range<u64>) -> Result<usize> {
     let (socket, count) = (writer.as_ref(), (range.end - range.start) as usize);
-    socket.try_io(Interest::WRITABLE, || {
-        Ok(rustix::fs::sendfile(socket, file, Some(&mut range.start), count)?)
-    })
+    socket
+        .try_io(Interest::WRITABLE, || Ok(rustix::fs::sendfile(socket, file, Some(&mut range.start), count)?))
 }
 
 /// Estimates from its ends whether a range is in the page cache. `sendfile` has no flag to avoid disk reads.
@@ -181,12 +180,7 @@ fn is_cached(file: &File, range: &Range<u64>) -> bool {
 }
 
 fn read_cached(file: &File, buffer: &mut [u8], offset: u64) -> Option<usize> {
-    let count = preadv2(
-        file,
-        &mut [IoSliceMut::new(buffer)],
-        offset,
-        ReadWriteFlags::NOWAIT,
-    );
+    let count = preadv2(file, &mut [IoSliceMut::new(buffer)], offset, ReadWriteFlags::NOWAIT);
     count.ok().filter(|count| *count > 0)
 }
 
@@ -199,9 +193,7 @@ async fn send_tls(
 ) -> Result<()> {
     while !range.is_empty() {
         let chunk = read_chunk(file, &admit(transfer, &range, CHUNK_BYTES as u64).await).await?;
-        let written = stream
-            .write_vectored(&[IoSlice::new(prefix), IoSlice::new(&chunk)])
-            .await?;
+        let written = stream.write_vectored(&[IoSlice::new(prefix), IoSlice::new(&chunk)]).await?;
         drop(chunk);
         let count = nonzero(written.saturating_sub(prefix.len()))?;
         timeout(SEND_TIMEOUT, stream.flush()).await??;
@@ -220,8 +212,7 @@ async fn read_chunk(file: &Arc<File>, range: &Range<u64>) -> Result<Vec<u8>> {
         return Ok(chunk);
     }
     let file = file.clone();
-    DISK.run(move || file.read_exact_at(&mut chunk, offset).map(|()| chunk))
-        .await
+    DISK.run(move || file.read_exact_at(&mut chunk, offset).map(|()| chunk)).await
 }
 
 /// Zero bytes mean that the connection was closed or the file was truncated.

@@ -83,19 +83,12 @@ impl Server {
     async fn rsync_session(self: &Arc<Self>, client: TcpStream, address: IpAddr) -> io::Result<()> {
         self.mark(&client);
         let log = |request: &str, status, bytes| {
-            let entry = Entry {
-                request,
-                status,
-                bytes,
-                user_agent: b"rsync",
-                ..Entry::default()
-            };
+            let entry = Entry { request, status, bytes, user_agent: b"rsync", ..Entry::default() };
             self.log_access(address, &entry);
         };
-        let (Ok(_permit), Some(_slot)) = (
-            self.rsync.processes.try_acquire(),
-            self.rsync.clients.acquire(address),
-        ) else {
+        let (Ok(_permit), Some(_slot)) =
+            (self.rsync.processes.try_acquire(), self.rsync.clients.acquire(address))
+        else {
             self.runtime.metrics.refused(NAME);
             log("", 503, 0);
             return refuse(client, "max connections reached -- try again later").await;
@@ -111,11 +104,7 @@ impl Server {
         drop(process);
         let meter = transfer.meter;
         self.runtime.metrics.sent(NAME, meter.bytes);
-        log(
-            &format!("RSYNC /{} RSYNC", session.name),
-            session.status,
-            meter.bytes,
-        );
+        log(&format!("RSYNC /{} RSYNC", session.name), session.status, meter.bytes);
         if let Some((project, directory)) = modules.get(&session.name).and_then(Module::project)
             && let Some(assigned) = self.assignment().projects.get(project)
         {

@@ -46,12 +46,10 @@ impl Module {
                 let directory = Path::new(".").join(directory);
                 trees.open_blocking(project, &directory).map(drop)
             }
-            Self::Root(projects) => projects
-                .iter()
-                .try_for_each(|project| match locks.add(trees, project) {
-                    Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-                    result => result,
-                }),
+            Self::Root(projects) => projects.iter().try_for_each(|project| match locks.add(trees, project) {
+                Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+                result => result,
+            }),
         }
     }
 }
@@ -69,10 +67,7 @@ impl Locks {
 /// The assigned projects and their aliases, without those that `rsyncd.conf` cannot express.
 pub(super) fn modules(assignment: &Assignment, aliases: &Aliases) -> Modules {
     let is_name = |name: &&String| {
-        *name != "global"
-            && name
-                .chars()
-                .all(|c| c.is_ascii_alphanumeric() || "-_+.".contains(c))
+        *name != "global" && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_+.".contains(c))
     };
     let projects: Vec<_> = assignment.projects.keys().filter(is_name).cloned().collect();
     let aliases = aliases.rsync.iter().filter(|(name, _)| is_name(name));

@@ -132,10 +132,5 @@ async fn read_line(stream: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Strin
 pub(super) async fn refuse(client: &mut TcpStream, reason: &str) -> io::Result<()> {
     client.write_all(format!("@ERROR: {reason}\n").as_bytes()).await?;
     // Closing with unread input would reset the connection before the client reads the reason.
-    timeout(
-        Duration::from_secs(1),
-        tokio::io::copy(client, &mut tokio::io::sink()),
-    )
-    .await?
-    .map(drop)
+    timeout(Duration::from_secs(1), tokio::io::copy(client, &mut tokio::io::sink())).await?.map(drop)
 }

@@ -50,11 +50,7 @@ pub fn parse_file_list(mut input: impl BufRead, visit: &mut dyn FnMut(&[u8])) ->
     let (mut bytes, mut section, mut has_version) = (Vec::new(), Vec::new(), false);
     loop {
         bytes.clear();
-        input
-            .by_ref()
-            .take(MAX_LINE_BYTES)
-            .read_until(b'\n', &mut bytes)
-            .map_err(invalid)?;
+        input.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut bytes).map_err(invalid)?;
         let line = match bytes.strip_suffix(b"\n") {
             Some(line) => line.strip_suffix(b"\r").unwrap_or(line),
             None if bytes.is_empty() || bytes == b"[End]" => &bytes,

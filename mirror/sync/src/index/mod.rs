@@ -37,10 +37,7 @@ pub struct Entry {
 
 impl Entry {
     fn new(path: &str, size: Option<&str>, sha256: Option<&str>) -> Result<Self> {
-        let parts: Vec<_> = path
-            .split('/')
-            .filter(|part| !matches!(*part, "" | "."))
-            .collect();
+        let parts: Vec<_> = path.split('/').filter(|part| !matches!(*part, "" | ".")).collect();
         if parts.is_empty() || parts.contains(&"..") || path.starts_with('/') || path.contains('\0') {
             bail!(INCONSISTENT, "the index names the unsafe path {path:?}");
         }
@@ -97,9 +94,7 @@ pub(crate) fn open(path: &Path) -> Result<impl BufRead + use<>> {
 }
 
 pub(crate) fn is_gzip(path: &Path) -> Result<bool> {
-    Ok(BufReader::new(File::open(path)?)
-        .fill_buf()?
-        .starts_with(&[0x1f, 0x8b]))
+    Ok(BufReader::new(File::open(path)?).fill_buf()?.starts_with(&[0x1f, 0x8b]))
 }
 
 /// The latest `timestamp` in a `repomd.xml`. dnf compares repositories by it.
@@ -122,10 +117,7 @@ pub(crate) fn repomd_date(input: impl BufRead) -> Option<i64> {
 
 /// Removes the extension of a supported compression format.
 pub(crate) fn uncompressed_name(path: &str) -> &str {
-    [".gz", ".xz", ".zst", ".bz2"]
-        .iter()
-        .find_map(|extension| path.strip_suffix(extension))
-        .unwrap_or(path)
+    [".gz", ".xz", ".zst", ".bz2"].iter().find_map(|extension| path.strip_suffix(extension)).unwrap_or(path)
 }
 
 fn invalid(error: impl std::fmt::Display) -> Error {
@@ -147,11 +139,7 @@ fn field<'a>(paragraph: &'a str, name: &str) -> impl Iterator<Item = &'a str> + 
         key.eq_ignore_ascii_case(name).then_some(value)
     });
     let rest = lines.take_while(|line| line.starts_with([' ', '\t']));
-    first
-        .into_iter()
-        .chain(rest)
-        .map(str::trim)
-        .filter(|line| !line.is_empty())
+    first.into_iter().chain(rest).map(str::trim).filter(|line| !line.is_empty())
 }
 
 /// Parses a `DIGEST SIZE NAME` line.
@@ -195,11 +183,7 @@ fn parse_apt(input: impl BufRead, visit: Visitor) -> Result {
 pub(crate) fn parse_rpm(input: impl BufRead, visit: &mut dyn FnMut(Entry, &[u8]) -> Result) -> Result {
     let attribute = |tag: &BytesStart, name: &str| {
         let raw = tag.try_get_attribute(name).ok()??.value;
-        Some(
-            quick_xml::escape::unescape(str::from_utf8(&raw).ok()?)
-                .ok()?
-                .into_owned(),
-        )
+        Some(quick_xml::escape::unescape(str::from_utf8(&raw).ok()?).ok()?.into_owned())
     };
     let mut reader = quick_xml::Reader::from_reader(input.take(MAX_RECORD_BYTES));
     let (mut path, mut size, mut sha256) = (None, None, None);

@@ -23,22 +23,15 @@ impl Release {
 
     /// Parses the text of a `Release` file.
     pub fn parse(text: String) -> Result<Self> {
-        let entries = field(&text, "SHA256")
-            .map(|line| checksum_line(line, "."))
-            .collect::<Result<_>>()?;
+        let entries = field(&text, "SHA256").map(|line| checksum_line(line, ".")).collect::<Result<_>>()?;
         Ok(Self { text, entries })
     }
 
     /// Reads a suite's `InRelease` and `Release` files without checking their signatures.
     pub(crate) fn read(inline: Option<&Path>, plain: Option<&Path>) -> Result<Self> {
         let [inline, plain] = [inline, plain].map(|path| path.map_or(Ok(None), read_optional));
-        let inline = inline?
-            .map(|bytes| split_clearsigned(&String::from_utf8_lossy(&bytes)))
-            .transpose()?;
-        match (
-            inline,
-            plain?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()),
-        ) {
+        let inline = inline?.map(|bytes| split_clearsigned(&String::from_utf8_lossy(&bytes))).transpose()?;
+        match (inline, plain?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned())) {
             (Some((inline, _)), Some(plain)) if inline.split_whitespace().ne(plain.split_whitespace()) => {
                 bail!(INCONSISTENT, "InRelease and Release differ")
             }
@@ -130,11 +123,7 @@ fn read_optional(path: &Path) -> Result<Option<Vec<u8>>> {
 
 /// Splits an OpenPGP cleartext message into its signed text and its signature. Rejects any other content.
 pub fn split_clearsigned(message: &str) -> Result<(String, String)> {
-    let lines: Vec<_> = message
-        .trim_end()
-        .lines()
-        .map(|line| line.trim_end_matches([' ', '\t']))
-        .collect();
+    let lines: Vec<_> = message.trim_end().lines().map(|line| line.trim_end_matches([' ', '\t'])).collect();
     let position = |marker| lines.iter().position(|line| *line == marker);
     let markers = [
         "-----BEGIN PGP SIGNED MESSAGE-----",
@@ -144,17 +133,9 @@ pub fn split_clearsigned(message: &str) -> Result<(String, String)> {
     ];
     match markers.map(position) {
         [Some(0), Some(blank), Some(begin), Some(end)] if blank < begin && end + 1 == lines.len() => {
-            let text = lines[blank + 1..begin]
-                .iter()
-                .map(|line| line.strip_prefix("- ").unwrap_or(line));
-            Ok((
-                text.collect::<Vec<_>>().join("\n"),
-                lines[begin..].join("\n") + "\n",
-            ))
+            let text = lines[blank + 1..begin].iter().map(|line| line.strip_prefix("- ").unwrap_or(line));
+            Ok((text.collect::<Vec<_>>().join("\n"), lines[begin..].join("\n") + "\n"))
         }
-        _ => bail!(
-            SIGNATURE,
-            "InRelease has no signature, or has text outside its signature"
-        ),
+        _ => bail!(SIGNATURE, "InRelease has no signature, or has text outside its signature"),
     }
 }

@@ -18,9 +18,7 @@ fn indexes(path: &str, size: u64, digest: &str) -> [(Format, Vec<u8>); 4] {
     let description = format!("%FILENAME%\n{path}\n\n%CSIZE%\n{size}\n\n%SHA256SUM%\n{digest}\n");
     let (mut archive, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
     header.set_size(description.len() as u64);
-    archive
-        .append_data(&mut header, "a-1/desc", description.as_bytes())
-        .unwrap();
+    archive.append_data(&mut header, "a-1/desc", description.as_bytes()).unwrap();
     let packages = format!("\nDescription: a\n Size: 1\nFilename: {path}\r\nsize: {size}\nSHA256: {digest}");
     let sources = format!("Checksums-Sha256:\n {digest} {size} {path}\nDirectory: .\n\n\n");
     let primary = format!(
@@ -115,15 +113,9 @@ fn truncated_and_oversized_indexes_are_rejected() {
 
 #[test]
 fn release_dates_are_parsed_as_archives_write_them() {
-    for date in [
-        "Thu, 01 Jan 1970 01:00:00 UTC",
-        "Thu, 01 Jan 1970  1:00:00 UTC",
-        "Thu, 1 Jan 1970 02:00:00 +0100",
-    ] {
-        assert_eq!(
-            Release::parse(format!("Date: {date}")).unwrap().time("Date"),
-            Some(3600),
-            "{date}"
-        );
+    for date in
+        ["Thu, 01 Jan 1970 01:00:00 UTC", "Thu, 01 Jan 1970  1:00:00 UTC", "Thu, 1 Jan 1970 02:00:00 +0100"]
+    {
+        assert_eq!(Release::parse(format!("Date: {date}")).unwrap().time("Date"), Some(3600), "{date}");
     }
 }

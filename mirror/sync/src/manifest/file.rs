@@ -41,13 +41,9 @@ impl Manifest {
         loop {
             let block: Block = records.by_ref().take(BLOCK_RECORDS).collect::<Result<_>>()?;
             let Some((first, _)) = block.first() else { break };
-            let rows = block
-                .iter()
-                .map(|(path, record)| (StoredPath(path.clone()), &**record));
+            let rows = block.iter().map(|(path, record)| (StoredPath(path.clone()), &**record));
             let bytes = postcard::to_stdvec(&rows.collect::<Vec<_>>()).map_err(Error::other)?;
-            index
-                .blocks
-                .push((StoredPath(first.clone()), offset, bytes.len()));
+            index.blocks.push((StoredPath(first.clone()), offset, bytes.len()));
             offset += bytes.len() as u64;
             hasher.update(&bytes);
             output.write_all(&bytes)?;
@@ -75,11 +71,7 @@ impl Manifest {
     }
 
     fn new(file: File, index: Index) -> Self {
-        Self {
-            file: Some(file),
-            index,
-            cache: Mutex::default(),
-        }
+        Self { file: Some(file), index, cache: Mutex::default() }
     }
 
     pub fn get(&self, path: &Path) -> Result<Option<Arc<Record>>> {
@@ -129,9 +121,6 @@ impl Manifest {
             file.read_exact_at(&mut bytes, offset)?;
         }
         let rows: Vec<(StoredPath, Record)> = postcard::from_bytes(&bytes).map_err(Error::other)?;
-        Ok(rows
-            .into_iter()
-            .map(|(path, record)| (path.0, record.into()))
-            .collect())
+        Ok(rows.into_iter().map(|(path, record)| (path.0, record.into())).collect())
     }
 }

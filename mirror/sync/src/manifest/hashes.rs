@@ -34,8 +34,7 @@ pub struct Hashes {
 
 impl Hashes {
     pub fn remember(&mut self, record: &Record) {
-        self.known
-            .extend(record.sha256.map(|digest| (record.version(), digest)));
+        self.known.extend(record.sha256.map(|digest| (record.version(), digest)));
     }
 
     /// The hash of a regular file.
@@ -69,11 +68,7 @@ impl Hashes {
                 linked.insert(record.inode);
             }
         }
-        for row in listing
-            .base
-            .iter(Path::new(""))
-            .take_while(|_| !linked.is_empty())
-        {
+        for row in listing.base.iter(Path::new("")).take_while(|_| !linked.is_empty()) {
             let (_, record) = row?;
             if linked.contains(&record.inode) {
                 self.remember(&record);

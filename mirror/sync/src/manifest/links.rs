@@ -56,10 +56,7 @@ pub fn is_safe_link(path: &Path, target: &Path) -> bool {
 
 /// Follows the links in a path that has only plain names. An unsafe link or a loop leads nowhere.
 pub fn resolve(tree: &impl Lookup, path: &Path) -> Result<Resolution> {
-    let mut result = Resolution {
-        path: path.into(),
-        ..Resolution::default()
-    };
+    let mut result = Resolution { path: path.into(), ..Resolution::default() };
     if tree.is_exact() {
         result.record = tree.get(path)?.filter(|record| record.target().is_none());
     }

@@ -32,10 +32,7 @@ impl Lookup for Listing {
 
 impl Listing {
     pub fn new(base: Arc<Manifest>) -> Self {
-        Self {
-            base,
-            changes: Changes::new(),
-        }
+        Self { base, changes: Changes::new() }
     }
 
     pub fn contains(&self, path: &Path) -> Result<bool> {
@@ -108,14 +105,9 @@ impl Listing {
             Ok(())
         };
         if Arc::ptr_eq(&self.base, &other.base) {
-            self.changes
-                .keys()
-                .chain(other.changes.keys())
-                .try_for_each(compare)?;
+            self.changes.keys().chain(other.changes.keys()).try_for_each(compare)?;
         } else {
-            self.iter()
-                .chain(other.iter())
-                .try_for_each(|row| compare(&row?.0))?;
+            self.iter().chain(other.iter()).try_for_each(|row| compare(&row?.0))?;
         }
         Ok(paths)
     }

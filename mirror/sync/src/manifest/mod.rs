@@ -99,18 +99,12 @@ impl Record {
 
     /// A copy that every user may read.
     pub fn made_public(&self) -> Self {
-        Self {
-            mode: self.mode | self.public_bits(),
-            ..self.clone()
-        }
+        Self { mode: self.mode | self.public_bits(), ..self.clone() }
     }
 
     /// A copy that its owner may change.
     pub fn made_writable(&self) -> Self {
-        Self {
-            mode: self.mode | 0o700,
-            ..self.clone()
-        }
+        Self { mode: self.mode | 0o700, ..self.clone() }
     }
 
     fn public_bits(&self) -> u32 {

@@ -53,10 +53,7 @@ pub fn walk(root: &Path, directory: &Path, visit: &mut dyn FnMut(&Path, Record) 
     let mut records = Vec::new();
     for entry in entries {
         let entry = entry?;
-        records.push((
-            entry.file_name(),
-            Record::new(&entry.metadata()?, || entry.path())?,
-        ));
+        records.push((entry.file_name(), Record::new(&entry.metadata()?, || entry.path())?));
     }
     records.sort_unstable_by(|a, b| a.0.cmp(&b.0));
     for (name, record) in records {

@@ -107,10 +107,6 @@ fn links_may_climb_to_the_root_and_then_descend() {
         ("core/a", "../..", false),
         ("a", "ubuntu/..", false),
     ] {
-        assert_eq!(
-            is_safe_link(path.as_ref(), target.as_ref()),
-            safe,
-            "{path} -> {target}"
-        );
+        assert_eq!(is_safe_link(path.as_ref(), target.as_ref()), safe, "{path} -> {target}");
     }
 }

@@ -38,15 +38,10 @@ impl Plan<'_> {
     pub(super) fn verify(&mut self, present: &BTreeSet<Repository>) -> Result {
         let mut claims = Claims::default();
         for (index, error) in &self.inputs.failed_suites {
-            let suite = Repository {
-                index: index.clone(),
-                kind: Kind::Apt,
-            };
+            let suite = Repository { index: index.clone(), kind: Kind::Apt };
             self.hold(&suite, error.clone())?;
         }
-        self.tree.has_indexes = present
-            .iter()
-            .any(|repository| repository.kind != Kind::Checksums);
+        self.tree.has_indexes = present.iter().any(|repository| repository.kind != Kind::Checksums);
         // A download over HTTP has verified its files already.
         if self.job.project.apt.is_some() {
             return self.withhold(present, claims);
@@ -55,9 +50,7 @@ impl Plan<'_> {
             let known = present
                 .iter()
                 .filter_map(|repository| tree.verified.get_key_value(repository.index.to_str()?));
-            self.tree.verified = known
-                .map(|(index, scope)| (index.clone(), scope.clone()))
-                .collect();
+            self.tree.verified = known.map(|(index, scope)| (index.clone(), scope.clone())).collect();
         }
         let all: BTreeSet<_> = present.union(&self.published.repositories).cloned().collect();
         let (mut edited, mut patched) = (BTreeSet::new(), BTreeSet::new());
@@ -69,9 +62,7 @@ impl Plan<'_> {
         // Keeping a published file can break another repository that shares it, which is then held too.
         loop {
             let before = self.listing.clone();
-            self.tree
-                .verified
-                .retain(|_, scope| within(&edited, scope.as_ref()).next().is_none());
+            self.tree.verified.retain(|_, scope| within(&edited, scope.as_ref()).next().is_none());
             for repository in &all {
                 if !self.is_verified(repository) && !self.held.contains_key(repository) {
                     self.decide(repository, &mut claims, &mut patched)?;
@@ -100,8 +91,7 @@ impl Plan<'_> {
     ) -> Result {
         let checked = self.check(repository, &self.listing)?;
         for fault in &checked.faults {
-            self.repairs
-                .insert(resolve(self.source, &fault.path)?.path.into());
+            self.repairs.insert(resolve(self.source, &fault.path)?.path.into());
         }
         let error = match (checked.result, checked.faults.as_slice()) {
             (Ok(false), _) if !self.has_lost_index(repository)? => return Ok(()),
@@ -112,14 +102,11 @@ impl Plan<'_> {
                 (Ok(()), []) => {
                     claims.healthy.extend(checked.changed);
                     let entry = repository.index.to_str().zip(checked.scope.to_str());
-                    self.tree
-                        .verified
-                        .extend(entry.map(|(index, scope)| (index.into(), scope.into())));
+                    self.tree.verified.extend(entry.map(|(index, scope)| (index.into(), scope.into())));
                     return Ok(());
                 }
                 (Ok(()), faults) if patched.insert(repository.clone()) && self.patch(faults)? => {
-                    self.problems
-                        .push(describe(faults).note("the published copy of the file stays"));
+                    self.problems.push(describe(faults).note("the published copy of the file stays"));
                     return Ok(());
                 }
                 (Ok(()), faults) => describe(faults),
@@ -132,9 +119,7 @@ impl Plan<'_> {
         if repository.kind == Kind::Checksums && !self.published.repositories.contains(repository) {
             // Without a published version, the intact images are better than none.
             for fault in &checked.faults {
-                claims
-                    .broken
-                    .insert(resolve(&self.listing, &fault.path)?.path.into());
+                claims.broken.insert(resolve(&self.listing, &fault.path)?.path.into());
             }
             self.held.insert(repository.clone(), true);
             self.problems.push(error.note("the file is not published"));
@@ -171,13 +156,7 @@ impl Plan<'_> {
             result => result,
         };
         let faults = verifier.faults;
-        Ok(Checked {
-            result,
-            faults,
-            changed,
-            scope,
-            local,
-        })
+        Ok(Checked { result, faults, changed, scope, local })
     }
 
     fn check_date(&self, repository: &Repository) -> Result {
@@ -188,9 +167,7 @@ impl Plan<'_> {
             None
         });
         let recorded = self.store.published_date(&repository.index);
-        let published = recorded
-            .map(|date| (date, published.and_then(|old| old.1)))
-            .or(published);
+        let published = recorded.map(|date| (date, published.and_then(|old| old.1))).or(published);
         let published = published.filter(|_| !self.inputs.allow_rollback);
         match repository.date(self.view(&self.listing))?.zip(published) {
             Some(((new, hash), (old, old_hash))) if hash.is_none() || hash != old_hash => {
@@ -208,11 +185,7 @@ impl Plan<'_> {
         {
             return Ok(false);
         }
-        let Checked {
-            result,
-            local: (named, present),
-            ..
-        } = self.check(repository, self.live)?;
+        let Checked { result, local: (named, present), .. } = self.check(repository, self.live)?;
         Ok(matches!(result, Ok(true)) && present > 0 && present * 3 >= named)
     }
 
@@ -287,14 +260,7 @@ impl Plan<'_> {
 
     /// Undoes the other changes that belong only to held repositories.
     fn withhold(&mut self, present: &BTreeSet<Repository>, mut claims: Claims) -> Result {
-        if self.held.is_empty()
-            && self
-                .source
-                .changes
-                .values()
-                .flatten()
-                .all(|record| record.is_public())
-        {
+        if self.held.is_empty() && self.source.changes.values().flatten().all(|record| record.is_public()) {
             return Ok(());
         }
         let owns = |repository: &&Repository| repository.kind != Kind::Checksums;
@@ -302,30 +268,17 @@ impl Plan<'_> {
             self.is_verified(repository)
                 || (self.job.project.apt.is_some() && !self.held.contains_key(repository))
         };
-        let healthy: BTreeSet<_> = present
-            .iter()
-            .filter(owns)
-            .filter(is_healthy)
-            .map(Repository::directory)
-            .collect();
+        let healthy: BTreeSet<_> =
+            present.iter().filter(owns).filter(is_healthy).map(Repository::directory).collect();
         for directory in self.held.keys().filter(owns).map(Repository::directory) {
             let is_nested = |path: &Path| {
                 let mut inner = path.ancestors().take_while(|inner| *inner != directory);
                 self.job.project.apt.is_none() && inner.any(|inner| healthy.contains(inner))
             };
-            claims.broken.extend(
-                within(&self.changed, directory)
-                    .filter(|path| !is_nested(path))
-                    .cloned(),
-            );
+            claims.broken.extend(within(&self.changed, directory).filter(|path| !is_nested(path)).cloned());
         }
         // In reverse order, a directory follows its contents.
-        for path in claims
-            .broken
-            .iter()
-            .rev()
-            .filter(|path| !claims.healthy.contains(*path))
-        {
+        for path in claims.broken.iter().rev().filter(|path| !claims.healthy.contains(*path)) {
             if !self.listing.is_dir(path)? || self.listing.below(path).next().is_none() {
                 self.restore(path)?;
             }
@@ -336,11 +289,7 @@ impl Plan<'_> {
     /// A link such as `latest` does not move to a place that is held back or private.
     fn keep_working_links(&mut self) -> Result {
         for path in self.changed.clone() {
-            if self
-                .listing
-                .get(&path)?
-                .is_none_or(|record| record.target().is_none())
-            {
+            if self.listing.get(&path)?.is_none_or(|record| record.target().is_none()) {
                 continue;
             }
             let (new, old) = (resolve(self.source, &path)?, resolve(self.live, &path)?);

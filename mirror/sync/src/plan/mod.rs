@@ -121,10 +121,7 @@ impl<'a> Plan<'a> {
         plan.changed = plan.listing.differences(plan.live)?;
         let survey = Survey::of(&plan.listing, None, job, now)?;
         if !survey.has_content {
-            bail!(
-                EMPTY,
-                "the upstream is empty, or the filters exclude all its files"
-            );
+            bail!(EMPTY, "the upstream is empty, or the filters exclude all its files");
         }
         if job.project.apt.is_none() && !inputs.has_new_filters && !inputs.allow_rollback {
             plan.check_age(&survey)?;
@@ -137,10 +134,7 @@ impl<'a> Plan<'a> {
     }
 
     fn view<'b>(&'b self, listing: &'b Listing) -> View<'b> {
-        View {
-            listing,
-            origins: &self.origins,
-        }
+        View { listing, origins: &self.origins }
     }
 
     /// Removes unsafe links, special files, locks, and paths that are not world-readable.
@@ -149,25 +143,14 @@ impl<'a> Plan<'a> {
     fn remove_private(&mut self) -> Result {
         for (path, record) in &self.source.changes {
             let Some(record) = record.as_deref() else { continue };
-            if path
-                .as_os_str()
-                .as_encoded_bytes()
-                .starts_with(UPDATE_LOCK.as_bytes())
-            {
+            if path.as_os_str().as_encoded_bytes().starts_with(UPDATE_LOCK.as_bytes()) {
                 if self.now - record.modified.0 < UPDATE_LOCK_MAX_AGE_SECS && !self.inputs.is_adopted {
-                    bail!(
-                        INCONSISTENT,
-                        "the upstream is in the middle of an update ({})",
-                        path.display()
-                    );
+                    bail!(INCONSISTENT, "the upstream is in the middle of an update ({})", path.display());
                 }
-                self.warnings
-                    .push(format!("ignored the stale lock {}", path.display()));
+                self.warnings.push(format!("ignored the stale lock {}", path.display()));
             } else if record.target().is_some_and(|target| !is_safe_link(path, target)) {
-                self.warnings.push(format!(
-                    "skipped the link {}, which could leave the tree",
-                    path.display()
-                ));
+                self.warnings
+                    .push(format!("skipped the link {}, which could leave the tree", path.display()));
             } else if self.inputs.is_adopted && !is_record_wanted(&self.job.project, path, record.is_dir()) {
                 // No transfer has applied the filters yet.
             } else if record.is_public() && (record.is_file() || record.is_dir() || record.target().is_some())
@@ -231,9 +214,7 @@ impl<'a> Plan<'a> {
     /// Restores what the plan lacks of a published file or directory.
     fn restore_missing(&mut self, root: &Path) -> Result {
         let live = self.live;
-        for path in [Ok(root.into())]
-            .into_iter()
-            .chain(live.below(root).map(|row| row.map(|(path, _)| path)))
+        for path in [Ok(root.into())].into_iter().chain(live.below(root).map(|row| row.map(|(path, _)| path)))
         {
             let path: Key = path?;
             if !self.listing.contains(&path)? {
@@ -248,12 +229,6 @@ impl<'a> Plan<'a> {
     }
 
     fn superseded_since(&self, path: &Path) -> Option<u64> {
-        self.store
-            .state
-            .tree
-            .as_ref()?
-            .superseded
-            .get(path.to_str()?)
-            .copied()
+        self.store.state.tree.as_ref()?.superseded.get(path.to_str()?).copied()
     }
 }

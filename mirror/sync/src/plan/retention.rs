@@ -11,12 +11,8 @@ use stead_mirror_fleet::PendingDeletion;
 
 /// Whether a client could request this file because of an index that it downloaded earlier.
 fn is_package(path: &str) -> bool {
-    let by_directory = path
-        .split('/')
-        .any(|part| matches!(part, "pool" | "by-hash" | "repodata"));
-    let by_name = [".deb", ".rpm", ".drpm", ".apk"]
-        .iter()
-        .any(|suffix| path.ends_with(suffix));
+    let by_directory = path.split('/').any(|part| matches!(part, "pool" | "by-hash" | "repodata"));
+    let by_name = [".deb", ".rpm", ".drpm", ".apk"].iter().any(|suffix| path.ends_with(suffix));
     by_directory || by_name || path.contains(".pkg.tar") || path.contains(".diff/")
 }
 
@@ -35,10 +31,7 @@ impl Plan<'_> {
         let mut paths = self.listing.differences(self.live)?;
         // A superseded file stays so when a held repository restores it.
         paths.extend(
-            published
-                .iter()
-                .flat_map(|tree| tree.superseded.keys())
-                .map(|path| Path::new(path).into()),
+            published.iter().flat_map(|tree| tree.superseded.keys()).map(|path| Path::new(path).into()),
         );
         let recovered = self.recover_superseded()?;
         paths.extend(recovered.iter().cloned());
@@ -120,11 +113,7 @@ impl Plan<'_> {
             let inode = self.live.get(path)?.map_or(0, |record| record.inode);
             id = id.wrapping_add(hash_path(path, inode));
         }
-        let deletion = PendingDeletion {
-            id: format!("{id:016x}"),
-            files: paths.len() as u64,
-            total_files,
-        };
+        let deletion = PendingDeletion { id: format!("{id:016x}"), files: paths.len() as u64, total_files };
         if self.job.confirmed_deletion.as_ref() == Some(&deletion.id) {
             return Ok(None);
         }

@@ -34,11 +34,7 @@ pub fn summarize(tree: &mut Tree, listing: &Listing, project: &Project, now: i64
         }
         if record.size > 0 && inodes.insert(record.inode) {
             tree.bytes += record.size;
-            let subtree = if project.subtrees.is_empty() {
-                ""
-            } else {
-                project.subtree_of(&name)
-            };
+            let subtree = if project.subtrees.is_empty() { "" } else { project.subtree_of(&name) };
             if !subtree.is_empty() {
                 *tree.subtree_bytes.entry(subtree.into()).or_default() += record.size;
             }
@@ -48,14 +44,8 @@ pub fn summarize(tree: &mut Tree, listing: &Listing, project: &Project, now: i64
             samples.len() < SAMPLES || samples.last_key_value().is_some_and(|(last, _)| hash < *last);
         let is_visible = || path.to_str().is_some() && !name.split('/').any(|part| part.starts_with('.'));
         if is_low && (1..=MAX_SAMPLE_BYTES).contains(&record.size) && is_visible() {
-            samples.insert(
-                hash,
-                Sample {
-                    path: name.into(),
-                    size: record.size,
-                    sha256: hex::encode(digest),
-                },
-            );
+            samples
+                .insert(hash, Sample { path: name.into(), size: record.size, sha256: hex::encode(digest) });
             if samples.len() > SAMPLES {
                 samples.pop_last();
             }

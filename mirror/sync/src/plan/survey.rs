@@ -28,18 +28,13 @@ pub struct Survey {
 impl Survey {
     /// The files that `tree` only retains have no effect on the age, because no manifest covers their times.
     pub fn of(listing: &Listing, tree: Option<&Tree>, job: &AssignedProject, now: i64) -> Result<Self> {
-        let (mut survey, stamp) = (
-            Self::default(),
-            job.project.freshness.file.as_deref().map(Path::new),
-        );
+        let (mut survey, stamp) = (Self::default(), job.project.freshness.file.as_deref().map(Path::new));
         for row in listing.iter() {
             let (path, record) = row?;
             if is_trace(&path) {
                 continue;
             }
-            let time = Some(record.modified.0)
-                .filter(|time| !is_future(*time, now))
-                .unwrap_or(0);
+            let time = Some(record.modified.0).filter(|time| !is_future(*time, now)).unwrap_or(0);
             if record.is_dir() {
                 survey.newest_directory = survey.newest_directory.max(time);
                 continue;
@@ -72,12 +67,8 @@ impl Plan<'_> {
         for path in self.changed.iter().filter(|path| !is_trace(path)) {
             if let Some((new, old)) = self.listing.get(path)?.zip(self.live.get(path)?) {
                 // Repositories have dates of their own, and are held back one by one.
-                let is_loose = || {
-                    !source
-                        .repositories
-                        .iter()
-                        .any(|repository| path.starts_with(repository.directory()))
-                };
+                let is_loose =
+                    || !source.repositories.iter().any(|repository| path.starts_with(repository.directory()));
                 is_older |= new.is_file()
                     && old.is_file()
                     && new.sha256 != old.sha256

@@ -32,9 +32,7 @@ pub struct FileChanges {
 
 impl FileChanges {
     pub fn is_file_list(path: &Path) -> bool {
-        path.file_name()
-            .and_then(|name| name.to_str())
-            .is_some_and(|name| name.starts_with(NAME))
+        path.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.starts_with(NAME))
     }
 
     /// Compares the files `old` and `new`, which are versions of `list`. Returns `None` if that is not possible.
@@ -79,8 +77,7 @@ impl FileChanges {
         // The list omits the other files that are generated with it.
         let image_list = list.file_name()?.to_str()?.replacen(NAME, "imagelist", 1);
         let generated = ["fullfilelist", "filelist.gz", "DIRECTORY_SIZES.txt", &image_list];
-        this.changed
-            .extend(generated.map(|name| Key::from(list.with_file_name(name))));
+        this.changed.extend(generated.map(|name| Key::from(list.with_file_name(name))));
         // A list that never names a file says nothing about the tree.
         (is_valid && !after.is_empty()).then_some(this)
     }

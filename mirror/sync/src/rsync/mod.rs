@@ -76,11 +76,7 @@ impl<'a> Rsync<'a> {
         let includes = project.include.iter().map(|pattern| format!("+ {pattern}"));
         // Hidden files are deleted here, unlike excluded ones.
         let excludes = project.exclude.iter().map(|pattern| format!("H {pattern}"));
-        let rules = own
-            .into_iter()
-            .chain(rules.iter().cloned())
-            .chain(includes)
-            .chain(excludes);
+        let rules = own.into_iter().chain(rules.iter().cloned()).chain(includes).chain(excludes);
         options.extend(rules.map(|rule| OsString::from(format!("--filter={rule}"))));
         self.transfer(store, &options, &self.url(), &store.source)
     }
@@ -107,14 +103,7 @@ impl<'a> Rsync<'a> {
         options.extend(["--from0", "--ignore-missing-args", "--files-from"].map(OsString::from));
         options.push(list.clone().into());
         // Without a chroot, some daemons find listed files only from the module's root. `/./` marks the project's.
-        let prefix = format!(
-            "{}/./",
-            if self.directory.is_empty() {
-                "."
-            } else {
-                self.directory
-            }
-        );
+        let prefix = format!("{}/./", if self.directory.is_empty() { "." } else { self.directory });
         let mut paths: Vec<&Key> = paths.into_iter().collect();
         // rsync preserves hard links only within a batch, and linked packages have the same name.
         paths.sort_by_cached_key(|&path| path.file_name());
@@ -137,16 +126,9 @@ impl<'a> Rsync<'a> {
         command.args(["--perms", "--chmod=Du+rwx,Dg+x,ug+r,u+w,go-w,a-st"]);
         // Searching for similar names is slow in large directories, and useless during the first download.
         command.args(store.live.exists().then_some("--fuzzy"));
-        command.args(
-            project
-                .bandwidth_limit
-                .map(|rate| format!("--bwlimit={}", rate.0.div_ceil(1024))),
-        );
+        command.args(project.bandwidth_limit.map(|rate| format!("--bwlimit={}", rate.0.div_ceil(1024))));
         command.arg("--partial-dir").arg(store.partial());
-        for known in [&store.live, &store.embargoed()]
-            .into_iter()
-            .filter(|known| known.exists())
-        {
+        for known in [&store.live, &store.embargoed()].into_iter().filter(|known| known.exists()) {
             command.arg("--link-dest").arg(known);
         }
         Ok(command)

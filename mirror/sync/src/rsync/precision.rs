@@ -42,10 +42,7 @@ impl Rsync<'_> {
         if !is_mixed {
             return result;
         }
-        tracing::info!(
-            url,
-            "modification times differ in precision; comparing whole seconds"
-        );
+        tracing::info!(url, "modification times differ in precision; comparing whole seconds");
         self.has_whole_seconds = true;
         // `--link-dest` turns the needless copies back into links to the published files.
         self.transfer(store, options, url, target)

@@ -28,15 +28,10 @@ impl Rsync<'_> {
             Some(credentials) => {
                 let file = self.attempt.shared.root.join(&credentials.password_file);
                 let password = read_password(&file).map_err(|error| {
-                    Error::new(
-                        &UPSTREAM,
-                        format!("cannot use the password file {}: {error}", file.display()),
-                    )
-                    .note("to fill from the only edge that has it, set `trusted = true` there")
+                    Error::new(&UPSTREAM, format!("cannot use the password file {}: {error}", file.display()))
+                        .note("to fill from the only edge that has it, set `trusted = true` there")
                 })?;
-                command
-                    .env("USER", &credentials.user)
-                    .env("RSYNC_PASSWORD", password);
+                command.env("USER", &credentials.user).env("RSYNC_PASSWORD", password);
             }
             None => {
                 command.envs(std::env::var_os("RSYNC_PASSWORD").map(|value| ("RSYNC_PASSWORD", value)));
@@ -49,11 +44,7 @@ impl Rsync<'_> {
     pub(super) fn run(&mut self, mut command: Command, on_replace: &mut dyn FnMut(&str) -> Result) -> Result {
         // Every process of the transfer inherits this pipe, and rsync never uses it.
         let (mut exit, alive) = io::pipe()?;
-        command
-            .env("LC_ALL", "C")
-            .stdin(alive)
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
+        command.env("LC_ALL", "C").stdin(alive).stdout(Stdio::piped()).stderr(Stdio::piped());
         let result = self.attempt.wait(async {
             let mut tries = 1;
             loop {
@@ -117,9 +108,7 @@ impl Rsync<'_> {
             Some(30 | 35) => bail!(TIMEOUT, "the upstream timed out: {message}"),
             // rsync has one exit code for all refusals by a daemon.
             _ if message.contains("@ERROR: max connections") => {
-                return Err(Error::upstream_busy(format!(
-                    "rsync failed ({status}): {message}"
-                )));
+                return Err(Error::upstream_busy(format!("rsync failed ({status}): {message}")));
             }
             _ => bail!(UPSTREAM, "rsync failed ({status}): {message}"),
         }
@@ -130,37 +119,23 @@ impl Rsync<'_> {
 fn read_password(path: &Path) -> io::Result<String> {
     let (file, mut text) = (File::open(path)?, String::new());
     if file.metadata()?.mode() & 0o006 != 0 {
-        return Err(io::Error::other(
-            "other users can access it; run `chmod 600` on it",
-        ));
+        return Err(io::Error::other("other users can access it; run `chmod 600` on it"));
     }
     file.take(MAX_PASSWORD_BYTES).read_to_string(&mut text)?;
     let line = stead_text::strip_bom(&text).lines().next();
     let password = line.filter(|line| !line.is_empty() && !line.contains('\0'));
-    password
-        .map(String::from)
-        .ok_or_else(|| io::Error::other("its first line is empty or is not UTF-8 text"))
+    password.map(String::from).ok_or_else(|| io::Error::other("its first line is empty or is not UTF-8 text"))
 }
 
 /// Extracts the path from a message such as `rsync: [sender] opendir "/PATH" (in MODULE) failed: ...`.
 fn unreadable_path(line: &str, directory: &str) -> Option<PathBuf> {
     let (operation, rest) = line.strip_prefix("rsync: ")?.split_once('"')?;
-    let operations = [
-        "opendir ",
-        "send_files failed to open ",
-        "link_stat ",
-        "readlink_stat(",
-        "readlink ",
-        "readdir(",
-    ];
+    let operations =
+        ["opendir ", "send_files failed to open ", "link_stat ", "readlink_stat(", "readlink ", "readdir("];
     let (path, _) = rest.rsplit_once("\" (in ")?;
     let path = Path::new(path.trim_start_matches('/'));
     // Older daemons report paths relative to the transfer.
-    let path: PathBuf = path
-        .strip_prefix(directory)
-        .unwrap_or(path)
-        .components()
-        .collect();
+    let path: PathBuf = path.strip_prefix(directory).unwrap_or(path).components().collect();
     let is_plain = path.components().all(|part| matches!(part, Component::Normal(_)));
     let is_read = operations.contains(&operation.trim_start_matches("[sender] "));
     (is_read && is_plain && path != Path::new("")).then_some(path)
@@ -172,12 +147,7 @@ async fn for_each_line(
 ) -> Result {
     let mut reader = BufReader::new(pipe.ok_or_else(|| io::Error::other("no pipe to rsync"))?);
     let mut line = Vec::new();
-    while (&mut reader)
-        .take(MAX_LINE_BYTES)
-        .read_until(b'\n', &mut line)
-        .await?
-        > 0
-    {
+    while (&mut reader).take(MAX_LINE_BYTES).read_until(b'\n', &mut line).await? > 0 {
         visit(String::from_utf8_lossy(&line).trim())?;
         line.clear();
     }
@@ -191,34 +161,13 @@ mod tests {
     #[test]
     fn only_read_errors_below_the_root_name_a_path() {
         for (message, path) in [
-            (
-                r#"[sender] opendir "/p/b/c" (in m) failed: Permission denied (13)"#,
-                Some("b/c"),
-            ),
-            (
-                r#"send_files failed to open "b/q"r" (in m): Permission denied (13)"#,
-                Some("b/q\"r"),
-            ),
-            (
-                r#"[sender] link_stat "/p/./a" (in m) failed: Permission denied (13)"#,
-                Some("a"),
-            ),
-            (
-                r#"[sender] opendir "/p/." (in m) failed: Permission denied (13)"#,
-                None,
-            ),
-            (
-                r#"[sender] opendir "/p/../a" (in m) failed: Permission denied (13)"#,
-                None,
-            ),
-            (
-                r#"[sender] change_dir "/p/a" (in m) failed: No such file or directory (2)"#,
-                None,
-            ),
-            (
-                r#"[generator] opendir "/srv/a" failed: Input/output error (5)"#,
-                None,
-            ),
+            (r#"[sender] opendir "/p/b/c" (in m) failed: Permission denied (13)"#, Some("b/c")),
+            (r#"send_files failed to open "b/q"r" (in m): Permission denied (13)"#, Some("b/q\"r")),
+            (r#"[sender] link_stat "/p/./a" (in m) failed: Permission denied (13)"#, Some("a")),
+            (r#"[sender] opendir "/p/." (in m) failed: Permission denied (13)"#, None),
+            (r#"[sender] opendir "/p/../a" (in m) failed: Permission denied (13)"#, None),
+            (r#"[sender] change_dir "/p/a" (in m) failed: No such file or directory (2)"#, None),
+            (r#"[generator] opendir "/srv/a" failed: Input/output error (5)"#, None),
         ] {
             assert_eq!(
                 unreadable_path(&format!("rsync: {message}"), "p"),

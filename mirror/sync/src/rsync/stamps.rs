@@ -11,14 +11,8 @@ use std::path::{Path, PathBuf};
 use stead_mirror_fleet::Project;
 
 /// Upstreams rewrite these even when the content is unchanged: Arch, Alpine, AlmaLinux, CentOS and Debian.
-pub const HEARTBEATS: [&str; 6] = [
-    "lastsync",
-    "lastupdate",
-    "last-updated",
-    "TIME",
-    "timestamp.txt",
-    "project/trace/master",
-];
+pub const HEARTBEATS: [&str; 6] =
+    ["lastsync", "lastupdate", "last-updated", "TIME", "timestamp.txt", "project/trace/master"];
 const MAX_NUMBER_BYTES: u64 = 64;
 /// September 2001. A smaller number is a counter, not a time.
 const MIN_TIME: i64 = 1_000_000_000;
@@ -40,49 +34,27 @@ pub struct Stamps {
 impl Rsync<'_> {
     /// Downloads only the stamps that changed, and only their differences.
     pub fn fetch_stamps(&mut self, store: &Store) -> Result<Stamps> {
-        let mut stamps = Stamps {
-            directory: store.scratch.join("stamps"),
-            ..Stamps::default()
-        };
+        let mut stamps = Stamps { directory: store.scratch.join("stamps"), ..Stamps::default() };
         let Some(file) = &self.attempt.job.project.freshness.file else {
             return Ok(stamps);
         };
-        let mut paths: BTreeSet<Key> = resolve(&store.live, file.as_ref())?
-            .steps()
-            .map(Key::from)
-            .collect();
+        let mut paths: BTreeSet<Key> = resolve(&store.live, file.as_ref())?.steps().map(Key::from).collect();
         let mut heartbeats = Vec::new();
         for path in HEARTBEATS.map(Path::new) {
             let found = resolve(&store.live, path)?;
-            heartbeats.extend(
-                found
-                    .file()
-                    .filter(|_| found.links.is_empty())
-                    .map(|old| (path, old.version())),
-            );
+            heartbeats
+                .extend(found.file().filter(|_| found.links.is_empty()).map(|old| (path, old.version())));
         }
         paths.extend(heartbeats.iter().map(|(path, _)| Key::from(*path)));
-        let embargoed = store
-            .state
-            .tree
-            .iter()
-            .flat_map(|tree| &tree.embargoed)
-            .map(Path::new);
+        let embargoed = store.state.tree.iter().flat_map(|tree| &tree.embargoed).map(Path::new);
         paths.extend(embargoed.clone().map(Key::from));
         fs::create_dir(&stamps.directory)?;
         self.copy_listed(store, &paths, &stamps.directory, &[])?;
         for path in embargoed {
-            stamps.has_opened |= stamps
-                .directory
-                .get(path)?
-                .is_some_and(|record| record.is_public());
+            stamps.has_opened |= stamps.directory.get(path)?.is_some_and(|record| record.is_public());
         }
         for (path, (_, size, modified)) in heartbeats {
-            if stamps
-                .directory
-                .get(path)?
-                .is_some_and(|new| (new.size, new.modified) != (size, modified))
-            {
+            if stamps.directory.get(path)?.is_some_and(|new| (new.size, new.modified) != (size, modified)) {
                 stamps.changed.insert(path.into());
             }
         }
@@ -92,11 +64,7 @@ impl Rsync<'_> {
             stamps.marker = Some(hash_path(&found.path, version));
             stamps.file = Some(found.path);
         } else if found.links.is_empty() {
-            tracing::warn!(
-                url = self.url(),
-                file,
-                "the freshness file is missing; comparing all files"
-            );
+            tracing::warn!(url = self.url(), file, "the freshness file is missing; comparing all files");
         }
         Ok(stamps)
     }
@@ -124,11 +92,8 @@ pub fn stamp_date(root: &PathBuf, project: &Project, now: i64) -> Result<Option<
     let Some(record) = found.file() else {
         return Ok(None);
     };
-    let text = (record.size <= MAX_NUMBER_BYTES)
-        .then(|| fs::read_to_string(root.join(&found.path)).ok())
-        .flatten();
+    let text =
+        (record.size <= MAX_NUMBER_BYTES).then(|| fs::read_to_string(root.join(&found.path)).ok()).flatten();
     let stated = text.and_then(|text| text.trim().parse().ok());
-    Ok(stated
-        .filter(|time| *time >= MIN_TIME && !is_future(*time, now))
-        .or(Some(record.modified.0)))
+    Ok(stated.filter(|time| *time >= MIN_TIME && !is_future(*time, now)).or(Some(record.modified.0)))
 }

@@ -51,9 +51,7 @@ impl Needs {
                     continue;
                 }
                 let found = resolve(listing, &path)?;
-                needs
-                    .files
-                    .extend(found.links.iter().map(|link| Key::from(&**link)));
+                needs.files.extend(found.links.iter().map(|link| Key::from(&**link)));
                 if needs.is_in_root(&found.path) || needs.is_above_root(&found.path) {
                     continue;
                 }
@@ -70,12 +68,7 @@ impl Needs {
                 needs.files.insert(next.into());
             }
         }
-        needs.files = needs
-            .files
-            .iter()
-            .filter(|path| !needs.is_in_root(path))
-            .cloned()
-            .collect();
+        needs.files = needs.files.iter().filter(|path| !needs.is_in_root(path)).cloned().collect();
         Ok(needs)
     }
 
@@ -102,19 +95,10 @@ impl Rsync<'_> {
     /// Makes the source tree a copy of the selected subtrees, and updates its listing.
     pub fn copy_subtrees(&mut self, store: &Store, trees: &mut Trees, protected: &[String]) -> Result<Reach> {
         let job = &self.attempt.job;
-        let stamps = HEARTBEATS
-            .into_iter()
-            .chain([trace::DIRECTORY])
-            .chain(job.project.freshness.file.as_deref());
-        let stamps: Vec<_> = stamps
-            .filter(|path| is_wanted(&job.project, path.as_ref()))
-            .collect();
-        let selected = job
-            .selection
-            .subtrees
-            .iter()
-            .map(String::as_str)
-            .chain(stamps.iter().copied());
+        let stamps =
+            HEARTBEATS.into_iter().chain([trace::DIRECTORY]).chain(job.project.freshness.file.as_deref());
+        let stamps: Vec<_> = stamps.filter(|path| is_wanted(&job.project, path.as_ref())).collect();
+        let selected = job.selection.subtrees.iter().map(String::as_str).chain(stamps.iter().copied());
         let selected: Vec<Key> = selected.map(|path| Path::new(path).into()).collect();
         let mut needs = self.copy_linked(store, trees, &selected, protected)?;
         let mut exists = false;
@@ -127,20 +111,13 @@ impl Rsync<'_> {
         let (linked, named) = (needs.files.len(), self.copy_named(store, trees, &mut needs)?);
         let aliases = self.copy_aliases(store, trees, &needs)?;
 
-        let mut reach = Reach {
-            is_self_contained: linked == 0 && !named,
-            ..Reach::default()
-        };
+        let mut reach = Reach { is_self_contained: linked == 0 && !named, ..Reach::default() };
         for path in needs.roots.iter().chain(&aliases) {
             if trees.source.contains(path)? {
                 reach.paths.insert(path.to_string_lossy().into());
             }
         }
-        reach.roots = needs
-            .roots
-            .iter()
-            .map(|root| root.to_string_lossy().into())
-            .collect();
+        reach.roots = needs.roots.iter().map(|root| root.to_string_lossy().into()).collect();
         needs.files.extend(aliases);
         let needed = needs.files.iter().chain(&needs.roots);
         let above: BTreeSet<_> = needed.flat_map(|path| parents(path)).collect();
@@ -149,18 +126,14 @@ impl Rsync<'_> {
             let (path, record) = row?;
             let is_shared = needs.files.contains(&path) || path.to_string_lossy().starts_with(KEY_PREFIX);
             if is_shared && !record.is_dir() && !reach.paths.contains(&*path.to_string_lossy()) {
-                reach
-                    .paths
-                    .extend(path.iter().next().map(|name| name.to_string_lossy().into()));
+                reach.paths.extend(path.iter().next().map(|name| name.to_string_lossy().into()));
             }
             let is_lock = path.to_string_lossy().starts_with(crate::plan::UPDATE_LOCK);
             if !is_shared && !is_lock && !needs.is_in_root(&path) && !above.contains(&*path) {
                 unneeded.push(path);
             }
         }
-        unneeded
-            .iter()
-            .try_for_each(|path| remove(&store.source.join(path)))?;
+        unneeded.iter().try_for_each(|path| remove(&store.source.join(path)))?;
         trees.refresh_source(store, &unneeded)?;
         Ok(reach)
     }
@@ -177,9 +150,7 @@ impl Rsync<'_> {
         trees.scan_source(store)?;
         for _ in 0..MAX_ROUNDS {
             let mut needs = Needs::follow_links(selected, &trees.source)?;
-            needs
-                .files
-                .retain(|path| is_wanted(&self.attempt.job.project, path));
+            needs.files.retain(|path| is_wanted(&self.attempt.job.project, path));
             let files: BTreeSet<_> = needs.files.difference(&copied.files).cloned().collect();
             if !needs.roots.is_subset(&copied.roots) {
                 self.copy_tree(store, &[protected, &needs.rules()].concat())?;
@@ -193,10 +164,7 @@ impl Rsync<'_> {
                 return Ok(needs);
             }
         }
-        bail!(
-            INCONSISTENT,
-            "the links in the selected subtrees are more than {MAX_ROUNDS} levels deep"
-        )
+        bail!(INCONSISTENT, "the links in the selected subtrees are more than {MAX_ROUNDS} levels deep")
     }
 
     /// Copies the outside files that indexes name. Returns whether there are any.
@@ -209,10 +177,7 @@ impl Rsync<'_> {
         }
         for repository in &repositories {
             let mut verifier = Verifier {
-                view: View {
-                    listing: &trees.source,
-                    origins: &[&store.source],
-                },
+                view: View { listing: &trees.source, origins: &[&store.source] },
                 published: &trees.live,
                 project: &self.attempt.job.project,
                 checksums: &Default::default(),
@@ -240,11 +205,7 @@ impl Rsync<'_> {
         remove(&target)?;
         let mut command = self.bare_command()?;
         command.args(["--recursive", "--max-size=0"]);
-        command.args(
-            above
-                .iter()
-                .map(|directory| format!("--filter=+ {}/", literal(directory))),
-        );
+        command.args(above.iter().map(|directory| format!("--filter=+ {}/", literal(directory))));
         command.args(["--filter=- */", "--"]).arg(self.url()).arg(&target);
         self.run(command, &mut |_| Ok(()))?;
 
@@ -257,10 +218,7 @@ impl Rsync<'_> {
             Ok(())
         })?;
         let mut aliases = BTreeSet::new();
-        for link in links
-            .iter()
-            .filter(|link| is_wanted(&self.attempt.job.project, link))
-        {
+        for link in links.iter().filter(|link| is_wanted(&self.attempt.job.project, link)) {
             let found = resolve(&listing, link)?;
             let leads_in = needs.is_in_root(&found.path) || needs.is_above_root(&found.path);
             if leads_in && (found.record.is_some() || found.path == Path::new("")) {

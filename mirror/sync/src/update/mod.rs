@@ -67,9 +67,7 @@ impl<'a> Update<'a> {
         let mut trees = Trees::load(&store.work);
         trees.hashes.cancel = attempt.cancel.clone();
         trees.is_current = checkpoint.is_some() && trees.id == checkpoint;
-        let changes = update
-            .known_changes(store)
-            .filter(|_| is_recent && trees.is_current);
+        let changes = update.known_changes(store).filter(|_| is_recent && trees.is_current);
         let is_full = changes.is_none();
         let transferred = match has_changes {
             Ok(_) => update.transfer(store, &mut trees, changes),
@@ -78,9 +76,7 @@ impl<'a> Update<'a> {
         let outcome = transferred.and_then(|()| update.publish(store, &mut trees));
         store.state.has_whole_seconds |= update.rsync.has_whole_seconds;
         // Even after a failure, the hashes are worth keeping.
-        let saved = trees
-            .save(store)
-            .inspect_err(|error| tracing::warn!(%error, "cannot save the manifest"));
+        let saved = trees.save(store).inspect_err(|error| tracing::warn!(%error, "cannot save the manifest"));
         if outcome.is_ok() {
             store.state.checkpoint = saved.ok();
             update.finish(store, is_full)?;
@@ -182,11 +178,7 @@ impl<'a> Update<'a> {
             store.state.full_sync_at = if is_upstream { self.attempt.shared.now() } else { 0 };
         }
         // If files vanished during a complete transfer, the next one must be complete too.
-        let list = self
-            .stamps
-            .file
-            .as_ref()
-            .filter(|file| FileChanges::is_file_list(file));
+        let list = self.stamps.file.as_ref().filter(|file| FileChanges::is_file_list(file));
         if let Some(list) = list.filter(|_| is_upstream && !(is_full && self.rsync.has_changed)) {
             remove(&store.file_list())?;
             fs::hard_link(self.stamps.directory.join(list), store.file_list())?;

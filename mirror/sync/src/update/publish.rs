@@ -42,14 +42,7 @@ impl Update<'_> {
             plan.problems.insert(0, error.note("other updates continue"));
         }
         self.add_trace(store, trees, &mut plan)?;
-        let Plan {
-            listing,
-            mut tree,
-            problems,
-            mut warnings,
-            is_frozen,
-            ..
-        } = plan;
+        let Plan { listing, mut tree, problems, mut warnings, is_frozen, .. } = plan;
         store.state.pending_deletion = held.map(|(deletion, _)| deletion);
         let mut problems = problems.into_iter();
         let problem = problems.next().map(|first| match problems.len() {

@@ -33,12 +33,7 @@ impl Update<'_> {
         match self.source {
             Source::Adopted => {
                 trees.scan_source(store)?;
-                let mut files = trees
-                    .source
-                    .changes
-                    .values()
-                    .flatten()
-                    .filter(|record| record.is_file());
+                let mut files = trees.source.changes.values().flatten().filter(|record| record.is_file());
                 store.state.has_adopted_files = true;
                 store.state.has_whole_seconds = files.all(|record| record.modified.1 == 0);
                 return Ok(());
@@ -60,9 +55,7 @@ impl Update<'_> {
             Source::Sibling(sibling) | Source::Fallback(sibling) => {
                 let mut protected = Vec::new();
                 for (path, record) in &trees.source.changes {
-                    if record
-                        .as_ref()
-                        .is_some_and(|record| !record.is_public() && record.is_dir())
+                    if record.as_ref().is_some_and(|record| !record.is_public() && record.is_dir())
                         && trees.live.is_dir(parent(path))?
                     {
                         protected.push(format!("P {}", literal(path)));

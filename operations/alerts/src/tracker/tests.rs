@@ -62,19 +62,12 @@ fn only_lasting_deterioration_and_recovery_notify() {
     assert_eq!(cluster.run("disk", "wfw", 100), ["Critical 012"]);
     assert_eq!(cluster.run("disk", "owo", 100), NONE);
     assert_eq!(cluster.run("disk", "ooo", 200), ["Resolved"]);
-    assert_eq!(
-        cluster.ledger.pending(2),
-        Ledger::default(),
-        "a new receiver gets no old notices"
-    );
+    assert_eq!(cluster.ledger.pending(2), Ledger::default(), "a new receiver gets no old notices");
 }
 
 #[test]
 fn a_silent_node_does_not_recover_until_it_is_removed() {
-    let mut cluster = Cluster {
-        leader: 2,
-        ..Cluster::default()
-    };
+    let mut cluster = Cluster { leader: 2, ..Cluster::default() };
     assert_eq!(cluster.run("disk", "owf", 20), ["Critical 12"]);
     cluster.leader = 0;
     for states in ["owx", "owf", "oox"] {

@@ -57,8 +57,7 @@ fn deleted_parents(
             }
             _ => error,
         };
-        may.object(Action::PutObject, bucket, &folder, None)
-            .map_err(add_next_step)?;
+        may.object(Action::PutObject, bucket, &folder, None).map_err(add_next_step)?;
         may.read_past(bucket, &folder, &last).map_err(add_next_step)?;
         parents.push((folder, last));
     }
@@ -73,11 +72,7 @@ pub(super) async fn recreate(
     key: &str,
     state: &ObjectRecord,
 ) -> Result<PutOutput, ObjectError> {
-    let source_key = objects
-        .context()
-        .views
-        .names()?
-        .original_key(bucket, key, state.seq)?;
+    let source_key = objects.context().views.names()?.original_key(bucket, key, state.seq)?;
     let request = || CopyRequest {
         acl: Default::default(),
         checksum_algorithm: None,

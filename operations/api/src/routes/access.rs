@@ -19,31 +19,15 @@ pub(super) fn keys() -> Vec<Route> {
         .query::<TenantQuery>()
         .takes::<wire::CreateKey>()
         .created::<wire::NewKey>(),
-        delete(
-            "/api/v1/keys/{access_key}",
-            "access",
-            "Revokes an access key",
-            keys::revoke,
-        )
-        .status(204),
-        post(
-            "/api/v1/tokens",
-            "access",
-            "Creates a short-lived token",
-            tokens::create,
-        )
-        .access(Access::Authenticated)
-        .takes::<wire::CreateToken>()
-        .created::<wire::NewToken>(),
-        post(
-            "/api/v1/presign",
-            "objects",
-            "Creates a presigned URL",
-            crate::presign::presign,
-        )
-        .access(Access::Authenticated)
-        .takes::<wire::Presign>()
-        .json::<wire::Presigned>(),
+        delete("/api/v1/keys/{access_key}", "access", "Revokes an access key", keys::revoke).status(204),
+        post("/api/v1/tokens", "access", "Creates a short-lived token", tokens::create)
+            .access(Access::Authenticated)
+            .takes::<wire::CreateToken>()
+            .created::<wire::NewToken>(),
+        post("/api/v1/presign", "objects", "Creates a presigned URL", crate::presign::presign)
+            .access(Access::Authenticated)
+            .takes::<wire::Presign>()
+            .json::<wire::Presigned>(),
     ];
     routes.map(|route| route.label("Key")).into()
 }

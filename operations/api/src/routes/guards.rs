@@ -49,11 +49,7 @@ pub(super) fn read(request: &Parts) -> Result<(), ApiError> {
 }
 
 fn history_rule(has_key: bool) -> Rule {
-    Rule::History(if has_key {
-        Action::GetObjectVersion
-    } else {
-        Action::ListBucketVersions
-    })
+    Rule::History(if has_key { Action::GetObjectVersion } else { Action::ListBucketVersions })
 }
 
 fn read_rule(has_key: bool, query: &str) -> Rule {
@@ -73,10 +69,7 @@ fn check(request: &Parts, rule: fn(bool, &str) -> Rule) -> Result<(), ApiError> 
     let may = may.ok_or_else(|| ApiError::internal("the request was not authenticated"))?;
     let query = request.uri.query().unwrap_or_default();
     let path = request.uri.path().strip_prefix("/api/v1/").unwrap_or_default();
-    let mut segments = path
-        .splitn(3, '/')
-        .skip(1)
-        .map(|text| percent_decode_str(text).decode_utf8_lossy());
+    let mut segments = path.splitn(3, '/').skip(1).map(|text| percent_decode_str(text).decode_utf8_lossy());
     let (bucket, key) = (segments.next().unwrap_or_default(), segments.next());
     let prefix = || query_value(query, "prefix").unwrap_or_default();
     match (rule(key.is_some(), query), key.as_deref()) {

@@ -16,15 +16,10 @@ pub(super) fn log() -> Vec<Route> {
         .label("Log")
         .query::<log::Range>()
         .json::<wire::LogPage>(),
-        get(
-            "/api/v1/log/{position}",
-            "log",
-            "A log line and its inclusion proof",
-            proof::proven,
-        )
-        .label("Log")
-        .query::<TenantQuery>()
-        .json::<wire::Proven>(),
+        get("/api/v1/log/{position}", "log", "A log line and its inclusion proof", proof::proven)
+            .label("Log")
+            .query::<TenantQuery>()
+            .json::<wire::Proven>(),
         get("/api/v1/at", "log", "The log position at a given time", time::at)
             .label("Log")
             .query::<time::When>()
@@ -54,24 +49,14 @@ pub(super) fn history() -> Vec<Route> {
         .guard(guards::filtered_history)
         .query::<crate::restore::DeletedQuery>()
         .json::<wire::Page<wire::Object>>(),
-        get(
-            "/api/v1/meta/{bucket}/{*key}",
-            "objects",
-            "An object's metadata and versions",
-            meta::meta,
-        )
-        .guard(guards::filtered_history)
-        .query::<meta::Asked>()
-        .json::<wire::Meta>(),
-        get(
-            "/api/v1/history/{bucket}",
-            "log",
-            "A bucket's history",
-            provenance::bucket_history,
-        )
-        .guard(guards::history)
-        .query::<provenance::Depth>()
-        .json::<wire::History>(),
+        get("/api/v1/meta/{bucket}/{*key}", "objects", "An object's metadata and versions", meta::meta)
+            .guard(guards::filtered_history)
+            .query::<meta::Asked>()
+            .json::<wire::Meta>(),
+        get("/api/v1/history/{bucket}", "log", "A bucket's history", provenance::bucket_history)
+            .guard(guards::history)
+            .query::<provenance::Depth>()
+            .json::<wire::History>(),
         get(
             "/api/v1/history/{bucket}/{*key}",
             "log",
@@ -90,7 +75,5 @@ pub(super) fn history() -> Vec<Route> {
         .query::<provenance::About>()
         .json::<wire::Why>(),
     ];
-    routes
-        .map(|route| route.access(Access::Authenticated).label("History"))
-        .into()
+    routes.map(|route| route.access(Access::Authenticated).label("History")).into()
 }

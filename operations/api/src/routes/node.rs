@@ -14,25 +14,12 @@ pub(super) fn public() -> Vec<Route> {
             probes::readyz,
         )
         .text(),
-        get(
-            "/metrics",
-            "node",
-            "Metrics in the OpenMetrics text format",
-            probes::metrics,
-        )
-        .text(),
+        get("/metrics", "node", "Metrics in the OpenMetrics text format", probes::metrics).text(),
         get("/api/v1/openapi.json", "node", "This document", explain::openapi).any_json(),
-        get(
-            "/api/v1/explain/{code}",
-            "node",
-            "Explains an error code",
-            explain::explain,
-        )
-        .json::<wire::Explanation>(),
+        get("/api/v1/explain/{code}", "node", "Explains an error code", explain::explain)
+            .json::<wire::Explanation>(),
     ];
-    routes
-        .map(|route| route.access(Access::Public).allow_stale())
-        .into()
+    routes.map(|route| route.access(Access::Public).allow_stale()).into()
 }
 
 pub(super) fn overview() -> Vec<Route> {
@@ -48,23 +35,13 @@ pub(super) fn overview() -> Vec<Route> {
         )
         .access(Access::Authenticated)
         .json::<wire::Guide>(),
-        get(
-            "/api/v1/overview",
-            "node",
-            "A summary of the node",
-            overview::overview,
-        )
-        .access(Access::Authenticated)
-        .json::<wire::Overview>(),
-        get(
-            "/api/v1/series",
-            "node",
-            "In-memory time series for the last day",
-            overview::series,
-        )
-        .access(Access::Monitor)
-        .query::<overview::Asked>()
-        .json::<wire::SeriesSet>(),
+        get("/api/v1/overview", "node", "A summary of the node", overview::overview)
+            .access(Access::Authenticated)
+            .json::<wire::Overview>(),
+        get("/api/v1/series", "node", "In-memory time series for the last day", overview::series)
+            .access(Access::Monitor)
+            .query::<overview::Asked>()
+            .json::<wire::SeriesSet>(),
     ];
     routes.map(|route| route.allow_stale().label("Status")).into()
 }

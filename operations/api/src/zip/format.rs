@@ -37,9 +37,7 @@ impl Entry {
             .last_modified(UtcDateTime::from_unix(self.modified.as_secs()));
         if self.size >= u64::from(u32::MAX) {
             let sizes = self.size.to_le_bytes().repeat(2);
-            file = file
-                .extra_field(ExtraFieldId::ZIP64, &sizes, Header::LOCAL)
-                .expect(INFALLIBLE);
+            file = file.extra_field(ExtraFieldId::ZIP64, &sizes, Header::LOCAL).expect(INFALLIBLE);
         }
         file.start().expect(INFALLIBLE).0
     }
@@ -79,10 +77,7 @@ pub(super) struct Directory {
 impl Default for Directory {
     fn default() -> Self {
         let output = Output::default();
-        Self {
-            archive: ZipArchiveWriter::new(output.clone()),
-            output,
-        }
+        Self { archive: ZipArchiveWriter::new(output.clone()), output }
     }
 }
 
@@ -104,8 +99,7 @@ impl Directory {
             let count = (entry.size - file.compressed_bytes()).min(PLACEHOLDER.len() as u64);
             file.write_all(&PLACEHOLDER[..count as usize]).expect(INFALLIBLE);
         }
-        self.output
-            .capture(|| file.finish(DataDescriptorOutput::new(crc, entry.size)))
+        self.output.capture(|| file.finish(DataDescriptorOutput::new(crc, entry.size)))
     }
 
     /// Returns the central directory and the end records.

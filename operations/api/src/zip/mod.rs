@@ -161,21 +161,13 @@ fn plan(
     if wanted.keys.is_empty() && wanted.prefixes.is_empty() {
         return Err(ApiError::invalid("specify the keys or prefixes to include"));
     }
-    if !wanted
-        .keys
-        .iter()
-        .chain(&wanted.prefixes)
-        .all(|key| key.starts_with(base))
-    {
+    if !wanted.keys.iter().chain(&wanted.prefixes).all(|key| key.starts_with(base)) {
         return Err(ApiError::invalid("every key and prefix must start with `base`"));
     }
     let past = wanted.at.is_some();
     let at = position(shared, wanted.at.as_deref())?;
     if past {
-        shared
-            .context()
-            .access()
-            .check_history(&caller.identity, &wanted.bucket)?;
+        shared.context().access().check_history(&caller.identity, &wanted.bucket)?;
         may.snapshot(&wanted.bucket, at)?;
     }
     let readable = |key: &str, record: &ObjectRecord| match past {
@@ -212,12 +204,7 @@ fn plan(
         stead_objects::check_bucket_kept(&view, &wanted.bucket, at, "the folder")?;
         let mut after = None;
         loop {
-            let query = ListQuery {
-                prefix: prefix.clone(),
-                after,
-                delimiter: None,
-                max: PAGE,
-            };
+            let query = ListQuery { prefix: prefix.clone(), after, delimiter: None, max: PAGE };
             let page = view.list_at(&wanted.bucket, &query, at)?;
             for (key, record) in &page.objects {
                 readable(key, record)?;
@@ -243,12 +230,7 @@ fn push(items: &mut Vec<Item>, names: &mut Names, key: &str, record: &ObjectReco
             "more than {MOST} objects; split the download into several archives"
         )));
     }
-    items.push(Item {
-        key: key.to_owned(),
-        name: names.safe(key),
-        size,
-        modified,
-    });
+    items.push(Item { key: key.to_owned(), name: names.safe(key), size, modified });
     Ok(())
 }
 
@@ -324,10 +306,7 @@ impl Making {
         if record.size != item.size {
             return Err(ObjectError::Precondition(format!("{} has changed", item.key)).into());
         }
-        let requested = GetRequest {
-            at: self.past.then_some(self.at),
-            ..request
-        };
+        let requested = GetRequest { at: self.past.then_some(self.at), ..request };
         self.check.insert(self.may.read_check(&requested, record.clone()))()?;
         let mut opened = self.shared.reader.body(&record, None, None).await?;
         let entry = Entry::new(item.name, item.size, item.modified);

@@ -16,10 +16,7 @@ pub(super) struct Names {
 impl Names {
     /// Names that omit a prefix of their keys.
     pub(super) fn below(base: &str) -> Self {
-        Self {
-            base: base.to_owned(),
-            ..Self::default()
-        }
+        Self { base: base.to_owned(), ..Self::default() }
     }
 
     /// Whether the key is in already.

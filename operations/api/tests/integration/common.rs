@@ -8,9 +8,7 @@ use stead_net::Peer;
 use stead_node::{Builder, Node};
 
 pub fn builder(data: &Path) -> Builder {
-    Node::builder(data)
-        .listen(([127, 0, 0, 1], 0).into())
-        .module(ApiModule)
+    Node::builder(data).listen(([127, 0, 0, 1], 0).into()).module(ApiModule)
 }
 
 #[derive(Clone)]
@@ -32,22 +30,14 @@ impl Client {
     /// A client with the key of a new ordinary user.
     pub async fn user(&self, node: &Node) -> Self {
         let (_, key) = self.send("POST keys", json!({"name": "ana"})).await;
-        let identity = node
-            .context()
-            .credentials()
-            .find(key["access_key"].as_str().unwrap());
+        let identity = node.context().credentials().find(key["access_key"].as_str().unwrap());
         Self(self.0.clone(), Login::Key(Vouched(identity.unwrap())))
     }
 
     /// A client with a read-only token of the administrator.
     pub async fn monitor(&self) -> Self {
-        let (_, token) = self
-            .send("POST tokens", json!({"scope": {"read_only": true}}))
-            .await;
-        Self(
-            self.0.clone(),
-            Login::Token(token["token"].as_str().unwrap().into()),
-        )
+        let (_, token) = self.send("POST tokens", json!({"scope": {"read_only": true}})).await;
+        Self(self.0.clone(), Login::Token(token["token"].as_str().unwrap().into()))
     }
 
     pub async fn call(&self, route: &str) -> (u16, Value) {
@@ -57,9 +47,7 @@ impl Client {
     /// `route` is a method and a path under `/api/v1`. Returns the status and the last line of the body.
     pub async fn send(&self, route: &str, body: Value) -> (u16, Value) {
         let (method, path) = route.split_once(' ').unwrap();
-        let request = http::Request::builder()
-            .method(method)
-            .uri(format!("/api/v1/{path}"));
+        let request = http::Request::builder().method(method).uri(format!("/api/v1/{path}"));
         let request = match &self.1 {
             Login::Socket | Login::Anonymous => request,
             Login::Key(key) => request.extension(key.clone()),

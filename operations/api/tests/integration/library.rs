@@ -13,13 +13,7 @@ async fn maintenance_keeps_live_objects() {
     client.call("PUT buckets/data").await;
     client.send("PUT objects/data/key", content.clone()).await;
     assert_eq!(node.status().await.unwrap().objects, 1);
-    assert!(
-        node.collect_garbage(wire::Collect::default())
-            .await
-            .unwrap()
-            .reachable
-            > 0
-    );
+    assert!(node.collect_garbage(wire::Collect::default()).await.unwrap().reachable > 0);
     let scrubbed = node.scrub(None).await.unwrap();
     assert!(scrubbed.complete && scrubbed.blocks > 0 && scrubbed.damaged.is_empty());
     assert!(node.rebuild_views().await.unwrap().equal);
@@ -33,20 +27,14 @@ async fn settings_need_a_valid_document_and_the_current_revision() {
     let dir = tempfile::tempdir().unwrap();
     let node = builder(dir.path()).start().await.unwrap();
     let set = |document: &str| {
-        node.set_settings(wire::SetConfig {
-            document: document.into(),
-            ..Default::default()
-        })
+        node.set_settings(wire::SetConfig { document: document.into(), ..Default::default() })
     };
     let document = "[drain]\nseconds = 7\n";
     assert!(set("nonsense = 1").await.unwrap_err().is(codes::CONFIG));
     assert_eq!(set(document).await.unwrap().revision, 1);
     assert!(set("").await.is_err());
     assert_eq!(node.settings().await.unwrap().document, document);
-    assert_eq!(
-        Client::owner(&node).call("GET config").await.1["document"],
-        document
-    );
+    assert_eq!(Client::owner(&node).call("GET config").await.1["document"], document);
     node.stop().await.unwrap();
 }
 

@@ -24,10 +24,7 @@ impl Module for Demo {
             meaning: "The product is too large.",
             next: "Send a smaller number.",
         };
-        Manifest::new("demo", "A test module")
-            .routes([route])
-            .routes(self.0.clone())
-            .error_page(page)
+        Manifest::new("demo", "A test module").routes([route]).routes(self.0.clone()).error_page(page)
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
@@ -41,9 +38,8 @@ async fn multiply(
     caller: Caller,
     JsonBody(number): JsonBody<u64>,
 ) -> Result<Json<(String, u64)>, ApiError> {
-    let product = number
-        .checked_mul(factor.0)
-        .ok_or_else(|| Failure::usage("too large").next("send less"))?;
+    let product =
+        number.checked_mul(factor.0).ok_or_else(|| Failure::usage("too large").next("send less"))?;
     Ok(Json((caller.identity.principal.0.clone(), product)))
 }
 
@@ -54,27 +50,14 @@ fn empty(path: &'static str) -> Endpoint {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_handler_gets_its_service_caller_and_body() {
     let dir = tempfile::tempdir().unwrap();
-    let node = builder(dir.path())
-        .module(Demo(vec![]))
-        .enable("demo")
-        .start()
-        .await
-        .unwrap();
+    let node = builder(dir.path()).module(Demo(vec![])).enable("demo").start().await.unwrap();
     let client = Client::owner(&node);
-    assert_eq!(
-        client.send("POST multiply", json!(7)).await,
-        (200, json!(["owner", 21]))
-    );
+    assert_eq!(client.send("POST multiply", json!(7)).await, (200, json!(["owner", 21])));
     assert_eq!(client.send("POST multiply", json!("seven")).await.0, 400);
     let (status, problem) = client.send("POST multiply", json!(u64::MAX)).await;
     assert_eq!((status, &problem["next"]), (400, &json!("send less")));
     let context = node.context().read_only();
-    assert!(
-        context
-            .metrics
-            .render(context)
-            .contains(r#"operation="Multiply""#)
-    );
+    assert!(context.metrics.render(context).contains(r#"operation="Multiply""#));
     node.stop().await.unwrap();
 }
 
@@ -110,12 +93,8 @@ async fn routes_are_for_the_administrator_unless_declared_otherwise() {
     ]);
     let node = builder(dir.path()).module(demo).start().await.unwrap();
     let owner = Client::owner(&node);
-    let clients = [
-        Client(owner.0.clone(), Login::Anonymous),
-        owner.user(&node).await,
-        owner.monitor().await,
-        owner,
-    ];
+    let clients =
+        [Client(owner.0.clone(), Login::Anonymous), owner.user(&node).await, owner.monitor().await, owner];
     for (route, statuses) in [
         ("GET public", [200; 4]),
         ("GET users", [403, 200, 200, 200]),
@@ -142,21 +121,10 @@ async fn routes_are_for_the_administrator_unless_declared_otherwise() {
 #[tokio::test(flavor = "multi_thread")]
 async fn duplicate_and_malformed_routes_fail_the_start() {
     let dir = tempfile::tempdir().unwrap();
-    for path in [
-        "/api/v1/status",
-        "/api/v1/guides/{other}",
-        "relative",
-        "/:id",
-        "/{*rest}/more",
-    ] {
+    for path in ["/api/v1/status", "/api/v1/guides/{other}", "relative", "/:id", "/{*rest}/more"] {
         let started = builder(dir.path()).module(Demo(vec![empty(path)])).start().await;
         let failure = started.err().unwrap();
-        assert!(
-            failure
-                .message
-                .starts_with(&format!("module demo cannot declare GET {path}:")),
-            "{failure}"
-        );
+        assert!(failure.message.starts_with(&format!("module demo cannot declare GET {path}:")), "{failure}");
     }
 }
 
@@ -166,26 +134,16 @@ async fn every_route_and_error_code_is_documented() {
     let node = builder(dir.path()).module(Demo(vec![])).start().await.unwrap();
     let client = Client::owner(&node);
     for page in codes::all() {
-        assert_eq!(
-            client.call(&format!("GET explain/{}", page.code)).await.1["title"],
-            page.title
-        );
+        assert_eq!(client.call(&format!("GET explain/{}", page.code)).await.1["title"], page.title);
     }
     assert_eq!(client.call("GET explain/STEAD-9000").await.1["title"], "Overflow");
 
     let (_, document) = client.call("GET openapi.json").await;
-    assert_eq!(
-        document["paths"]["/api/v1/multiply"]["post"]["summary"],
-        "Multiplies"
-    );
+    assert_eq!(document["paths"]["/api/v1/multiply"]["post"]["summary"], "Multiplies");
     let item = document.pointer("/components/schemas/ConfigRevisionPage/properties/items/items/$ref");
     assert_eq!(item.unwrap(), "#/components/schemas/ConfigRevision");
     let text = document.to_string();
-    let values = |prefix| {
-        text.split(prefix)
-            .skip(1)
-            .map(|rest| rest.split('"').next().unwrap())
-    };
+    let values = |prefix| text.split(prefix).skip(1).map(|rest| rest.split('"').next().unwrap());
     for pointer in values("\"$ref\":\"#") {
         assert!(document.pointer(pointer).is_some(), "{pointer}");
     }

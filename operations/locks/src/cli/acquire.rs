@@ -60,10 +60,7 @@ pub(super) async fn acquire(client: &Client, name: &str, options: &AcquireOption
                 return renew_if_short(client, &clock, lock, until, options.ttl).await;
             }
             Ok(Err(failure)) => failure,
-            Err(_) => Failure::new(
-                codes::UNAVAILABLE,
-                format!("no response to the request for lock {name}"),
-            ),
+            Err(_) => Failure::new(codes::UNAVAILABLE, format!("no response to the request for lock {name}")),
         };
 
         let left = end.map(|end| end.saturating_duration_since(clock.instant()));

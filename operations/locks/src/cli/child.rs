@@ -40,9 +40,8 @@ fn bind_to_parent(_: &mut Command) {}
 impl Running {
     /// Starts a command with these variables in its environment.
     pub(super) fn start(words: &[String], environment: [(&str, String); 2]) -> Result<Self, Failure> {
-        let (program, arguments) = words
-            .split_first()
-            .ok_or_else(|| Failure::usage("a command is required"))?;
+        let (program, arguments) =
+            words.split_first().ok_or_else(|| Failure::usage("a command is required"))?;
         let grouped = !std::io::stdin().is_terminal();
         let mut command = Command::new(program);
         command.args(arguments).envs(environment).kill_on_drop(true);
@@ -50,9 +49,8 @@ impl Running {
             command.process_group(0);
         }
         bind_to_parent(&mut command);
-        let child = command
-            .spawn()
-            .map_err(|error| Failure::io(format_args!("cannot start {program}"), &error))?;
+        let child =
+            command.spawn().map_err(|error| Failure::io(format_args!("cannot start {program}"), &error))?;
         Ok(Self { child, grouped })
     }
 

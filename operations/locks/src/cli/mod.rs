@@ -57,9 +57,7 @@ pub(crate) async fn run(global: &Global, Command::Lock(command): Command) -> Res
         }
         LockCommand::Break { name } => {
             let client = find(global, Needs::Node).await?;
-            client
-                .call(Method::DELETE, url(&name).with("force", "true"))
-                .await?;
+            client.call(Method::DELETE, url(&name).with("force", "true")).await?;
             done(global, &name, "broken");
             Ok(failure::OK)
         }

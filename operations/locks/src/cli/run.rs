@@ -64,10 +64,7 @@ pub(super) async fn run(global: &Global, args: LockRun) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
     let held = acquire(&client, &args.name, &args.options).await?;
     let token = held.lock.token;
-    let environment = [
-        ("STEAD_LOCK_NAME", args.name.clone()),
-        ("STEAD_LOCK_TOKEN", token.to_string()),
-    ];
+    let environment = [("STEAD_LOCK_NAME", args.name.clone()), ("STEAD_LOCK_TOKEN", token.to_string())];
 
     // Listen before the command starts, so that no signal for it is missed.
     let signals = Signals::receive()?;
@@ -171,7 +168,5 @@ async fn release(client: &Client, name: &str, token: u64) {
         Ok(Err(failure)) => failure.message,
         Err(_) => "the request timed out".to_owned(),
     };
-    output::notice(format_args!(
-        "warning: lock {name} was not released ({why}); its lease will expire"
-    ));
+    output::notice(format_args!("warning: lock {name} was not released ({why}); its lease will expire"));
 }

@@ -60,13 +60,7 @@ fn overtaken(another: bool) -> Node {
 }
 
 fn request(wait: Duration) -> LockRequest {
-    LockRequest {
-        name: "backup".into(),
-        owner: "own".into(),
-        request: "of one's own".into(),
-        ttl_s: 3,
-        wait,
-    }
+    LockRequest { name: "backup".into(), owner: "own".into(), request: "of one's own".into(), ttl_s: 3, wait }
 }
 
 #[tokio::test]
@@ -82,10 +76,7 @@ async fn a_caller_never_gets_the_token_of_another_holder() {
 async fn a_lock_that_expires_before_the_response_is_acquired_again() {
     let node = overtaken(false);
     let locks = LockService::new(node.objects.clone());
-    let held = locks
-        .acquire(request(Duration::from_secs(10)), &node.caller())
-        .await
-        .unwrap();
+    let held = locks.acquire(request(Duration::from_secs(10)), &node.caller()).await.unwrap();
     assert_eq!(held.owner, "own");
     assert_eq!(locks.lock("backup").unwrap().token, held.token);
 }

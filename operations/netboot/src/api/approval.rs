@@ -45,9 +45,9 @@ impl NetbootApproval {
                     "the passphrase must have 12 to 256 ASCII characters, because the boot prompt uses a US keyboard",
                 ))
             }
-            (Encryption::Tpm | Encryption::None, Some(_)) => Err(ApiError::invalid(
-                "a passphrase requires the encryption `passphrase`",
-            )),
+            (Encryption::Tpm | Encryption::None, Some(_)) => {
+                Err(ApiError::invalid("a passphrase requires the encryption `passphrase`"))
+            }
             (encryption, _) => Ok(encryption),
         }
     }
@@ -68,12 +68,8 @@ pub async fn approve(
         (is_same && normalize(&code(&installer.node)) == wanted).then_some((member, installer, machine))
     });
     let (member, installer, machine) = found.ok_or_else(|| {
-        ApiError::new(
-            StatusCode::NOT_FOUND,
-            NOT_LISTED,
-            "no waiting machine has this code",
-        )
-        .next("`stead netboot list` shows the codes; a machine gets a new one at each boot")
+        ApiError::new(StatusCode::NOT_FOUND, NOT_LISTED, "no waiting machine has this code")
+            .next("`stead netboot list` shows the codes; a machine gets a new one at each boot")
     })?;
     if installer.is_busy() {
         return Err(
@@ -81,14 +77,9 @@ pub async fn approve(
         );
     }
     let members = host.cluster().nodes().await;
-    if members
-        .iter()
-        .any(|node| node.label == machine.name && node.up == Some(true))
-    {
-        return Err(
-            conflict(format!("an online member is already named {}", machine.name))
-                .next("list the machine under another name; nothing was erased"),
-        );
+    if members.iter().any(|node| node.label == machine.name && node.up == Some(true)) {
+        return Err(conflict(format!("an online member is already named {}", machine.name))
+            .next("list the machine under another name; nothing was erased"));
     }
     let hardware = &installer.report.hardware;
     let disk = choose(&hardware.disks, request.disk.trim()).map_err(|reason| {
@@ -97,17 +88,10 @@ pub async fn approve(
     let (encryption, rng) = (request.encryption(hardware.tpm)?, &host.context().rng);
     let approved = Machine {
         stage: Stage::Approved,
-        approval: Some(Approval {
-            node: installer.node.clone(),
-            disk: disk.serial.clone(),
-            encryption,
-        }),
+        approval: Some(Approval { node: installer.node.clone(), disk: disk.serial.clone(), encryption }),
         ..machine.clone()
     };
-    state
-        .commit(host, &caller, &approved)
-        .await
-        .map_err(Failure::from)?;
+    state.commit(host, &caller, &approved).await.map_err(Failure::from)?;
 
     let recovery_key = (encryption != Encryption::None).then(|| recovery_key(rng.bytes()));
     let order = Order {
@@ -121,26 +105,12 @@ pub async fn approve(
         passphrase: request.passphrase,
     };
     let node = installer.node.clone();
-    let sent = host
-        .request(
-            member,
-            &NetbootOrder {
-                node: node.clone(),
-                order,
-            },
-            RPC_TIMEOUT,
-        )
-        .await;
+    let sent = host.request(member, &NetbootOrder { node: node.clone(), order }, RPC_TIMEOUT).await;
     sent.map_err(|error| {
         let message = format!("cannot pass the approval to {}: {error}", machine.name);
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, FAILED, message).next(
             "check `stead netboot list`; if the installation has started, repeat it to get a recovery key",
         )
     })?;
-    Ok(Json(NetbootApproved {
-        name: approved.name,
-        node,
-        encryption,
-        recovery_key,
-    }))
+    Ok(Json(NetbootApproved { name: approved.name, node, encryption, recovery_key }))
 }

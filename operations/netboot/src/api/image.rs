@@ -37,11 +37,8 @@ pub async fn store(
         .map(|sizes| sizes.map(u64::from))
         .filter(|sizes| !sizes.contains(&0) && sizes.iter().sum::<u64>() <= MAX_IMAGE_BYTES)
         .ok_or_else(|| ApiError::invalid("an image has four files, and at most 1.5 GiB"))?;
-    let (mut transaction, mut digest, mut files) = (
-        netboot.host.state().transaction(&caller),
-        Sha256::new(),
-        Vec::new(),
-    );
+    let (mut transaction, mut digest, mut files) =
+        (netboot.host.state().transaction(&caller), Sha256::new(), Vec::new());
     transaction.keep_blocks_off_witnesses();
     let chunks = body.into_data_stream().inspect_ok(|bytes| digest.update(bytes));
     let mut content = StreamReader::new(chunks.map_err(io::Error::other));
@@ -52,17 +49,12 @@ pub async fn store(
     let is_complete =
         files.iter().map(|file| file.size).eq(sizes) && matches!(content.read(&mut [0]).await, Ok(0));
     drop(content);
-    let (true, Ok(files)) = (
-        is_complete && hex::encode(digest.finalize()) == request.sha256,
-        files.try_into(),
-    ) else {
-        return Err(ApiError::invalid(
-            "the image does not match its sizes or its digest",
-        ));
+    let (true, Ok(files)) =
+        (is_complete && hex::encode(digest.finalize()) == request.sha256, files.try_into())
+    else {
+        return Err(ApiError::invalid("the image does not match its sizes or its digest"));
     };
-    transaction
-        .append(IMAGE, &Image { files })
-        .map_err(Failure::from)?;
+    transaction.append(IMAGE, &Image { files }).map_err(Failure::from)?;
     transaction.commit().await.map_err(Failure::from)?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -70,9 +62,7 @@ pub async fn store(
 pub async fn remove(Service(netboot): Service<Netboot>, caller: Caller) -> Result<StatusCode, ApiError> {
     if super::read(&netboot).await?.image.is_some() {
         let mut transaction = netboot.host.state().transaction(&caller);
-        transaction
-            .append(IMAGE, &ImageRemoved {})
-            .map_err(Failure::from)?;
+        transaction.append(IMAGE, &ImageRemoved {}).map_err(Failure::from)?;
         transaction.commit().await.map_err(Failure::from)?;
     }
     Ok(StatusCode::NO_CONTENT)

@@ -100,10 +100,7 @@ fn describe(machine: Machine, installer: Option<&Installer>, refusals: &Refusals
         (_, Some(Phase::Installing(step))) => ("installing", Some(step.clone())),
         (_, Some(Phase::Failed(error))) => ("failed", Some(error.clone())),
     };
-    let (hardware, approval) = (
-        installer.map(|installer| &installer.report.hardware),
-        machine.approval,
-    );
+    let (hardware, approval) = (installer.map(|installer| &installer.report.hardware), machine.approval);
     NetbootMachine {
         name: machine.name,
         mac: machine.mac.to_string(),
@@ -111,9 +108,7 @@ fn describe(machine: Machine, installer: Option<&Installer>, refusals: &Refusals
         state: state.into(),
         detail,
         code: installer.map(|installer| code(&installer.node)),
-        disks: hardware
-            .map(|hardware| hardware.disks.clone())
-            .unwrap_or_default(),
+        disks: hardware.map(|hardware| hardware.disks.clone()).unwrap_or_default(),
         tpm: hardware.is_some_and(|hardware| hardware.tpm),
         encryption: approval.as_ref().map(|approval| approval.encryption),
         disk: approval.as_ref().map(|approval| approval.disk.clone()),
@@ -132,9 +127,7 @@ async fn list(Service(netboot): Service<Netboot>) -> Result<Json<NetbootStatus>,
     });
     Ok(Json(NetbootStatus {
         machines: machines.collect(),
-        image_bytes: state
-            .image
-            .map(|image| image.files.iter().map(|file| file.size).sum()),
+        image_bytes: state.image.map(|image| image.files.iter().map(|file| file.size).sum()),
         server: netboot.server().ok().map(|server| server.to_string()),
     }))
 }
@@ -152,10 +145,7 @@ async fn add(
     }
     let mac: Mac = mac.parse().map_err(ApiError::invalid)?;
     let modules = netboot.host.registry().manifests();
-    if let Some(unknown) = enable
-        .iter()
-        .find(|name| modules.iter().all(|module| module.name != *name))
-    {
+    if let Some(unknown) = enable.iter().find(|name| modules.iter().all(|module| module.name != *name)) {
         let error = ApiError::invalid(format!("there is no module {:?}", format!("{unknown:.40}")));
         return Err(error.next("`stead module list` shows the modules"));
     }
@@ -165,29 +155,15 @@ async fn add(
     let (own, others): (Vec<_>, Vec<_>) = state.machines.iter().partition(|machine| machine.name == name);
     let used = own.iter().filter(|machine| machine.stage != Stage::Listed);
     if let Some(other) = used.chain(others.iter().filter(|other| other.mac == mac)).next() {
-        let error = conflict(format!(
-            "machine {} is already listed with {}",
-            other.name, other.mac
-        ));
+        let error = conflict(format!("machine {} is already listed with {}", other.name, other.mac));
         return Err(error.next(format!("run `stead netboot remove {}` first", other.name)));
     }
     if others.len() >= MAX_MACHINES {
-        return Err(
-            conflict(format!("the list is limited to {MAX_MACHINES} machines"))
-                .next("remove those that have joined"),
-        );
+        return Err(conflict(format!("the list is limited to {MAX_MACHINES} machines"))
+            .next("remove those that have joined"));
     }
-    let machine = Machine {
-        name,
-        mac,
-        enable,
-        stage: Stage::Listed,
-        approval: None,
-    };
-    state
-        .commit(&netboot.host, &caller, &machine)
-        .await
-        .map_err(Failure::from)?;
+    let machine = Machine { name, mac, enable, stage: Stage::Listed, approval: None };
+    state.commit(&netboot.host, &caller, &machine).await.map_err(Failure::from)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -202,9 +178,6 @@ async fn remove(
         return Err(ApiError::new(StatusCode::NOT_FOUND, NOT_LISTED, message));
     }
     let event = MachineRemoved { name };
-    state
-        .commit(&netboot.host, &caller, &event)
-        .await
-        .map_err(Failure::from)?;
+    state.commit(&netboot.host, &caller, &event).await.map_err(Failure::from)?;
     Ok(StatusCode::NO_CONTENT)
 }

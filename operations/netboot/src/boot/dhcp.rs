@@ -96,9 +96,8 @@ fn option(mut options: &[u8], wanted: u8) -> Option<&[u8]> {
 fn firmware(header: &[u8], options: &[u8]) -> Result<Firmware, &'static str> {
     let has_http =
         option(options, IPXE_FEATURES).is_some_and(|features| option(features, IPXE_HTTP).is_some());
-    let has_pi_address = RASPBERRY_PI_PREFIXES
-        .iter()
-        .any(|prefix| header[HARDWARE_ADDRESS].starts_with(prefix));
+    let has_pi_address =
+        RASPBERRY_PI_PREFIXES.iter().any(|prefix| header[HARDWARE_ADDRESS].starts_with(prefix));
     let has_pi_id = option(options, CLIENT_UUID).is_some_and(|id| id.starts_with(b"\0RPi"));
     // The numbers are from IANA's registry for RFC 4578. Firmware uses both 7 and 9 for x86-64.
     match option(options, ARCHITECTURE) {
@@ -154,14 +153,7 @@ impl<'a> Request<'a> {
         let mut add = |code: u8, value: &[u8]| reply.extend([code, value.len() as u8].iter().chain(value));
         add(MESSAGE_TYPE, &[if self.is_discover { OFFER } else { ACK }]);
         add(SERVER_ID, &server);
-        add(
-            VENDOR_CLASS,
-            if firmware == Firmware::UefiHttp {
-                HTTP_CLASS
-            } else {
-                PXE_CLASS
-            },
-        );
+        add(VENDOR_CLASS, if firmware == Firmware::UefiHttp { HTTP_CLASS } else { PXE_CLASS });
         if let Some(uuid) = option(&self.packet[HEADER_BYTES..], CLIENT_UUID) {
             add(CLIENT_UUID, uuid);
         }
@@ -195,13 +187,7 @@ mod tests {
     fn discover(options: &[u8]) -> Vec<u8> {
         let mut header = vec![0; HEADER_BYTES - COOKIE.len()];
         header[..3].copy_from_slice(&ETHERNET_REQUEST);
-        [
-            &header,
-            &COOKIE[..],
-            b"\x35\x01\x01\x00\x3c\x09PXEClient",
-            options,
-        ]
-        .concat()
+        [&header, &COOKIE[..], b"\x35\x01\x01\x00\x3c\x09PXEClient", options].concat()
     }
 
     #[test]

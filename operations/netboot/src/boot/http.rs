@@ -28,10 +28,7 @@ fn text(text: String) -> Response<Content> {
 impl Netboot {
     /// This member, as an installer must know it.
     pub fn server(&self) -> io::Result<Server> {
-        Ok(Server {
-            key: self.host.context().node.0.clone(),
-            address: self.address()?.into(),
-        })
+        Ok(Server { key: self.host.context().node.0.clone(), address: self.address()?.into() })
     }
 }
 
@@ -39,17 +36,14 @@ impl Http {
     async fn script(&self, mac: &str) -> Option<Response<Content>> {
         super::file(&self.0.host, mac, "kernel").await?;
         let options = kernel_options(Some(&self.0.server().ok()?.to_string()));
-        Some(text(format!(
-            "#!ipxe\nkernel kernel initrd=initrd {options}\ninitrd initrd\nboot\n"
-        )))
+        Some(text(format!("#!ipxe\nkernel kernel initrd=initrd {options}\ninitrd initrd\nboot\n")))
     }
 
     async fn file(&self, mac: &str, name: &str) -> Option<Response<Content>> {
         let blob = super::file(&self.0.host, mac, name).await?;
         let content = self.0.host.state().stream_blob(blob, None).await;
-        let content = content
-            .inspect_err(|error| tracing::warn!(name, %error, "cannot read a boot file"))
-            .ok()?;
+        let content =
+            content.inspect_err(|error| tracing::warn!(name, %error, "cannot read a boot file")).ok()?;
         let body = StreamBody::new(content.map_ok(Frame::data).map_err(io::Error::other));
         let response = Response::builder().header(CONTENT_LENGTH, blob.size);
         response.body(body.boxed_unsync()).ok()
@@ -57,11 +51,7 @@ impl Http {
 
     async fn report(&self, node: &str, body: Body) -> Option<Response<Content>> {
         let host = &self.0.host;
-        let sealed = Limited::new(body, MAX_MESSAGE_BYTES)
-            .collect()
-            .await
-            .ok()?
-            .to_bytes();
+        let sealed = Limited::new(body, MAX_MESSAGE_BYTES).collect().await.ok()?.to_bytes();
         let channel = Channel::new(&host.node_key(), node).ok()?;
         let reply = self.0.on_report(node, channel.open("", &sealed).ok()?).await;
         let reply = reply

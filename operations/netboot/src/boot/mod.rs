@@ -36,10 +36,7 @@ pub enum Status {
 
 /// A file of the image, if the machine with this address may load it.
 async fn file(host: &Host, mac: &str, name: &str) -> Option<Blob> {
-    let (mac, index) = (
-        mac.parse::<Mac>().ok()?,
-        FILES.iter().position(|file| *file == name)?,
-    );
+    let (mac, index) = (mac.parse::<Mac>().ok()?, FILES.iter().position(|file| *file == name)?);
     Some(current_state(host).await?.image_for(mac)?.files[index])
 }
 
@@ -77,9 +74,7 @@ impl Netboot {
         let address = self.address()?;
         let in_use = |port| move |error: Error| Error::other(format!("cannot open UDP port {port}: {error}"));
         let dhcp = broadcast_socket(*address.ip()).map_err(in_use(DHCP_PORT))?;
-        let pxe = UdpSocket::bind((*address.ip(), PXE_PORT))
-            .await
-            .map_err(in_use(PXE_PORT))?;
+        let pxe = UdpSocket::bind((*address.ip(), PXE_PORT)).await.map_err(in_use(PXE_PORT))?;
         let tftp = std::net::UdpSocket::bind((*address.ip(), TFTP_PORT)).map_err(in_use(TFTP_PORT))?;
         *self.status.lock() = Status::Serving(address);
         let obsolete = async {

@@ -16,21 +16,13 @@ stead_module::requests! {
 }
 
 pub fn start(netboot: &Arc<Netboot>) {
-    netboot
-        .host
-        .handle(netboot, |netboot, NetbootRefusals| async move {
-            Ok(netboot.local_refusals())
-        });
+    netboot.host.handle(netboot, |netboot, NetbootRefusals| async move { Ok(netboot.local_refusals()) });
 }
 
 /// The refusals of all members that answer.
 pub async fn all(host: &Host) -> Refusals {
     let replies = host.request_all(&NetbootRefusals, RPC_TIMEOUT).await;
-    replies
-        .into_iter()
-        .flat_map(|(_, reply)| reply)
-        .flatten()
-        .collect()
+    replies.into_iter().flat_map(|(_, reply)| reply).flatten().collect()
 }
 
 impl Netboot {
@@ -52,9 +44,7 @@ impl Netboot {
         let mut refusals = self.refusals.lock();
         match Snapshot::read_local(&self.host) {
             Ok(state) => refusals.retain(|mac, _| {
-                let has_booted = installers
-                    .iter()
-                    .any(|one| one.report.hardware.macs.contains(mac));
+                let has_booted = installers.iter().any(|one| one.report.hardware.macs.contains(mac));
                 state.image_for(*mac).is_some() && !has_booted
             }),
             Err(error) => tracing::warn!(%error, "cannot read the list of machines"),

@@ -24,9 +24,7 @@ impl Loaders {
             return None;
         }
         let content = self.0.state().read_blob(blob, None).await;
-        content
-            .inspect_err(|error| tracing::warn!(name, %error, "cannot read a boot file"))
-            .ok()
+        content.inspect_err(|error| tracing::warn!(name, %error, "cannot read a boot file")).ok()
     }
 }
 
@@ -57,10 +55,6 @@ impl Handler for Loaders {
 pub async fn serve(host: Host, socket: UdpSocket) -> Result<()> {
     let builder = TftpServerBuilder::with_handler(Loaders(host)).std_socket(socket);
     let builder = builder.map_err(Error::other)?;
-    let server = builder
-        .block_size_limit(BLOCK_BYTES)
-        .max_send_retries(RETRIES)
-        .build()
-        .await;
+    let server = builder.block_size_limit(BLOCK_BYTES).max_send_retries(RETRIES).build().await;
     server.map_err(Error::other)?.serve().await.map_err(Error::other)
 }

@@ -42,14 +42,10 @@ pub struct Installation {
 /// Names the disk and its contents before a terminal user confirms.
 pub fn describe<'a>(global: &'a Global, arguments: &'a ArgMatches) -> Description<'a> {
     Box::pin(async move {
-        let (code, serial) = (
-            normalize(&argument(arguments, "code")),
-            argument(arguments, "disk"),
-        );
+        let (code, serial) = (normalize(&argument(arguments, "code")), argument(arguments, "disk"));
         let machines = status(&find(global, Needs::Node).await?).await?.machines;
-        let machine = machines
-            .iter()
-            .find(|machine| machine.code.as_deref().map(normalize).as_ref() == Some(&code));
+        let machine =
+            machines.iter().find(|machine| machine.code.as_deref().map(normalize).as_ref() == Some(&code));
         let disk = machine.and_then(|machine| choose(&machine.disks, serial.trim()).ok());
         let disk = output::escape_line(&disk.map_or(serial, ToString::to_string));
         let name = machine.map_or("the machine with this code", |machine| &machine.name);
@@ -84,9 +80,7 @@ impl InstallArgs {
             code: code.into(),
             disk,
             encryption: self.encrypt,
-            passphrase: (self.encrypt == Some(Encryption::Passphrase))
-                .then(read_passphrase)
-                .transpose()?,
+            passphrase: (self.encrypt == Some(Encryption::Passphrase)).then(read_passphrase).transpose()?,
         };
         let approved: NetbootApproved = client.post(url().segment("approve"), &request).await?;
         // Printed before the wait, which can be interrupted.
@@ -105,10 +99,7 @@ impl InstallArgs {
         if !self.no_wait {
             wait(global, client, &approved).await?;
         }
-        Ok(Some(Installation {
-            node: approved.node,
-            has_joined: !self.no_wait,
-        }))
+        Ok(Some(Installation { node: approved.node, has_joined: !self.no_wait }))
     }
 }
 
@@ -128,9 +119,7 @@ async fn wait(global: &Global, client: &Client, approved: &NetbootApproved) -> R
                 continue;
             }
         };
-        let machine = machines
-            .iter()
-            .find(|machine| machine.node.as_ref() == Some(&approved.node));
+        let machine = machines.iter().find(|machine| machine.node.as_ref() == Some(&approved.node));
         let machine = machine.ok_or_else(|| failed("was replaced, or the machine is no longer listed"))?;
         let detail = machine.detail.as_deref().unwrap_or_default();
         match machine.state.as_str() {

@@ -80,18 +80,14 @@ fn read_keys(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     let read =
         std::fs::File::open(path).and_then(|file| file.take(MAX_KEY_FILE_BYTES).read_to_end(&mut bytes));
-    read.and_then(|_| stead_module::encoding::utf8(bytes))
-        .map_err(at(path))
+    read.and_then(|_| stead_module::encoding::utf8(bytes)).map_err(at(path))
 }
 
 /// The member that installers report to.
 async fn server(client: &Client) -> Result<String, Failure> {
     status(client).await?.server.ok_or_else(|| {
-        Failure::new(
-            FAILED,
-            "other machines cannot reach this node, because it listens only on loopback",
-        )
-        .next("restart it with `--listen ADDRESS`, using its IPv4 address on the LAN")
+        Failure::new(FAILED, "other machines cannot reach this node, because it listens only on loopback")
+            .next("restart it with `--listen ADDRESS`, using its IPv4 address on the LAN")
     })
 }
 
@@ -99,34 +95,20 @@ async fn server(client: &Client) -> Result<String, Failure> {
 pub async fn run(global: &Global, client: Option<&Client>, args: Args) -> Result<(), Failure> {
     if let Some(client) = client.filter(|_| args.remove) {
         client.call(Method::DELETE, url().segment("image")).await?;
-        output::report(global, json!({ "removed": true }), |_| {
-            output::line("Removed the image.")
-        });
+        output::report(global, json!({ "removed": true }), |_| output::line("Removed the image."));
         return Ok(());
     }
     let server = match client {
         Some(client) => Some(server(client).await?),
         None => None,
     };
-    let cache = args
-        .cache
-        .or_else(|| Some(std::env::home_dir()?.join(".cache/stead")));
+    let cache = args.cache.or_else(|| Some(std::env::home_dir()?.join(".cache/stead")));
     let cache = cache.ok_or_else(|| Failure::usage("there is no home directory").next("add --cache DIR"))?;
-    let binary = args
-        .binary
-        .map_or_else(std::env::current_exe, Ok)
-        .map_err(failed)?;
-    let keys = args
-        .ssh_key
-        .as_deref()
-        .map(read_keys)
-        .transpose()
-        .map_err(failed)?;
+    let binary = args.binary.map_or_else(std::env::current_exe, Ok).map_err(failed)?;
+    let keys = args.ssh_key.as_deref().map(read_keys).transpose().map_err(failed)?;
     let image = Image::prepare(&binary, keys.as_deref(), args.usb.as_deref(), &cache).map_err(failed)?;
     if let Some(file) = &args.upgrade_key {
-        read_keys(file)
-            .and_then(|keys| image.trust(&keys))
-            .map_err(failed)?;
+        read_keys(file).and_then(|keys| image.trust(&keys)).map_err(failed)?;
     }
     if let Some(channel) = &args.channel {
         image.follow(channel).map_err(failed)?;
@@ -134,14 +116,8 @@ pub async fn run(global: &Global, client: Option<&Client>, args: Args) -> Result
 
     let spinner = progress::spinner("Building", global.json);
     progress::message(&spinner, "the base system (a few minutes, unless it is cached)");
-    let base = Base {
-        suite: args.suite,
-        sources: args.sources,
-        packages: args.include,
-    };
-    let base = blocking(move || Image::base(base, &cache))
-        .await
-        .map_err(failed)?;
+    let base = Base { suite: args.suite, sources: args.sources, packages: args.include };
+    let base = blocking(move || Image::base(base, &cache)).await.map_err(failed)?;
     progress::message(&spinner, "the installer");
     let (files, _work) = blocking(move || (image.assemble(&base, server.as_deref()), image)).await;
     let files = files.map_err(failed)?;
@@ -157,10 +133,7 @@ pub async fn run(global: &Global, client: Option<&Client>, args: Args) -> Result
             output::line(format_args!("Stored the installer ({}).", output::size(bytes)));
         }
         if let Some(usb) = &args.usb {
-            output::line(format_args!(
-                "Wrote {}. Copy it to a stick with dd.",
-                usb.display()
-            ));
+            output::line(format_args!("Wrote {}. Copy it to a stick with dd.", usb.display()));
         }
         if keys.is_none() && !args.first_node {
             output::notice(
@@ -183,28 +156,13 @@ async fn upload(client: &Client, paths: [PathBuf; 4]) -> Result<u64, Failure> {
             digest.update(&chunk);
             std::future::ready(Ok(size + chunk.len() as u64))
         };
-        sizes.push(
-            read(path.clone())
-                .map_err(failed)?
-                .try_fold(0, add)
-                .await
-                .map_err(failed)?,
-        );
+        sizes.push(read(path.clone()).map_err(failed)?.try_fold(0, add).await.map_err(failed)?);
         files.push(read(path).map_err(failed)?);
     }
     let route = url()
         .segment("image")
-        .with(
-            "sizes",
-            &Vec::from_iter(sizes.iter().map(u64::to_string)).join(","),
-        )
+        .with("sizes", &Vec::from_iter(sizes.iter().map(u64::to_string)).join(","))
         .with("sha256", &hex::encode(digest.finalize()));
-    client
-        .send(request(
-            Method::PUT,
-            route,
-            streamed(stream::iter(files).flatten()),
-        )?)
-        .await?;
+    client.send(request(Method::PUT, route, streamed(stream::iter(files).flatten()))?).await?;
     Ok(sizes.iter().sum())
 }

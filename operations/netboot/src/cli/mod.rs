@@ -77,9 +77,7 @@ pub async fn run(global: &Global, Command::Netboot(action): Command) -> Result<u
         Action::List => output::report(global, status(&client().await?).await?, print),
         Action::Add { name, mac, enable } => {
             let (client, machine) = (client().await?, NewNetbootMachine { mac, enable });
-            client
-                .put(url().segment("machines").segment(&name), &machine)
-                .await?;
+            client.put(url().segment("machines").segment(&name), &machine).await?;
             let next = match status(&client).await?.image_bytes {
                 Some(_) => "Boot it from the network or a USB stick, then run `stead netboot list`.",
                 None => "Build the installer next, with `stead netboot image`.",
@@ -107,13 +105,7 @@ fn print(status: NetbootStatus) {
         };
         let disk = machine.disk.as_deref().unwrap_or("-");
         let encryption = machine.encryption.map_or("-", |encryption| encryption.name());
-        vec![
-            machine.name.clone(),
-            machine.mac.clone(),
-            disk.into(),
-            encryption.into(),
-            state,
-        ]
+        vec![machine.name.clone(), machine.mac.clone(), disk.into(), encryption.into(), state]
     };
     output::table(
         &["Machine", "MAC", "Disk", "Encryption", "State"],
@@ -127,9 +119,7 @@ fn print(status: NetbootStatus) {
             for disk in &machine.disks {
                 output::line(format_args!("  {}", escape_line(&disk.to_string())));
             }
-            output::line(format_args!(
-                "To erase one and install Stead: stead approve {code} --disk SERIAL"
-            ));
+            output::line(format_args!("To erase one and install Stead: stead approve {code} --disk SERIAL"));
         }
     }
     if status.image_bytes.is_none() {

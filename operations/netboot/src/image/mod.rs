@@ -23,18 +23,9 @@ const PACKAGES: [&str; 17] = [
 
 const SYSTEM_FILES: [(&str, &str); 7] = [
     ("etc/hostname", "stead-installer\n"),
-    (
-        "etc/systemd/system/stead-installer.service",
-        include_str!("stead-installer.service"),
-    ),
-    (
-        "etc/systemd/system/stead-installer@.service",
-        include_str!("stead-installer@.service"),
-    ),
-    (
-        "etc/systemd/system/stead-welcome.service",
-        include_str!("stead-welcome.service"),
-    ),
+    ("etc/systemd/system/stead-installer.service", include_str!("stead-installer.service")),
+    ("etc/systemd/system/stead-installer@.service", include_str!("stead-installer@.service")),
+    ("etc/systemd/system/stead-welcome.service", include_str!("stead-welcome.service")),
     // Only physical ports, not those of containers. With the MAC address as its DHCP identity, a machine keeps its lease.
     (
         "etc/systemd/network/50-stead.network",
@@ -95,8 +86,7 @@ impl Image {
 
     /// Names the installed nodes' release channel.
     pub fn follow(&self, channel: &str) -> Result<()> {
-        self.work
-            .add("etc/stead/upgrade-channel", format!("{channel}\n"), 0o644)
+        self.work.add("etc/stead/upgrade-channel", format!("{channel}\n"), 0o644)
     }
 
     /// Returns the archive of the base system.
@@ -109,10 +99,7 @@ impl Image {
     pub fn assemble(&self, base: &Path, server: Option<&str>) -> Result<[PathBuf; 4]> {
         let directory = self.work.directory();
         let options = self.usb.as_ref().map(|_| kernel_options(server));
-        run(script(ASSEMBLE_SCRIPT)
-            .arg(base)
-            .args(options)
-            .current_dir(directory))?;
+        run(script(ASSEMBLE_SCRIPT).arg(base).args(options).current_dir(directory))?;
         if let Some(usb) = &self.usb {
             fs::rename(directory.join("usb.img"), usb)?;
         }

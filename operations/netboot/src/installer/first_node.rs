@@ -52,13 +52,9 @@ fn ask_disk(disks: &[Disk]) -> Result<&Disk> {
         output::line(format_args!("  {number}. {}", escape_line(&disk.to_string())));
     }
     ask("Enter the number of the disk to erase:", |answer| {
-        let numbered = (1_u32..)
-            .zip(disks)
-            .find(|(number, _)| number.to_string() == answer);
+        let numbered = (1_u32..).zip(disks).find(|(number, _)| number.to_string() == answer);
         let (_, disk) = numbered.ok_or("no disk has this number")?;
-        disk.check()
-            .map(|()| disk)
-            .map_err(|problem| escape_line(&problem))
+        disk.check().map(|()| disk).map_err(|problem| escape_line(&problem))
     })
 }
 
@@ -100,16 +96,13 @@ pub fn run() -> Result<()> {
     let passphrase = (encryption == Encryption::Passphrase).then(|| ask_secret("disk's passphrase"));
     let passphrase = passphrase.transpose()?;
     let warning = format!("Everything on {} will be lost.", escape_line(&disk.to_string()));
-    if !ask(&format!("{warning}\nEnter `erase` to continue:"), |answer| {
-        Ok(answer == "erase")
-    })? {
+    if !ask(&format!("{warning}\nEnter `erase` to continue:"), |answer| Ok(answer == "erase"))? {
         output::line("Nothing was changed.");
         return Ok(());
     }
 
     let lock = File::create(LOCK_FILE)?;
-    lock.try_lock()
-        .map_err(|_| Error::other("another terminal is installing"))?;
+    lock.try_lock().map_err(|_| Error::other("another terminal is installing"))?;
     // A disk that was plugged in meanwhile may have taken the device's name.
     let is_chosen = |now: &Disk| now.device == disk.device && now.to_string() == disk.to_string();
     if !hardware::read()?.disks.iter().any(is_chosen) {
@@ -129,12 +122,8 @@ pub fn run() -> Result<()> {
     };
     installation.run(|step| output::line(format_args!("Installing: {step}")))?;
     if let Some(key) = recovery_key {
-        output::line(format_args!(
-            "Write down this recovery key. It is shown only once:\n  {key}"
-        ));
+        output::line(format_args!("Write down this recovery key. It is shown only once:\n  {key}"));
     }
-    ask("Installed. Remove the stick, and press Enter to reboot.", |_| {
-        Ok(())
-    })?;
+    ask("Installed. Remove the stick, and press Enter to reboot.", |_| Ok(()))?;
     stead_debian::run(Command::new("systemctl").arg("reboot"))
 }

@@ -44,9 +44,7 @@ impl Device {
 }
 
 pub fn read() -> Result<Hardware> {
-    let listing = Command::new("lsblk")
-        .args(["--json", "--bytes", "--output", COLUMNS])
-        .output()?;
+    let listing = Command::new("lsblk").args(["--json", "--bytes", "--output", COLUMNS]).output()?;
     if !listing.status.success() {
         return Err(Error::other(String::from_utf8_lossy(&listing.stderr)));
     }
@@ -64,9 +62,8 @@ pub fn read() -> Result<Hardware> {
 fn disks(listing: &[u8]) -> Result<Vec<Disk>> {
     let Listing { blockdevices } = serde_json::from_slice(listing)?;
     let text = |value: &Option<String>| value.as_deref().unwrap_or_default().trim().to_owned();
-    let writable = blockdevices
-        .iter()
-        .filter(|device| device.kind == "disk" && device.size > 0 && !device.ro);
+    let writable =
+        blockdevices.iter().filter(|device| device.kind == "disk" && device.size > 0 && !device.ro);
     let disks = Vec::from_iter(writable.map(|device| {
         let parts = [device].into_iter().chain(&device.children);
         Disk {
@@ -81,8 +78,6 @@ fn disks(listing: &[u8]) -> Result<Vec<Disk>> {
     // A shortened list could hide a second disk with the chosen serial number.
     match disks.len() <= MAX_DISKS {
         true => Ok(disks),
-        false => Err(Error::other(format!(
-            "this machine has more than {MAX_DISKS} disks"
-        ))),
+        false => Err(Error::other(format!("this machine has more than {MAX_DISKS} disks"))),
     }
 }

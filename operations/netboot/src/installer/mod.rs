@@ -35,20 +35,14 @@ struct Installer {
 
 pub async fn run() -> std::result::Result<u8, Failure> {
     let options = std::fs::read_to_string("/proc/cmdline").unwrap_or_default();
-    let option = |name| {
-        options
-            .split_whitespace()
-            .find_map(|word| word.strip_prefix(name))
-    };
+    let option = |name| options.split_whitespace().find_map(|word| word.strip_prefix(name));
     if option("boot=") != Some("stead") {
         let failure = Failure::new(FAILED, "this system was not booted from an installer image");
         return Err(failure.next("see docs/how-to/install.md"));
     }
     let Some(server) = option("stead.server=") else {
         let installed = blocking(first_node::run).await;
-        return installed
-            .map(|()| 0)
-            .map_err(|error| Failure::io("the installation failed", &error));
+        return installed.map(|()| 0).map_err(|error| Failure::io("the installation failed", &error));
     };
     let server: Server = server.parse().map_err(|error| Failure::new(FAILED, error))?;
     let mut installer = Installer {
@@ -70,9 +64,7 @@ pub async fn run() -> std::result::Result<u8, Failure> {
         }
         if is_done {
             let rebooted = stead_debian::run(Command::new("systemctl").arg("reboot"));
-            return rebooted
-                .map(|()| 0)
-                .map_err(|error| Failure::io("cannot reboot", &error));
+            return rebooted.map(|()| 0).map_err(|error| Failure::io("cannot reboot", &error));
         }
         tokio::time::sleep(REPORT_INTERVAL).await;
     }
@@ -82,11 +74,7 @@ impl Installer {
     /// Sends one report. Returns the text for the screen, and whether the machine can reboot.
     async fn step(&mut self) -> Result<(String, bool)> {
         let phase = self.phase.lock().clone();
-        let report = Report {
-            hardware: blocking(hardware::read).await?,
-            order: self.order.clone(),
-            phase,
-        };
+        let report = Report { hardware: blocking(hardware::read).await?, order: self.order.clone(), phase };
         let reply = tokio::time::timeout(REQUEST_TIMEOUT, self.exchange(&report)).await??;
         let text = match (reply, &report.phase) {
             (Reply::Reboot, Phase::Installed) => return Ok(("Installed. Rebooting.".into(), true)),
@@ -122,17 +110,11 @@ impl Installer {
         let request = http::Request::post(url).body(Full::from(sealed.clone()));
         let response = self.client.send(request.map_err(Error::other)?).await;
         let body = read_body(response.map_err(Error::other)?, MAX_MESSAGE_BYTES).await;
-        channel
-            .open(&sealed, &body.map_err(Error::other)?)
-            .map_err(Error::other)
+        channel.open(&sealed, &body.map_err(Error::other)?).map_err(Error::other)
     }
 
     fn start(&mut self, order: Order) -> String {
-        let (key, phase, text) = (
-            self.key,
-            self.phase.clone(),
-            format!("Erasing disk {}", order.disk),
-        );
+        let (key, phase, text) = (self.key, self.phase.clone(), format!("Erasing disk {}", order.disk));
         self.order = Some(order.id.clone());
         *phase.lock() = Phase::Installing("starting".into());
         blocking_detached(move || {

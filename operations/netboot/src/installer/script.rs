@@ -41,18 +41,13 @@ impl Installation<'_> {
             .stderr(std::fs::File::create(&log)?)
             .spawn()?;
         if let Some(steps) = script.stdout.take() {
-            BufReader::new(steps)
-                .lines()
-                .map_while(Result::ok)
-                .for_each(on_step);
+            BufReader::new(steps).lines().map_while(Result::ok).for_each(on_step);
         }
         if script.wait()?.success() {
             return Ok(());
         }
         let log = String::from_utf8_lossy(&std::fs::read(log)?).into_owned();
         let lines = Vec::from_iter(log.lines().map(|line| format!("{line:.200}")));
-        Err(Error::other(
-            lines[lines.len().saturating_sub(ERROR_LINES)..].join("; "),
-        ))
+        Err(Error::other(lines[lines.len().saturating_sub(ERROR_LINES)..].join("; ")))
     }
 }

@@ -13,24 +13,14 @@ use stead_objects::ReadContext;
 
 pub fn routes() -> [Endpoint; 2] {
     [
-        get(
-            OVERVIEW_PATH,
-            "resources",
-            "Lists the history limits of buckets",
-            list,
-        )
-        .reserved()
-        .query::<TenantQuery>()
-        .json::<Overview>(),
-        put(
-            "/api/v1/buckets/{bucket}/history",
-            "resources",
-            "Replaces a bucket's history limits",
-            replace,
-        )
-        .reserved()
-        .takes::<Limits>()
-        .status(204),
+        get(OVERVIEW_PATH, "resources", "Lists the history limits of buckets", list)
+            .reserved()
+            .query::<TenantQuery>()
+            .json::<Overview>(),
+        put("/api/v1/buckets/{bucket}/history", "resources", "Replaces a bucket's history limits", replace)
+            .reserved()
+            .takes::<Limits>()
+            .status(204),
     ]
 }
 
@@ -39,9 +29,7 @@ async fn list(
     caller: Caller,
     Query(query): Query<TenantQuery>,
 ) -> Result<Json<Overview>> {
-    let scope = Scope::new(&this.host, &caller)
-        .in_tenant(query.tenant.as_ref())
-        .await?;
+    let scope = Scope::new(&this.host, &caller).in_tenant(query.tenant.as_ref()).await?;
     overview(scope.host.context()).map(Json)
 }
 
@@ -61,20 +49,10 @@ fn overview(context: &ReadContext) -> Result<Overview> {
     let names = context.views.names()?;
     let mut overview = Overview::new();
     for (bucket, _) in names.buckets()? {
-        let Policy {
-            limits,
-            exempt,
-            holds,
-        } = Policy::read(&names, &bucket)?;
+        let Policy { limits, exempt, holds } = Policy::read(&names, &bucket)?;
         if limits != Limits::default() {
-            overview.insert(
-                bucket,
-                Status {
-                    limits,
-                    from_quota: exempt > 0,
-                    period_from: holds.until(context),
-                },
-            );
+            overview
+                .insert(bucket, Status { limits, from_quota: exempt > 0, period_from: holds.until(context) });
         }
     }
     Ok(overview)
@@ -102,9 +80,7 @@ async fn set(scope: &Scope, bucket: &str, limits: Limits) -> Result {
     let context = scope.host.context();
     let mut policy = Policy::read(&context.views.names()?, bucket)?;
     if limits.shortens(&policy.limits) {
-        policy
-            .holds
-            .add(policy.limits.period, &periods(&scope.host)?, context);
+        policy.holds.add(policy.limits.period, &periods(&scope.host)?, context);
     }
     if limits.size != policy.limits.size {
         policy.exempt = 0;
@@ -119,9 +95,7 @@ pub struct History;
 impl Resource for History {
     fn list(&self, view: &View) -> Result<Vec<Item>> {
         let buckets = overview(&view.context)?.into_iter();
-        Ok(buckets
-            .map(|(name, status)| Item::defined(name, status.limits))
-            .collect())
+        Ok(buckets.map(|(name, status)| Item::defined(name, status.limits)).collect())
     }
 
     fn normalize(&self, definition: Value) -> Result<Value> {
@@ -133,12 +107,7 @@ impl Resource for History {
 
     async fn check(&self, scope: &Scope, change: &Change, plan: &Plan) -> Result {
         let settings = plan.find("settings", "gc")?.unwrap_or_default();
-        validate(
-            scope,
-            &change.name,
-            change.wanted()?,
-            settings["retention_days"].as_u64(),
-        )
+        validate(scope, &change.name, change.wanted()?, settings["retention_days"].as_u64())
     }
 
     async fn apply(&self, scope: &Scope, change: &Change) -> Result {
@@ -152,10 +121,7 @@ impl Resource for History {
     /// The bucket is created with its documents, so this only reports a missing one.
     async fn restore(&self, scope: &Scope, backup: &Restore, item: &Item, name: &str) -> Result {
         if !overview(scope.host.context())?.contains_key(name) {
-            backup.note(format!(
-                "the history limits of bucket/{} were not restored",
-                item.name
-            ));
+            backup.note(format!("the history limits of bucket/{} were not restored", item.name));
         }
         Ok(())
     }

@@ -35,11 +35,7 @@ pub struct Apply {
 }
 
 fn some_of(names: &[String]) -> String {
-    let more = names
-        .len()
-        .checked_sub(11)
-        .map(|more| format!(" and {} more", more + 1))
-        .unwrap_or_default();
+    let more = names.len().checked_sub(11).map(|more| format!(" and {} more", more + 1)).unwrap_or_default();
     names[..names.len().min(10)].join(", ") + &more
 }
 
@@ -49,22 +45,13 @@ pub async fn dump(
     tenant: &TenantArg,
     secrets: Option<PathBuf>,
 ) -> Result<(), Failure> {
-    let mut dump: Dump = client
-        .get(
-            tenant
-                .url("/api/v1/dump")
-                .with("secrets", &secrets.is_some().to_string()),
-        )
-        .await?;
+    let mut dump: Dump =
+        client.get(tenant.url("/api/v1/dump").with("secrets", &secrets.is_some().to_string())).await?;
     if let Some(path) = secrets {
         let text =
             toml_edit::DocumentMut::from(toml_edit::Table::from_iter(std::mem::take(&mut dump.secrets)))
                 .to_string();
-        let file = std::fs::File::options()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&path);
+        let file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(&path);
         let written = file.and_then(|mut file| file.write_all(text.as_bytes()).and(file.sync_all()));
         let written = written.and_then(|()| stead_runtime::durable::sync_parent(&path));
         written.map_err(|error| {
@@ -74,10 +61,7 @@ pub async fn dump(
     output::report(global, dump, |dump| {
         output::document(&dump.document);
         if !dump.omitted.is_empty() {
-            output::notice(format_args!(
-                "note: a file cannot declare {}",
-                some_of(&dump.omitted)
-            ));
+            output::notice(format_args!("note: a file cannot declare {}", some_of(&dump.omitted)));
         }
     });
     Ok(())
@@ -96,20 +80,15 @@ fn read(path: &Path) -> Result<(String, Value), Failure> {
 fn variables(document: &Value, file: Option<&Path>) -> Result<BTreeMap<String, String>, Failure> {
     let ((_, given), mut values) = (file.map(read).transpose()?.unwrap_or_default(), BTreeMap::new());
     for (path, name) in document::leaves(document, &[]) {
-        let Some(name) = name
-            .as_str()
-            .filter(|_| path.0.last().is_some_and(|key| key == "env"))
-        else {
+        let Some(name) = name.as_str().filter(|_| path.0.last().is_some_and(|key| key == "env")) else {
             continue;
         };
         let value = match &given[name] {
             Value::Null => std::env::var(name).ok(),
             Value::String(value) => Some(value.clone()),
             _ => {
-                return Err(
-                    Failure::new(codes::INVALID, format!("the value of {name} is not text"))
-                        .next("put it in quotes"),
-                );
+                return Err(Failure::new(codes::INVALID, format!("the value of {name} is not text"))
+                    .next("put it in quotes"));
             }
         };
         values.extend(value.map(|value| (name.to_owned(), value)));
@@ -129,12 +108,7 @@ fn diff(result: &ApplyResult) -> String {
             .chain(change.diff.iter().map(|line| format!("  {line}")))
     });
     let lines = lines.chain(result.warnings.iter().map(|text| format!("warning: {text}")));
-    let lines = lines.chain(
-        result
-            .losses
-            .iter()
-            .map(|loss| format!("permanently discards {loss}")),
-    );
+    let lines = lines.chain(result.losses.iter().map(|loss| format!("permanently discards {loss}")));
     Vec::from_iter(lines.map(|line| output::escape_line(&line))).join("\n")
 }
 
@@ -142,26 +116,14 @@ pub async fn apply(global: &Global, client: &Client, arguments: Apply) -> Result
     let (document, parsed) = read(&arguments.file)?;
     let secrets = variables(&parsed, arguments.secrets.as_deref())?;
     let send = async |action, request: &ApplyRequest| {
-        let (bar, url) = (
-            progress::count(action, 0, global.json),
-            arguments.tenant.url("/api/v1/apply"),
-        );
+        let (bar, url) = (progress::count(action, 0, global.json), arguments.tenant.url("/api/v1/apply"));
         let result = client
-            .steps::<ApplyResult>(
-                json_request(http::Method::POST, url, request)?,
-                progress::follow(&bar),
-            )
+            .steps::<ApplyResult>(json_request(http::Method::POST, url, request)?, progress::follow(&bar))
             .await;
         bar.finish_and_clear();
         result
     };
-    let request = ApplyRequest {
-        document,
-        secrets,
-        prune: arguments.prune,
-        dry_run: true,
-        expect: None,
-    };
+    let request = ApplyRequest { document, secrets, prune: arguments.prune, dry_run: true, expect: None };
     let mut result = send("validating", &request).await?;
     if !result.changes.is_empty() {
         if confirm::is_interactive() && !arguments.yes && !arguments.dry_run {
@@ -170,15 +132,9 @@ pub async fn apply(global: &Global, client: &Client, arguments: Apply) -> Result
             output::line(diff(&result));
         }
         if !arguments.dry_run {
-            result = send(
-                "applying",
-                &ApplyRequest {
-                    dry_run: false,
-                    expect: Some(result.digest),
-                    ..request
-                },
-            )
-            .await?;
+            result =
+                send("applying", &ApplyRequest { dry_run: false, expect: Some(result.digest), ..request })
+                    .await?;
         }
     }
     output::report(global, result, |result| {

@@ -61,11 +61,7 @@ pub fn propose_purge<'a>(_: &'a Global, arguments: &'a ArgMatches) -> Proposed<'
 
 fn list(list: TrashList) {
     let rows = list.items.into_iter().map(|item| {
-        let note = if item.incomplete {
-            "lacks its last writes"
-        } else {
-            ""
-        };
+        let note = if item.incomplete { "lacks its last writes" } else { "" };
         vec![
             item.resource,
             item.id.to_string(),
@@ -76,11 +72,7 @@ fn list(list: TrashList) {
             note.to_owned(),
         ]
     });
-    output::table(
-        &["RESOURCE", "ID", "SIZE", "DELETED", "BY", "EXPIRES", ""],
-        "The trash is empty.",
-        rows,
-    );
+    output::table(&["RESOURCE", "ID", "SIZE", "DELETED", "BY", "EXPIRES", ""], "The trash is empty.", rows);
     if list.keep_days == 0 {
         output::notice("Deletions are permanent: trash.keep_days is 0.");
     }
@@ -94,22 +86,10 @@ pub async fn run(global: &Global, client: &Client, action: Action) -> Result<(),
                 .await
                 .map(|all| output::report(global, all, list));
         }
-        Action::Restore {
-            resource,
-            id,
-            name,
-            tenant,
-        } => (
+        Action::Restore { resource, id, name, tenant } => (
             "restored",
             client
-                .post(
-                    tenant.url("/api/v1/trash/restore"),
-                    &TrashRestore {
-                        resource,
-                        id,
-                        r#as: name,
-                    },
-                )
+                .post(tenant.url("/api/v1/trash/restore"), &TrashRestore { resource, id, r#as: name })
                 .await?,
         ),
         Action::Purge(Purge { resource, id, tenant }) => (
@@ -117,10 +97,7 @@ pub async fn run(global: &Global, client: &Client, action: Action) -> Result<(),
             client
                 .post(
                     tenant.url("/api/v1/trash/purge"),
-                    &TrashPurge {
-                        resource: resource.unwrap_or("*".into()),
-                        id,
-                    },
+                    &TrashPurge { resource: resource.unwrap_or("*".into()), id },
                 )
                 .await?,
         ),
@@ -129,14 +106,8 @@ pub async fn run(global: &Global, client: &Client, action: Action) -> Result<(),
         if changed.resources.is_empty() {
             output::line("the trash is empty");
         }
-        changed
-            .resources
-            .iter()
-            .for_each(|resource| output::line(format_args!("{verb} {resource}")));
-        changed
-            .notes
-            .iter()
-            .for_each(|note| output::notice(format_args!("note: {note}")));
+        changed.resources.iter().for_each(|resource| output::line(format_args!("{verb} {resource}")));
+        changed.notes.iter().for_each(|note| output::notice(format_args!("note: {note}")));
     });
     Ok(())
 }

@@ -45,24 +45,15 @@ fn print(usage: DiskUsage) {
             own.stored_bytes(),
         ];
         sums = std::array::from_fn(|index| sums[index] + bytes[index]);
-        let name = if own.tenant == "main" {
-            own.resource
-        } else {
-            format!("{}:{}", own.tenant, own.resource)
-        };
+        let name =
+            if own.tenant == "main" { own.resource } else { format!("{}:{}", own.tenant, own.resource) };
         if own.uploads > 0 {
             let count = output::count(own.uploads, "unfinished upload");
-            unfinished.push(format!(
-                "{name} has {count} ({}).",
-                output::size(own.upload_bytes)
-            ));
+            unfinished.push(format!("{name} has {count} ({}).", output::size(own.upload_bytes)));
         }
         row(name, bytes);
     }
-    let files = usage
-        .files
-        .into_iter()
-        .map(|(name, bytes)| (format!("{name} ({})", purpose(&name)), bytes));
+    let files = usage.files.into_iter().map(|(name, bytes)| (format!("{name} ({})", purpose(&name)), bytes));
     for (name, bytes) in [("garbage (GC frees it)".to_owned(), usage.garbage_bytes)]
         .into_iter()
         .chain(files)
@@ -92,33 +83,22 @@ pub async fn run(
     exact: bool,
 ) -> Result<(), Failure> {
     let spinner = progress::spinner("measuring", global.json);
-    let usage = client
-        .get::<DiskUsage>(tenant.url("/api/v1/usage").with("exact", &exact.to_string()))
-        .await;
+    let usage = client.get::<DiskUsage>(tenant.url("/api/v1/usage").with("exact", &exact.to_string())).await;
     spinner.finish_and_clear();
     let mut usage = usage?;
     if let Some(only) = only {
-        usage
-            .resources
-            .retain(|own| own.resource == only || own.resource.split('/').next() == Some(&only));
+        usage.resources.retain(|own| own.resource == only || own.resource.split('/').next() == Some(&only));
         if usage.resources.is_empty() {
-            return Err(
-                not_found(format!("{only} is not the KIND or KIND/NAME of stored data"))
-                    .next("run `stead du`")
-                    .into(),
-            );
+            return Err(not_found(format!("{only} is not the KIND or KIND/NAME of stored data"))
+                .next("run `stead du`")
+                .into());
         }
         (usage.garbage_bytes, usage.files) = Default::default();
         usage.total_bytes = usage.resources.iter().map(ResourceUsage::stored_bytes).sum();
     }
     // Only administrators may call this route, and the usage is still worth showing without it.
     let mut limits: Overview = client.get(tenant.url(OVERVIEW_PATH)).await.unwrap_or_default();
-    limits.retain(|bucket, _| {
-        usage
-            .resources
-            .iter()
-            .any(|own| own.resource == format!("bucket/{bucket}"))
-    });
+    limits.retain(|bucket, _| usage.resources.iter().any(|own| own.resource == format!("bucket/{bucket}")));
     output::report(global, usage, print);
     if !global.json {
         for (bucket, status) in limits {
@@ -130,21 +110,12 @@ pub async fn run(
 
 /// The number and size of the resources of each kind, as text and as JSON. `None` if the node does not report them.
 pub async fn summary(client: &Client) -> Option<(String, Value)> {
-    let usage: DiskUsage = client
-        .get(Url::new("/api/v1/usage").with("estimate", "true"))
-        .await
-        .ok()?;
+    let usage: DiskUsage = client.get(Url::new("/api/v1/usage").with("estimate", "true")).await.ok()?;
     let mut kinds = BTreeMap::<_, (u64, u64)>::new();
     for own in &usage.resources {
-        let live = own
-            .resource
-            .split('/')
-            .next()
-            .filter(|_| own.exists)
-            .map(|kind| (kind, own.size_bytes));
-        for (kind, bytes) in live
-            .into_iter()
-            .chain((own.trash_bytes > 0).then_some(("trash", own.trash_bytes)))
+        let live = own.resource.split('/').next().filter(|_| own.exists).map(|kind| (kind, own.size_bytes));
+        for (kind, bytes) in
+            live.into_iter().chain((own.trash_bytes > 0).then_some(("trash", own.trash_bytes)))
         {
             let total = kinds.entry(kind).or_default();
             *total = (total.0 + 1, total.1 + bytes);

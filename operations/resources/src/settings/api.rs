@@ -37,13 +37,13 @@ struct ChangeSettings {
     dry_run: bool,
 }
 
-#[rustfmt::skip]
 pub fn routes() -> [Endpoint; 2] {
     [
         get("/api/v1/config/reference", "config", "Lists the declared and shared settings", reference)
             .json::<SettingsReference>(),
         post("/api/v1/config/changes", "config", "Sets or removes single shared settings", change)
-            .takes::<ChangeSettings>().json::<wire::ConfigChanged>(),
+            .takes::<ChangeSettings>()
+            .json::<wire::ConfigChanged>(),
     ]
     .map(|route| route.guard(require_main_tenant).label("Config"))
 }
@@ -60,10 +60,7 @@ async fn reference(Service(this): Service<Resources>, caller: Caller) -> Result<
     let (revision, text) = stored(&Scope::new(&this.host, &caller).view())?;
     let document: Value = toml::from_str(&text).map_err(invalid)?;
     let shared = schema.settings().filter_map(|setting| {
-        let value = setting
-            .name
-            .split('.')
-            .try_fold(&document, |table, key| table.get(key))?;
+        let value = setting.name.split('.').try_fold(&document, |table, key| table.get(key))?;
         Some((setting.name.clone(), value.clone()))
     });
     Ok(Json(SettingsReference {

@@ -32,8 +32,7 @@ impl Owners {
         let name = reference.bucket.rsplit(':').next()?;
         let (kind, name, retained) = match reference.kind {
             ReferenceKind::Module => {
-                self.of_row(name, &reference.key)
-                    .unwrap_or(("module", name, Retained::Live))
+                self.of_row(name, &reference.key).unwrap_or(("module", name, Retained::Live))
             }
             ReferenceKind::Segment => ("log", "sealed", Retained::History),
             ReferenceKind::History if bucket_id.is_some_and(|id| trashed.contains(&id)) => {
@@ -53,9 +52,7 @@ impl Owners {
         let (table, key) = row.split_once('/')?.1.split_once('/')?;
         let key = key.split('@').next()?;
         if table == trash::CONTENTS {
-            return key
-                .split_once('/')
-                .map(|(kind, name)| (kind, name, Retained::Trash));
+            return key.split_once('/').map(|(kind, name)| (kind, name, Retained::Trash));
         }
         let own = self.kinds.iter().filter(|kind| kind.module == module);
         let mut users =
@@ -81,12 +78,7 @@ impl Pass<'_> {
         let (mut stack, mut bytes): (Vec<Cid>, _) =
             (reference.stripes.into_iter().chain([reference.root]).collect(), 0);
         while let Some(cid) = stack.pop() {
-            let hash = cid
-                .hash()
-                .digest()
-                .first_chunk()
-                .copied()
-                .map_or(0, u64::from_be_bytes);
+            let hash = cid.hash().digest().first_chunk().copied().map_or(0, u64::from_be_bytes);
             let (is_counted, is_leaf) = (hash % self.count == self.index, cid.codec() == cids::RAW);
             if is_leaf && !is_counted || !self.seen.insert(hash) {
                 continue;
@@ -104,10 +96,8 @@ impl Pass<'_> {
 
     /// Visits the references once for each reason that occurs, so that a shared block counts for the first.
     fn run(&mut self, scope: &Scope, owners: &Owners, rows: &mut Rows) -> Result {
-        let (mut reasons, shutdown) = (
-            BTreeSet::from([Retained::Live]),
-            scope.host.tasks().shutdown_signal(),
-        );
+        let (mut reasons, shutdown) =
+            (BTreeSet::from([Retained::Live]), scope.host.tasks().shutdown_signal());
         while let Some(reason) = reasons.pop_first() {
             let mut cursor = Some(ReferenceCursor::default());
             while let Some(start) = cursor {
@@ -141,11 +131,8 @@ impl Pass<'_> {
 /// The allocated size of each directory in the data directory, and of its files together. Mounts below those are skipped.
 fn files(data: &Path) -> BTreeMap<String, u64> {
     let mut sizes = BTreeMap::new();
-    for top in std::fs::read_dir(data)
-        .into_iter()
-        .flatten()
-        .flatten()
-        .filter(|top| top.file_name() != "blocks")
+    for top in
+        std::fs::read_dir(data).into_iter().flatten().flatten().filter(|top| top.file_name() != "blocks")
     {
         let name = if top.path().is_dir() || top.file_name() == "ballast" {
             top.file_name().to_string_lossy().into_owned()
@@ -170,10 +157,7 @@ fn count_uploads(scope: &Scope, rows: &mut Rows) -> Result {
     let names = scope.host.context().views.names()?;
     for (bucket, _) in names.buckets()? {
         let row = rows.of(scope.tenant().as_str(), format!("bucket/{bucket}"));
-        let mut query = UploadQuery {
-            max: PAGE,
-            ..UploadQuery::default()
-        };
+        let mut query = UploadQuery { max: PAGE, ..UploadQuery::default() };
         loop {
             let page = names.uploads(&bucket, &query)?;
             for upload in page.uploads {
@@ -200,36 +184,17 @@ pub(super) fn run(scopes: &[Scope], mut rows: Rows) -> Result<DiskUsage> {
     for own in scopes {
         count_uploads(own, &mut rows)?;
         let buckets = own.host.context().views.names()?.deleted_buckets()?.into_iter();
-        let recent = buckets.filter(|(_, record)| {
-            record
-                .deleted
-                .is_some_and(|(_, at)| context.corrected(at) > cutoff)
-        });
-        trashed.insert(
-            own.tenant().clone(),
-            recent.map(|(_, record)| record.id).collect(),
-        );
+        let recent = buckets
+            .filter(|(_, record)| record.deleted.is_some_and(|(_, at)| context.corrected(at) > cutoff));
+        trashed.insert(own.tenant().clone(), recent.map(|(_, record)| record.id).collect());
     }
     let (owners, count) = (
-        Owners {
-            kinds: scope.kinds(),
-            trashed,
-            main: Tenant::main(),
-        },
+        Owners { kinds: scope.kinds(), trashed, main: Tenant::main() },
         context.store.stat().blocks / PASS_BLOCKS + 1,
     );
-    let mut report = DiskUsage {
-        measured: Some(context.now()),
-        ..DiskUsage::default()
-    };
+    let mut report = DiskUsage { measured: Some(context.now()), ..DiskUsage::default() };
     for index in 0..count {
-        Pass {
-            store: &context.store,
-            index,
-            count,
-            seen: HashSet::new(),
-        }
-        .run(scope, &owners, &mut rows)?;
+        Pass { store: &context.store, index, count, seen: HashSet::new() }.run(scope, &owners, &mut rows)?;
     }
     if context.is_main() {
         report.garbage_bytes = context

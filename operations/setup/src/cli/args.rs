@@ -89,10 +89,7 @@ pub(crate) struct SetupArgs {
 
 impl SetupArgs {
     pub fn request(&self) -> Result<SetupRequest, Failure> {
-        let backup = self.location()?.map(|location| SetupBackup {
-            location,
-            every_secs: self.backup_every,
-        });
+        let backup = self.location()?.map(|location| SetupBackup { location, every_secs: self.backup_every });
         Ok(SetupRequest {
             administrator: self.admin.clone(),
             name: self.name.clone(),
@@ -111,25 +108,23 @@ impl SetupArgs {
                 Failure::usage(format!("{name} is not set")).next("export it and repeat the command");
             std::env::var(name).map_err(|_| missing)
         };
-        Ok(Some(
-            match (&self.backup_dir, &self.backup_s3, &self.backup_webdav) {
-                (Some(path), ..) => directory(path)?,
-                (_, Some(url), _) => json!({
-                    "type": "s3",
-                    "url": url,
-                    "region": variable("AWS_REGION").unwrap_or_else(|_| DEFAULT_REGION.into()),
-                    "key_id": variable("AWS_ACCESS_KEY_ID")?,
-                    "secret": variable("AWS_SECRET_ACCESS_KEY")?,
-                }),
-                (.., Some(url)) => json!({
-                    "type": "webdav",
-                    "url": url,
-                    "user": variable("STEAD_WEBDAV_USER")?,
-                    "password": variable("STEAD_WEBDAV_PASSWORD")?,
-                }),
-                _ => return Ok(None),
-            },
-        ))
+        Ok(Some(match (&self.backup_dir, &self.backup_s3, &self.backup_webdav) {
+            (Some(path), ..) => directory(path)?,
+            (_, Some(url), _) => json!({
+                "type": "s3",
+                "url": url,
+                "region": variable("AWS_REGION").unwrap_or_else(|_| DEFAULT_REGION.into()),
+                "key_id": variable("AWS_ACCESS_KEY_ID")?,
+                "secret": variable("AWS_SECRET_ACCESS_KEY")?,
+            }),
+            (.., Some(url)) => json!({
+                "type": "webdav",
+                "url": url,
+                "user": variable("STEAD_WEBDAV_USER")?,
+                "password": variable("STEAD_WEBDAV_PASSWORD")?,
+            }),
+            _ => return Ok(None),
+        }))
     }
 
     fn alerts(&self) -> Result<Option<Value>, Failure> {
@@ -151,9 +146,7 @@ pub(super) const DEFAULT_REGION: &str = "us-east-1";
 
 pub(super) fn directory(path: &Path) -> Result<Value, Failure> {
     let path = std::path::absolute(path).map_err(|error| Failure::usage(format!("invalid path: {error}")))?;
-    let path = path
-        .to_str()
-        .ok_or_else(|| Failure::usage("the path is not UTF-8"))?;
+    let path = path.to_str().ok_or_else(|| Failure::usage("the path is not UTF-8"))?;
     Ok(json!({ "type": "dir", "path": path }))
 }
 

@@ -52,10 +52,7 @@ fn is_bad_answer(failure: &Failure) -> bool {
 }
 
 async fn dry_run(client: &Client, request: &SetupRequest) -> Result<SetupResult, Failure> {
-    let request = SetupRequest {
-        dry_run: true,
-        ..request.clone()
-    };
+    let request = SetupRequest { dry_run: true, ..request.clone() };
     client.post(Url::new(crate::PATH), &request).await
 }
 
@@ -84,10 +81,7 @@ fn ask(question: &str, default: &str) -> Result<String, Failure> {
         _ => write!(terminal, "{question} [{default}]: "),
     };
     let read = asked.and_then(|()| std::io::stdin().read_line(&mut answer));
-    match (
-        read.map_err(|error| Failure::io("cannot read the answer", &error))?,
-        answer.trim(),
-    ) {
+    match (read.map_err(|error| Failure::io("cannot read the answer", &error))?, answer.trim()) {
         (0, _) => Err(confirm::cancelled()),
         (_, "") => Ok(default.to_owned()),
         (_, answer) => Ok(answer.to_owned()),
@@ -130,11 +124,7 @@ fn tls(status: &SetupStatus, request: &mut SetupRequest) -> Result<(), Failure> 
     request.tls = TlsChoice::from_str(choose("TLS", &choices)?, true).ok();
     if status.loopback_only && !status.listen_fixed {
         let has_tls = request.tls != Some(TlsChoice::Off);
-        let choices = if has_tls && !status.complete {
-            ["yes", "no"]
-        } else {
-            ["no", "yes"]
-        };
+        let choices = if has_tls && !status.complete { ["yes", "no"] } else { ["no", "yes"] };
         request.all_networks = choose("Let other machines connect?", &choices)? == "yes";
     }
     Ok(())
@@ -144,11 +134,7 @@ fn services(status: &SetupStatus, request: &mut SetupRequest) -> Result<(), Fail
     for service in status.services.iter().filter(|service| !service.enabled) {
         output::notice(format_args!("{}: {}", service.title, service.description));
         service.problem.iter().for_each(output::notice);
-        if choose(
-            &format!("Turn on {}?", service.title.to_lowercase()),
-            &["no", "yes"],
-        )? == "yes"
-        {
+        if choose(&format!("Turn on {}?", service.title.to_lowercase()), &["no", "yes"])? == "yes" {
             request.services.push(service.name.clone());
         }
     }
@@ -184,10 +170,7 @@ fn backup(
     let file = PathBuf::from(ask("File for the recovery kit", "stead-recovery-kit.txt")?);
     super::check_kit_file(&file)?;
     *kit = Some(file);
-    request.backup = Some(SetupBackup {
-        location,
-        every_secs: Some(every_secs),
-    });
+    request.backup = Some(SetupBackup { location, every_secs: Some(every_secs) });
     Ok(())
 }
 

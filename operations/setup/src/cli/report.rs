@@ -23,11 +23,7 @@ pub(super) fn status(status: &SetupStatus) {
         ("Alerts", locations(&status.alerts)),
         ("Console", status.console_urls.clone()),
     ] {
-        let value = if values.is_empty() {
-            "not set".into()
-        } else {
-            values.join(", ")
-        };
+        let value = if values.is_empty() { "not set".into() } else { values.join(", ") };
         output::line(format_args!("{step:<14} {value}"));
     }
     if status.loopback_only {
@@ -66,10 +62,7 @@ pub(super) fn outcome(outcome: &Outcome, dry_run: bool, kit_file: Option<&Path>)
     }
     let advice = "No restore is possible without it, so keep a copy away from this cluster";
     if let Some(file) = kit_file {
-        output::line(format_args!(
-            "\nThe recovery kit is in {}.\n{advice}.",
-            file.display()
-        ));
+        output::line(format_args!("\nThe recovery kit is in {}.\n{advice}.", file.display()));
     } else if let Some(kit) = &outcome.recovery_kit {
         output::line(format_args!("\nThis is the recovery kit.\n{advice}:\n\n{kit}"));
     }

@@ -79,8 +79,7 @@ impl Disk {
         kept.start += 1;
         kept.busy = None;
         let synced = kept.synced;
-        kept.entries
-            .retain(|index, _| synced.is_some_and(|synced| *index <= synced));
+        kept.entries.retain(|index, _| synced.is_some_and(|synced| *index <= synced));
     }
 }
 
@@ -90,11 +89,7 @@ impl RaftLogReader<Types> for Disk {
         range: RB,
     ) -> Result<Vec<Entry>, io::Error> {
         let kept = self.0.lock();
-        Ok(kept
-            .entries
-            .range(range)
-            .map(|(_, entry)| entry.clone())
-            .collect())
+        Ok(kept.entries.range(range).map(|(_, entry)| entry.clone()).collect())
     }
 
     async fn read_vote(&mut self) -> Result<Option<VoteOf<Types>>, io::Error> {
@@ -110,11 +105,7 @@ impl RaftLogReader<Types> for Disk {
     {
         let bounds: (Bound<u64>, Bound<u64>) = (range.start_bound().cloned(), range.end_bound().cloned());
         let kept = self.0.lock();
-        let entries: Vec<_> = kept
-            .entries
-            .range(bounds)
-            .map(|(_, entry)| Ok(entry.clone()))
-            .collect();
+        let entries: Vec<_> = kept.entries.range(bounds).map(|(_, entry)| Ok(entry.clone())).collect();
         futures::stream::iter(entries)
     }
 }
@@ -196,8 +187,7 @@ impl RaftLogStorage<Types> for Disk {
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
         let mut kept = self.0.lock();
         let last = last_log_id.map(|id| id.index);
-        kept.entries
-            .retain(|index, _| last.is_some_and(|last| *index <= last));
+        kept.entries.retain(|index, _| last.is_some_and(|last| *index <= last));
         kept.synced = kept.synced.min(last);
         Ok(())
     }
@@ -279,9 +269,6 @@ impl RaftSnapshotBuilder<Types> for Machine {
     type SnapshotData = ();
 
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<Types, ()>, io::Error> {
-        Ok(Snapshot {
-            meta: Default::default(),
-            snapshot: (),
-        })
+        Ok(Snapshot { meta: Default::default(), snapshot: () })
     }
 }

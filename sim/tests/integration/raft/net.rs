@@ -26,11 +26,7 @@ impl RaftNetworkFactory<Types> for Net {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, _node: &openraft::EmptyNode) -> Peer {
-        Peer {
-            from: self.from,
-            to: target,
-            world: self.world.clone(),
-        }
+        Peer { from: self.from, to: target, world: self.world.clone() }
     }
 }
 

@@ -127,10 +127,7 @@ pub struct Receiver<T> {
 impl<T> Clone for Receiver<T> {
     fn clone(&self) -> Self {
         self.shared.state.lock().receivers += 1;
-        Self {
-            shared: self.shared.clone(),
-            seen: self.seen,
-        }
+        Self { shared: self.shared.clone(), seen: self.seen }
     }
 }
 
@@ -146,19 +143,9 @@ impl Watch for InOrder {
     type Ref<'a, T: OptionalSend + 'a> = RwLockReadGuard<'a, T>;
 
     fn channel<T: OptionalSend + OptionalSync>(init: T) -> (Sender<T>, Receiver<T>) {
-        let state = State {
-            senders: 1,
-            receivers: 1,
-            ..State::default()
-        };
-        let shared = Arc::new(Shared {
-            value: RwLock::new(init),
-            state: Mutex::new(state),
-        });
-        let receiver = Receiver {
-            shared: shared.clone(),
-            seen: 0,
-        };
+        let state = State { senders: 1, receivers: 1, ..State::default() };
+        let shared = Arc::new(Shared { value: RwLock::new(init), state: Mutex::new(state) });
+        let receiver = Receiver { shared: shared.clone(), seen: 0 };
         (Sender(shared), receiver)
     }
 }
@@ -194,10 +181,7 @@ impl<T: OptionalSend + OptionalSync> WatchSender<InOrder, T> for Sender<T> {
     fn subscribe(&self) -> Receiver<T> {
         let mut state = self.0.state.lock();
         state.receivers += 1;
-        Receiver {
-            shared: self.0.clone(),
-            seen: state.version,
-        }
+        Receiver { shared: self.0.clone(), seen: state.version }
     }
 }
 

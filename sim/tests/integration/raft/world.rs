@@ -78,12 +78,8 @@ impl World {
             acked: BTreeMap::new(),
         })));
         for number in 1..=count {
-            let node = Node {
-                disk: Disk::new(&world),
-                machine: Machine::default(),
-                raft: None,
-                promised: None,
-            };
+            let node =
+                Node { disk: Disk::new(&world), machine: Machine::default(), raft: None, promised: None };
             world.0.lock().nodes.insert(number, node);
             world.start(number).await;
         }
@@ -149,10 +145,7 @@ impl World {
     async fn start(&self, number: u64) {
         let (disk, again) = {
             let state = self.0.lock();
-            (
-                state.nodes[&number].disk.clone(),
-                state.begun.elapsed() > Duration::ZERO,
-            )
+            (state.nodes[&number].disk.clone(), state.begun.elapsed() > Duration::ZERO)
         };
         let config = Config {
             heartbeat_interval: votes::HEARTBEAT_MS,
@@ -162,10 +155,7 @@ impl World {
             enable_leader_restore: Some(false),
             ..Config::default()
         };
-        let net = Net {
-            from: number,
-            world: self.clone(),
-        };
+        let net = Net { from: number, world: self.clone() };
         let machine = Machine::default();
         let config = Arc::new(config.validate().unwrap());
         let begun = Raft::new(number, config, net, disk, machine.clone()).await;
@@ -253,9 +243,7 @@ impl World {
         let Ok(Ok(read)) = answer else { return };
         let read = read.0.index();
         if acked.is_some_and(|acked| read < acked) {
-            self.broken(format!(
-                "n{number} answers a read at {read} after {acked:?} was acknowledged"
-            ));
+            self.broken(format!("n{number} answers a read at {read} after {acked:?} was acknowledged"));
         }
     }
 
@@ -276,21 +264,13 @@ impl World {
                 let side = self.below(1 << numbers.len());
                 let on = |number: u64| side >> (number - 1) & 1;
                 let apart = |one: u64, other: u64| on(one) != on(other);
-                let cut = pairs(&numbers)
-                    .filter(|(one, other)| apart(*one, *other))
-                    .collect();
+                let cut = pairs(&numbers).filter(|(one, other)| apart(*one, *other)).collect();
                 self.note(&format!("apart: {side:b}"));
                 self.0.lock().cut = cut;
             }
             7 => {
                 let others = numbers.iter().filter(|other| **other != some);
-                let one_way = others.map(|other| {
-                    if side_of(some) {
-                        (some, *other)
-                    } else {
-                        (*other, some)
-                    }
-                });
+                let one_way = others.map(|other| if side_of(some) { (some, *other) } else { (*other, some) });
                 let cut = one_way.collect();
                 self.note(&format!("n{some} is cut off one way"));
                 self.0.lock().cut = cut;
@@ -305,37 +285,25 @@ impl World {
     /// Everything comes together: all have applied the same, and all that was acknowledged.
     fn check(&self) {
         let state = self.0.lock();
-        let machines: BTreeMap<u64, Arc<Mutex<Applied>>> = state
-            .nodes
-            .iter()
-            .map(|(number, node)| (*number, node.machine.0.clone()))
-            .collect();
+        let machines: BTreeMap<u64, Arc<Mutex<Applied>>> =
+            state.nodes.iter().map(|(number, node)| (*number, node.machine.0.clone())).collect();
         let acked = state.acked.clone();
         drop(state);
         let first = machines[&1].lock().values.clone();
         for (number, machine) in &machines {
             let own = machine.lock();
             if own.values != first {
-                self.broken(format!(
-                    "n{number} has applied {} values, n1 {}",
-                    own.values.len(),
-                    first.len()
-                ));
+                self.broken(format!("n{number} has applied {} values, n1 {}", own.values.len(), first.len()));
             }
         }
-        let there: BTreeMap<u64, (u64, u64)> = first
-            .iter()
-            .map(|(term, index, value)| (*value, (*term, *index)))
-            .collect();
+        let there: BTreeMap<u64, (u64, u64)> =
+            first.iter().map(|(term, index, value)| (*value, (*term, *index))).collect();
         if there.len() != first.len() {
             self.broken("a value was applied twice".to_owned());
         }
         for (value, at) in &acked {
             if there.get(value) != Some(at) {
-                self.broken(format!(
-                    "{value} was acknowledged as {at:?} and is {:?}",
-                    there.get(value)
-                ));
+                self.broken(format!("{value} was acknowledged as {at:?} and is {:?}", there.get(value)));
             }
         }
     }
@@ -344,11 +312,7 @@ impl World {
     fn check_prefixes(&self) {
         let applied: Vec<Vec<(u64, u64, u64)>> = {
             let state = self.0.lock();
-            state
-                .nodes
-                .values()
-                .map(|node| node.machine.0.lock().values.clone())
-                .collect()
+            state.nodes.values().map(|node| node.machine.0.lock().values.clone()).collect()
         };
         let Some(longest) = applied.iter().max_by_key(|values| values.len()) else {
             return;
@@ -364,9 +328,7 @@ fn side_of(number: u64) -> bool {
 }
 
 fn pairs(numbers: &[u64]) -> impl Iterator<Item = (u64, u64)> + '_ {
-    let each = numbers
-        .iter()
-        .flat_map(|one| numbers.iter().map(move |other| (*one, *other)));
+    let each = numbers.iter().flat_map(|one| numbers.iter().map(move |other| (*one, *other)));
     each.filter(|(one, other)| one != other)
 }
 
@@ -376,11 +338,8 @@ pub fn simulate(seed: u64, spoil: Option<Spoil>) -> Told {
 }
 
 fn run<T>(seed: u64, what: impl Future<Output = T>) -> T {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .unwrap();
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
     runtime.block_on(DeterministicRng::<Ordered>::scope(seed, what))
 }
 
@@ -461,28 +420,16 @@ async fn go(seed: u64, spoil: Option<Spoil>) -> Told {
         if now < FAULTS_MS + HEAL_MS - 4_000 {
             value += 1;
             let number = 1 + world.below(count);
-            tokio::spawn(DeterministicRng::<Ordered>::scope(
-                value,
-                world.clone().write(number, value),
-            ));
+            tokio::spawn(DeterministicRng::<Ordered>::scope(value, world.clone().write(number, value)));
             let number = 1 + world.below(count);
-            tokio::spawn(DeterministicRng::<Ordered>::scope(
-                value,
-                world.clone().read(number),
-            ));
+            tokio::spawn(DeterministicRng::<Ordered>::scope(value, world.clone().read(number)));
         }
         world.watch();
         world.check_prefixes();
         tokio::time::sleep(Duration::from_millis(10 + world.below(40))).await;
     }
     world.check();
-    let late = world
-        .0
-        .lock()
-        .acked
-        .values()
-        .filter(|(_, index)| *index > 0)
-        .count();
+    let late = world.0.lock().acked.values().filter(|(_, index)| *index > 0).count();
     world.note(&format!("{late} values were acknowledged"));
     for number in world.numbers() {
         world.crash(number).await;

@@ -84,9 +84,7 @@ fn warn_of_shared_disk(backup: &Path, data: &Path, disks: &[wire::Disk]) {
     let is_shared =
         |path: &Path| device::physical(path).is_ok_and(|devices| !devices.is_disjoint(&backup_devices));
     // A failed disk may hang, and the mount point of an absent one is on another device.
-    let mut online = disks
-        .iter()
-        .filter(|disk| matches!(disk.state, wire::DiskState::InUse));
+    let mut online = disks.iter().filter(|disk| matches!(disk.state, wire::DiskState::InUse));
     if is_shared(data) || online.any(|disk| is_shared(Path::new(&disk.path))) {
         output::notice(
             "warning: the backup is on the same disk as the node's data; is the backup disk mounted?",
@@ -111,19 +109,12 @@ async fn create(global: &Global, dir: &Path) -> Result<(), Failure> {
     }
     let created = restore::node_files(&data, &crate::modules::registry()?).and_then(|files| {
         let mut source = NodeSource::new(&client, &data);
-        Ok(block_in_place(|| {
-            repository.create(&mut source, files, at, &spinner("copying", global))
-        })?)
+        Ok(block_in_place(|| repository.create(&mut source, files, at, &spinner("copying", global)))?)
     });
-    let last = wire::LastBackup {
-        at,
-        complete: created.as_ref().is_ok_and(|created| created.snapshot.complete),
-    };
+    let last =
+        wire::LastBackup { at, complete: created.as_ref().is_ok_and(|created| created.snapshot.complete) };
     if let Err(error) = client.put(Url::new("/api/v1/backup/last"), &last).await {
-        tracing::warn!(
-            error = error.message,
-            "the node did not record the outcome of the backup"
-        );
+        tracing::warn!(error = error.message, "the node did not record the outcome of the backup");
     }
     let created = created?;
     let complete = require_complete(&created);
@@ -147,11 +138,7 @@ fn verify(global: &Global, repository: &Repository, only: Option<u64>) -> Result
         for report in &reports {
             report.print(if report.complete { "ok   " } else { "FAIL " });
         }
-        output::line(format_args!(
-            "read {}, {}",
-            count(checked.blocks, "block"),
-            size(checked.bytes)
-        ));
+        output::line(format_args!("read {}, {}", count(checked.blocks, "block"), size(checked.bytes)));
     }
     if failed > 0 {
         let message = format!("{} failed verification", count(failed, "snapshot"));
@@ -171,10 +158,7 @@ fn prune(global: &Global, dir: &Path, keep: NonZeroUsize, rules: &RetentionArgs)
         output::json(&pruned);
     } else {
         let removed = count(pruned.removed.len() as u64, "snapshot");
-        output::line(format_args!(
-            "removed {removed}, freed {}",
-            size(pruned.freed_bytes)
-        ));
+        output::line(format_args!("removed {removed}, freed {}", size(pruned.freed_bytes)));
     }
     Ok(())
 }

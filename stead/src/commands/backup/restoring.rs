@@ -12,14 +12,10 @@ use stead_node::restore;
 pub async fn run(global: &Global, mut args: BackupRestore) -> Result<(), Failure> {
     match (args.only.take(), args.bucket.take()) {
         (Some(resource), _) => {
-            args.source
-                .restore_resource(global, args.snapshot, args.tenant, resource, args.name)
-                .await
+            args.source.restore_resource(global, args.snapshot, args.tenant, resource, args.name).await
         }
         (_, Some(bucket)) => {
-            args.source
-                .restore_bucket(global, args.snapshot, args.tenant, bucket, args.into)
-                .await
+            args.source.restore_bucket(global, args.snapshot, args.tenant, bucket, args.into).await
         }
         _ => cluster(global, &args).await,
     }
@@ -45,24 +41,15 @@ async fn cluster(global: &Global, args: &BackupRestore) -> Result<(), Failure> {
     let repository = source.open(global).await?;
     source.dir.iter().try_for_each(|dir| check_separate(&data, dir))?;
     let snapshot = tokio::task::block_in_place(|| {
-        repository
-            .snapshot(args.snapshot.map_or_else(|| repository.latest(), Ok)?)
-            .map_err(Failure::from)
+        repository.snapshot(args.snapshot.map_or_else(|| repository.latest(), Ok)?).map_err(Failure::from)
     })?;
     let options = restore::Options {
         allow_incomplete: args.allow_incomplete,
         drill: args.drill || !args.yes && confirm::is_interactive() && ask_whether_drill()?,
     };
     let progress = super::spinner("restoring", global);
-    let (copied, missing) = restore::run(
-        &repository,
-        &snapshot,
-        &data,
-        &crate::modules::registry()?,
-        options,
-        &progress,
-    )
-    .await?;
+    let (copied, missing) =
+        restore::run(&repository, &snapshot, &data, &crate::modules::registry()?, options, &progress).await?;
     drop(progress);
     Report::new(&snapshot, missing).print_copied("restored", copied, global);
     if !global.json {
@@ -78,10 +65,7 @@ async fn cluster(global: &Global, args: &BackupRestore) -> Result<(), Failure> {
 }
 
 pub async fn promote(global: &Global) -> Result<(), Failure> {
-    find(global, Needs::Node)
-        .await?
-        .call(http::Method::POST, Url::new("/api/v1/backup/promote"))
-        .await?;
+    find(global, Needs::Node).await?.call(http::Method::POST, Url::new("/api/v1/backup/promote")).await?;
     output::report(global, serde_json::json!({ "promoted": true }), |_| {
         output::line(
             "promoted; backups to each target stay paused until `stead backup target set NAME --resume`",

@@ -26,11 +26,7 @@ pub(super) struct NodeSource<'a> {
 
 impl<'a> NodeSource<'a> {
     pub fn new(client: &'a Client, data: &'a Path) -> Self {
-        Self {
-            client,
-            data,
-            state: None,
-        }
+        Self { client, data, state: None }
     }
 
     async fn get(&self, url: Url) -> Result<Response<ResponseBody>, Failure> {
@@ -43,10 +39,7 @@ impl<'a> NodeSource<'a> {
     }
 
     async fn block(&self, cid: &Cid) -> Result<Option<Bytes>, Failure> {
-        match self
-            .get(Url::new("/api/v1/backup/block").with("cid", &cid.to_string()))
-            .await
-        {
+        match self.get(Url::new("/api/v1/backup/block").with("cid", &cid.to_string())).await {
             Ok(response) => read_bytes(response).await.map(Some),
             Err(failure) if failure.is(codes::BLOCK_DAMAGED) => Ok(None),
             Err(failure) => Err(failure),
@@ -117,8 +110,5 @@ fn parse<T: FromStr>(text: &str) -> Result<T, Failure> {
 }
 
 fn malformed() -> Failure {
-    Failure::new(
-        codes::PROTOCOL,
-        "the node's list of objects is malformed or truncated",
-    )
+    Failure::new(codes::PROTOCOL, "the node's list of objects is malformed or truncated")
 }

@@ -28,10 +28,7 @@ pub(super) async fn measure(clock: &Clock, dir: &Path, effort: Effort) -> Result
         let (free, wanted) = (output::size(free), output::size(effort.bytes + MARGIN));
         return Err(Failure::new(
             codes::DISK_FULL,
-            format!(
-                "{} has {free} free, but the test requires {wanted}",
-                dir.display()
-            ),
+            format!("{} has {free} free, but the test requires {wanted}", dir.display()),
         )
         .next("free some space, choose another --dir, or use --quick for a smaller file"));
     }
@@ -122,11 +119,7 @@ fn appends(clock: &Clock, dir: &Path, effort: Effort) -> io::Result<f64> {
 /// A file that no directory has.
 fn nameless(dir: &Path) -> io::Result<File> {
     let path = dir.join(format!(".stead-bench-{}", std::process::id()));
-    let file = File::options()
-        .read(true)
-        .write(true)
-        .create_new(true)
-        .open(&path)?;
+    let file = File::options().read(true).write(true).create_new(true).open(&path)?;
     std::fs::remove_file(&path)?;
     Ok(file)
 }
@@ -138,15 +131,9 @@ mod tests {
     #[test]
     fn nothing_is_left_behind() {
         let temp = tempfile::tempdir().expect("a directory");
-        let effort = Effort {
-            bytes: 2 << 20,
-            ..Effort::of(true)
-        };
+        let effort = Effort { bytes: 2 << 20, ..Effort::of(true) };
         let seen = runs(&Clock::system(), temp.path(), effort).expect("measured");
-        assert_eq!(
-            (seen.bytes, seen.write.len(), seen.read.len(), seen.appends.len()),
-            (2 << 20, 3, 3, 3)
-        );
+        assert_eq!((seen.bytes, seen.write.len(), seen.read.len(), seen.appends.len()), (2 << 20, 3, 3, 3));
         let all = [&seen.write, &seen.read, &seen.appends];
         assert!(all.into_iter().flatten().all(|rate| *rate > 0.0));
         assert_eq!(std::fs::read_dir(temp.path()).expect("there").count(), 0);
@@ -155,13 +142,8 @@ mod tests {
     #[tokio::test]
     async fn where_room_is_scarce_nothing_is_begun() {
         let temp = tempfile::tempdir().expect("a directory");
-        let effort = Effort {
-            bytes: 1 << 60,
-            ..Effort::of(true)
-        };
-        let refused = measure(&Clock::system(), temp.path(), effort)
-            .await
-            .expect_err("refused");
+        let effort = Effort { bytes: 1 << 60, ..Effort::of(true) };
+        let refused = measure(&Clock::system(), temp.path(), effort).await.expect_err("refused");
         assert!(refused.is(codes::DISK_FULL));
     }
 }

@@ -39,9 +39,7 @@ fn processor(cpuinfo: &str) -> Option<String> {
             (name.trim() == key && !value.trim().is_empty()).then(|| value.trim().to_owned())
         })
     };
-    ["model name", "Model", "Hardware", "uarch"]
-        .into_iter()
-        .find_map(named)
+    ["model name", "Model", "Hardware", "uarch"].into_iter().find_map(named)
 }
 
 /// The kind of file system that a directory is on.
@@ -70,18 +68,12 @@ mod tests {
     fn processors_and_file_systems_are_found_by_name() {
         let text = "processor\t: 0\nmodel name\t: Cortex-A76\n\nprocessor\t: 1\nmodel name\t: other\n";
         assert_eq!(processor(text).as_deref(), Some("Cortex-A76"));
-        assert_eq!(
-            processor("Model\t\t: Raspberry Pi 5\n").as_deref(),
-            Some("Raspberry Pi 5")
-        );
+        assert_eq!(processor("Model\t\t: Raspberry Pi 5\n").as_deref(), Some("Raspberry Pi 5"));
         assert_eq!(processor("model name:\n"), None);
         let mounts = "/dev/a / ext4 rw 0 0\ntmpfs /tmp tmpfs rw 0 0\n/dev/b /srv/my\\040data xfs rw 0 0\nx /tmp btrfs rw 0 0\n";
-        for (dir, wanted) in [
-            ("/home", "ext4"),
-            ("/tmp/x", "btrfs"),
-            ("/srv/my data/stead", "xfs"),
-            ("/tmpfoo", "ext4"),
-        ] {
+        for (dir, wanted) in
+            [("/home", "ext4"), ("/tmp/x", "btrfs"), ("/srv/my data/stead", "xfs"), ("/tmpfoo", "ext4")]
+        {
             assert_eq!(kind(mounts, Path::new(dir)).as_deref(), Some(wanted), "{dir}");
         }
         assert_eq!(kind("", Path::new("/")), None);

@@ -35,16 +35,8 @@ struct Effort {
 impl Effort {
     fn of(quick: bool) -> Self {
         match quick {
-            true => Self {
-                runs: 3,
-                each: Duration::from_millis(120),
-                bytes: 64 << 20,
-            },
-            false => Self {
-                runs: 5,
-                each: Duration::from_millis(350),
-                bytes: 256 << 20,
-            },
+            true => Self { runs: 3, each: Duration::from_millis(120), bytes: 64 << 20 },
+            false => Self { runs: 5, each: Duration::from_millis(350), bytes: 256 << 20 },
         }
     }
 }
@@ -86,10 +78,7 @@ pub(super) async fn host(global: &Global, args: &BenchHost) -> Result<u8, Failur
 
 /// The data directory, or here.
 fn place(global: &Global) -> PathBuf {
-    let data = global
-        .data
-        .clone()
-        .unwrap_or_else(crate::service::default_directory);
+    let data = global.data.clone().unwrap_or_else(crate::service::default_directory);
     if data.is_dir() { data } else { PathBuf::from(".") }
 }
 
@@ -126,32 +115,19 @@ async fn measure(
     let figure = |seen: &[f64]| Figure::of(seen).ok_or_else(nothing);
     Ok(Showcase {
         format: FORMAT,
-        name: args
-            .name
-            .clone()
-            .or_else(facts::name)
-            .unwrap_or_else(|| "a machine".into()),
+        name: args.name.clone().or_else(facts::name).unwrap_or_else(|| "a machine".into()),
         at: Timestamp::from_micros(clock.now_micros()).to_string(),
         release: env!("CARGO_PKG_VERSION").to_owned(),
         optimised: env!("STEAD_PROFILE") == "release",
         note: None,
         machine,
-        hashing: Hashing {
-            one_thread_mb_per_s: figure(&one)?,
-            all_threads_mb_per_s: figure(&all)?,
-        },
+        hashing: Hashing { one_thread_mb_per_s: figure(&one)?, all_threads_mb_per_s: figure(&all)? },
         disk,
-        network: Network {
-            loopback_mb_per_s: Figure::of(&loopback),
-            peer_round_trip_ms,
-        },
+        network: Network { loopback_mb_per_s: Figure::of(&loopback), peer_round_trip_ms },
         power: meter.power(idle_w, busy_w),
     })
 }
 
 fn nothing() -> Failure {
-    Failure::new(
-        crate::codes::FOUND,
-        "no measurement completed within the time limit",
-    )
+    Failure::new(crate::codes::FOUND, "no measurement completed within the time limit")
 }

@@ -63,11 +63,8 @@ fn receive(clock: &Clock, mut stream: TcpStream) -> Option<f64> {
 
 /// The address in `http://HOST:PORT`.
 pub(super) fn peer(url: &str) -> Result<SocketAddr, Failure> {
-    let place = url
-        .strip_prefix("http://")
-        .or(url.strip_prefix("https://"))
-        .unwrap_or(url)
-        .trim_end_matches('/');
+    let place =
+        url.strip_prefix("http://").or(url.strip_prefix("https://")).unwrap_or(url).trim_end_matches('/');
     let refused = |why: String| {
         Failure::usage(format!("invalid node URL {url:?}: {why}")).next("use --peer http://HOST:PORT")
     };
@@ -88,10 +85,7 @@ pub(super) async fn round_trip(clock: &Clock, peer: SocketAddr, effort: Effort) 
         Ok(seen)
     });
     let seen = seen.await.map_err(|why| {
-        Failure::new(
-            codes::NOT_RUNNING,
-            format!("cannot connect to the node at {peer}: {why}"),
-        )
+        Failure::new(codes::NOT_RUNNING, format!("cannot connect to the node at {peer}: {why}"))
     })?;
     Figure::of(&seen).ok_or_else(super::nothing)
 }

@@ -18,10 +18,7 @@ pub(super) fn others(path: &Path) -> Result<Vec<Showcase>, Failure> {
     if path.is_dir() {
         let entries = std::fs::read_dir(path).map_err(|why| Failure::io(path.display(), &why))?;
         let paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
-        files = paths
-            .into_iter()
-            .filter(|path| path.extension().is_some_and(|end| end == "toml"))
-            .collect();
+        files = paths.into_iter().filter(|path| path.extension().is_some_and(|end| end == "toml")).collect();
         files.sort();
         files.truncate(MOST);
         if files.is_empty() {
@@ -37,15 +34,11 @@ pub(super) fn others(path: &Path) -> Result<Vec<Showcase>, Failure> {
 fn one(path: &Path) -> Result<Showcase, Failure> {
     let mut bytes = Vec::new();
     let read = std::fs::File::open(path).and_then(|file| file.take(MOST_BYTES).read_to_end(&mut bytes));
-    let text = read
-        .and_then(|_| crate::encoding::utf8(bytes))
-        .map_err(|why| Failure::io(path.display(), &why))?;
+    let text =
+        read.and_then(|_| crate::encoding::utf8(bytes)).map_err(|why| Failure::io(path.display(), &why))?;
     Showcase::read(&text).map_err(|why| {
-        Failure::new(
-            codes::LOCAL_FILE,
-            format!("{} is not a valid showcase: {why}", path.display()),
-        )
-        .next("`stead bench host --write FILE` creates one")
+        Failure::new(codes::LOCAL_FILE, format!("{} is not a valid showcase: {why}", path.display()))
+            .next("`stead bench host --write FILE` creates one")
     })
 }
 
@@ -75,11 +68,7 @@ pub(super) fn own(own: &Showcase, dir: &Path) {
         }
     }
     table.print();
-    let file_system = own
-        .disk
-        .file_system
-        .as_deref()
-        .unwrap_or("an unknown file system");
+    let file_system = own.disk.file_system.as_deref().unwrap_or("an unknown file system");
     output::line(format_args!(
         "\nDisk test: {file_system} at {}, file size {}.",
         dir.display(),

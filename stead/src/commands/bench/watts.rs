@@ -43,11 +43,7 @@ impl Meter {
 
     pub(super) fn power(self, idle_w: Option<f64>, busy_w: Option<f64>) -> Option<Power> {
         let (name, _) = self.0?;
-        (idle_w.is_some() || busy_w.is_some()).then(|| Power {
-            source: name.to_owned(),
-            idle_w,
-            busy_w,
-        })
+        (idle_w.is_some() || busy_w.is_some()).then(|| Power { source: name.to_owned(), idle_w, busy_w })
     }
 }
 

@@ -35,18 +35,12 @@ pub(super) async fn run(global: &Global, node: &str, undo: bool, wait: bool) -> 
         output::line(format!("node {node} is back in service"));
     } else if !stranded.is_empty() {
         let state = if wait { "has moved" } else { "is moving" };
-        output::line(format!(
-            "node {node} {state} its replicas, but these workloads stay on it:"
-        ));
+        output::line(format!("node {node} {state} its replicas, but these workloads stay on it:"));
         stranded.iter().for_each(print_risk);
     } else if wait {
-        output::line(format!(
-            "node {node} is drained; to remove it, run: stead node remove {node}"
-        ));
+        output::line(format!("node {node} is drained; to remove it, run: stead node remove {node}"));
     } else {
-        output::line(format!(
-            "node {node} is draining; `stead node list` shows the progress"
-        ));
+        output::line(format!("node {node} is draining; `stead node list` shows the progress"));
     }
     Ok(failure::OK)
 }
@@ -59,15 +53,8 @@ async fn wait_for_copies(global: &Global, client: &Client, drained: &str) -> Res
     let (spinner, mut journal_polls) = (progress::spinner("replicas", global.json), 0);
     loop {
         let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
-        if let Some(own) = named(&cluster, drained)
-            .ok()
-            .filter(|own| !own.draining || own.out)
-        {
-            let why = if own.out {
-                "is offline"
-            } else {
-                "is not draining yet"
-            };
+        if let Some(own) = named(&cluster, drained).ok().filter(|own| !own.draining || own.out) {
+            let why = if own.out { "is offline" } else { "is not draining yet" };
             progress::message(&spinner, &format!("{} {why}", own.name));
             tokio::time::sleep(std::time::Duration::from_millis(500)).await;
             continue;

@@ -23,10 +23,7 @@ pub(super) async fn edit(
 ) -> Result<u8, Failure> {
     let now = current(client).await?;
     let failed = |e: std::io::Error| Failure::io(format_args!("cannot edit the shared settings"), &e);
-    let file = tempfile::Builder::new()
-        .suffix(".toml")
-        .tempfile()
-        .map_err(failed)?;
+    let file = tempfile::Builder::new().suffix(".toml").tempfile().map_err(failed)?;
     let mut text = match now.document.as_str() {
         "" => EMPTY.to_owned(),
         document => document.to_owned(),
@@ -34,9 +31,7 @@ pub(super) async fn edit(
     loop {
         std::fs::write(file.path(), &text).map_err(failed)?;
         open(file.path())?;
-        let edited = std::fs::read(file.path())
-            .and_then(crate::encoding::utf8)
-            .map_err(failed)?;
+        let edited = std::fs::read(file.path()).and_then(crate::encoding::utf8).map_err(failed)?;
         if edited == text {
             output::line("nothing was changed");
             return Ok(failure::OK);
@@ -68,14 +63,10 @@ fn open(path: &Path) -> Result<(), Failure> {
         .status();
     match status {
         Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(Failure::new(
-            codes::LOCAL_FILE,
-            format!("the editor failed ({status}); nothing was changed"),
-        )
-        .next("set EDITOR or VISUAL to another editor, or use `stead config apply FILE`")),
-        Err(e) => Err(Failure::io(
-            format_args!("cannot run {}", editor.to_string_lossy()),
-            &e,
-        )),
+        Ok(status) => {
+            Err(Failure::new(codes::LOCAL_FILE, format!("the editor failed ({status}); nothing was changed"))
+                .next("set EDITOR or VISUAL to another editor, or use `stead config apply FILE`"))
+        }
+        Err(e) => Err(Failure::io(format_args!("cannot run {}", editor.to_string_lossy()), &e)),
     }
 }

@@ -44,13 +44,8 @@ pub(super) async fn run(
                 return Err(Failure::new(codes::CONFIG, why)
                     .next("`stead config show --document` prints the shared settings"));
             }
-            review_and_change(
-                global,
-                &client,
-                matches,
-                wanted(&now, document.to_string(), &args.message),
-            )
-            .await
+            review_and_change(global, &client, matches, wanted(&now, document.to_string(), &args.message))
+                .await
         }
         ConfigCommand::Diff(args) => diff(global, &client.await?, &args).await,
         ConfigCommand::Rollback(args) => {
@@ -88,12 +83,7 @@ async fn revision(client: &Client, number: u64) -> Result<wire::ConfigRevision, 
 }
 
 pub(crate) fn wanted(now: &wire::Config, document: String, message: &str) -> wire::SetConfig {
-    wire::SetConfig {
-        document,
-        revision: now.revision,
-        message: message.to_owned(),
-        dry_run: false,
-    }
+    wire::SetConfig { document, revision: now.revision, message: message.to_owned(), dry_run: false }
 }
 
 pub(super) async fn share(client: &Client, wanted: &wire::SetConfig) -> Result<wire::ConfigChanged, Failure> {
@@ -109,14 +99,10 @@ async fn review_and_change(
     mut wanted: wire::SetConfig,
 ) -> Result<u8, Failure> {
     let mode = Mode::of(matches);
-    let preview = wire::SetConfig {
-        dry_run: true,
-        ..wanted.clone()
-    };
+    let preview = wire::SetConfig { dry_run: true, ..wanted.clone() };
     let changes = share(client, &preview).await?.changes;
-    let changes_retention = changes
-        .iter()
-        .any(|change| matches!(change.name.as_str(), "gc.retention_days" | "trash.keep_days"));
+    let changes_retention =
+        changes.iter().any(|change| matches!(change.name.as_str(), "gc.retention_days" | "trash.keep_days"));
     match fetch_losses(client, matches, &proposals(changes)).await {
         // A witness cannot assess a change. For other settings, that needs no warning or question.
         Err(_) if !changes_retention => {}
@@ -189,12 +175,8 @@ async fn apply(
 pub(super) async fn editable(client: &Client) -> Result<(wire::Config, DocumentMut), Failure> {
     let now = current(client).await?;
     let parsed = now.document.parse::<DocumentMut>();
-    let document = parsed.map_err(|e| {
-        Failure::new(
-            codes::CONFIG,
-            format!("the shared settings are not valid TOML: {e}"),
-        )
-    })?;
+    let document = parsed
+        .map_err(|e| Failure::new(codes::CONFIG, format!("the shared settings are not valid TOML: {e}")))?;
     Ok((now, document))
 }
 
@@ -207,34 +189,19 @@ async fn set(
     let (now, mut document) = editable(client).await?;
     let value: Value = args.value.parse().unwrap_or_else(|_| args.value.as_str().into());
     set_setting(&mut document, &args.name, value)?;
-    review_and_change(
-        global,
-        client,
-        matches,
-        wanted(&now, document.to_string(), &args.message),
-    )
-    .await
+    review_and_change(global, client, matches, wanted(&now, document.to_string(), &args.message)).await
 }
 
 async fn diff(global: &Global, client: &Client, args: &ConfigDiff) -> Result<u8, Failure> {
     let to = match args.to {
-        Some(number) => (
-            format!("revision {number}"),
-            revision(client, number).await?.document,
-        ),
+        Some(number) => (format!("revision {number}"), revision(client, number).await?.document),
         None => {
             let now = current(client).await?;
             (format!("revision {}", now.revision), now.document)
         }
     };
     let (old, new) = match args.from.parse::<u64>() {
-        Ok(number) => (
-            (
-                format!("revision {number}"),
-                revision(client, number).await?.document,
-            ),
-            to,
-        ),
+        Ok(number) => ((format!("revision {number}"), revision(client, number).await?.document), to),
         // Of a file: what applying it would change.
         Err(_) => (to, (args.from.clone(), document(Path::new(&args.from))?)),
     };
@@ -245,9 +212,5 @@ async fn diff(global: &Global, client: &Client, args: &ConfigDiff) -> Result<u8,
     } else {
         output::print(&text);
     }
-    Ok(if text.is_empty() {
-        failure::OK
-    } else {
-        failure::FAILED
-    })
+    Ok(if text.is_empty() { failure::OK } else { failure::FAILED })
 }

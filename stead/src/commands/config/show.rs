@@ -24,14 +24,9 @@ pub(super) async fn show(global: &Global, client: &Client, args: &ConfigShow) ->
         return Ok(failure::OK);
     }
     if let Some(name) = &args.name {
-        config
-            .settings
-            .retain(|setting| setting.name.starts_with(name.as_str()));
+        config.settings.retain(|setting| setting.name.starts_with(name.as_str()));
         if config.settings.is_empty() {
-            return Err(Failure::new(
-                codes::CONFIG,
-                format!("no setting begins with {name}"),
-            ));
+            return Err(Failure::new(codes::CONFIG, format!("no setting begins with {name}")));
         }
     }
     if global.json {
@@ -56,24 +51,12 @@ pub(super) async fn show(global: &Global, client: &Client, args: &ConfigShow) ->
             (None, true) => "immediately".to_owned(),
             (None, false) => "after a restart".to_owned(),
         };
-        let counts = if setting.shared {
-            counts
-        } else {
-            "only in stead.toml".to_owned()
-        };
-        table.row([
-            setting.name.clone(),
-            text(&setting.value),
-            from.to_owned(),
-            counts,
-        ]);
+        let counts = if setting.shared { counts } else { "only in stead.toml".to_owned() };
+        table.row([setting.name.clone(), text(&setting.value), from.to_owned(), counts]);
     }
     table.print();
     if !config.waiting.is_empty() {
-        output::line(format_args!(
-            "restart this node to apply: {}",
-            config.waiting.join(", ")
-        ));
+        output::line(format_args!("restart this node to apply: {}", config.waiting.join(", ")));
     }
     Ok(failure::OK)
 }
@@ -124,12 +107,7 @@ pub(super) fn changes(changes: &[wire::SettingChange]) -> Table {
         } else {
             "immediately"
         };
-        table.row([
-            change.name.clone(),
-            text(&change.from),
-            text(&change.to),
-            counts.to_owned(),
-        ]);
+        table.row([change.name.clone(), text(&change.from), text(&change.to), counts.to_owned()]);
     }
     table
 }

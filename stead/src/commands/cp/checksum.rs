@@ -59,7 +59,5 @@ pub(super) async fn has_etag(mut content: impl Read + Send + 'static, etag: &str
             }
         }
     });
-    digest
-        .await
-        .is_some_and(|digest| digest == etag.trim_matches('"'))
+    digest.await.is_some_and(|digest| digest == etag.trim_matches('"'))
 }

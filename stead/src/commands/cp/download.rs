@@ -56,19 +56,12 @@ struct Head {
 
 impl Head {
     fn of(headers: &HeaderMap) -> Result<Self, Failure> {
-        let text = |name: &str| {
-            headers
-                .get(name)
-                .and_then(|value| value.to_str().ok())
-                .map(str::to_owned)
-        };
+        let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok()).map(str::to_owned);
         let missing = || Failure::new(codes::PROTOCOL, "the response has no size, ETag or CID");
         Ok(Self {
             etag: text(ETAG.as_str()).ok_or_else(missing)?,
             cid: text("x-stead-cid").ok_or_else(missing)?,
-            size: text(CONTENT_LENGTH.as_str())
-                .and_then(|size| size.parse().ok())
-                .ok_or_else(missing)?,
+            size: text(CONTENT_LENGTH.as_str()).and_then(|size| size.parse().ok()).ok_or_else(missing)?,
             mtime: text("x-stead-meta-mtime")
                 .map(|text| percent_decode_str(&text).decode_utf8_lossy().into_owned()),
         })
@@ -107,20 +100,12 @@ async fn fetch(
     };
     let head = Head::of(&job.client.head(url).await?)?;
     let part = part_path(path);
-    let (there, mut sum) = if resume {
-        begun(&part, &head).await
-    } else {
-        (0, Sum::default())
-    };
+    let (there, mut sum) = if resume { begun(&part, &head).await } else { (0, Sum::default()) };
     let bar = progress::bytes(&from.key, head.size, job.quiet);
     bar.set_position(there);
 
     let mut open = OpenOptions::new();
-    let mut out = open
-        .create(true)
-        .append(true)
-        .open(&part)
-        .map_err(|e| unwritable(&e))?;
+    let mut out = open.create(true).append(true).open(&part).map_err(|e| unwritable(&e))?;
     out.set_len(there).map_err(|e| unwritable(&e))?;
     if there < head.size {
         let mut wanted = request(Method::GET, url(), empty())?;
@@ -150,12 +135,7 @@ async fn fetch(
         return Ok(None);
     }
     finish(&out, &part, path, &head).map_err(|e| unwritable(&e))?;
-    Ok(Some(Copied {
-        objects: 1,
-        bytes: head.size,
-        cid: Some(head.cid),
-        position: None,
-    }))
+    Ok(Some(Copied { objects: 1, bytes: head.size, cid: Some(head.cid), position: None }))
 }
 
 fn part_path(path: &Path) -> PathBuf {
@@ -189,11 +169,7 @@ async fn begun(part: &Path, head: &Head) -> (u64, Sum) {
                 Err(_) => return (0, Sum::default()),
             }
         }
-        if there > size {
-            (0, Sum::default())
-        } else {
-            (there, sum)
-        }
+        if there > size { (0, Sum::default()) } else { (there, sum) }
     })
     .await
 }
@@ -233,10 +209,7 @@ pub(super) fn sync_directory(directory: &Path) -> Result<(), Failure> {
     durable::sync_dir(directory).or_else(|error| match error.kind() {
         // A write-only directory cannot be opened, and some file systems cannot sync directories.
         ErrorKind::PermissionDenied | ErrorKind::InvalidInput | ErrorKind::Unsupported => Ok(()),
-        _ => Err(Failure::io(
-            format_args!("cannot sync {}", directory.display()),
-            &error,
-        )),
+        _ => Err(Failure::io(format_args!("cannot sync {}", directory.display()), &error)),
     })
 }
 
@@ -253,18 +226,7 @@ mod tests {
 
     #[test]
     fn keys_cannot_leave_their_folder() {
-        for bad in [
-            "../x",
-            "/x",
-            "a/../../x",
-            "",
-            ".",
-            "..",
-            "a//b",
-            "a/./b",
-            "a/b/",
-            "//",
-        ] {
+        for bad in ["../x", "/x", "a/../../x", "", ".", "..", "a//b", "a/./b", "a/b/", "//"] {
             assert!(safe(bad).is_none(), "{bad}");
         }
         for good in ["a/b c", "dot./.dot", "..."] {

@@ -22,15 +22,10 @@ pub(super) async fn up(job: &Job<'_>, folder: &Path, to: &ObjectPath) -> Result<
     let prefix = prefix(&to.key);
     let one = quiet(job);
     let copies = files.into_iter().map(|relative| {
-        let place = ObjectPath {
-            bucket: to.bucket.clone(),
-            key: format!("{prefix}{relative}"),
-        };
+        let place = ObjectPath { bucket: to.bucket.clone(), key: format!("{prefix}{relative}") };
         let (path, one) = (folder.join(&relative), &one);
         async move {
-            upload::file(one, &path, &place)
-                .await
-                .map_err(|failure| (path.display().to_string(), failure))
+            upload::file(one, &path, &place).await.map_err(|failure| (path.display().to_string(), failure))
         }
     });
     all(job, copies.collect()).await
@@ -40,10 +35,7 @@ pub(super) async fn up(job: &Job<'_>, folder: &Path, to: &ObjectPath) -> Result<
 pub(super) async fn down(job: &Job<'_>, from: &ObjectPath, folder: &Path) -> Result<Copied, Failure> {
     let one = quiet(job);
     let mut copied = Copied::default();
-    let from = ObjectPath {
-        key: prefix(&from.key),
-        ..from.clone()
-    };
+    let from = ObjectPath { key: prefix(&from.key), ..from.clone() };
     refuse_collisions(job, &from).await?;
     // A new directory also changes its parent, up to the first one that already exists.
     let root = Path::new(".").join(folder);
@@ -54,25 +46,17 @@ pub(super) async fn down(job: &Job<'_>, from: &ObjectPath, folder: &Path) -> Res
         let copies = page.items.into_iter().map(|object| {
             let relative = object.key.get(from.key.len()..).unwrap_or_default().to_owned();
             let path = root.join(&relative);
-            let parents = path
-                .ancestors()
-                .skip(1)
-                .take_while(|parent| parent.starts_with(existing));
+            let parents = path.ancestors().skip(1).take_while(|parent| parent.starts_with(existing));
             changed.extend(parents.map(Path::to_path_buf));
             let marker = object.size == 0 && object.key.ends_with('/');
-            let source = ObjectPath {
-                bucket: object.bucket,
-                key: object.key,
-            };
+            let source = ObjectPath { bucket: object.bucket, key: object.key };
             let one = &one;
             async move {
                 let name = source.to_string();
                 if marker {
                     return make_folder(folder, &relative).map_err(|failure| (name, failure));
                 }
-                fetch(one, source, folder, &relative)
-                    .await
-                    .map_err(|failure| (name, failure))
+                fetch(one, source, folder, &relative).await.map_err(|failure| (name, failure))
             }
         });
         let page = all(job, copies.collect()).await?;
@@ -117,18 +101,11 @@ struct Names {
 impl Names {
     /// The earlier name that collides with this one, and why.
     fn next(&mut self, name: &str) -> Option<(String, &'static str)> {
-        while self
-            .begun
-            .last()
-            .is_some_and(|begun| !name.starts_with(begun.as_str()))
-        {
+        while self.begun.last().is_some_and(|begun| !name.starts_with(begun.as_str())) {
             self.begun.pop();
         }
         let found = self.begun.iter().find_map(|begun| match &name[begun.len()..] {
-            ".part" => Some((
-                begun.clone(),
-                "the second has the name of the first one's temporary file",
-            )),
+            ".part" => Some((begun.clone(), "the second has the name of the first one's temporary file")),
             rest if rest.starts_with('/') => {
                 Some((begun.clone(), "the first would be both a file and a directory"))
             }
@@ -171,28 +148,15 @@ async fn fetch(job: &Job<'_>, source: ObjectPath, folder: &Path, relative: &str)
 /// Everything below a prefix, to below another.
 pub(super) async fn across_all(job: &Job<'_>, from: &ObjectPath, to: &ObjectPath) -> Result<Copied, Failure> {
     let target = prefix(&to.key);
-    let from = ObjectPath {
-        key: prefix(&from.key),
-        ..from.clone()
-    };
+    let from = ObjectPath { key: prefix(&from.key), ..from.clone() };
     let mut copied = Copied::default();
     let mut pages = Pages::new(job.client, &from, None, job.at.as_deref());
     while let Some(page) = pages.next().await? {
         let copies = page.items.into_iter().map(|object| {
             let rest = object.key.get(from.key.len()..).unwrap_or_default();
-            let goal = ObjectPath {
-                bucket: to.bucket.clone(),
-                key: format!("{target}{rest}"),
-            };
-            let source = ObjectPath {
-                bucket: object.bucket,
-                key: object.key,
-            };
-            async move {
-                across(job, &source, &goal)
-                    .await
-                    .map_err(|failure| (source.to_string(), failure))
-            }
+            let goal = ObjectPath { bucket: to.bucket.clone(), key: format!("{target}{rest}") };
+            let source = ObjectPath { bucket: object.bucket, key: object.key };
+            async move { across(job, &source, &goal).await.map_err(|failure| (source.to_string(), failure)) }
         });
         let page = all(job, copies.collect()).await?;
         copied.objects += page.objects;
@@ -202,22 +166,12 @@ pub(super) async fn across_all(job: &Job<'_>, from: &ObjectPath, to: &ObjectPath
 }
 
 fn quiet<'a>(job: &Job<'a>) -> Job<'a> {
-    Job {
-        client: job.client,
-        at: job.at.clone(),
-        version: None,
-        quiet: true,
-        restart: job.restart,
-    }
+    Job { client: job.client, at: job.at.clone(), version: None, quiet: true, restart: job.restart }
 }
 
 /// A prefix that names a folder: nothing, or something that ends with a slash.
 fn prefix(key: &str) -> String {
-    if key.is_empty() || key.ends_with('/') {
-        key.to_owned()
-    } else {
-        format!("{key}/")
-    }
+    if key.is_empty() || key.ends_with('/') { key.to_owned() } else { format!("{key}/") }
 }
 
 /// Runs the copies; one that fails does not keep the others from going on.
@@ -249,10 +203,7 @@ where
         Some(only) if failed == 1 && copied.objects == 0 => Err(only),
         Some(_) => {
             let (done, missing) = (copied.objects, failed);
-            Err(Failure::new(
-                codes::PARTIAL,
-                format!("{missing} of {} were not copied", done + missing),
-            ))
+            Err(Failure::new(codes::PARTIAL, format!("{missing} of {} were not copied", done + missing)))
         }
     }
 }
@@ -269,10 +220,8 @@ fn collect(root: &Path, relative: &Path, files: &mut Vec<String>) -> Result<(), 
             collect(root, &path, files)?;
         } else if kind.is_file() || entry.path().is_file() {
             let Some(text) = path.to_str() else {
-                let message = format!(
-                    "the file name {} is not UTF-8, which object keys require",
-                    path.display()
-                );
+                let message =
+                    format!("the file name {} is not UTF-8, which object keys require", path.display());
                 return Err(Failure::new(codes::LOCAL_FILE, message).next("rename the file"));
             };
             files.push(text.to_owned());
@@ -289,19 +238,12 @@ mod tests {
     fn names_that_cannot_be_files_together_are_found() {
         let first = |keys: &[&str]| {
             let mut names = Names::default();
-            keys.iter()
-                .find_map(|key| names.next(key).map(|(first, _)| format!("{first} {key}")))
+            keys.iter().find_map(|key| names.next(key).map(|(first, _)| format!("{first} {key}")))
         };
         assert_eq!(first(&["a", "a.part"]).as_deref(), Some("a a.part"));
         assert_eq!(first(&["a", "a!", "a!b", "a-", "a/b"]).as_deref(), Some("a a/b"));
-        assert_eq!(
-            first(&["d/", "d/a", "d/a.", "d/a.part"]).as_deref(),
-            Some("d/a d/a.part")
-        );
-        assert_eq!(
-            first(&["", "a", "a.parts", "ab", "b/a", "b/a.par", "c.part", "d/"]),
-            None
-        );
+        assert_eq!(first(&["d/", "d/a", "d/a.", "d/a.part"]).as_deref(), Some("d/a d/a.part"));
+        assert_eq!(first(&["", "a", "a.parts", "ab", "b/a", "b/a.par", "c.part", "d/"]), None);
     }
 
     #[test]

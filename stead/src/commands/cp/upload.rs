@@ -61,20 +61,12 @@ pub(super) async fn file(job: &Job<'_>, path: &Path, place: &ObjectPath) -> Resu
 }
 
 fn copied(stored: wire::Stored) -> Copied {
-    Copied {
-        objects: 1,
-        bytes: stored.size,
-        cid: Some(stored.cid),
-        position: Some(stored.position),
-    }
+    Copied { objects: 1, bytes: stored.size, cid: Some(stored.cid), position: Some(stored.position) }
 }
 
 fn changed(path: &Path) -> Failure {
-    Failure::new(
-        codes::LOCAL_FILE,
-        format!("{} changed while it was read", path.display()),
-    )
-    .next("repeat the command when the file is no longer being written")
+    Failure::new(codes::LOCAL_FILE, format!("{} changed while it was read", path.display()))
+        .next("repeat the command when the file is no longer being written")
 }
 
 fn mtime(meta: &std::fs::Metadata) -> String {
@@ -93,18 +85,13 @@ async fn whole(
     place: &ObjectPath,
     bar: &ProgressBar,
 ) -> Result<wire::Stored, Failure> {
-    let mut again = file
-        .try_clone()
-        .map_err(|error| Failure::io("cannot read the file", &error))?;
+    let mut again = file.try_clone().map_err(|error| Failure::io("cannot read the file", &error))?;
     let sum = Arc::new(Mutex::new(Sum::default()));
     let (summed, shown) = (sum.clone(), bar.clone());
     let pieces = tokio_util::io::ReaderStream::with_capacity(tokio::fs::File::from_std(file), READ);
     let body = streamed(pieces.inspect(move |piece| {
         if let Ok(bytes) = piece {
-            summed
-                .lock()
-                .unwrap_or_else(|poisoned| poisoned.into_inner())
-                .push(bytes);
+            summed.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).push(bytes);
             shown.inc(bytes.len() as u64);
         }
     }));
@@ -114,16 +101,8 @@ async fn whole(
     describe(headers, place, Some(&mtime(meta)));
     let stored: wire::Stored = read(job.client.send(request).await?).await?;
     let sum = std::mem::take(&mut *sum.lock().unwrap_or_else(|poisoned| poisoned.into_inner()));
-    again
-        .rewind()
-        .map_err(|error| Failure::io("cannot read the file", &error))?;
-    compare(
-        &sum.finish().to_string(),
-        again,
-        (&stored.cid, &stored.etag),
-        &place.to_string(),
-    )
-    .await?;
+    again.rewind().map_err(|error| Failure::io("cannot read the file", &error))?;
+    compare(&sum.finish().to_string(), again, (&stored.cid, &stored.etag), &place.to_string()).await?;
     Ok(stored)
 }
 
@@ -178,16 +157,8 @@ async fn in_parts(
     let count = u32::try_from(size.div_ceil(part_bytes)).unwrap_or(u32::MAX);
     let sending = (1..=count).map(|number| {
         let (from, length) = part_range(size, part_bytes, number);
-        let known = there
-            .iter()
-            .find(|part| part.number == number && part.size == length as u64);
-        let part = Part {
-            client: job.client,
-            place,
-            upload: &upload,
-            number,
-            bar,
-        };
+        let known = there.iter().find(|part| part.number == number && part.size == length as u64);
+        let part = Part { client: job.client, place, upload: &upload, number, bar };
         part.send(file.clone(), path, from, length, known)
     });
     let mut running = futures::stream::iter(sending).buffered(AT_ONCE);
@@ -196,10 +167,7 @@ async fn in_parts(
         parts.push(part?);
     }
     drop(running);
-    if file
-        .metadata()
-        .is_ok_and(|now| mtime(&now) != mtime(meta) || now.len() != size)
-    {
+    if file.metadata().is_ok_and(|now| mtime(&now) != mtime(meta) || now.len() != size) {
         state.forget();
         abort(job.client, place, &upload).await;
         return Err(changed(path));
@@ -265,10 +233,7 @@ async fn abort(client: &Client, place: &ObjectPath, upload: &str) {
     if let Err(failure) = client.call(Method::DELETE, upload_url(place, upload, None)).await
         && !is_inaccessible(&failure)
     {
-        output::notice(format_args!(
-            "warning: cannot abort upload {upload}: {}",
-            failure.message
-        ));
+        output::notice(format_args!("warning: cannot abort upload {upload}: {}", failure.message));
     }
 }
 
@@ -322,19 +287,9 @@ async fn put_part(
     bytes: Bytes,
     ours: &str,
 ) -> Result<wire::Part, Failure> {
-    let request = request(
-        Method::PUT,
-        upload_url(place, upload, Some(number)),
-        bytes_body(bytes.clone()),
-    )?;
+    let request = request(Method::PUT, upload_url(place, upload, Some(number)), bytes_body(bytes.clone()))?;
     let part: wire::Part = read(client.send(request).await?).await?;
-    compare(
-        ours,
-        Cursor::new(bytes),
-        (&part.cid, &part.etag),
-        &format!("part {number} of {place}"),
-    )
-    .await?;
+    compare(ours, Cursor::new(bytes), (&part.cid, &part.etag), &format!("part {number} of {place}")).await?;
     Ok(part)
 }
 
@@ -350,13 +305,7 @@ pub(super) async fn stream(
         let mut request = request(Method::PUT, url(place), bytes_body(first.clone()))?;
         describe(request.headers_mut(), place, None);
         let stored: wire::Stored = read(job.client.send(request).await?).await?;
-        compare(
-            &ours,
-            Cursor::new(first),
-            (&stored.cid, &stored.etag),
-            &place.to_string(),
-        )
-        .await?;
+        compare(&ours, Cursor::new(first), (&stored.cid, &stored.etag), &place.to_string()).await?;
         return Ok(copied(stored));
     }
     let wanted = wire::StartUpload {
@@ -394,11 +343,8 @@ async fn parts_of(
         piece = fill(&mut source).await?;
     }
     bar.finish_and_clear();
-    let request = json_request(
-        Method::POST,
-        upload_url(place, upload, None),
-        &wire::CompleteUpload { parts },
-    )?;
+    let request =
+        json_request(Method::POST, upload_url(place, upload, None), &wire::CompleteUpload { parts })?;
     read(job.client.send(request).await?).await
 }
 

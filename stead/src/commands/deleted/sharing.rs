@@ -43,8 +43,6 @@ impl SharedFolders {
     /// Whether a folder above the object was shared after the object's deletion.
     pub(super) fn would_reveal(&self, object: &wire::Object) -> bool {
         let path = format!("{}/{}", object.bucket, object.key);
-        self.0
-            .iter()
-            .any(|grant| object.at < grant.created && path.starts_with(&grant.path))
+        self.0.iter().any(|grant| object.at < grant.created && path.starts_with(&grant.path))
     }
 }

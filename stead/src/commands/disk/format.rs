@@ -85,16 +85,11 @@ impl Device {
             None if self.children.is_empty() => "no known file system",
             None => "partitions",
         };
-        let description = format!(
-            "{} ({model}, {}, serial {serial}, contains {content})",
-            self.name,
-            size(self.size)
-        );
+        let description =
+            format!("{} ({model}, {}, serial {serial}, contains {content})", self.name, size(self.size));
         if !may_ask {
-            return Err(
-                Failure::usage(format!("erasing {description} requires its serial number"))
-                    .next("check that this is the right disk, then pass its serial number with --serial"),
-            );
+            return Err(Failure::usage(format!("erasing {description} requires its serial number"))
+                .next("check that this is the right disk, then pass its serial number with --serial"));
         }
         let answer = confirm::ask(&format!(
             "This permanently erases {description}.\nType its serial number to continue:"
@@ -116,10 +111,7 @@ pub(super) struct Host {
 
 impl Host {
     pub(super) fn local() -> Self {
-        Self {
-            root: PathBuf::from("/"),
-            execute: Box::new(crate::commands::service::execute),
-        }
+        Self { root: PathBuf::from("/"), execute: Box::new(crate::commands::service::execute) }
     }
 
     fn path(&self, absolute: &str) -> PathBuf {
@@ -150,9 +142,7 @@ impl Host {
             .map_err(|error| refusal(format!("cannot parse the output of lsblk: {error}")))?;
         let [device] = listing.blockdevices;
         if device.kind != "disk" || device.serial().is_empty() {
-            return Err(refusal(format!(
-                "{path} is not a whole disk with a serial number"
-            )));
+            return Err(refusal(format!("{path} is not a whole disk with a serial number")));
         }
         if device.is_prepared() {
             return Ok(device);
@@ -171,14 +161,12 @@ impl Host {
             );
         }
         // The kernel also knows the users that lsblk omits: ZFS, btrfs members and other mount namespaces.
-        OpenOptions::new()
-            .read(true)
-            .custom_flags(libc::O_EXCL)
-            .open(self.path(&device.name))
-            .map_err(|error| {
+        OpenOptions::new().read(true).custom_flags(libc::O_EXCL).open(self.path(&device.name)).map_err(
+            |error| {
                 refusal(format!("{path} is in use or unreadable: {error}"))
                     .next("check the device's name with `lsblk`")
-            })?;
+            },
+        )?;
         Ok(device)
     }
 
@@ -186,10 +174,7 @@ impl Host {
     pub(super) fn prepare(&self, device: &Device, data: &Path) -> Result<(), Failure> {
         // Another disk can take over the name while the command waits for confirmation.
         if self.inspect(&device.name)? != *device {
-            return Err(refusal(format!(
-                "{} has changed since it was confirmed",
-                device.name
-            )));
+            return Err(refusal(format!("{} has changed since it was confirmed", device.name)));
         }
         let point = device.mount_point();
         let failed = |error: io::Error| Failure::io(format_args!("cannot prepare {point}"), &error);
@@ -281,10 +266,7 @@ mod tests {
             write!(&calls, "{program} ").unwrap();
             Ok("2222\n".to_owned())
         };
-        let host = Host {
-            root: root.to_owned(),
-            execute: Box::new(execute),
-        };
+        let host = Host { root: root.to_owned(), execute: Box::new(execute) };
         host.write("/fake", "").unwrap();
         host.write(FSTAB, OLD_FSTAB).unwrap();
         fs::create_dir_all(host.path("/mnt/stead/WD-1")).unwrap();
@@ -303,21 +285,13 @@ mod tests {
         device.confirm(&["wd 1".to_owned()], false).unwrap();
 
         host.prepare(&device, root.path()).unwrap();
-        assert_eq!(
-            host.read("/calls").unwrap(),
-            "install wipefs mkfs.ext4 blkid mount "
-        );
+        assert_eq!(host.read("/calls").unwrap(), "install wipefs mkfs.ext4 blkid mount ");
         let fstab = host.read(FSTAB).unwrap();
         assert!(fstab.starts_with(&format!("{OLD_FSTAB}\nUUID=2222 /mnt/stead/WD-1 ext4 ")));
         assert!(fstab.contains(",nofail,"));
         assert!(host.read(DROP_IN).unwrap().contains("-/mnt/stead"));
         // The fake disk still looks unmounted, as a pool disk does after it was unplugged.
-        assert!(
-            host.inspect("/fake")
-                .unwrap_err()
-                .message
-                .contains("already lists")
-        );
+        assert!(host.inspect("/fake").unwrap_err().message.contains("already lists"));
     }
 
     #[test]

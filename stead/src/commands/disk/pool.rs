@@ -75,10 +75,7 @@ fn mount_devices(
         return Err(Failure::usage("formatting a device requires root").next("run the command with sudo"));
     }
     if let Some(old) = &change.remove
-        && !pool
-            .disks
-            .iter()
-            .any(|disk| disk.path == *old && disk.role != DiskRole::System)
+        && !pool.disks.iter().any(|disk| disk.path == *old && disk.role != DiskRole::System)
     {
         return Err(Failure::usage(format!("{old} is not a disk of the pool"))
             .next("`stead disk status` lists the disks"));
@@ -93,15 +90,11 @@ fn mount_devices(
             *path = device.mount_point();
             confirmed.push(device);
         } else if !Path::new(path.as_str()).is_dir() {
-            return Err(Failure::usage(format!(
-                "{path} is not a directory or a block device"
-            )));
+            return Err(Failure::usage(format!("{path} is not a directory or a block device")));
         }
     }
     let spinner = progress::spinner("formatting", global.json);
-    let result = confirmed
-        .iter()
-        .try_for_each(|device| host.prepare(device, &data));
+    let result = confirmed.iter().try_for_each(|device| host.prepare(device, &data));
     spinner.finish_and_clear();
     result
 }
@@ -115,9 +108,7 @@ pub(super) async fn recover(global: &Global, disk: String, force: bool) -> Resul
     if global.json {
         output::json(&serde_json::json!({ "data": data, "from": source }));
     } else {
-        output::line(format_args!(
-            "recovered {data} from {source}; you can start the node now"
-        ));
+        output::line(format_args!("recovered {data} from {source}; you can start the node now"));
     }
     Ok(failure::OK)
 }
@@ -143,9 +134,7 @@ async fn copy_from(global: &Global, data: PathBuf, disk: String, force: bool) ->
 }
 
 fn print_status(pool: &DiskPool) {
-    let headings = [
-        "DISK", "DEVICES", "ROLE", "STATE", "BLOCKS", "FREE", "SIZE", "LOG",
-    ];
+    let headings = ["DISK", "DEVICES", "ROLE", "STATE", "BLOCKS", "FREE", "SIZE", "LOG"];
     output::table(&headings, "no disks", pool.disks.iter().map(status_row));
     for disk in &pool.disks {
         if let Some(problem) = &disk.problem {
@@ -156,19 +145,10 @@ fn print_status(pool: &DiskPool) {
         Some(disks) => count(u64::from(disks), "disk"),
         None => "not checked yet".to_owned(),
     };
-    output::line(format_args!(
-        "fault tolerance: {tolerance} (parity {})",
-        pool.parity
-    ));
-    output::line(format_args!(
-        "usable free space: about {}",
-        size(pool.usable_free_bytes)
-    ));
+    output::line(format_args!("fault tolerance: {tolerance} (parity {})", pool.parity));
+    output::line(format_args!("usable free space: about {}", size(pool.usable_free_bytes)));
     if pool.unprotected_blocks > 0 {
-        output::line(format_args!(
-            "unprotected: {}",
-            count(pool.unprotected_blocks, "block")
-        ));
+        output::line(format_args!("unprotected: {}", count(pool.unprotected_blocks, "block")));
     }
     if let Some(percent) = pool.rebuild_percent {
         output::line(format_args!("checking and rebuilding: {percent}%"));

@@ -85,9 +85,7 @@ impl<'c> Probe<'c> {
     /// Makes the bucket.
     pub async fn begin(client: &'c Client) -> Result<Self, Failure> {
         let bucket = format!("stead-drill-{:08x}", u32::from_le_bytes(Rng::system().bytes()));
-        client
-            .call(Method::PUT, Url::new("/api/v1/buckets").segment(&bucket))
-            .await?;
+        client.call(Method::PUT, Url::new("/api/v1/buckets").segment(&bucket)).await?;
         let now = Instant::now();
         Ok(Self {
             client,
@@ -102,9 +100,7 @@ impl<'c> Probe<'c> {
     }
 
     fn url(&self, number: u64) -> Url {
-        Url::new("/api/v1/objects")
-            .segment(&self.bucket)
-            .key(&format!("{number}"))
+        Url::new("/api/v1/objects").segment(&self.bucket).key(&format!("{number}"))
     }
 
     async fn write(&self, number: u64) -> bool {
@@ -174,9 +170,7 @@ impl<'c> Probe<'c> {
             // One whose answer never came may be there, or not.
             let _ = self.client.call(Method::DELETE, self.url(number)).await;
         }
-        self.client
-            .call(Method::DELETE, Url::new("/api/v1/buckets").segment(&self.bucket))
-            .await?;
+        self.client.call(Method::DELETE, Url::new("/api/v1/buckets").segment(&self.bucket)).await?;
         Ok(lost)
     }
 }

@@ -51,10 +51,7 @@ pub(super) async fn run(global: &Global, args: &PlanApply) -> Result<u8, Failure
         );
     }
     let changed = share_places(&client, &places, args.dry_run).await?;
-    let row = |place: Placed| Row {
-        before: before(&place, &cluster.nodes),
-        place,
-    };
+    let row = |place: Placed| Row { before: before(&place, &cluster.nodes), place };
     let rows: Vec<Row> = places.into_iter().map(row).collect();
     if global.json {
         output::json(&serde_json::json!({ "revision": changed.revision, "places": rows }));
@@ -170,18 +167,9 @@ mod tests {
         let places = places(Lab::read(file).unwrap().resolve().unwrap().cluster_map());
         let said: Vec<_> = places
             .iter()
-            .map(|place| {
-                (
-                    place.node.as_str(),
-                    place.site.as_deref(),
-                    place.circuit.as_deref(),
-                )
-            })
+            .map(|place| (place.node.as_str(), place.site.as_deref(), place.circuit.as_deref()))
             .collect();
-        let wanted = [
-            ("a", Some("home"), Some("left + right")),
-            ("b", Some("home"), Some("right")),
-        ];
+        let wanted = [("a", Some("home"), Some("left + right")), ("b", Some("home"), Some("right"))];
         assert_eq!(said, wanted);
         let member = wire::ClusterNode {
             name: "b".into(),
@@ -208,10 +196,7 @@ mod tests {
         let text = document.to_string();
         assert!(text.starts_with("# a week\n[gc]\nretention_days = 7\n"), "{text}");
         let settings = Settings::parse(&text).unwrap();
-        assert_eq!(
-            (settings.copies.every_seconds, settings.places.place.as_slice()),
-            (9, &places[..])
-        );
+        assert_eq!((settings.copies.every_seconds, settings.places.place.as_slice()), (9, &places[..]));
         // Repeating the change must not create a new revision.
         let mut again: DocumentMut = text.parse().unwrap();
         set_places(&mut again, &places);
@@ -221,12 +206,6 @@ mod tests {
                 && unset_setting(&mut again, "place")
                 && !unset_setting(&mut again, "place")
         );
-        assert!(
-            Settings::parse(&again.to_string())
-                .unwrap()
-                .places
-                .place
-                .is_empty()
-        );
+        assert!(Settings::parse(&again.to_string()).unwrap().places.place.is_empty());
     }
 }

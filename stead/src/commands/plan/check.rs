@@ -10,11 +10,7 @@ use stead_plan::Budget;
 pub(super) fn run(global: &Global, args: &PlanCheck) -> Result<u8, Failure> {
     let lab = resolved(global, &args.file)?;
     let budget = Budget::of(&lab);
-    let code = if budget.is_within() {
-        failure::OK
-    } else {
-        failure::FAILED
-    };
+    let code = if budget.is_within() { failure::OK } else { failure::FAILED };
     if global.json {
         output::json(&budget);
         return Ok(code);

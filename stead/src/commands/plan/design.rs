@@ -75,17 +75,15 @@ fn terabytes(text: &str) -> Result<f64, Failure> {
     };
     let size = number.parse::<f64>().ok().map(|number| number * factor);
     size.filter(|size| (1e-3..=MOST).contains(size)).ok_or_else(|| {
-        Failure::usage(format!(
-            "--usable cannot be {text:?}; use a size such as 8TB, 500GB or 8TiB"
-        ))
+        Failure::usage(format!("--usable cannot be {text:?}; use a size such as 8TB, 500GB or 8TiB"))
     })
 }
 
 fn positive(name: &str, value: Option<f64>) -> Result<Option<f64>, Failure> {
     match value {
-        Some(value) if !(value > 0.0 && value <= MOST) => Err(Failure::usage(format!(
-            "--{name} cannot be {value}; use a number above 0"
-        ))),
+        Some(value) if !(value > 0.0 && value <= MOST) => {
+            Err(Failure::usage(format!("--{name} cannot be {value}; use a number above 0")))
+        }
         value => Ok(value),
     }
 }
@@ -98,16 +96,9 @@ fn parts(path: &Path) -> Result<Vec<Part>, Failure> {
 }
 
 fn write(directory: &Path, designs: &[Design], over: bool) -> Result<Vec<PathBuf>, Failure> {
-    let usage = |failure: Failure| Failure {
-        exit: failure::USAGE,
-        ..failure
-    };
-    std::fs::create_dir_all(directory).map_err(|error| {
-        usage(Failure::io(
-            format_args!("cannot write {}", directory.display()),
-            &error,
-        ))
-    })?;
+    let usage = |failure: Failure| Failure { exit: failure::USAGE, ..failure };
+    std::fs::create_dir_all(directory)
+        .map_err(|error| usage(Failure::io(format_args!("cannot write {}", directory.display()), &error)))?;
     let mut files = Vec::new();
     for (at, design) in designs.iter().enumerate() {
         let path = directory.join(format!("design-{}.toml", at + 1));

@@ -33,10 +33,7 @@ pub(super) fn lose(global: &Global, args: &PlanLose) -> Result<u8, Failure> {
     let lab = resolved(global, &args.file)?;
     let survive = kinds(&args.survive, &KINDS)?;
     let mut report = Report::of(&Forecaster::new(&lab), args.double);
-    let mut gaps: Vec<String> = survive
-        .iter()
-        .filter_map(|kind| unverifiable(&lab, *kind))
-        .collect();
+    let mut gaps: Vec<String> = survive.iter().filter_map(|kind| unverifiable(&lab, *kind)).collect();
     gaps.sort();
     gaps.dedup();
     report.findings.extend(gaps.iter().cloned());
@@ -94,10 +91,7 @@ pub(super) async fn what_if(global: &Global, args: &PlanWhatIf) -> Result<u8, Fa
                 output::notice(format_args!("  {example}"));
             }
         }
-        Failure {
-            next: format!("{} See the examples above.", error.next),
-            ..wrong(error.message)
-        }
+        Failure { next: format!("{} See the examples above.", error.next), ..wrong(error.message) }
     })?;
     let forecaster = match &live {
         Some(live) => live.forecaster(&lab),
@@ -111,19 +105,11 @@ pub(super) async fn what_if(global: &Global, args: &PlanWhatIf) -> Result<u8, Fa
         return Ok(code(worst));
     }
     output::print(&answer.to_string());
-    told(
-        worst,
-        "service is interrupted",
-        "Run `stead plan lose` for recommendations.",
-    )
+    told(worst, "service is interrupted", "Run `stead plan lose` for recommendations.")
 }
 
 fn code(worst: Verdict) -> u8 {
-    if worst.goes_on() {
-        failure::OK
-    } else {
-        failure::FAILED
-    }
+    if worst.goes_on() { failure::OK } else { failure::FAILED }
 }
 
 fn told(worst: Verdict, what: &str, next: &str) -> Result<u8, Failure> {

@@ -24,10 +24,7 @@ fn own(kind: FailureKind) -> String {
 pub(super) fn kinds(words: &[String], some: &[FailureKind]) -> Result<BTreeSet<FailureKind>, Failure> {
     let kind = |word: &String| {
         let asked = word.trim().to_lowercase();
-        let also = ALSO
-            .iter()
-            .find(|(word, _)| *word == asked)
-            .map(|(_, kind)| *kind);
+        let also = ALSO.iter().find(|(word, _)| *word == asked).map(|(_, kind)| *kind);
         let mut known = some.iter().copied();
         let found = known.find(|kind| own(*kind) == asked || also == Some(*kind));
         found.ok_or_else(|| {
@@ -49,10 +46,6 @@ mod tests {
         let wanted = [FailureKind::Node, FailureKind::Card, FailureKind::Supply];
         assert_eq!(kinds(&asked, &SURVIVABLE).unwrap(), BTreeSet::from(wanted));
         let refused = kinds(&["strip".to_owned()], &SURVIVABLE).unwrap_err();
-        assert!(
-            refused.message.contains("disk, node, card"),
-            "{}",
-            refused.message
-        );
+        assert!(refused.message.contains("disk, node, card"), "{}", refused.message);
     }
 }

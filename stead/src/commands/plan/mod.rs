@@ -65,10 +65,8 @@ fn text(path: &Path, most: usize) -> Result<String, Failure> {
         };
         let is_inventory = path.extension().is_some_and(|it| it == "toml");
         match e.kind() == ErrorKind::NotFound && is_inventory {
-            true => failure.next(format!(
-                "Specify another file, or create it: stead plan init {}",
-                path.display()
-            )),
+            true => failure
+                .next(format!("Specify another file, or create it: stead plan init {}", path.display())),
             false => failure,
         }
     };
@@ -84,9 +82,7 @@ fn create(path: &Path, text: &str, over: bool) -> Result<(), Failure> {
         true => options.create(true).truncate(true),
         false => options.create_new(true),
     };
-    let written = options
-        .open(path)
-        .and_then(|mut file| file.write_all(text.as_bytes()));
+    let written = options.open(path).and_then(|mut file| file.write_all(text.as_bytes()));
     written.map_err(|e| match e.kind() {
         ErrorKind::AlreadyExists => Failure::new(codes::FILE, format!("{} already exists", path.display()))
             .next("Specify another file, or overwrite it with --force."),
@@ -96,10 +92,7 @@ fn create(path: &Path, text: &str, over: bool) -> Result<(), Failure> {
 
 /// A file that is not what it must be.
 fn wrong(message: impl Into<String>) -> Failure {
-    Failure {
-        exit: failure::USAGE,
-        ..Failure::new(codes::INVENTORY, message)
-    }
+    Failure { exit: failure::USAGE, ..Failure::new(codes::INVENTORY, message) }
 }
 
 /// Tells all that is wrong.
@@ -108,9 +101,7 @@ fn refuse(global: &Global, path: &Path, errors: &[LabError]) -> Failure {
         output::json(&serde_json::json!({ "errors": errors }));
     }
     for error in errors.iter().filter(|_| !global.json) {
-        let place = error
-            .place
-            .map_or(String::new(), |place| format!(":{}:{}", place.line, place.column));
+        let place = error.place.map_or(String::new(), |place| format!(":{}:{}", place.line, place.column));
         output::notice(format_args!(
             "{}{place}: {} [{}]\n    {}",
             path.display(),

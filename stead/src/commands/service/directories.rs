@@ -15,15 +15,9 @@ pub(super) const USER: &str = "stead";
 
 /// Creates the user and any new directories. Returns those that a service which runs as root must take over.
 pub(super) fn prepare<'a>(directories: &[&'a Path], as_root: bool) -> Result<Vec<&'a Path>, Failure> {
-    let uid: Option<u32> = execute("id", &["-u", USER])
-        .ok()
-        .and_then(|uid| uid.trim().parse().ok());
-    let owner = |path: &Path| {
-        path.metadata()
-            .ok()
-            .filter(fs::Metadata::is_dir)
-            .map(|metadata| metadata.uid())
-    };
+    let uid: Option<u32> = execute("id", &["-u", USER]).ok().and_then(|uid| uid.trim().parse().ok());
+    let owner =
+        |path: &Path| path.metadata().ok().filter(fs::Metadata::is_dir).map(|metadata| metadata.uid());
     let mut new = Vec::new();
     for path in directories {
         if owner(path).is_some_and(|owner| Some(owner) == uid || (as_root && owner == 0)) {
@@ -38,26 +32,12 @@ pub(super) fn prepare<'a>(directories: &[&'a Path], as_root: bool) -> Result<Vec
     }
     if uid.is_none() {
         let home = format!("--home-dir={}", unit::STATE_DIRECTORY);
-        execute(
-            "useradd",
-            &[
-                "--system",
-                "--user-group",
-                &home,
-                "--shell=/usr/sbin/nologin",
-                USER,
-            ],
-        )?;
+        execute("useradd", &["--system", "--user-group", &home, "--shell=/usr/sbin/nologin", USER])?;
     }
     for path in new {
         execute("install", &["-d", "-m", "0700", "-o", USER, "-g", USER, &path])?;
     }
-    Ok(Vec::from_iter(
-        directories
-            .iter()
-            .copied()
-            .filter(|path| as_root && owner(path) != Some(0)),
-    ))
+    Ok(Vec::from_iter(directories.iter().copied().filter(|path| as_root && owner(path) != Some(0))))
 }
 
 /// Whether a directory exists and contains more than a new file system does.
@@ -82,26 +62,20 @@ fn advice(path: &Path, as_root: bool, has_user: bool) -> Result<String, Failure>
         (true, _) => "chown root:",
         _ if has("compute") => {
             return Ok(
-                "it has the files of containers, so add `--enable apps` to run the node as root".into(),
+                "it has the files of containers, so add `--enable apps` to run the node as root".into()
             );
         }
         (false, true) => "chown -R stead:",
         (false, false) => "useradd --system --user-group stead; chown -R stead:",
     };
-    Ok(format!(
-        "stop any node that uses it, then run: {command} '{}'",
-        path.display()
-    ))
+    Ok(format!("stop any node that uses it, then run: {command} '{}'", path.display()))
 }
 
 /// Root can use the files inside as they are. systemd also leaves them alone if the directory has the right owner.
 pub(super) fn give_to_root(directories: &[&Path]) -> Result<(), Failure> {
     directories.iter().try_for_each(|path| {
         std::os::unix::fs::chown(path, Some(0), Some(0)).map_err(|error| {
-            Failure::io(
-                format_args!("cannot change the owner of {}", path.display()),
-                &error,
-            )
+            Failure::io(format_args!("cannot change the owner of {}", path.display()), &error)
         })
     })
 }
@@ -111,16 +85,7 @@ pub(super) fn return_to_user(directories: &[&Path]) -> Result<(), Failure> {
     let owner = format!("{USER}:");
     for path in directories {
         let (top, compute) = (path.to_string_lossy(), path.join("compute"));
-        let below = [
-            "-H",
-            &top,
-            "-mindepth",
-            "1",
-            "-path",
-            &compute.to_string_lossy(),
-            "-prune",
-            "-o",
-        ];
+        let below = ["-H", &top, "-mindepth", "1", "-path", &compute.to_string_lossy(), "-prune", "-o"];
         // A hard link could name a file of root's outside the directory.
         let of_root = ["-user", "root", "(", "-type", "d", "-o", "-links", "1", ")"];
         let chown = ["-exec", "chown", "--no-dereference", &owner, "{}", "+"];

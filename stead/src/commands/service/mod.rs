@@ -31,9 +31,7 @@ pub(super) async fn run(
     matches: &ArgMatches,
 ) -> Result<u8, Failure> {
     let given = given_directory(global)?;
-    let data = given
-        .or_else(unit::data_directory)
-        .unwrap_or_else(|| unit::STATE_DIRECTORY.into());
+    let data = given.or_else(unit::data_directory).unwrap_or_else(|| unit::STATE_DIRECTORY.into());
     match command {
         ServiceCommand::Install(args) => {
             install(global, &args, &data, &node_options(global, matches)).await?
@@ -76,33 +74,21 @@ async fn install(
 ) -> Result<(), Failure> {
     // Reject invalid options now, not when the service starts.
     up::builder(global, &args.up).map(drop)?;
-    if let Some(file) = args
-        .up
-        .how
-        .tls
-        .files()
-        .find(|file| unit::is_hidden(file.as_ref()))
-    {
+    if let Some(file) = args.up.how.tls.files().find(|file| unit::is_hidden(file.as_ref())) {
         return Err(Failure::usage(format!("the service's sandbox hides {file}"))
             .next("move the certificate and key to /etc/stead, readable by the user `stead`"));
     }
     let binary =
         std::env::current_exe().map_err(|error| Failure::io("cannot locate this program", &error))?;
-    let program = if unit::is_hidden(&binary) {
-        Path::new(SYSTEM_BINARY)
-    } else {
-        &binary
-    };
+    let program = if unit::is_hidden(&binary) { Path::new(SYSTEM_BINARY) } else { &binary };
     let required = Requirements::of(&args.up.how.enable)?;
     let mut text = unit::render(program, options, data, &args.writable)?;
     if required.executable_memory {
         text = text.replace("\nMemoryDenyWriteExecute=yes", "\nMemoryDenyWriteExecute=no");
     }
     let was_root = unit::runs_as_root();
-    let (is_root, drop_in) = (
-        was_root || required.root,
-        (required.root && !was_root).then_some(unit::ROOT_DROP_IN_PATH),
-    );
+    let (is_root, drop_in) =
+        (was_root || required.root, (required.root && !was_root).then_some(unit::ROOT_DROP_IN_PATH));
     if args.dry_run {
         match global.json {
             true => output::json(
@@ -168,9 +154,7 @@ async fn install(
         }
         None => Ok(()),
     };
-    let code = apply
-        .await
-        .map_err(|failure| previous.restore(failure, drop_privileges))?;
+    let code = apply.await.map_err(|failure| previous.restore(failure, drop_privileges))?;
     report(global, args, data, code, &required);
     if let Some(message) = port_conflict {
         output::notice(format!("note: {message}"));
@@ -185,11 +169,7 @@ fn report(
     code: Option<String>,
     required: &Requirements,
 ) {
-    let user = if unit::runs_as_root() {
-        "root"
-    } else {
-        directories::USER
-    };
+    let user = if unit::runs_as_root() { "root" } else { directories::USER };
     if !global.json {
         output::line(format!(
             "Installed {}. The node runs as {user}, and its data directory is {}.",
@@ -198,18 +178,16 @@ fn report(
         ));
     }
     let (state, next) = match &code {
-        _ if args.no_start => (
-            "enabled",
-            "Start the node with:\n\n  sudo systemctl restart stead".to_owned(),
-        ),
+        _ if args.no_start => {
+            ("enabled", "Start the node with:\n\n  sudo systemctl restart stead".to_owned())
+        }
         Some(code) => (
             "waiting",
             format!("The node is waiting to join. On a member, run:\n\n  sudo stead approve {code}"),
         ),
-        None => (
-            "running",
-            "The node is running. Next:\n\n  sudo stead console\n  sudo stead status".to_owned(),
-        ),
+        None => {
+            ("running", "The node is running. Next:\n\n  sudo stead console\n  sudo stead status".to_owned())
+        }
     };
     match global.json {
         true => output::json(
@@ -232,10 +210,7 @@ fn uninstall(global: &Global, data: &Path) -> Result<(), Failure> {
     set_unit(None, false)?;
     match global.json {
         true => output::json(&json!({ "data": data, "state": "removed" })),
-        false => output::line(format!(
-            "Removed the service. Its data remains in {}.",
-            data.display()
-        )),
+        false => output::line(format!("Removed the service. Its data remains in {}.", data.display())),
     }
     Ok(())
 }
@@ -275,11 +250,7 @@ impl Previous {
         };
         failure.next(match restore() {
             Ok(()) => "the change to the service was undone; fix the cause and repeat the command".to_owned(),
-            Err(cause) => format!(
-                "check {}, which could not be restored: {}",
-                unit::PATH,
-                cause.message
-            ),
+            Err(cause) => format!("check {}, which could not be restored: {}", unit::PATH, cause.message),
         })
     }
 }
@@ -337,16 +308,9 @@ async fn start(global: &Global) -> Result<Option<String>, Failure> {
     let outcome = loop {
         tokio::time::sleep(Duration::from_millis(250)).await;
         let properties = execute("systemctl", &["show", UNIT])?;
-        let get = |name: &str| {
-            properties
-                .lines()
-                .find_map(|line| line.strip_prefix(name))
-                .unwrap_or_default()
-        };
-        match (
-            get("SubState="),
-            get("StatusText=").strip_prefix(service::WAITING),
-        ) {
+        let get =
+            |name: &str| properties.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
+        match (get("SubState="), get("StatusText=").strip_prefix(service::WAITING)) {
             // The old process is still stopping, or the job is queued behind the network.
             _ if !get("Job=").is_empty() && get("ExecMainPID=") == previous.trim() => {}
             ("running", _) => break Ok(None),
@@ -379,11 +343,7 @@ pub(super) fn execute(program: &str, arguments: &[&str]) -> Result<String, Failu
     })?;
     if !done.status.success() {
         let cause = String::from_utf8_lossy(&done.stderr);
-        return Err(error(format!(
-            "`{program} {}` failed: {}",
-            arguments.join(" "),
-            cause.trim()
-        )));
+        return Err(error(format!("`{program} {}` failed: {}", arguments.join(" "), cause.trim())));
     }
     Ok(String::from_utf8_lossy(&done.stdout).into_owned())
 }

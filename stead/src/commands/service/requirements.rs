@@ -24,9 +24,7 @@ impl Requirements {
                 Requirement::ExecutableMemory => all.executable_memory = true,
                 Requirement::Programs(programs) => all.programs.extend(programs),
                 other => {
-                    return Err(super::error(format!(
-                        "cannot provide {other:?} for module {module}"
-                    )));
+                    return Err(super::error(format!("cannot provide {other:?} for module {module}")));
                 }
             }
         }
@@ -34,10 +32,7 @@ impl Requirements {
     }
 
     pub fn missing_packages(&self) -> Vec<&'static str> {
-        let missing = self
-            .programs
-            .iter()
-            .filter(|(program, _)| programs::find(program).is_none());
+        let missing = self.programs.iter().filter(|(program, _)| programs::find(program).is_none());
         missing.map(|(_, package)| *package).collect()
     }
 
@@ -46,11 +41,8 @@ impl Requirements {
         let missing = self.missing_packages();
         if !missing.is_empty() && programs::find("apt-get").is_some() {
             output::notice(format!("Installing {}", missing.join(" ")));
-            let install = [
-                &["install", "--yes", "--no-install-recommends", "--no-remove"],
-                &missing[..],
-            ]
-            .concat();
+            let install =
+                [&["install", "--yes", "--no-install-recommends", "--no-remove"], &missing[..]].concat();
             // A new system has no package lists.
             if !apt(&install) && apt(&["update"]) {
                 apt(&install);
@@ -72,9 +64,5 @@ fn apt(arguments: &[&str]) -> bool {
         .args(arguments)
         .env("DEBIAN_FRONTEND", "noninteractive");
     // Standard output is reserved for the result.
-    command
-        .stdin(Stdio::null())
-        .stdout(std::io::stderr())
-        .status()
-        .is_ok_and(|status| status.success())
+    command.stdin(Stdio::null()).stdout(std::io::stderr()).status().is_ok_and(|status| status.success())
 }

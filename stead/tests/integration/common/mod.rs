@@ -12,19 +12,10 @@ use tempfile::TempDir;
 /// The built binary.
 pub fn stead() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_stead"));
-    for name in [
-        "STEAD_DATA",
-        "STEAD_SERVER",
-        "STEAD_ACCESS_KEY",
-        "STEAD_SECRET_KEY",
-        "RUST_LOG",
-    ] {
+    for name in ["STEAD_DATA", "STEAD_SERVER", "STEAD_ACCESS_KEY", "STEAD_SECRET_KEY", "RUST_LOG"] {
         command.env_remove(name);
     }
-    command
-        .env("USER", "ana")
-        .env_remove("SUDO_USER")
-        .stdin(Stdio::null());
+    command.env("USER", "ana").env_remove("SUDO_USER").stdin(Stdio::null());
     command
 }
 
@@ -35,9 +26,7 @@ pub struct Home {
 
 impl Home {
     pub fn new() -> Self {
-        Self {
-            temp: tempfile::tempdir().unwrap(),
-        }
+        Self { temp: tempfile::tempdir().unwrap() }
     }
 
     pub fn data(&self) -> PathBuf {
@@ -60,9 +49,7 @@ impl Home {
     pub fn command(&self, args: &[&str]) -> Command {
         let mut command = stead();
         command.arg("--data").arg(self.data()).args(args);
-        command
-            .env("XDG_STATE_HOME", self.path("state"))
-            .current_dir(self.temp.path());
+        command.env("XDG_STATE_HOME", self.path("state")).current_dir(self.temp.path());
         command
     }
 
@@ -73,11 +60,7 @@ impl Home {
     /// Runs a command that must succeed; answers what it printed.
     pub fn ok(&self, args: &[&str]) -> String {
         let output = self.run(args);
-        assert!(
-            output.status.success(),
-            "stead {args:?}: {}",
-            text(&output.stderr)
-        );
+        assert!(output.status.success(), "stead {args:?}: {}", text(&output.stderr));
         text(&output.stdout)
     }
 
@@ -90,11 +73,7 @@ impl Home {
     /// Runs a command that must fail; answers its exit code and what it said.
     pub fn fails(&self, args: &[&str]) -> (i32, String) {
         let output = self.run(args);
-        assert!(
-            !output.status.success(),
-            "stead {args:?} succeeded: {}",
-            text(&output.stdout)
-        );
+        assert!(!output.status.success(), "stead {args:?} succeeded: {}", text(&output.stdout));
         (output.status.code().unwrap(), text(&output.stderr))
     }
 
@@ -124,9 +103,7 @@ impl Home {
             .spawn()
             .unwrap();
         let mut line = String::new();
-        BufReader::new(child.stdout.take().unwrap())
-            .read_line(&mut line)
-            .unwrap();
+        BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
         let log = || std::fs::read_to_string(self.path("node.log")).unwrap();
         let ready =
             serde_json::from_str(&line).unwrap_or_else(|e| panic!("not ready: {e}: {line:?}\n{}", log()));
@@ -151,11 +128,7 @@ impl Node {
 
     /// `kill -SIGNAL` by the system's own tool.
     pub fn signal(&self, signal: &str) {
-        let status = Command::new("kill")
-            .arg(signal)
-            .arg(self.pid().to_string())
-            .status()
-            .unwrap();
+        let status = Command::new("kill").arg(signal).arg(self.pid().to_string()).status().unwrap();
         assert!(status.success());
     }
 
@@ -203,10 +176,7 @@ pub fn noise(length: usize) -> Vec<u8> {
         state ^= state << 17;
         state.to_le_bytes()
     };
-    let mut bytes: Vec<u8> = std::iter::repeat_with(next)
-        .take(length.div_ceil(8))
-        .flatten()
-        .collect();
+    let mut bytes: Vec<u8> = std::iter::repeat_with(next).take(length.div_ceil(8)).flatten().collect();
     bytes.truncate(length);
     bytes
 }

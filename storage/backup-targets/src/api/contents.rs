@@ -68,17 +68,22 @@ struct BackupFolder {
     next: Option<String>,
 }
 
-#[rustfmt::skip]
 pub fn routes() -> [Endpoint; 4] {
     let (tag, files) = ("backup", "/api/v1/backup/targets/{name}/snapshots/{number}/files");
     [
         get("/api/v1/backup/targets/{name}/snapshots", tag, "Lists the snapshots in a target", snapshots)
             .json::<Vec<Report>>(),
-        get("/api/v1/backup/targets/{name}/snapshots/{number}", tag, "Lists what a snapshot holds", resources)
-            .json::<Vec<BackupResource>>(),
+        get(
+            "/api/v1/backup/targets/{name}/snapshots/{number}",
+            tag,
+            "Lists what a snapshot holds",
+            resources,
+        )
+        .json::<Vec<BackupResource>>(),
         get(files, tag, "Lists a folder in a snapshot", folder).query::<FolderQuery>().json::<BackupFolder>(),
         post(files, tag, "Restores a file or folder into its bucket", restore_files)
-            .takes::<RestoreFiles>().steps::<FilesRestored>(),
+            .takes::<RestoreFiles>()
+            .steps::<FilesRestored>(),
     ]
 }
 
@@ -103,11 +108,7 @@ async fn browse(
         let _ = tokio::time::timeout(CACHE_TIME, replaced).await;
         THREADS.run(move || drop(owned)).await;
     });
-    *cache = Some(Cached {
-        key,
-        snapshot: Arc::downgrade(&snapshot),
-        _keep_open: keep_open,
-    });
+    *cache = Some(Cached { key, snapshot: Arc::downgrade(&snapshot), _keep_open: keep_open });
     Ok(snapshot)
 }
 
@@ -117,14 +118,8 @@ async fn snapshots(
 ) -> Result<Json<Vec<Report>>> {
     let mut reports = Vec::new();
     for (kit, last) in backups.kits_with_snapshots(&name).map_err(error)? {
-        let repository = kit
-            .read(Purpose::Use, backups.host.tasks())
-            .await
-            .map_err(error)?;
-        let listed = THREADS
-            .run(move || Report::list(&repository))
-            .await
-            .map_err(error)?;
+        let repository = kit.read(Purpose::Use, backups.host.tasks()).await.map_err(error)?;
+        let listed = THREADS.run(move || Report::list(&repository)).await.map_err(error)?;
         // A job that the replacement interrupted may have used a number of the next kit.
         reports.extend(listed.into_iter().filter(|report| report.number() <= last));
     }
@@ -155,23 +150,14 @@ async fn folder(
     Service(backups): Service<Backups>,
     caller: Caller,
     Path((name, number)): Path<(String, u64)>,
-    Query(FolderQuery {
-        bucket,
-        prefix,
-        after,
-    }): Query<FolderQuery>,
+    Query(FolderQuery { bucket, prefix, after }): Query<FolderQuery>,
 ) -> Result<Json<BackupFolder>> {
     let snapshot = browse(&backups, &caller, name, number).await?;
     let names = snapshot.0.replayed.main.context.views.names()?;
     if names.bucket(&bucket)?.is_none() {
         return Err(not_found(format!("snapshot {number} has no bucket {bucket:.80}")));
     }
-    let query = ListQuery {
-        prefix,
-        after,
-        delimiter: Some("/".into()),
-        max: PAGE,
-    };
+    let query = ListQuery { prefix, after, delimiter: Some("/".into()), max: PAGE };
     let page = names.list(&bucket, &query)?;
     let files = page.objects.into_iter().filter(|(key, _)| !key.ends_with('/'));
     let files = files.map(|(key, record)| BackupFile {
@@ -179,11 +165,7 @@ async fn folder(
         size_bytes: record.size,
         modified: record.at.to_string(),
     });
-    Ok(Json(BackupFolder {
-        folders: page.prefixes,
-        files: files.collect(),
-        next: page.next,
-    }))
+    Ok(Json(BackupFolder { folders: page.prefixes, files: files.collect(), next: page.next }))
 }
 
 async fn restore_files(

@@ -25,16 +25,17 @@ pub struct OldKitRequest {
     pub snapshot: Option<u64>,
 }
 
-#[rustfmt::skip]
 pub fn routes() -> [Endpoint; 3] {
     let tag = "backup";
     [
         post("/api/v1/backup/replace-kit", tag, "Gives every target a new key and recovery kit", replace)
             .json::<KitsReplaced>(),
         post("/api/v1/backup/targets/{name}/old-kit", tag, "A replaced recovery kit; always logged", old_kit)
-            .takes::<OldKitRequest>().json::<RecoveryKit>(),
+            .takes::<OldKitRequest>()
+            .json::<RecoveryKit>(),
         post("/api/v1/backup/targets/{name}/revoke-kit", tag, "Deletes the snapshots of old kits", revoke)
-            .takes::<RecoveryKit>().steps::<KitsRevoked>(),
+            .takes::<RecoveryKit>()
+            .steps::<KitsRevoked>(),
     ]
 }
 
@@ -51,27 +52,15 @@ async fn old_kit(
 ) -> Result<Json<RecoveryKit>, ApiError> {
     let (target, current) = backups.target(&name).map_err(error)?;
     let newest = target.old_kits.last().map(|old| old.last_snapshot);
-    let Some(old) = request
-        .snapshot
-        .or(newest)
-        .and_then(|number| target.old_kit_of(number))
-    else {
+    let Some(old) = request.snapshot.or(newest).and_then(|number| target.old_kit_of(number)) else {
         let which = request.snapshot.map(|number| format!(" for snapshot {number}"));
         let message = format!("target {name} has no old kit{}", which.unwrap_or_default());
-        return Err(invalid(
-            message,
-            &format!("`stead backup kit {name}` prints the current kit"),
-        )
-        .into());
+        return Err(invalid(message, &format!("`stead backup kit {name}` prints the current kit")).into());
     };
     let kit = backups.old_kit(old, &current).map_err(error)?;
-    backups
-        .append(&caller, &subject("kit", &name), None, &OldKitPrinted {})
-        .await?;
+    backups.append(&caller, &subject("kit", &name), None, &OldKitPrinted {}).await?;
     let label = format!("{name} (replaced; snapshots up to {})", old.last_snapshot);
-    Ok(Json(RecoveryKit {
-        kit: kit.print(&label),
-    }))
+    Ok(Json(RecoveryKit { kit: kit.print(&label) }))
 }
 
 async fn revoke(
@@ -86,8 +75,6 @@ async fn revoke(
         let task = tasks.spawn(TaskKind::Background, "backup-revoke", async move {
             backups.revoke_kits(&caller, &name, &saved, progress).await
         });
-        task.await
-            .map_err(|_| Failure::new(codes::NOT_RUNNING, "the node is stopping"))?
-            .map_err(error)
+        task.await.map_err(|_| Failure::new(codes::NOT_RUNNING, "the node is stopping"))?.map_err(error)
     }))
 }

@@ -34,10 +34,7 @@ impl Content {
 
     /// The storage class of an object in the backup, if this cluster has it too.
     pub fn class_of(&self, record: &ObjectRecord) -> Option<String> {
-        let (class, stores) = (
-            self.backup.stores.as_ref()?.class_of(record.seq)?,
-            self.context.stores()?,
-        );
+        let (class, stores) = (self.backup.stores.as_ref()?.class_of(record.seq)?, self.context.stores()?);
         stores.has_class(&class).then_some(class)
     }
 
@@ -52,10 +49,7 @@ impl Content {
         }
         // An extent tree has many slices of one block.
         let mut copied = HashSet::new();
-        let (mut rekey, class) = (
-            rekey.map(|rekey| (rekey, DagBuilder::new())),
-            self.class_of(record),
-        );
+        let (mut rekey, class) = (rekey.map(|rekey| (rekey, DagBuilder::new())), self.class_of(record));
         let (mut stack, mut parents): (Vec<Cid>, _) = (Vec::from_iter(record.cid), Vec::new());
         while let Some(cid) = stack.pop() {
             if let Some(bytes) = ipld::inline(&cid) {
@@ -152,10 +146,7 @@ impl Content {
             return Ok(Some(Block::raw(bytes::Bytes::new())));
         }
         let backup = backup.clone();
-        match crate::jobs::THREADS
-            .run(move || Restore::read(&backup, cid))
-            .await
-        {
+        match crate::jobs::THREADS.run(move || Restore::read(&backup, cid)).await {
             Err(error) if error.body.code == BACKUP_DAMAGED.to_string() => Ok(None),
             block => block.map(Some),
         }
@@ -170,9 +161,8 @@ impl Content {
                 (Some(stores), Some(class)) => stores.upload_to_class(class)?,
             }),
         };
-        let Some(upload) = upload
-            .as_mut()
-            .filter(|_| block.cid.codec() == cids::RAW && !block.bytes.is_empty())
+        let Some(upload) =
+            upload.as_mut().filter(|_| block.cid.codec() == cids::RAW && !block.bytes.is_empty())
         else {
             return Ok(self.writer.write(block).await?);
         };

@@ -61,10 +61,7 @@ impl BucketRestore<'_> {
             return Err(not_found(format!("bucket {} does not exist", self.into))
                 .next("restore the whole bucket, or create it first"));
         }
-        let (names, is_folder) = (
-            self.backup.context.views.names()?,
-            path.is_empty() || path.ends_with('/'),
-        );
+        let (names, is_folder) = (self.backup.context.views.names()?, path.is_empty() || path.ends_with('/'));
         let (mut report, mut batch) = (FilesRestored::default(), self.batch());
         let last_existing = views.names()?.position()?;
         // A node that embeds Stead may lack the module.
@@ -84,22 +81,15 @@ impl BucketRestore<'_> {
         };
         loop {
             let page = names.list(self.bucket, &query)?;
-            for (key, record) in page
-                .objects
-                .into_iter()
-                .filter(|(key, _)| is_folder || key == path)
-            {
+            for (key, record) in page.objects.into_iter().filter(|(key, _)| is_folder || key == path) {
                 // The first match proves that the snapshot has the path.
                 if report.is_empty() {
                     self.add_parents(request, &mut batch, &mut report).await?;
                 }
                 let current = views.names()?.object(self.into, &key)?;
-                let expect = self
-                    .compare_and_repair(&key, &record, current, request, &mut report)
-                    .await?;
+                let expect = self.compare_and_repair(&key, &record, current, request, &mut report).await?;
                 if let Some(expect) = expect.filter(|_| !request.dry_run) {
-                    self.add_versions(&key, vec![record], expect, &mut batch, &mut report.written)
-                        .await?;
+                    self.add_versions(&key, vec![record], expect, &mut batch, &mut report.written).await?;
                 }
             }
             query.after = page.next.filter(|_| is_folder);
@@ -114,7 +104,7 @@ impl BucketRestore<'_> {
                 false => "end a folder with a slash, or choose another snapshot",
             };
             return Err(
-                not_found(format!("snapshot {snapshot} has no {}/{path:.200}", self.bucket)).next(next),
+                not_found(format!("snapshot {snapshot} has no {}/{path:.200}", self.bucket)).next(next)
             );
         }
         self.commit(batch).await?;
@@ -122,10 +112,7 @@ impl BucketRestore<'_> {
             && report.written.restored > 1
         {
             let source = (&self.backup.context, self.bucket);
-            share
-                .restore_links_from(source, last_existing)
-                .await
-                .map_err(Failure::from)?;
+            share.restore_links_from(source, last_existing).await.map_err(Failure::from)?;
         }
         report.written.snapshot = snapshot;
         Ok(report)
@@ -164,8 +151,7 @@ impl BucketRestore<'_> {
             };
             report.missing += 1;
             if !request.dry_run {
-                self.add_versions(&folder, vec![saved], Expect::Absent, batch, &mut report.written)
-                    .await?;
+                self.add_versions(&folder, vec![saved], Expect::Absent, batch, &mut report.written).await?;
             }
         }
         Ok(())

@@ -69,11 +69,7 @@ impl BucketRestore<'_> {
                 links = remote_links(context, cid).await?;
             }
             if links.is_none() && dry_run {
-                return Ok(if is_saved {
-                    Condition::Repaired
-                } else {
-                    Condition::NotInBackup
-                });
+                return Ok(if is_saved { Condition::Repaired } else { Condition::NotInBackup });
             }
             if links.is_none() {
                 let block = Content::read(&self.backup, cid).await?;

@@ -46,10 +46,7 @@ impl RestoreFilesArgs {
             Some(number) => number,
             None => Self::newest_snapshot(global, &target).await?,
         };
-        let route = url(&target)
-            .segment("snapshots")
-            .segment(&snapshot.to_string())
-            .segment("files");
+        let route = url(&target).segment("snapshots").segment(&snapshot.to_string()).segment("files");
         let action = if self.dry_run { "comparing" } else { "restoring" };
         let report: FilesRestored = steps(global, action, route, &request).await?;
         output::report(global, &report, |report| self.print(report));
@@ -60,11 +57,8 @@ impl RestoreFilesArgs {
         let client = find(global, Needs::Node).await?;
         let snapshots: Vec<Report> = client.get(url(target).segment("snapshots")).await?;
         snapshots.iter().map(Report::number).max().ok_or_else(|| {
-            Failure::new(
-                stead_module::codes::INVALID,
-                format!("target {target} has no snapshot"),
-            )
-            .next("run `stead backup target list`, and choose a target that has a backup")
+            Failure::new(stead_module::codes::INVALID, format!("target {target} has no snapshot"))
+                .next("run `stead backup target list`, and choose a target that has a backup")
         })
     }
 
@@ -83,10 +77,7 @@ impl RestoreFilesArgs {
         }
         if self.dry_run {
             let replaced = if self.replace { report.changed } else { 0 };
-            output::line(format_args!(
-                "would restore {}",
-                count(report.missing + replaced, "item")
-            ));
+            output::line(format_args!("would restore {}", count(report.missing + replaced, "item")));
         } else {
             output::line(format_args!(
                 "restored {} ({})",

@@ -55,11 +55,9 @@ impl Report {
         let report = |number| {
             let snapshot = repository.snapshot(number);
             match snapshot.and_then(|snapshot| Ok(Self::new(&snapshot, check(&snapshot)?))) {
-                Err(BackupError::Damaged(reason)) => Ok(Self {
-                    snapshot: number,
-                    error: Some(reason),
-                    ..Self::default()
-                }),
+                Err(BackupError::Damaged(reason)) => {
+                    Ok(Self { snapshot: number, error: Some(reason), ..Self::default() })
+                }
                 other => other,
             }
         };
@@ -70,11 +68,7 @@ impl Report {
     pub fn list(repository: &Repository) -> Result<Vec<Self>, BackupError> {
         Self::all(repository, repository.numbers()?, |snapshot| {
             // A later backup may have supplied the blocks that an incomplete snapshot lacked.
-            if snapshot.complete {
-                Ok(Default::default())
-            } else {
-                repository.find_missing(snapshot)
-            }
+            if snapshot.complete { Ok(Default::default()) } else { repository.find_missing(snapshot) }
         })
     }
 
@@ -89,10 +83,7 @@ impl Report {
             output::line(format_args!("  missing or damaged: {name:?}"));
         }
         if self.missing.len() > SHOWN {
-            output::line(format_args!(
-                "  and {} more; --json lists all",
-                self.missing.len() - SHOWN
-            ));
+            output::line(format_args!("  and {} more; --json lists all", self.missing.len() - SHOWN));
         }
     }
 
@@ -103,11 +94,7 @@ impl Report {
             return output::json(&self);
         }
         self.print(action);
-        output::line(format_args!(
-            "copied {}, {}",
-            count(copied.blocks, "block"),
-            size(copied.bytes)
-        ));
+        output::line(format_args!("copied {}, {}", count(copied.blocks, "block"), size(copied.bytes)));
     }
 }
 
@@ -123,10 +110,7 @@ pub(super) fn table(reports: &[Report]) -> Table {
         table.row([
             report.snapshot.to_string(),
             report.created.map(moment).unwrap_or_default(),
-            report
-                .position
-                .map(|position| position.to_string())
-                .unwrap_or_default(),
+            report.position.map(|position| position.to_string()).unwrap_or_default(),
             report.error.as_deref().unwrap_or(note).to_owned(),
         ]);
     }

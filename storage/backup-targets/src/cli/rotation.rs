@@ -54,10 +54,8 @@ impl KitCommand {
     pub async fn run(self, global: &Global) -> Result<(), Failure> {
         match self {
             Self::ReplaceKit => {
-                let (client, url) = (
-                    find(global, Needs::Node).await?,
-                    Url::new("/api/v1/backup/replace-kit"),
-                );
+                let (client, url) =
+                    (find(global, Needs::Node).await?, Url::new("/api/v1/backup/replace-kit"));
                 let replaced: KitsReplaced = client.post(url, &json!({})).await?;
                 output::report(global, replaced, print_replaced);
             }
@@ -83,9 +81,7 @@ fn print_replaced(replaced: KitsReplaced) {
         output::line(format_args!("backup target {name} has a new kit; next:"));
         output::line(format_args!("  stead backup kit {name} > new-kit-{name}.txt"));
         output::line(format_args!("  stead backup create --target {name}"));
-        output::line(format_args!(
-            "  stead backup revoke-kit {name} --kit new-kit-{name}.txt"
-        ));
+        output::line(format_args!("  stead backup revoke-kit {name} --kit new-kit-{name}.txt"));
     }
     output::line("Keep the old kits until then: only they read the existing snapshots.");
     output::line("If a kit has leaked, also change its storage credentials before you print the new one.");

@@ -92,10 +92,7 @@ Send the invitation privately. It works once, within seven days.")]
         retention: Option<Period>,
     },
     /// Revoke a friend's access and delete their backups
-    #[command(
-        visible_alias = "rm",
-        after_help = "Example:\n  stead friend remove anna --force"
-    )]
+    #[command(visible_alias = "rm", after_help = "Example:\n  stead friend remove anna --force")]
     Remove {
         /// The friend
         name: String,
@@ -109,10 +106,7 @@ impl GrantArgs {
     fn with(self, quota: Size, renew: bool) -> Invite {
         Invite {
             renew,
-            offer: Offer {
-                quota_bytes: quota.0,
-                retention_secs: self.retention.0,
-            },
+            offer: Offer { quota_bytes: quota.0, retention_secs: self.retention.0 },
             addresses: self.address,
         }
     }
@@ -122,15 +116,9 @@ pub async fn run(global: &Global, Command::Friend(action): Command) -> Result<u8
     let client = find(global, Needs::Node).await?;
     let url = |name: &str| Url::new("/api/v1/friends").segment(name);
     let (value, text) = match action {
-        Action::Invite {
-            name,
-            quota,
-            renew,
-            grant,
-        } => {
-            let invited: Invited = client
-                .post(url(&name).segment("invite"), &grant.with(quota, renew))
-                .await?;
+        Action::Invite { name, quota, renew, grant } => {
+            let invited: Invited =
+                client.post(url(&name).segment("invite"), &grant.with(quota, renew)).await?;
             if invited.loopback_only {
                 output::notice(
                     "warning: other machines cannot reach this node; set mesh.listen or mesh.relay, restart it, and invite again",
@@ -138,19 +126,8 @@ pub async fn run(global: &Global, Command::Friend(action): Command) -> Result<u8
             }
             (json!(invited), invited.invitation)
         }
-        Action::Accept {
-            invitation,
-            name,
-            quota,
-            renew,
-            grant,
-            schedule,
-        } => {
-            let invitation = if invitation.0 == "-" {
-                Secret::from_stdin("invitation")?
-            } else {
-                invitation
-            };
+        Action::Accept { invitation, name, quota, renew, grant, schedule } => {
+            let invitation = if invitation.0 == "-" { Secret::from_stdin("invitation")? } else { invitation };
             let request = AcceptInvitation {
                 invitation: invitation.0,
                 grant: quota.map(|quota| grant.with(quota, false)),
@@ -164,29 +141,17 @@ pub async fn run(global: &Global, Command::Friend(action): Command) -> Result<u8
             );
             (json!({ "target": name, "offer": offer }), text)
         }
-        Action::Set {
-            name,
-            quota,
-            retention,
-        } => {
+        Action::Set { name, quota, retention } => {
             let options = FriendOptions {
                 quota_bytes: quota.map(|quota| quota.0),
                 retention_secs: retention.map(|period| period.0),
             };
             client.put(url(&name), &options).await?;
-            (
-                json!({ "friend": name, "changed": true }),
-                format!("friend {name} changed"),
-            )
+            (json!({ "friend": name, "changed": true }), format!("friend {name} changed"))
         }
         Action::Remove { name, force } => {
-            client
-                .call(Method::DELETE, url(&name).with("force", &force.to_string()))
-                .await?;
-            (
-                json!({ "friend": name, "removed": true }),
-                format!("friend {name} removed"),
-            )
+            client.call(Method::DELETE, url(&name).with("force", &force.to_string())).await?;
+            (json!({ "friend": name, "removed": true }), format!("friend {name} removed"))
         }
         Action::List => return Ok(list(global, client.get(Url::new("/api/v1/friends")).await?)),
     };
@@ -206,14 +171,7 @@ fn list(global: &Global, friends: Vec<Friend>) -> u8 {
     let columns = ["FRIEND", "STATE", "USED", "QUOTA", "RETENTION", "NODE"].map(|name| (name, Align::Left));
     let mut table =
         Table::new(&columns).or("this cluster stores no friend's backups; see `stead friend invite --help`");
-    for Friend {
-        name,
-        node,
-        state,
-        offer,
-        used_bytes,
-    } in friends
-    {
+    for Friend { name, node, state, offer, used_bytes } in friends {
         table.row([
             name,
             state,

@@ -32,12 +32,7 @@ fn unexpected() -> StorageError {
 
 impl FriendStorage {
     pub fn new(address: Address, deleted: bool, tasks: Tasks) -> Self {
-        Self {
-            address,
-            deleted,
-            tasks,
-            guest: Mutex::default(),
-        }
+        Self { address, deleted, tasks, guest: Mutex::default() }
     }
 
     async fn connect(&self) -> io::Result<Arc<Guest>> {
@@ -54,10 +49,7 @@ impl FriendStorage {
         if addresses.is_empty() && self.address.relay.is_none() {
             return Err(io::Error::other("its address is not a HOST:PORT that resolves"));
         }
-        let host = Ticket {
-            node: NodeId::from_public_key(&self.address.node),
-            addresses,
-        };
+        let host = Ticket { node: NodeId::from_public_key(&self.address.node), addresses };
         Ok(guest
             .insert(Guest::connect(&host, self.address.relay.as_ref(), self.tasks.clone()).await?)
             .clone())
@@ -89,11 +81,8 @@ impl FriendStorage {
             let guest = self.connect().await;
             let guest =
                 guest.map_err(|error| StorageError::Failed(format!("cannot reach the friend: {error}")))?;
-            match timeout(
-                timeout_for(MAX_OBJECT_BYTES),
-                self.exchange(&guest, &request, object.as_ref()),
-            )
-            .await
+            match timeout(timeout_for(MAX_OBJECT_BYTES), self.exchange(&guest, &request, object.as_ref()))
+                .await
             {
                 Ok(Ok(response)) => break response,
                 Ok(Err(_)) if attempts.next().is_some() => {}
@@ -116,9 +105,7 @@ impl FriendStorage {
     }
 
     pub(super) async fn call(&self, request: Request, object: Option<Bytes>) -> Result<(), StorageError> {
-        matches!(self.request(request, object).await?, Response::Done)
-            .then_some(())
-            .ok_or_else(unexpected)
+        matches!(self.request(request, object).await?, Response::Done).then_some(()).ok_or_else(unexpected)
     }
 }
 
@@ -130,17 +117,7 @@ impl Storage for FriendStorage {
 
     async fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, StorageError> {
         let range = range.map(|range| (range.start, range.end));
-        match self
-            .request(
-                Request::Get {
-                    name: name.into(),
-                    range,
-                    deleted: self.deleted,
-                },
-                None,
-            )
-            .await?
-        {
+        match self.request(Request::Get { name: name.into(), range, deleted: self.deleted }, None).await? {
             Response::Object(bytes) => Ok(bytes),
             _ => Err(unexpected()),
         }
@@ -154,17 +131,7 @@ impl Storage for FriendStorage {
         let mut names: Vec<String> = Vec::new();
         while names.len() < MAX_NAMES {
             let (directory, after) = (directory.to_owned(), names.last().cloned().unwrap_or_default());
-            match self
-                .request(
-                    Request::List {
-                        directory,
-                        after,
-                        deleted: self.deleted,
-                    },
-                    None,
-                )
-                .await?
-            {
+            match self.request(Request::List { directory, after, deleted: self.deleted }, None).await? {
                 Response::Names(page) if page.is_empty() => return Ok(names),
                 Response::Names(page) if page.iter().all(|name| super::files::is_name(name)) => {
                     names.extend(page)

@@ -56,9 +56,8 @@ fn refuse(why: impl Into<String>) -> io::Error {
 
 /// The places of an object: live and deleted.
 fn paths(home: &Path, name: &str) -> io::Result<[PathBuf; 2]> {
-    let parts = name
-        .split_once('/')
-        .filter(|(directory, name)| DIRECTORIES.contains(directory) && is_name(name));
+    let parts =
+        name.split_once('/').filter(|(directory, name)| DIRECTORIES.contains(directory) && is_name(name));
     parts
         .map(|_| [home.join(name), home.join(DELETED).join(name)])
         .ok_or_else(|| refuse("invalid object name"))
@@ -75,10 +74,7 @@ fn entries(directory: &Path) -> io::Result<Vec<fs::DirEntry>> {
 fn rename(home: &Path, from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to.with_file_name(""))?;
     fs::rename(from, to)?;
-    let mut parents = to
-        .ancestors()
-        .skip(1)
-        .take_while(|parent| parent.starts_with(home));
+    let mut parents = to.ancestors().skip(1).take_while(|parent| parent.starts_with(home));
     parents.try_for_each(|parent| File::open(parent)?.sync_all())
 }
 
@@ -90,8 +86,7 @@ fn read(paths: &[PathBuf], (start, end): (u64, u64)) -> io::Result<Option<Bytes>
         };
         let mut bytes = Vec::new();
         file.seek(SeekFrom::Start(start))?;
-        file.take(end.saturating_sub(start).min(MAX_OBJECT_BYTES as u64))
-            .read_to_end(&mut bytes)?;
+        file.take(end.saturating_sub(start).min(MAX_OBJECT_BYTES as u64)).read_to_end(&mut bytes)?;
         return Ok(Some(bytes.into()));
     }
     Ok(None)
@@ -110,11 +105,7 @@ impl Hosting {
 
     pub fn health(&self) -> Option<Check> {
         let (problem, next) = self.problem.lock().clone()?;
-        Some(health::warn(
-            "friends",
-            format!("cannot serve the backups of friends: {problem}"),
-            next,
-        ))
+        Some(health::warn("friends", format!("cannot serve the backups of friends: {problem}"), next))
     }
 
     /// Fails unless the largest object fits.
@@ -156,17 +147,12 @@ impl Hosting {
 
     fn expire_and_count(&self, home: &Path, grant: &Grant) -> io::Result<u64> {
         let mut used = 0;
-        for (directory, is_deleted) in DIRECTORIES
-            .into_iter()
-            .flat_map(|directory| [(directory, true), (directory, false)])
+        for (directory, is_deleted) in
+            DIRECTORIES.into_iter().flat_map(|directory| [(directory, true), (directory, false)])
         {
             for entry in entries(&home.join(if is_deleted { DELETED } else { "" }).join(directory))? {
                 let metadata = entry.metadata()?;
-                let micros = metadata
-                    .modified()?
-                    .duration_since(UNIX_EPOCH)
-                    .unwrap_or_default()
-                    .as_micros();
+                let micros = metadata.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
                 let deleted_at = self.context.corrected(Timestamp::from_micros(micros as i64));
                 match is_deleted
                     && deleted_at.plus_secs(grant.retention_secs as i64) <= self.context.retention_now()
@@ -180,9 +166,7 @@ impl Hosting {
     }
 
     pub async fn purge(&self, directory: String) -> Result<(), String> {
-        let home = self
-            .root
-            .join(Path::new(&directory).file_name().ok_or("invalid directory")?);
+        let home = self.root.join(Path::new(&directory).file_name().ok_or("invalid directory")?);
         let purge = move || match fs::remove_dir_all(&home) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
                 Err(format!("cannot delete {}: {error}", home.display()))
@@ -195,33 +179,26 @@ impl Hosting {
     /// Serves a request for objects. The guest learns nothing about this node's files from an error.
     pub(super) async fn serve(&self, grant: Grant, request: Request, object: Bytes) -> Response {
         let this = self.clone();
-        THREADS
-            .run(move || this.apply(&grant, request, &object))
-            .await
-            .unwrap_or_else(|error| match error.kind() {
+        THREADS.run(move || this.apply(&grant, request, &object)).await.unwrap_or_else(|error| {
+            match error.kind() {
                 ErrorKind::InvalidInput => Response::Refused(error.to_string()),
                 kind => {
                     tracing::warn!(%error, "cannot serve a friend's request");
                     Response::Refused(format!("its disk reports an error: {kind}"))
                 }
-            })
+            }
+        })
     }
 
     fn apply(&self, grant: &Grant, request: Request, object: &[u8]) -> io::Result<Response> {
         let home = self.home(grant, false)?;
         match request {
             Request::Get { name, range, deleted } => {
-                let found = read(
-                    &paths(&home, &name)?[..1 + usize::from(deleted)],
-                    range.unwrap_or((0, u64::MAX)),
-                )?;
+                let found =
+                    read(&paths(&home, &name)?[..1 + usize::from(deleted)], range.unwrap_or((0, u64::MAX)))?;
                 return Ok(found.map_or(Response::NotFound, Response::Object));
             }
-            Request::List {
-                directory,
-                after,
-                deleted,
-            } => {
+            Request::List { directory, after, deleted } => {
                 let mut names = BTreeSet::new();
                 for path in &paths(&home, &format!("{directory}/0"))?[..1 + usize::from(deleted)] {
                     let found = entries(&path.with_file_name(""))?
@@ -257,10 +234,7 @@ impl Hosting {
             _ => return Err(refuse(format!("{name} already exists"))),
         }
         let bytes = (object.len() as u64).max(MIN_FILE_BYTES);
-        let known = usage
-            .get(&grant.directory)
-            .copied()
-            .filter(|used| used + bytes <= grant.quota);
+        let known = usage.get(&grant.directory).copied().filter(|used| used + bytes <= grant.quota);
         let used = known.map_or_else(|| self.expire_and_count(home, grant), Ok)?;
         if used + bytes > grant.quota {
             return Err(refuse(format!(

@@ -90,10 +90,7 @@ impl Backups {
             ));
         }
         if old.is_none() && self.grants()?.len() >= MAX_ENTRIES {
-            return Err(invalid(
-                format!("the limit of {MAX_ENTRIES} friends is reached"),
-                "remove one",
-            ));
+            return Err(invalid(format!("the limit of {MAX_ENTRIES} friends is reached"), "remove one"));
         }
         let grant = Grant {
             renewed: old.as_ref().is_some_and(Grant::has_files),
@@ -110,14 +107,9 @@ impl Backups {
         let (ticket, relay) = self.listen().await?;
         let prepared = self.hosting.maintain(grant.clone(), true).await;
         prepared.map_err(|error| Failure::io("cannot prepare the friend's directory", &error))?;
-        self.append(caller, &subject, Some(tables.revision(&subject)?), &grant)
-            .await?;
+        self.append(caller, &subject, Some(tables.revision(&subject)?), &grant).await?;
         let own = ticket.addresses.iter().take(4).map(ToString::to_string).collect();
-        let hosts = if invite.addresses.is_empty() {
-            own
-        } else {
-            invite.addresses
-        };
+        let hosts = if invite.addresses.is_empty() { own } else { invite.addresses };
         Ok(Address {
             node: ticket.node.public_key().unwrap_or_default().into(),
             hosts,
@@ -135,9 +127,7 @@ impl Backups {
         invite: Invite,
     ) -> Result<(String, Address), Failure> {
         let offer = invite.offer;
-        let address = self
-            .grant(caller, name, invite, self.host.context().rng.bytes(), false)
-            .await?;
+        let address = self.grant(caller, name, invite, self.host.context().rng.bytes(), false).await?;
         Ok((Invitation(address.clone(), offer).to_string(), address))
     }
 
@@ -149,12 +139,7 @@ impl Backups {
         name: &str,
         request: AcceptInvitation,
     ) -> Result<Offer, Failure> {
-        let AcceptInvitation {
-            invitation,
-            grant: back,
-            schedule,
-            renew,
-        } = request;
+        let AcceptInvitation { invitation, grant: back, schedule, renew } = request;
         let (Invitation(invited, offer), context) = (invitation.parse()?, self.host.context());
         // A bad schedule must not use the invitation up.
         let schedule = self.resolve(name, schedule)?;
@@ -170,14 +155,7 @@ impl Backups {
             }
         }
         let host = stead_event::NodeId::from_public_key(&invited.node);
-        if self
-            .host
-            .cluster()
-            .nodes()
-            .await
-            .iter()
-            .any(|member| member.node == host)
-        {
+        if self.host.cluster().nodes().await.iter().any(|member| member.node == host) {
             return Err(invalid(
                 "the invitation is from this cluster",
                 "run `stead friend accept` on your friend's cluster",
@@ -203,11 +181,7 @@ impl Backups {
         let connect = |address: &Address| FriendStorage::new(address.clone(), false, context.tasks.clone());
         let failed = |error| {
             let next = "ask your friend to check `stead friend list`, mesh.listen and mesh.relay, or for a new invitation";
-            Failure::new(
-                crate::TARGET_FAILED.code,
-                format!("cannot use the {invited}: {error}"),
-            )
-            .next(next)
+            Failure::new(crate::TARGET_FAILED.code, format!("cannot use the {invited}: {error}")).next(next)
         };
         let friend = connect(&invited);
         match friend.call(Request::Hello, None).await {
@@ -215,26 +189,16 @@ impl Backups {
                 let granted = back.map(|back| self.grant(caller, name, back, derive("friend-grant"), true));
                 let offer = futures::future::OptionFuture::from(granted).await.transpose()?;
                 friend
-                    .call(
-                        Request::Accept {
-                            token_hash: token_hash(&lasting.token),
-                            offer,
-                        },
-                        None,
-                    )
+                    .call(Request::Accept { token_hash: token_hash(&lasting.token), offer }, None)
                     .await
                     .map_err(failed)?;
             }
-            Err(error) => connect(&lasting)
-                .call(Request::Hello, None)
-                .await
-                .map_err(|_| failed(error))?,
+            Err(error) => connect(&lasting).call(Request::Hello, None).await.map_err(|_| failed(error))?,
         }
         let destination = Destination::Friend(lasting);
         match existing {
             Some((target, Kit(key, _))) => {
-                self.save_target(caller, name, &Kit(key, destination), target.schedule, false)
-                    .await?
+                self.save_target(caller, name, &Kit(key, destination), target.schedule, false).await?
             }
             None => self.add_target(caller, name, destination, schedule).await?,
         }
@@ -249,27 +213,15 @@ impl Backups {
         retention: Option<u64>,
     ) -> Result<(), Failure> {
         let (tables, subject) = (self.tables()?, subject("friend", name));
-        let grant = tables
-            .get(&GRANTS, name)?
-            .ok_or_else(|| not_found("friend", name))?;
-        let (quota, retention_secs) = (
-            quota.unwrap_or(grant.quota),
-            retention.unwrap_or(grant.retention_secs),
-        );
-        Offer {
-            quota_bytes: quota,
-            retention_secs,
-        }
-        .check()?;
+        let grant = tables.get(&GRANTS, name)?.ok_or_else(|| not_found("friend", name))?;
+        let (quota, retention_secs) =
+            (quota.unwrap_or(grant.quota), retention.unwrap_or(grant.retention_secs));
+        Offer { quota_bytes: quota, retention_secs }.check()?;
         self.append(
             caller,
             &subject,
             Some(tables.revision(&subject)?),
-            &Grant {
-                quota,
-                retention_secs,
-                ..grant
-            },
+            &Grant { quota, retention_secs, ..grant },
         )
         .await
         .map(drop)
@@ -277,30 +229,19 @@ impl Backups {
 
     /// Revokes a friend's token and deletes its backups.
     pub async fn remove_friend(&self, caller: &Caller, name: &str, force: bool) -> Result<(), Failure> {
-        let grant = self
-            .tables()?
-            .get(&GRANTS, name)?
-            .ok_or_else(|| not_found("friend", name))?;
+        let grant = self.tables()?.get(&GRANTS, name)?.ok_or_else(|| not_found("friend", name))?;
         if grant.has_files() && !force {
             return Err(invalid(
                 format!("removing {name} deletes the backups that you keep for them"),
                 "tell them, then repeat the command with --force",
             ));
         }
-        self.append(caller, &subject("friend", name), None, &Removed {})
-            .await?;
+        self.append(caller, &subject("friend", name), None, &Removed {}).await?;
         self.host
-            .request(
-                &grant.node,
-                &service::FriendPurge(grant.directory.clone()),
-                PURGE_TIMEOUT,
-            )
+            .request(&grant.node, &service::FriendPurge(grant.directory.clone()), PURGE_TIMEOUT)
             .await
             .map_err(|why| {
-                let next = format!(
-                    "delete {} in that node's friends directory by hand",
-                    grant.directory
-                );
+                let next = format!("delete {} in that node's friends directory by hand", grant.directory);
                 Failure::new(
                     stead_module::codes::FILE,
                     format!("{name} was removed, but not their files: {why}"),

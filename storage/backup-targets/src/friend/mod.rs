@@ -50,11 +50,7 @@ pub struct Address {
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let relay = self.relay.iter().map(|relay| format!("relay {relay}"));
-        write!(
-            f,
-            "friend at {}",
-            Vec::from_iter(self.hosts.iter().cloned().chain(relay)).join(", ")
-        )
+        write!(f, "friend at {}", Vec::from_iter(self.hosts.iter().cloned().chain(relay)).join(", "))
     }
 }
 
@@ -68,11 +64,7 @@ pub struct Invitation(Address, Offer);
 
 impl fmt::Display for Invitation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{INVITATION_PREFIX}{}",
-            BASE32.encode(&kit::wrap(self)).to_lowercase()
-        )
+        write!(f, "{INVITATION_PREFIX}{}", BASE32.encode(&kit::wrap(self)).to_lowercase())
     }
 }
 
@@ -82,14 +74,9 @@ impl FromStr for Invitation {
     /// Ignores whitespace, which mail programs insert.
     fn from_str(text: &str) -> Result<Self, Failure> {
         let text: String = text.split_whitespace().collect();
-        let digits = text
-            .strip_prefix(INVITATION_PREFIX)
-            .ok_or("it does not start with steadfriend-");
-        let bytes = digits.and_then(|digits| {
-            BASE32
-                .decode(digits.as_bytes())
-                .map_err(|_| "it is incomplete or mistyped")
-        });
+        let digits = text.strip_prefix(INVITATION_PREFIX).ok_or("it does not start with steadfriend-");
+        let bytes = digits
+            .and_then(|digits| BASE32.decode(digits.as_bytes()).map_err(|_| "it is incomplete or mistyped"));
         let invalid = |why| {
             Failure::new(crate::BAD_KIT.code, format!("invalid invitation: {why}")).next(crate::BAD_KIT.next)
         };

@@ -55,11 +55,8 @@ impl Backups {
         let mut problem = None;
         for (_, grant) in self.own_grants() {
             let listening = self.listen().await.map(drop).map_err(|failure| failure.message);
-            let maintained = self
-                .hosting
-                .maintain(grant, false)
-                .await
-                .and_then(|_| self.hosting.check_space());
+            let maintained =
+                self.hosting.maintain(grant, false).await.and_then(|_| self.hosting.check_space());
             problem = problem.or(listening.and(maintained.map_err(|error| error.to_string())).err());
         }
         let next = "check friends.directory and mesh.listen; if the files are permanently lost, run `stead friend invite --renew`";
@@ -70,9 +67,8 @@ impl Backups {
     async fn lost_grant(&self) -> Option<(String, String)> {
         let grants = self.grants().ok().filter(|grants| !grants.is_empty())?;
         let members = self.host.cluster().nodes().await;
-        let (name, grant) = grants
-            .into_iter()
-            .find(|(_, grant)| members.iter().all(|member| member.node != grant.node))?;
+        let (name, grant) =
+            grants.into_iter().find(|(_, grant)| members.iter().all(|member| member.node != grant.node))?;
         Some((
             format!("the node that hosted {name} is no longer a member"),
             format!(
@@ -89,10 +85,7 @@ impl Backups {
             let backups = backups.upgrade();
             Box::pin(async move {
                 let Some(backups) = backups else { return false };
-                matches!(
-                    timeout(timeout_for(MAX_MESSAGE_BYTES), backups.serve(stream)).await,
-                    Ok(Ok(true))
-                )
+                matches!(timeout(timeout_for(MAX_MESSAGE_BYTES), backups.serve(stream)).await, Ok(Ok(true)))
             })
         });
         let cluster = self.host.require::<stead_node::ClusterHandle>()?;
@@ -100,10 +93,8 @@ impl Backups {
             .serve_guests(handler)
             .await
             .map_err(|error| Failure::new(codes::CLUSTER, error.to_string()))?;
-        let (path, port) = (
-            self.host.data().join(MESH_PORT_FILE),
-            cluster.mesh_port().unwrap_or(0).to_string(),
-        );
+        let (path, port) =
+            (self.host.data().join(MESH_PORT_FILE), cluster.mesh_port().unwrap_or(0).to_string());
         if std::fs::read_to_string(&path).ok().as_ref() != Some(&port) {
             let written = stead_module::files::write_private(self.host.mirror(), &path, port.as_bytes());
             written.map_err(|error| Failure::io(format_args!("cannot write {}", path.display()), &error))?;
@@ -126,17 +117,8 @@ impl Backups {
         };
         let response = match (request, grant.expires.is_some()) {
             (Request::Accept { token_hash, offer }, true) => {
-                let accepted = self
-                    .record_acceptance(
-                        &name,
-                        Grant {
-                            token_hash,
-                            expires: None,
-                            ..grant
-                        },
-                        offer,
-                    )
-                    .await;
+                let accepted =
+                    self.record_acceptance(&name, Grant { token_hash, expires: None, ..grant }, offer).await;
                 accepted.map_or_else(|failure| Response::Refused(failure.message), |()| Response::Done)
             }
             (Request::Hello, _) => Response::Done,
@@ -145,9 +127,7 @@ impl Backups {
                 "its node was removed from its cluster; ask for a renewed invitation".into(),
             ),
             (request @ Request::Put { .. }, _) => {
-                self.hosting
-                    .serve(grant, request, stream.read(MAX_MESSAGE_BYTES).await?)
-                    .await
+                self.hosting.serve(grant, request, stream.read(MAX_MESSAGE_BYTES).await?).await
             }
             (request, _) => self.hosting.serve(grant, request, Default::default()).await,
         };
@@ -161,27 +141,19 @@ impl Backups {
         offer: Option<Address>,
     ) -> Result<(), Failure> {
         let (subject, tables) = (subject("friend", name), self.tables()?);
-        let is_open = tables
-            .get(&crate::state::GRANTS, name)?
-            .is_some_and(|current| current.expires.is_some());
+        let is_open =
+            tables.get(&crate::state::GRANTS, name)?.is_some_and(|current| current.expires.is_some());
         if !is_open || grant.token_hash.len() != 64 {
             return Err(Failure::new(codes::INVALID, "the invitation was used"));
         }
         if offer.is_some() {
             self.check_new_target(name)?;
         }
-        self.append(&own_caller(), &subject, Some(tables.revision(&subject)?), &grant)
-            .await?;
+        self.append(&own_caller(), &subject, Some(tables.revision(&subject)?), &grant).await?;
         tracing::info!(name, "a friend accepted the invitation");
         match offer {
             Some(address) => {
-                self.add_target(
-                    &own_caller(),
-                    name,
-                    Destination::Friend(address),
-                    Schedule::default(),
-                )
-                .await
+                self.add_target(&own_caller(), name, Destination::Friend(address), Schedule::default()).await
             }
             None => Ok(()),
         }

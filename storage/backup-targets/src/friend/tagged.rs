@@ -56,9 +56,7 @@ impl<S: Storage> Storage for Tagged<S> {
         let names = self.storage.list(directory).await?.into_iter();
         Ok(match directory {
             "owners" => names.collect(),
-            "snapshots" => names
-                .filter_map(|name| name.strip_prefix(&self.tag).map(str::to_owned))
-                .collect(),
+            "snapshots" => names.filter_map(|name| name.strip_prefix(&self.tag).map(str::to_owned)).collect(),
             _ => names.filter(|name| name.starts_with(&self.tag)).collect(),
         })
     }

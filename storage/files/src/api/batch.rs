@@ -42,10 +42,7 @@ async fn commit_each(
     while let Some(range) = ranges.pop() {
         let plan_range = |edit: &mut Edit<'_>| {
             let mut last = LastDirectory::default();
-            Ok(range
-                .clone()
-                .map(|index| plan(edit, &mut last, index))
-                .collect::<Vec<_>>())
+            Ok(range.clone().map(|index| plan(edit, &mut last, index)).collect::<Vec<_>>())
         };
         match share.edit(plan_range).await {
             Ok(planned) => results.extend(planned),
@@ -58,22 +55,16 @@ async fn commit_each(
             }
         }
     }
-    let outage = results.iter().find_map(|result| {
-        result
-            .as_ref()
-            .err()
-            .filter(|error| error.kind == ErrorKind::Unavailable)
-    });
+    let outage = results
+        .iter()
+        .find_map(|result| result.as_ref().err().filter(|error| error.kind == ErrorKind::Unavailable));
     outage.cloned().map_or(Ok(results), Err)
 }
 
 pub async fn create_all(share: &Share, entries: &[NewEntry]) -> Result<Vec<Result<Description>>> {
     check_batch_size(entries.len())?;
     let mut names = HashSet::new();
-    if !entries
-        .iter()
-        .all(|(directory, name, _)| names.insert((*directory, name)))
-    {
+    if !entries.iter().all(|(directory, name, _)| names.insert((*directory, name))) {
         return Err(ErrorKind::Invalid.with("a batch contains a name twice"));
     }
     let (tree, mut last) = (share.tree(0).await?, LastDirectory::default());
@@ -114,11 +105,7 @@ fn check(tree: &Tree<'_>, last: &mut LastDirectory, (directory, name, new): &New
         _ if !new.target.is_empty() => return Err(ErrorKind::Invalid.with("only a file can have content")),
         _ => {}
     }
-    tree.authorize_write(&child_key(
-        last.get(tree, *directory)?,
-        name,
-        new.kind == Kind::Directory,
-    ))?;
+    tree.authorize_write(&child_key(last.get(tree, *directory)?, name, new.kind == Kind::Directory))?;
     Ok(new.target.clone())
 }
 
@@ -172,10 +159,7 @@ pub async fn set_all(share: &Share, changes: &[(Node, Change)]) -> Result<Vec<Re
 
 /// Names the entry in an error, because a mount knows no paths.
 fn with_path(tree: &Tree<'_>, directory: Node, name: &str, error: Error) -> Error {
-    let directory = tree
-        .directory(directory)
-        .ok()
-        .filter(|entry| tree.authorize_stat(entry).is_ok());
+    let directory = tree.directory(directory).ok().filter(|entry| tree.authorize_stat(entry).is_ok());
     let prefix = directory.map(|entry| entry.key).unwrap_or_default();
     error.kind.with(format!("{:?}: {error}", prefix + name))
 }

@@ -105,11 +105,7 @@ pub async fn files(
     let read = |(found, node): (Entry, Node)| async move {
         (found, share.read(node, 0, MAX_BULK_FILE_BYTES as usize).await)
     };
-    let results: Vec<_> = stream::iter(small)
-        .map(read)
-        .buffered(PARALLEL_READS)
-        .collect()
-        .await;
+    let results: Vec<_> = stream::iter(small).map(read).buffered(PARALLEL_READS).collect().await;
     let complete = results.into_iter().filter_map(|(found, result)| {
         let (content, stat) = result.ok()?;
         let name = tree.listed_name(&found).ok()?;

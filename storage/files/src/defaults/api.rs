@@ -25,15 +25,10 @@ pub fn routes() -> [Endpoint; 2] {
         .access(Access::Authenticated)
         .for_tenants()
         .json::<FileDefaultsList>(),
-        put(
-            "/api/v1/file-defaults/{bucket}",
-            "files",
-            "Replaces a bucket's default owner and modes",
-            set,
-        )
-        .for_tenants()
-        .takes::<FileDefaults>()
-        .status(204),
+        put("/api/v1/file-defaults/{bucket}", "files", "Replaces a bucket's default owner and modes", set)
+            .for_tenants()
+            .takes::<FileDefaults>()
+            .status(204),
     ]
 }
 
@@ -56,8 +51,6 @@ async fn set(
 ) -> Result<StatusCode, ApiError> {
     let defaults = defaults.validated()?;
     let document = (defaults != FileDefaults::default()).then(|| serde_json::json!(defaults).to_string());
-    Objects::new(api.write()?.clone())
-        .configure_bucket(&bucket, FILE_DEFAULTS, document, caller)
-        .await?;
+    Objects::new(api.write()?.clone()).configure_bucket(&bucket, FILE_DEFAULTS, document, caller).await?;
     Ok(StatusCode::NO_CONTENT)
 }

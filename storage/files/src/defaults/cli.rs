@@ -43,10 +43,7 @@ pub enum Action {
     #[command(after_help = "Example:\n  stead file-defaults list")]
     List,
     /// Remove a bucket's defaults
-    #[command(
-        visible_alias = "rm",
-        after_help = "Example:\n  stead file-defaults remove photos"
-    )]
+    #[command(visible_alias = "rm", after_help = "Example:\n  stead file-defaults remove photos")]
     Remove {
         /// The bucket
         bucket: String,
@@ -54,20 +51,11 @@ pub enum Action {
 }
 
 pub async fn run(global: &Global, Command::FileDefaults(action): Command) -> Result<u8, Failure> {
-    let (client, url) = (
-        find(global, Needs::Node).await?,
-        Url::new("/api/v1/file-defaults"),
-    );
+    let (client, url) = (find(global, Needs::Node).await?, Url::new("/api/v1/file-defaults"));
     let list = async || client.get::<FileDefaultsList>(url.clone()).await;
     match action {
         Action::List => {}
-        Action::Set {
-            bucket,
-            uid,
-            gid,
-            file_mode,
-            directory_mode,
-        } => {
+        Action::Set { bucket, uid, gid, file_mode, directory_mode } => {
             let old = list().await?.buckets.remove(&bucket).unwrap_or_default();
             let new = FileDefaults {
                 uid: uid.or(old.uid),
@@ -78,9 +66,7 @@ pub async fn run(global: &Global, Command::FileDefaults(action): Command) -> Res
             client.put(url.clone().segment(&bucket), &new).await?;
         }
         Action::Remove { bucket } => {
-            client
-                .put(url.clone().segment(&bucket), &FileDefaults::default())
-                .await?
+            client.put(url.clone().segment(&bucket), &FileDefaults::default()).await?
         }
     }
     let list = list().await?;
@@ -92,13 +78,7 @@ pub async fn run(global: &Global, Command::FileDefaults(action): Command) -> Res
     let mut table = Table::new(&columns).or("No bucket has file defaults.");
     for (bucket, defaults) in list.buckets {
         let [uid, gid] = [defaults.uid, defaults.gid].map(|id| id.map(|id| id.to_string()));
-        let cells = [
-            Some(bucket),
-            uid,
-            gid,
-            defaults.file_mode,
-            defaults.directory_mode,
-        ];
+        let cells = [Some(bucket), uid, gid, defaults.file_mode, defaults.directory_mode];
         table.row(cells.map(|cell| cell.unwrap_or_else(|| "not set".into())));
     }
     table.print();

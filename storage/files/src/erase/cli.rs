@@ -39,12 +39,7 @@ pub enum Command {
 }
 
 pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
-    let Command::Erase {
-        path,
-        all_versions,
-        dry_run,
-        yes,
-    } = command;
+    let Command::Erase { path, all_versions, dry_run, yes } = command;
     let place = parse_path(&path)?;
     let is_file = !is_folder(&place.key);
     let mut request = EraseRequest {
@@ -61,10 +56,8 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
         return Err(Failure::new(codes::PRECONDITION, message).next(ALL_VERSIONS_HINT));
     }
     if is_file && report.objects == 0 && report.kept == 0 {
-        return Err(
-            Failure::new(codes::NO_SUCH_KEY, format!("{place} is not a deleted file"))
-                .next("delete the file with `stead rm` first, or end the path of a folder with a slash"),
-        );
+        return Err(Failure::new(codes::NO_SUCH_KEY, format!("{place} is not a deleted file"))
+            .next("delete the file with `stead rm` first, or end the path of a folder with a slash"));
     }
     let mode = if dry_run {
         Mode::DryRun

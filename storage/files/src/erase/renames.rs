@@ -64,11 +64,7 @@ impl Renames<'_> {
             let Some(target) = self.rename_target(&key, deletion)? else {
                 continue;
             };
-            if self
-                .names
-                .object(self.bucket, &target)?
-                .is_some_and(|state| !state.marker)
-            {
+            if self.names.object(self.bucket, &target)?.is_some_and(|state| !state.marker) {
                 return Ok(true);
             }
             // The file may have been restored after a deletion, so any later one can be its next rename.

@@ -40,12 +40,7 @@ pub enum Command {
 }
 
 pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
-    let Command::Mv {
-        from,
-        to,
-        keep_source,
-        merge,
-    } = command;
+    let Command::Mv { from, to, keep_source, merge } = command;
     let (mut from, mut to) = (parse_path(&from)?, parse_path(&to)?);
     let client = find(global, Needs::Node).await?;
     if !from.key.is_empty() && !from.key.ends_with('/') && is_folder(&client, &from).await {
@@ -73,15 +68,9 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
         return run_transfer(global, request).await;
     }
     if merge {
-        return Err(Failure::usage(
-            "--merge requires another bucket or home, or --keep-source",
-        ));
+        return Err(Failure::usage("--merge requires another bucket or home, or --keep-source"));
     }
-    let request = FileMove {
-        bucket: from.bucket,
-        from: from.key,
-        to: to.key,
-    };
+    let request = FileMove { bucket: from.bucket, from: from.key, to: to.key };
     let moved: FileMove = client.post(Url::new(PATH), &request).await?;
     output::report(global, moved, |FileMove { bucket, from, to }| {
         output::line(format!("Moved {bucket}/{from} to {bucket}/{to}"));
@@ -93,10 +82,7 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
 async fn is_folder(client: &Client, path: &ObjectPath) -> bool {
     let first_key = async |prefix: &str| {
         let url = Url::new("/api/v1/objects").segment(&path.bucket);
-        let listing: wire::Listing = client
-            .get(url.with("prefix", prefix).with("limit", "1"))
-            .await
-            .ok()?;
+        let listing: wire::Listing = client.get(url.with("prefix", prefix).with("limit", "1")).await.ok()?;
         Some(listing.items.into_iter().next()?.key)
     };
     first_key(&path.key).await.as_ref() != Some(&path.key)
@@ -114,9 +100,7 @@ async fn run_transfer(global: &Global, mut request: FileTransfer) -> Result<u8, 
             }
             Err(error) if request.cursor.is_some() => {
                 let files = output::count(total.files, "file");
-                return Err(error.next(format!(
-                    "{files} arrived; fix the cause, and continue with --merge"
-                )));
+                return Err(error.next(format!("{files} arrived; fix the cause, and continue with --merge")));
             }
             Err(error) => return Err(error),
         };
@@ -140,10 +124,7 @@ async fn run_transfer(global: &Global, mut request: FileTransfer) -> Result<u8, 
     let verb = if request.delete_source { "Moved" } else { "Copied" };
     output::report(global, total, |total| {
         let size = output::size(total.bytes);
-        output::line(format!(
-            "{verb} {files} ({size}) to {}/{}",
-            request.to_bucket, request.to
-        ));
+        output::line(format!("{verb} {files} ({size}) to {}/{}", request.to_bucket, request.to));
     });
     Ok(failure::OK)
 }

@@ -35,10 +35,7 @@ impl Copier {
             }
         }
         let sizes = added.iter().map(|(key, size)| (key.as_str(), Some(*size)));
-        self.target
-            .files
-            .objects
-            .check_quota(&self.target.bucket, sizes)?;
+        self.target.files.objects.check_quota(&self.target.bucket, sizes)?;
         Ok(())
     }
 
@@ -89,11 +86,7 @@ impl Copier {
         private.metadata.retain(|name, _| !name.contains(':'));
         let mut version = Version::of(&private)?;
         version.source = Some(format!("{}/{}", self.source.bucket, file.key));
-        let target_encrypts = context
-            .views
-            .names()?
-            .config(&self.target.bucket, ENCRYPTION)?
-            .is_some();
+        let target_encrypts = context.views.names()?.config(&self.target.bucket, ENCRYPTION)?.is_some();
         if record.encryption.is_some() || !target_encrypts {
             return self.create(file, version).await;
         }
@@ -148,12 +141,7 @@ impl Copier {
 
     /// Stores the bytes with the target bucket's encryption. The editor protects them from GC until it is dropped.
     async fn encrypt(&self, record: &ObjectRecord) -> Result<(Content, Editor)> {
-        let mut editor = self
-            .target
-            .files
-            .objects
-            .editor(&self.target.bucket, None)
-            .await?;
+        let mut editor = self.target.files.objects.editor(&self.target.bucket, None).await?;
         let mut md5 = Md5::new();
         for offset in (0..record.size).step_by(MAX_IO_BYTES) {
             let bytes = self.read(record, offset).await?;
@@ -205,16 +193,8 @@ impl Copier {
                 attributes.xattrs.push((name, Some(value)));
             }
         }
-        let kind = if entry.is_directory() {
-            Kind::Directory
-        } else {
-            entry.posix.kind
-        };
-        NewFile {
-            kind,
-            attributes,
-            ..NewFile::default()
-        }
+        let kind = if entry.is_directory() { Kind::Directory } else { entry.posix.kind };
+        NewFile { kind, attributes, ..NewFile::default() }
     }
 
     /// Deletes the marker of a source folder. A folder that still has entries keeps it, and thus its permissions.

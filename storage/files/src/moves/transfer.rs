@@ -121,9 +121,7 @@ async fn handle(
         result.map_err(|error| explain(error, &copier.request.from))
     };
     let task = files.host.tasks().spawn(TaskKind::Connection, "transfer", work);
-    let result = task
-        .await
-        .map_err(|error| ApiError::internal(error.to_string()))?;
+    let result = task.await.map_err(|error| ApiError::internal(error.to_string()))?;
     result.map(Json)
 }
 
@@ -145,9 +143,7 @@ pub async fn move_each_file(share: &Share, from: &str, to: &str) -> std::result:
         },
     };
     loop {
-        let page = run(&copier)
-            .await
-            .map_err(|error| explain(error, from).next(NEXT))?;
+        let page = run(&copier).await.map_err(|error| explain(error, from).next(NEXT))?;
         if let Some(SkippedFile { key, reason }) = page.skipped.first() {
             let message = format!("cannot move {key:?}: {reason}");
             return Err(Failure::new(codes::PARTIAL, message).next(NEXT).into());
@@ -206,10 +202,7 @@ async fn run(copier: &Copier) -> Result<FilesTransferred> {
     copier.source.files.flush(Some(request.bucket.as_str())).await;
     let page = read_page(&copier.source, request).await?;
     copier.check_quota(&page.files)?;
-    let mut done = FilesTransferred {
-        next: page.next,
-        ..FilesTransferred::default()
-    };
+    let mut done = FilesTransferred { next: page.next, ..FilesTransferred::default() };
     let mut copied_folders = Vec::new();
     for folder in &page.folders {
         match copier.create_folder(folder).await {

@@ -25,11 +25,7 @@ fn permissions(entry: &Entry) -> Permissions {
 impl Pending {
     /// Drops a held ACL if another node has changed the file's permissions since.
     pub(super) fn keep_later_permissions(&mut self, current: &Entry) {
-        if self
-            .held_over
-            .take_if(|old| *old != permissions(current))
-            .is_some()
-        {
+        if self.held_over.take_if(|old| *old != permissions(current)).is_some() {
             self.change.mode = None;
             self.change.xattrs.retain(|(name, _)| name != ACCESS_ACL);
         }
@@ -73,10 +69,7 @@ impl Share {
             WINDOWS_ACL | DOS_ATTRIBUTES => Some(value.clone()),
             _ => return Ok(None),
         };
-        let mut held = guard
-            .as_ref()
-            .map(|pending| pending.change.clone())
-            .unwrap_or_default();
+        let mut held = guard.as_ref().map(|pending| pending.change.clone()).unwrap_or_default();
         held.xattrs.retain(|(other, _)| other != name);
         held.xattrs.push((name.clone(), stored));
 

@@ -28,10 +28,6 @@ impl Share {
             self.sync(node).await?;
             download = self.download(node).await?;
         }
-        Ok(self
-            .files
-            .objects
-            .seek(&download.record, offset, for_data)
-            .await?)
+        Ok(self.files.objects.seek(&download.record, offset, for_data).await?)
     }
 }

@@ -20,11 +20,7 @@ fn with_signer<T>(
     let names = context.views.names()?;
     let found = names.bucket(bucket)?.zip(names.locations(bucket, None)?);
     let (record, locations) = found.ok_or(ErrorKind::NotFound)?;
-    Ok(action(&Signer {
-        secrets: &context.secrets,
-        bucket: record.id,
-        key: &locations.locate(key)?,
-    }))
+    Ok(action(&Signer { secrets: &context.secrets, bucket: record.id, key: &locations.locate(key)? }))
 }
 
 /// Signs the attributes of an object from a backup for the bucket that it is restored into. It becomes a new inode.
@@ -38,9 +34,7 @@ pub fn sign_restored(
         return Ok(());
     }
     let posix = with_signer(source, key, |signer| Posix::decode(metadata, signer))?;
-    with_signer(target, key, |signer| {
-        without_inode(posix).encode(metadata, signer)
-    })
+    with_signer(target, key, |signer| without_inode(posix).encode(metadata, signer))
 }
 
 fn portable<'a>(bucket: Bucket<'_>, key: &str, metadata: &'a TextMap) -> Result<Attributes<'a>> {
@@ -109,9 +103,8 @@ impl Share {
                     // S3 may have replaced or deleted a name.
                     let key = locations.key(location)?;
                     if let Some(record) = names.object(source.1, &key)?
-                        && with_signer(source, &key, |signer| {
-                            Posix::decode(&record.metadata, signer).inode
-                        })? == inode
+                        && with_signer(source, &key, |signer| Posix::decode(&record.metadata, signer).inode)?
+                            == inode
                         && self.was_written_after(&key, since)?
                     {
                         keys.push(key);
@@ -128,8 +121,6 @@ impl Share {
 
     fn was_written_after(&self, key: &str, position: Position) -> Result<bool> {
         let names = self.files.host.context().views.names()?;
-        Ok(names
-            .object(&self.bucket, key)?
-            .is_some_and(|record| record.seq > position))
+        Ok(names.object(&self.bucket, key)?.is_some_and(|record| record.seq > position))
     }
 }

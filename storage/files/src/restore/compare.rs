@@ -48,18 +48,9 @@ mod tests {
     #[test]
     fn permissions_count_but_the_bucket_and_inode_do_not() {
         let secrets = SecretBox::new([1; 32]);
-        let signer = |bucket| Signer {
-            secrets: &secrets,
-            bucket,
-            key: "file",
-        };
+        let signer = |bucket| Signer { secrets: &secrets, bucket, key: "file" };
         let metadata = |bucket, mode, uid| {
-            let posix = Posix {
-                mode: Some(mode),
-                uid: Some(uid),
-                inode: Some(bucket),
-                ..Posix::default()
-            };
+            let posix = Posix { mode: Some(mode), uid: Some(uid), inode: Some(bucket), ..Posix::default() };
             let mut metadata = TextMap::new();
             posix.encode(&mut metadata, &signer(bucket));
             metadata

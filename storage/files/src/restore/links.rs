@@ -25,10 +25,8 @@ struct Relinker {
 }
 
 pub fn start(files: &Arc<Files>) {
-    let relinker: Box<dyn FollowsUndeletes> = Box::new(Relinker {
-        files: files.clone(),
-        undeleted: Mutex::default(),
-    });
+    let relinker: Box<dyn FollowsUndeletes> =
+        Box::new(Relinker { files: files.clone(), undeleted: Mutex::default() });
     files.host.provide(Arc::new(relinker));
 }
 

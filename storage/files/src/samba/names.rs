@@ -7,9 +7,8 @@ use crate::{MAX_NAME_BYTES, Result};
 use std::borrow::Cow;
 
 const RESERVED: [char; 8] = ['"', '*', ':', '<', '>', '?', '\\', '|'];
-const SUBSTITUTES: [char; 8] = [
-    '\u{F020}', '\u{F021}', '\u{F022}', '\u{F023}', '\u{F024}', '\u{F025}', '\u{F026}', '\u{F027}',
-];
+const SUBSTITUTES: [char; 8] =
+    ['\u{F020}', '\u{F021}', '\u{F022}', '\u{F023}', '\u{F024}', '\u{F025}', '\u{F026}', '\u{F027}'];
 
 /// A name with characters of both sets has no translation, because it could not be translated back.
 fn translate(name: &str, from: [char; 8], to: [char; 8]) -> Option<String> {

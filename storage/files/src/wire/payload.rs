@@ -21,10 +21,7 @@ enum BorrowedRequest<'a> {
 fn splice(message: &Bytes, offset: usize, data: Vec<Bytes>) -> Vec<Bytes> {
     let len = data.iter().map(Bytes::len).sum::<usize>() as u32;
     let head = [&message[..offset], &[LONG_STRING], &len.to_be_bytes()].concat();
-    let frames = [head.into()]
-        .into_iter()
-        .chain(data)
-        .chain([message.slice(offset + 1..)]);
+    let frames = [head.into()].into_iter().chain(data).chain([message.slice(offset + 1..)]);
     frames.filter(|frame| !frame.is_empty()).collect()
 }
 
@@ -73,9 +70,7 @@ mod tests {
 
     fn samples() -> impl Iterator<Item = Bytes> {
         let lengths = [0, 1, MIN_SHARED_BYTES - 1, MIN_SHARED_BYTES, MAX_IO_BYTES];
-        lengths
-            .into_iter()
-            .map(|len| (0..len).map(|index| (index % 251) as u8).collect())
+        lengths.into_iter().map(|len| (0..len).map(|index| (index % 251) as u8).collect())
     }
 
     #[test]

@@ -36,10 +36,7 @@ impl Selection {
 impl Entry {
     /// The entry as the node creates it, and an upper bound on its encoded size.
     pub fn to_request(&self, token: u64) -> (NewFile, usize) {
-        let xattrs = self
-            .xattrs
-            .iter()
-            .map(|(name, value)| (name.clone(), Some(value.clone())));
+        let xattrs = self.xattrs.iter().map(|(name, value)| (name.clone(), Some(value.clone())));
         let new = NewFile {
             kind: self.stat.kind,
             attributes: Change {
@@ -69,10 +66,8 @@ impl Buffer {
     }
 
     pub fn select(&self, selection: Selection) -> Vec<INodeNo> {
-        let selected = self
-            .entries
-            .iter()
-            .filter(|(_, entry)| selection.includes(entry.created, entry.changed));
+        let selected =
+            self.entries.iter().filter(|(_, entry)| selection.includes(entry.created, entry.changed));
         selected.map(|(number, _)| *number).collect()
     }
 
@@ -84,9 +79,7 @@ impl Buffer {
         };
         let level: BTreeSet<_> = selected.iter().filter_map(top).collect();
         for number in &level {
-            self.entries
-                .entry(*number)
-                .and_modify(|entry| entry.is_sent = true);
+            self.entries.entry(*number).and_modify(|entry| entry.is_sent = true);
         }
         level
     }
@@ -95,10 +88,7 @@ impl Buffer {
     pub fn committed(&mut self, number: INodeNo) -> Option<Entry> {
         let entry = self.detach(number)?;
         if entry.has_set_mtime && self.has_children(number) {
-            let change = Change {
-                mtime: Some(Time::At(entry.stat.mtime)),
-                ..Change::default()
-            };
+            let change = Change { mtime: Some(Time::At(entry.stat.mtime)), ..Change::default() };
             self.deferred.insert(number, (change, entry.created));
         }
         Some(entry)
@@ -134,12 +124,7 @@ impl Buffer {
     pub fn discard(&mut self, number: INodeNo) -> Vec<INodeNo> {
         let (mut dropped, mut rest) = (Vec::new(), vec![number]);
         while let Some(number) = rest.pop() {
-            rest.extend(
-                self.children
-                    .get(&number)
-                    .into_iter()
-                    .flat_map(|children| children.names.values()),
-            );
+            rest.extend(self.children.get(&number).into_iter().flat_map(|children| children.names.values()));
             dropped.extend(self.detach(number).map(|_| number));
         }
         dropped
@@ -151,13 +136,8 @@ impl Buffer {
             Selection::Due(now) if self.has_children(number) => since + MAX_AGE <= now,
             _ => selection.includes(since, since),
         };
-        let selected = self
-            .deferred
-            .iter()
-            .filter(|(number, (_, since))| is_selected(**number, *since));
-        selected
-            .map(|(number, (change, _))| (*number, change.clone()))
-            .collect()
+        let selected = self.deferred.iter().filter(|(number, (_, since))| is_selected(**number, *since));
+        selected.map(|(number, (change, _))| (*number, change.clone())).collect()
     }
 
     /// Removes a change that the node has decided, unless it has changed since or later entries will undo its mtime.

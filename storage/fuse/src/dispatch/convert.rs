@@ -29,58 +29,32 @@ pub fn name_reader(call: &Call) -> Source {
 }
 
 fn thread(call: &Call, max_age: std::time::Duration) -> Source {
-    Source::Thread {
-        id: call.pid(),
-        uid: call.uid(),
-        max_age,
-    }
+    Source::Thread { id: call.pid(), uid: call.uid(), max_age }
 }
 
 pub fn process(call: &Call) -> Process {
-    Process {
-        uid: call.uid(),
-        gid: call.gid(),
-        pid: call.pid(),
-    }
+    Process { uid: call.uid(), gid: call.gid(), pid: call.pid() }
 }
 
 pub fn lock(owner: LockOwner, handle: u64, pid: u32, start: u64, end: u64, kind: i32) -> Lock {
     let exclusive = kind == libc::F_WRLCK;
-    Lock {
-        owner: owner.0,
-        handle,
-        pid,
-        range: LockRange {
-            start,
-            end,
-            exclusive,
-        },
-    }
+    Lock { owner: owner.0, handle, pid, range: LockRange { start, end, exclusive } }
 }
 
 pub fn time(time: TimeOrNow) -> Time {
     let nanos = |span: Duration| i64::try_from(span.as_nanos()).unwrap_or(i64::MAX);
     match time {
         TimeOrNow::Now => Time::Now,
-        TimeOrNow::SpecificTime(time) => Time::At(
-            time.duration_since(UNIX_EPOCH)
-                .map_or_else(|before| -nanos(before.duration()), nanos),
-        ),
+        TimeOrNow::SpecificTime(time) => {
+            Time::At(time.duration_since(UNIX_EPOCH).map_or_else(|before| -nanos(before.duration()), nanos))
+        }
     }
 }
 
 pub fn new_file(call: &Call, kind: Kind, mode: u32) -> NewFile {
-    let attributes = Change {
-        mode: Some(mode),
-        uid: Some(call.uid()),
-        gid: Some(call.gid()),
-        ..Change::default()
-    };
-    NewFile {
-        kind,
-        attributes,
-        ..NewFile::default()
-    }
+    let attributes =
+        Change { mode: Some(mode), uid: Some(call.uid()), gid: Some(call.gid()), ..Change::default() };
+    NewFile { kind, attributes, ..NewFile::default() }
 }
 
 pub fn send_xattr(reply: ReplyXattr, size: u32, bytes: &[u8]) {

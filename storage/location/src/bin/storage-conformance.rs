@@ -12,10 +12,7 @@ struct Arguments {
 
 #[tokio::main]
 async fn main() -> Result<(), String> {
-    let location = Arguments::parse()
-        .location
-        .complete()
-        .map_err(|failure| failure.message)?;
+    let location = Arguments::parse().location.complete().map_err(|failure| failure.message)?;
     let prefix = format!("conformance-{}", Rng::system().below(u64::MAX));
     let storage = location.open("conformance", &prefix, true, &Tasks::new()).await;
     stead_remote::storage_conformance(storage.map_err(|error| error.to_string())?).await;

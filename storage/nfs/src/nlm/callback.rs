@@ -28,26 +28,16 @@ impl Callback {
         query.words(&[program, version, portmapper::TCP, 0]);
         let port = mapper.call(portmapper::GET_PORT, &query).await?.u32();
         match port.and_then(|port| u16::try_from(port).ok()) {
-            None | Some(0) => Err(io::Error::other(format!(
-                "the client does not run RPC program {program}"
-            ))),
+            None | Some(0) => Err(io::Error::other(format!("the client does not run RPC program {program}"))),
             Some(port) => Self::open(pair, port, program, version).await,
         }
     }
 
     async fn open(pair: Pair, port: u16, program: u32, version: u32) -> io::Result<Self> {
-        let socket = if pair.server.is_ipv4() {
-            TcpSocket::new_v4()?
-        } else {
-            TcpSocket::new_v6()?
-        };
+        let socket = if pair.server.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
         socket.bind((pair.server, 0).into())?;
         let stream = timeout(TIMEOUT, socket.connect((pair.client, port).into())).await??;
-        Ok(Self {
-            stream,
-            program,
-            version,
-        })
+        Ok(Self { stream, program, version })
     }
 
     /// Sends a call without credentials, and does not wait for its reply.

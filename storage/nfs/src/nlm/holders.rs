@@ -41,10 +41,7 @@ pub struct Holders {
 
 impl Default for Holders {
     fn default() -> Self {
-        Self {
-            by_session: Mutex::default(),
-            waiters: Arc::new(Semaphore::new(MAX_WAITERS)),
-        }
+        Self { by_session: Mutex::default(), waiters: Arc::new(Semaphore::new(MAX_WAITERS)) }
     }
 }
 
@@ -65,16 +62,10 @@ impl Holder {
         let mut rest = Vec::new();
         for &held in &self.ranges {
             if held.start < removed.start {
-                rest.push(LockRange {
-                    end: held.end.min(removed.start - 1),
-                    ..held
-                });
+                rest.push(LockRange { end: held.end.min(removed.start - 1), ..held });
             }
             if removed.end < held.end {
-                rest.push(LockRange {
-                    start: held.start.max(removed.end + 1),
-                    ..held
-                });
+                rest.push(LockRange { start: held.start.max(removed.end + 1), ..held });
             }
         }
         rest
@@ -86,10 +77,7 @@ impl Server {
         // Every node derives the same session, so a reclaimed lock does not conflict with its former self.
         let mut owner = Writer::default();
         owner.opaque(client.pair().client.to_string().as_bytes());
-        owner
-            .opaque(&lock.host)
-            .opaque(&lock.owner)
-            .words(&[lock.process]);
+        owner.opaque(&lock.host).opaque(&lock.owner).words(&[lock.process]);
         let digest = self.host.context().secrets.sign("nfs lock owner", &owner.0);
         let session = u64::from_be_bytes(std::array::from_fn(|index| digest[index]));
         let mut all = self.holders.by_session.lock();
@@ -105,10 +93,7 @@ impl Server {
             file,
             session,
         };
-        Ok(all
-            .entry((file, session))
-            .or_insert_with(|| Arc::new(new().into()))
-            .clone())
+        Ok(all.entry((file, session)).or_insert_with(|| Arc::new(new().into())).clone())
     }
 
     /// Replaces a holder's ranges in the leader's table. Returns a conflicting lock instead, if there is one.
@@ -141,10 +126,7 @@ impl Server {
     pub(super) async fn acquire(&self, holder: &mut Holder, range: LockRange, reclaim: bool) -> Result<bool> {
         let mut ranges = holder.without(range);
         ranges.push(range);
-        let is_granted = self
-            .submit(holder, ranges, (!reclaim).then_some(range))
-            .await?
-            .is_none();
+        let is_granted = self.submit(holder, ranges, (!reclaim).then_some(range)).await?.is_none();
         holder.waiting.retain(|waiting| !is_granted || *waiting != range);
         Ok(is_granted)
     }
@@ -160,11 +142,7 @@ impl Server {
     /// Releases the locks that a client took before it rebooted, in the exports that admit the notification's source port.
     pub async fn release_client(&self, address: SocketAddr, host: &[u8], state: u32) {
         // The lock manager and the status monitor may disagree about the domain.
-        let short = |name: &[u8]| {
-            name.split(|byte| *byte == b'.')
-                .next()
-                .map(<[u8]>::to_ascii_lowercase)
-        };
+        let short = |name: &[u8]| name.split(|byte| *byte == b'.').next().map(<[u8]>::to_ascii_lowercase);
         for holder in self.holders.active() {
             let mut holder = holder.lock().await;
             if holder.client.pair().client == address.ip().to_canonical()

@@ -50,16 +50,10 @@ pub fn parse(procedure: u32, user: User, input: &mut Reader) -> Option<LockCall>
     let exclusive = basic != 4 && input.u32()? != 0;
     let (host, handle, owner, process) = (id(input)?, id(input)?, id(input)?, input.u32()?);
     let (start, len) = (input.u64()?, input.u64()?);
-    let end = len
-        .checked_sub(1)
-        .map_or(Some(u64::MAX), |last| start.checked_add(last))?;
+    let end = len.checked_sub(1).map_or(Some(u64::MAX), |last| start.checked_add(last))?;
     let action = match basic {
         1 => Action::Test,
-        2 => Action::Lock {
-            block,
-            reclaim: input.u32()? != 0,
-            state: input.u32()?,
-        },
+        2 => Action::Lock { block, reclaim: input.u32()? != 0, state: input.u32()? },
         3 => Action::Cancel,
         _ => Action::Unlock,
     };
@@ -67,17 +61,7 @@ pub fn parse(procedure: u32, user: User, input: &mut Reader) -> Option<LockCall>
         user,
         cookie,
         action,
-        lock: Lock {
-            host,
-            handle,
-            owner,
-            process,
-            range: LockRange {
-                start,
-                end,
-                exclusive,
-            },
-        },
+        lock: Lock { host, handle, owner, process, range: LockRange { start, end, exclusive } },
         result_procedure: (procedure > ASYNCHRONOUS).then_some(procedure + ASYNCHRONOUS),
     })
 }
@@ -90,11 +74,7 @@ impl Writer {
     /// An offset and a length. A length of zero reaches the end of the file, which FUSE gives as `i64::MAX`.
     pub fn range(&mut self, range: LockRange) -> &mut Self {
         let is_open = range.end >= i64::MAX as u64;
-        self.u64(range.start).u64(if is_open {
-            0
-        } else {
-            range.end.saturating_sub(range.start) + 1
-        })
+        self.u64(range.start).u64(if is_open { 0 } else { range.end.saturating_sub(range.start) + 1 })
     }
 
     pub fn lock(&mut self, lock: &Lock) -> &mut Self {

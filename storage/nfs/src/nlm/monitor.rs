@@ -61,11 +61,7 @@ pub struct Monitor {
 
 impl Monitor {
     pub fn new(process: u64) -> Self {
-        Self {
-            process,
-            to_notify: Mutex::default(),
-            unreachable_since: Mutex::default(),
-        }
+        Self { process, to_notify: Mutex::default(), unreachable_since: Mutex::default() }
     }
 
     pub(super) fn request_reclaim(&self, pair: Pair) {
@@ -75,10 +71,7 @@ impl Monitor {
 
 impl Client {
     pub(super) fn pair(self) -> Pair {
-        Pair {
-            client: self.address.ip().to_canonical(),
-            server: self.server.to_canonical(),
-        }
+        Pair { client: self.address.ip().to_canonical(), server: self.server.to_canonical() }
     }
 }
 
@@ -90,11 +83,7 @@ impl Pair {
 
 impl Server {
     fn serving_process(&self, pair: Pair) -> Result<Option<u64>> {
-        let row = self
-            .host
-            .state()
-            .read_local(&node())?
-            .get(&CLIENTS, pair.subject())?;
+        let row = self.host.state().read_local(&node())?.get(&CLIENTS, pair.subject())?;
         Ok(row.and_then(|row| row.process))
     }
 
@@ -105,14 +94,7 @@ impl Server {
     async fn record(&self, pair: Pair, process: Option<u64>) -> Result<()> {
         let (client, server) = (pair.client.to_string(), pair.server.to_string());
         let mut transaction = self.host.state().transaction(&node());
-        transaction.append(
-            &pair.subject(),
-            &Monitored {
-                client,
-                server,
-                process,
-            },
-        )?;
+        transaction.append(&pair.subject(), &Monitored { client, server, process })?;
         Ok(transaction.commit().await.map(drop)?)
     }
 
@@ -136,10 +118,7 @@ impl Server {
                 tracing::warn!(%error, "cannot read the NFS lock clients");
                 Vec::new()
             });
-            self.monitor
-                .unreachable_since
-                .lock()
-                .retain(|pair, _| due.contains(pair));
+            self.monitor.unreachable_since.lock().retain(|pair, _| due.contains(pair));
             stream::iter(due)
                 .for_each_concurrent(CONCURRENT_NOTIFICATIONS, |pair| self.notify_or_forget(pair))
                 .await;
@@ -184,18 +163,14 @@ impl Server {
     async fn notify(&self, pair: Pair) -> Result<()> {
         let failed = |error: std::io::Error| ErrorKind::Io.with(error.to_string());
         // The connection proves that the address is this node's.
-        let mut callback = Callback::connect(pair, STATUS_PROGRAM, STATUS_VERSION)
-            .await
-            .map_err(failed)?;
+        let mut callback = Callback::connect(pair, STATUS_PROGRAM, STATUS_VERSION).await.map_err(failed)?;
         self.monitor_client(pair).await?;
         self.monitor.to_notify.lock().remove(&pair);
         // Clients ignore a state that they have seen. An odd one means that the server is up.
         let seconds = self.host.context().now().as_micros() / 1_000_000;
         let state = (seconds % (1 << 30)) as u32 * 2 + 1;
         let mut arguments = Writer::default();
-        arguments
-            .opaque(pair.server.to_string().as_bytes())
-            .words(&[state]);
+        arguments.opaque(pair.server.to_string().as_bytes()).words(&[state]);
         let sent = callback.call(NOTIFY, &arguments).await.map(drop).map_err(failed);
         sent.inspect_err(|_| self.monitor.request_reclaim(pair))
     }

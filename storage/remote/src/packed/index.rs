@@ -58,22 +58,12 @@ impl Listing {
             let entries = entries.chunks(ENTRY_BYTES).map(|entry| {
                 let (key, mut rest) = entry.split_first_chunk()?;
                 let (offset, length, stored_at) = (rest.get_u32(), rest.get_u32(), rest.get_u32());
-                let entry = Entry {
-                    pack: 0,
-                    offset,
-                    length,
-                    stored_at,
-                    damaged: false,
-                };
+                let entry = Entry { pack: 0, offset, length, stored_at, damaged: false };
                 let fits =
                     length as usize <= stead_block::MAX_BLOCK_BYTES && offset.checked_add(length)? <= size;
                 fits.then_some((Key(*key), entry))
             });
-            listings.push(Self {
-                id,
-                size,
-                entries: entries.collect::<Option<_>>()?,
-            });
+            listings.push(Self { id, size, entries: entries.collect::<Option<_>>()? });
         }
         Some(listings)
     }
@@ -142,9 +132,8 @@ impl Index {
             index.objects.insert(name, packs);
         }
         present.retain(|id| !numbers.contains_key(id));
-        let mut unindexed = stream::iter(present)
-            .map(|id| read_listing(remote, id))
-            .buffered(CONCURRENT_READS);
+        let mut unindexed =
+            stream::iter(present).map(|id| read_listing(remote, id)).buffered(CONCURRENT_READS);
         while let Some((id, listing)) = unindexed.try_next().await? {
             match listing {
                 Some(listing) => {
@@ -163,11 +152,7 @@ impl Index {
             self.missing_packs += usize::from(!is_present);
         }
         for (key, entry) in entries {
-            let entry = Entry {
-                pack,
-                damaged: !is_present,
-                ..entry
-            };
+            let entry = Entry { pack, damaged: !is_present, ..entry };
             let other = match self.blocks.get(&key) {
                 Some(known) if (known.pack, known.offset) == (pack, entry.offset) => continue,
                 Some(known) if !known.damaged => Some(entry),
@@ -194,14 +179,7 @@ impl Index {
     pub fn listings(&self, packs: &BTreeSet<u32>) -> BTreeMap<u32, Listing> {
         let empty = |number: &u32| {
             let Pack { id, size } = self.packs[*number as usize];
-            (
-                *number,
-                Listing {
-                    id,
-                    size,
-                    entries: Vec::new(),
-                },
-            )
+            (*number, Listing { id, size, entries: Vec::new() })
         };
         let mut listings: BTreeMap<_, _> = packs.iter().map(empty).collect();
         let duplicates = self.duplicates.iter();
@@ -216,29 +194,18 @@ impl Index {
 }
 
 async fn read_object(remote: &Remote, name: String) -> Result<(String, Option<Vec<Listing>>), StorageError> {
-    let plain = remote
-        .get(&name, None)
-        .await?
-        .and_then(|object| remote.codec.unseal(&name, object));
+    let plain = remote.get(&name, None).await?.and_then(|object| remote.codec.unseal(&name, object));
     Ok((name, plain.and_then(|plain| Listing::decode_all(&plain))))
 }
 
 async fn read_listing(remote: &Remote, id: PackId) -> Result<(PackId, Option<Listing>), StorageError> {
-    let mut header = remote
-        .get(&id.name(), Some((0, HEADER_BYTES as u32)))
-        .await?
-        .unwrap_or_default();
+    let mut header = remote.get(&id.name(), Some((0, HEADER_BYTES as u32))).await?.unwrap_or_default();
     let (Ok(offset), Ok(length)) = (header.try_get_u32(), header.try_get_u32()) else {
         return Ok((id, None));
     };
     let record = remote.get(&id.name(), Some((offset, length))).await?;
     let plain = record.and_then(|record| remote.codec.decode(&id, offset, LISTING_LABEL, record));
-    Ok((
-        id,
-        plain
-            .and_then(|plain| Listing::decode_all(&plain)?.pop())
-            .filter(|listing| listing.id == id),
-    ))
+    Ok((id, plain.and_then(|plain| Listing::decode_all(&plain)?.pop()).filter(|listing| listing.id == id)))
 }
 
 #[cfg(test)]
@@ -251,22 +218,10 @@ mod tests {
         let rng = Rng::seeded(1);
         for count in 0..200 {
             let entry = |offset| {
-                (
-                    Key(rng.bytes()),
-                    Entry {
-                        pack: 0,
-                        offset,
-                        length: 5,
-                        stored_at: 9,
-                        damaged: false,
-                    },
-                )
+                (Key(rng.bytes()), Entry { pack: 0, offset, length: 5, stored_at: 9, damaged: false })
             };
-            let listing = Listing {
-                id: PackId(rng.bytes()),
-                size: 100,
-                entries: (0..count % 5).map(entry).collect(),
-            };
+            let listing =
+                Listing { id: PackId(rng.bytes()), size: 100, entries: (0..count % 5).map(entry).collect() };
             let mut bytes = Vec::new();
             listing.encode(&mut bytes);
             assert_eq!(Listing::decode_all(&bytes), Some(vec![listing]));

@@ -109,14 +109,8 @@ impl PackedBackend {
         let keys: Vec<Key> = {
             let blocks = &self.state.lock().index.blocks;
             let step = blocks.len().div_ceil(count.max(1)).max(1);
-            let sample = blocks
-                .iter()
-                .skip(self.rng.below(step as u64) as usize)
-                .step_by(step);
-            sample
-                .filter(|(_, entry)| !entry.damaged)
-                .map(|(key, _)| *key)
-                .collect()
+            let sample = blocks.iter().skip(self.rng.below(step as u64) as usize).step_by(step);
+            sample.filter(|(_, entry)| !entry.damaged).map(|(key, _)| *key).collect()
         };
         let mut damaged = 0;
         for key in &keys {
@@ -155,28 +149,16 @@ impl Backend for PackedBackend {
     fn head(&self, key: &Key) -> Result<Option<BlockInfo>, BlockError> {
         let entry = self.state.lock().index.blocks.get(key).copied();
         let intact = entry.filter(|entry| !entry.damaged);
-        Ok(intact.map(|entry| BlockInfo {
-            size: entry.length.into(),
-            at_risk: false,
-        }))
+        Ok(intact.map(|entry| BlockInfo { size: entry.length.into(), at_risk: false }))
     }
 
     fn stored_at(&self, key: &Key) -> Result<Option<u64>, BlockError> {
-        Ok(self
-            .state
-            .lock()
-            .index
-            .blocks
-            .get(key)
-            .map(|entry| entry.stored_at.into()))
+        Ok(self.state.lock().index.blocks.get(key).map(|entry| entry.stored_at.into()))
     }
 
     fn list(&self, after: Option<Key>, max: usize) -> Result<Vec<Key>, BlockError> {
         let state = self.state.lock();
-        let entries = state
-            .index
-            .blocks
-            .range((after.map_or(Unbounded, Excluded), Unbounded));
+        let entries = state.index.blocks.range((after.map_or(Unbounded, Excluded), Unbounded));
         Ok(entries.take(max).map(|(key, _)| *key).collect())
     }
 
@@ -184,10 +166,7 @@ impl Backend for PackedBackend {
         let mut state = self.state.lock();
         let removed = state.index.set(*key, None);
         let duplicates = state.index.duplicates.remove(key).unwrap_or_default();
-        state
-            .index
-            .dirty
-            .extend(removed.iter().chain(&duplicates).map(|entry| entry.pack));
+        state.index.dirty.extend(removed.iter().chain(&duplicates).map(|entry| entry.pack));
         self.save(&mut state, &Default::default())?;
         Ok(removed.is_some())
     }

@@ -37,15 +37,8 @@ impl PackedBackend {
     pub(super) fn read(&self, key: &Key, use_cache: bool) -> Result<Bytes, BlockError> {
         let mut copies = {
             let index = &self.state.lock().index;
-            let first = index
-                .blocks
-                .get(key)
-                .ok_or_else(|| BlockError::NotFound(key.cid()))?;
-            [
-                &[*first][..],
-                index.duplicates.get(key).map_or(&[][..], Vec::as_slice),
-            ]
-            .concat()
+            let first = index.blocks.get(key).ok_or_else(|| BlockError::NotFound(key.cid()))?;
+            [&[*first][..], index.duplicates.get(key).map_or(&[][..], Vec::as_slice)].concat()
         };
         for attempt in 0..copies.len() {
             let bytes = self.read_copy(key, copies[attempt], use_cache)?;
@@ -56,13 +49,7 @@ impl PackedBackend {
             };
             if attempt > 0 {
                 let index = &mut self.state.lock().index;
-                index.set(
-                    *key,
-                    Some(Entry {
-                        damaged: false,
-                        ..copies.remove(attempt)
-                    }),
-                );
+                index.set(*key, Some(Entry { damaged: false, ..copies.remove(attempt) }));
                 index.duplicates.insert(*key, copies);
             }
             return Ok(bytes);
@@ -70,10 +57,7 @@ impl PackedBackend {
         if let Some(entry) = self.state.lock().index.blocks.get_mut(key) {
             entry.damaged |= *entry == copies[0];
         }
-        Err(BlockError::damaged(
-            key.cid(),
-            "its pack is missing or fails the integrity check",
-        ))
+        Err(BlockError::damaged(key.cid(), "its pack is missing or fails the integrity check"))
     }
 
     fn read_copy(&self, key: &Key, entry: Entry, use_cache: bool) -> Result<Option<Bytes>, BlockError> {
@@ -88,9 +72,7 @@ impl PackedBackend {
                 drop(state);
                 let record = match download {
                     Some(download) => self.runtime.block_on(download).map(|pack| Some(cut(&pack?))),
-                    None => self
-                        .runtime
-                        .block_on(self.remote.get(&id.name(), Some((entry.offset, length)))),
+                    None => self.runtime.block_on(self.remote.get(&id.name(), Some((entry.offset, length)))),
                 };
                 record.map_err(unavailable)?
             }
@@ -118,14 +100,10 @@ impl PackedBackend {
         let download = match cached.and_then(|position| state.cache.packs.remove(position)) {
             Some((_, download)) => download,
             None if start && state.writer.pending(number).is_none() => {
-                let (name, remote) = (
-                    state.index.packs.get(number as usize)?.id.name(),
-                    self.remote.clone(),
-                );
+                let (name, remote) = (state.index.packs.get(number as usize)?.id.name(), self.remote.clone());
                 let download = async move { remote.get(&name, None).await }.boxed().shared();
                 let _runtime = self.runtime.enter();
-                self.tasks
-                    .spawn(TaskKind::Background, "pack-download", download.clone().map(drop));
+                self.tasks.spawn(TaskKind::Background, "pack-download", download.clone().map(drop));
                 download
             }
             None => return None,

@@ -19,10 +19,7 @@ impl PackedBackend {
         self.save(&mut self.state.lock(), &BTreeSet::new())?;
         let (before, duplicated) = {
             let index = &self.state.lock().index;
-            (
-                stored_bytes(index),
-                Vec::from_iter(index.duplicates.keys().copied()),
-            )
+            (stored_bytes(index), Vec::from_iter(index.duplicates.keys().copied()))
         };
         for key in duplicated {
             if self.read_if_intact(&key)?.is_some() {
@@ -38,9 +35,7 @@ impl PackedBackend {
         }
         let mut state = self.state.lock();
         let live = self.live_bytes(&state.index).into_iter().zip(&state.index.packs);
-        let empty = (0..)
-            .zip(live)
-            .filter(|(_, (live, pack))| *live == 0 && pack.size > 0);
+        let empty = (0..).zip(live).filter(|(_, (live, pack))| *live == 0 && pack.size > 0);
         let empty: BTreeSet<u32> = empty.map(|(number, _)| number).collect();
         let small = state.index.objects.values().filter(|packs| packs.len() < 16);
         let small: Vec<u32> = small.filter_map(|packs| packs.first().copied()).collect();
@@ -53,9 +48,7 @@ impl PackedBackend {
             self.remove(&pack.id.name())?;
             pack.size = 0;
         }
-        std::mem::take(&mut state.index.junk)
-            .iter()
-            .try_for_each(|name| self.remove(name))?;
+        std::mem::take(&mut state.index.junk).iter().try_for_each(|name| self.remove(name))?;
         sweep.report.packs_removed = empty.len() as u64;
         sweep.report.freed_bytes = before.saturating_sub(stored_bytes(&state.index));
         Ok(())
@@ -105,10 +98,7 @@ impl PackedBackend {
             let size = u64::from(index.packs[pack].size).saturating_sub(super::index::HEADER_BYTES as u64);
             size.saturating_sub(live[pack]) * 100 > size * u64::from(percent)
         };
-        let entries = index
-            .blocks
-            .iter()
-            .filter(|(_, entry)| is_sparse(entry.pack as usize));
+        let entries = index.blocks.iter().filter(|(_, entry)| is_sparse(entry.pack as usize));
         let mut entries: Vec<_> = entries.map(|(key, entry)| (*key, *entry)).collect();
         entries.sort_by_key(|(_, entry)| (entry.pack, entry.offset));
         entries

@@ -39,17 +39,14 @@ struct Upload {
 
 impl Writer {
     pub fn check(&self) -> Result<(), BlockError> {
-        self.failure
-            .clone()
-            .map_or(Ok(()), |error| Err(unavailable(error)))
+        self.failure.clone().map_or(Ok(()), |error| Err(unavailable(error)))
     }
 
     /// The content of a pack that is not stored yet.
     pub fn pending(&self, number: u32) -> Option<&[u8]> {
         let open = self.open.iter().flatten().find(|pack| pack.number == number);
         let upload = || self.uploads.iter().find(|upload| upload.number == number);
-        open.map(|pack| &pack.builder.bytes[..])
-            .or_else(|| Some(&upload()?.bytes[..]))
+        open.map(|pack| &pack.builder.bytes[..]).or_else(|| Some(&upload()?.bytes[..]))
     }
 }
 
@@ -68,30 +65,16 @@ impl PackedBackend {
             let mut builder =
                 PackBuilder::new(&self.remote.codec, PackId(self.new_name()), self.buffers.take());
             builder.bytes.extend([0; HEADER_BYTES]);
-            index.packs.push(Pack {
-                id: builder.id,
-                size: 0,
-            });
-            OpenPack {
-                number: index.packs.len() as u32 - 1,
-                builder,
-                entries: Vec::new(),
-            }
+            index.packs.push(Pack { id: builder.id, size: 0 });
+            OpenPack { number: index.packs.len() as u32 - 1, builder, entries: Vec::new() }
         });
         let offset = pack.builder.push(&key.0, bytes);
-        let entry = Entry {
-            pack: pack.number,
-            offset,
-            length: bytes.len() as u32,
-            stored_at,
-            damaged: false,
-        };
+        let entry =
+            Entry { pack: pack.number, offset, length: bytes.len() as u32, stored_at, damaged: false };
         pack.entries.push((key, entry));
         let replaced = index.set(key, Some(entry)).into_iter();
         let replaced = replaced.chain(index.duplicates.remove(&key).unwrap_or_default());
-        index
-            .dirty
-            .extend(replaced.chain([entry]).map(|entry| entry.pack));
+        index.dirty.extend(replaced.chain([entry]).map(|entry| entry.pack));
         if pack.builder.size() >= PACK_BYTES || pack.entries.len() >= PACK_BLOCKS {
             self.upload(state, lane);
             return self.wait_for_uploads(&mut state.writer, CONCURRENT_UPLOADS);
@@ -100,12 +83,7 @@ impl PackedBackend {
     }
 
     fn upload(&self, state: &mut State, lane: usize) {
-        let Some(OpenPack {
-            number,
-            mut builder,
-            entries,
-        }) = state.writer.open[lane].take()
-        else {
+        let Some(OpenPack { number, mut builder, entries }) = state.writer.open[lane].take() else {
             return;
         };
         let (id, size, mut listing) = (builder.id, builder.size() as u32, Vec::new());
@@ -114,11 +92,8 @@ impl PackedBackend {
         let header = [size, builder.size() as u32 - size].map(u32::to_be_bytes);
         builder.bytes[..HEADER_BYTES].copy_from_slice(header.as_flattened());
         state.index.packs[number as usize].size = size;
-        let (bytes, storage, _runtime) = (
-            builder.finish(),
-            self.remote.storage.clone(),
-            self.runtime.enter(),
-        );
+        let (bytes, storage, _runtime) =
+            (builder.finish(), self.remote.storage.clone(), self.runtime.enter());
         let object = bytes.clone();
         let put = async move { storage.put(&id.name(), object).await };
         let task = self.tasks.spawn(TaskKind::Background, "pack-upload", put);
@@ -144,10 +119,7 @@ impl PackedBackend {
         self.wait_for_uploads(&mut state.writer, 0)?;
         let index = &mut state.index;
         let is_changed = |pack: &u32| index.dirty.contains(pack) || dropped.contains(pack);
-        let stale = index
-            .objects
-            .iter()
-            .filter(|(_, packs)| packs.iter().any(is_changed));
+        let stale = index.objects.iter().filter(|(_, packs)| packs.iter().any(is_changed));
         let (stale, covered): (Vec<String>, Vec<&Vec<u32>>) =
             stale.map(|(name, packs)| (name.clone(), packs)).unzip();
         let packs = covered.into_iter().flatten().chain(&index.dirty);
@@ -158,13 +130,8 @@ impl PackedBackend {
             numbers.push(number);
             if bytes.len() >= INDEX_OBJECT_BYTES || packs.last() == Some(&number) {
                 let name = format!("index/{}", hex::encode(self.new_name()));
-                let object = self
-                    .remote
-                    .codec
-                    .seal(&name, &std::mem::take(&mut bytes), &self.rng);
-                self.runtime
-                    .block_on(self.remote.storage.put(&name, object))
-                    .map_err(unavailable)?;
+                let object = self.remote.codec.seal(&name, &std::mem::take(&mut bytes), &self.rng);
+                self.runtime.block_on(self.remote.storage.put(&name, object)).map_err(unavailable)?;
                 index.objects.insert(name, std::mem::take(&mut numbers));
             }
         }
@@ -177,8 +144,6 @@ impl PackedBackend {
     }
 
     pub(super) fn remove(&self, name: &str) -> Result<(), BlockError> {
-        self.runtime
-            .block_on(self.remote.storage.delete(name))
-            .map_err(unavailable)
+        self.runtime.block_on(self.remote.storage.delete(name)).map_err(unavailable)
     }
 }

@@ -30,10 +30,7 @@ pub fn smallest_moved(asked: Option<TransitionDefaultMinimumObjectSize>) -> S3Re
     match asked.as_ref().map(Size::as_str) {
         None | Some(Size::ALL_STORAGE_CLASSES_128K) => Ok(None),
         Some(size @ Size::VARIES_BY_STORAGE_CLASS) => Ok(Some(size.to_owned())),
-        Some(other) => Err(s3_error!(
-            InvalidRequest,
-            "Unknown default minimum object size {other:?}."
-        )),
+        Some(other) => Err(s3_error!(InvalidRequest, "Unknown default minimum object size {other:?}.")),
     }
 }
 
@@ -64,19 +61,13 @@ pub fn read(
         }
         rules.push(rule);
     }
-    Ok(Rules {
-        rules,
-        ..Rules::default()
-    })
+    Ok(Rules { rules, ..Rules::default() })
 }
 
 fn rule_of(rule: LifecycleRule, new_id: &mut impl FnMut() -> String) -> S3Result<Rule> {
     let id = match rule.id.filter(|id| !id.is_empty()) {
         Some(id) if id.chars().count() > ID_MAX => {
-            return Err(s3_error!(
-                InvalidArgument,
-                "ID length should not exceed allowed limit of {ID_MAX}"
-            ));
+            return Err(s3_error!(InvalidArgument, "ID length should not exceed allowed limit of {ID_MAX}"));
         }
         Some(id) => id,
         None => new_id(),
@@ -88,11 +79,8 @@ fn rule_of(rule: LifecycleRule, new_id: &mut impl FnMut() -> String) -> S3Result
     };
     let filter = filter(rule.prefix, rule.filter)?;
     let transitions = rule.transitions.into_iter().flatten().map(Transition::read);
-    let noncurrent_transitions = rule
-        .noncurrent_version_transitions
-        .into_iter()
-        .flatten()
-        .map(Transition::read_noncurrent);
+    let noncurrent_transitions =
+        rule.noncurrent_version_transitions.into_iter().flatten().map(Transition::read_noncurrent);
     let rule = Rule {
         id,
         enabled,
@@ -100,10 +88,7 @@ fn rule_of(rule: LifecycleRule, new_id: &mut impl FnMut() -> String) -> S3Result
         noncurrent_transitions: noncurrent_transitions.collect::<S3Result<_>>()?,
         expiration: rule.expiration.map(expiration).transpose()?,
         noncurrent: rule.noncurrent_version_expiration.map(noncurrent).transpose()?,
-        abort_days: rule
-            .abort_incomplete_multipart_upload
-            .map(abort_days)
-            .transpose()?,
+        abort_days: rule.abort_incomplete_multipart_upload.map(abort_days).transpose()?,
         filter,
     };
     check_combination(&rule)?;
@@ -114,16 +99,10 @@ fn rule_of(rule: LifecycleRule, new_id: &mut impl FnMut() -> String) -> S3Result
 fn check_combination(rule: &Rule) -> S3Result<()> {
     let moves = !rule.transitions.is_empty() || !rule.noncurrent_transitions.is_empty();
     if rule.expiration.is_none() && rule.noncurrent.is_none() && rule.abort_days.is_none() && !moves {
-        return Err(s3_error!(
-            InvalidRequest,
-            "At least one action needs to be specified in a rule"
-        ));
+        return Err(s3_error!(InvalidRequest, "At least one action needs to be specified in a rule"));
     }
     let filter = &rule.filter;
-    let keeps = rule
-        .noncurrent
-        .as_ref()
-        .is_some_and(|noncurrent| noncurrent.newer.is_some());
+    let keeps = rule.noncurrent.as_ref().is_some_and(|noncurrent| noncurrent.newer.is_some());
     if keeps && filter.form == Form::Prefix {
         return Err(s3_error!(
             InvalidRequest,
@@ -132,20 +111,16 @@ fn check_combination(rule: &Rule) -> S3Result<()> {
     }
     let sized = filter.larger_than.is_some() || filter.smaller_than.is_some();
     let clears = matches!(rule.expiration, Some(Expiration::Marker(_)));
-    for (there, action) in [
-        (rule.abort_days.is_some(), "AbortIncompleteMultipartUpload"),
-        (clears, "ExpiredObjectDeleteMarker"),
-    ] {
+    for (there, action) in
+        [(rule.abort_days.is_some(), "AbortIncompleteMultipartUpload"), (clears, "ExpiredObjectDeleteMarker")]
+    {
         let with = match (!filter.tags.is_empty(), sized) {
             (true, _) => "Tags",
             (_, true) => "ObjectSize",
             _ => continue,
         };
         if there {
-            return Err(s3_error!(
-                InvalidRequest,
-                "{action} cannot be specified with {with}."
-            ));
+            return Err(s3_error!(InvalidRequest, "{action} cannot be specified with {with}."));
         }
     }
     Ok(())
@@ -153,19 +128,12 @@ fn check_combination(rule: &Rule) -> S3Result<()> {
 
 fn filter(prefix: Option<String>, found: Option<LifecycleRuleFilter>) -> S3Result<Filter> {
     let filter = match (prefix, found) {
-        (Some(prefix), None) => Filter {
-            form: Form::Prefix,
-            prefix: Some(prefix),
-            ..Filter::default()
-        },
+        (Some(prefix), None) => Filter { form: Form::Prefix, prefix: Some(prefix), ..Filter::default() },
         (None, Some(found)) => conditions(found)?,
         _ => return Err(s3_error!(MalformedXML)),
     };
     if filter.prefix().len() > PREFIX_MAX {
-        return Err(s3_error!(
-            InvalidRequest,
-            "The maximum size of a prefix is {PREFIX_MAX}."
-        ));
+        return Err(s3_error!(InvalidRequest, "The maximum size of a prefix is {PREFIX_MAX}."));
     }
     if let (Some(larger), Some(smaller)) = (filter.larger_than, filter.smaller_than)
         && smaller <= larger
@@ -203,10 +171,7 @@ fn conditions(found: LifecycleRuleFilter) -> S3Result<Filter> {
         larger_than: size("ObjectSizeGreaterThan", all.object_size_greater_than)?,
         smaller_than: size("ObjectSizeLessThan", all.object_size_less_than)?,
     };
-    let empty = Filter {
-        form: Form::And,
-        ..Filter::default()
-    };
+    let empty = Filter { form: Form::And, ..Filter::default() };
     if filter == empty {
         return Err(s3_error!(MalformedXML));
     }
@@ -216,12 +181,8 @@ fn conditions(found: LifecycleRuleFilter) -> S3Result<Filter> {
 fn size(name: &str, found: Option<i64>) -> S3Result<Option<u64>> {
     found
         .map(|size| {
-            u64::try_from(size).map_err(|_| {
-                s3_error!(
-                    InvalidArgument,
-                    "'{name}' should be greater than or equal to zero"
-                )
-            })
+            u64::try_from(size)
+                .map_err(|_| s3_error!(InvalidArgument, "'{name}' should be greater than or equal to zero"))
         })
         .transpose()
 }
@@ -244,12 +205,10 @@ fn days(action: &str, name: &str, found: Option<i32>) -> S3Result<u32> {
     let Some(days) = found else {
         return Err(s3_error!(MalformedXML));
     };
-    u32::try_from(days).ok().filter(|days| *days > 0).ok_or_else(|| {
-        s3_error!(
-            InvalidArgument,
-            "'{name}' for {action} action must be a positive integer"
-        )
-    })
+    u32::try_from(days)
+        .ok()
+        .filter(|days| *days > 0)
+        .ok_or_else(|| s3_error!(InvalidArgument, "'{name}' for {action} action must be a positive integer"))
 }
 
 fn expiration(found: LifecycleExpiration) -> S3Result<Expiration> {
@@ -271,28 +230,18 @@ fn expiration(found: LifecycleExpiration) -> S3Result<Expiration> {
 fn noncurrent(found: NoncurrentVersionExpiration) -> S3Result<Noncurrent> {
     let action = "NoncurrentVersionExpiration";
     let newer = found.newer_noncurrent_versions.map(|newer| {
-        u32::try_from(newer)
-            .ok()
-            .filter(|_| (1..=NEWER_MAX).contains(&newer))
-            .ok_or_else(|| {
-                s3_error!(
-                    InvalidArgument,
-                    "'NewerNoncurrentVersions' for {action} action must be an integer from 1 to {NEWER_MAX}"
-                )
-            })
+        u32::try_from(newer).ok().filter(|_| (1..=NEWER_MAX).contains(&newer)).ok_or_else(|| {
+            s3_error!(
+                InvalidArgument,
+                "'NewerNoncurrentVersions' for {action} action must be an integer from 1 to {NEWER_MAX}"
+            )
+        })
     });
-    Ok(Noncurrent {
-        days: days(action, "NoncurrentDays", found.noncurrent_days)?,
-        newer: newer.transpose()?,
-    })
+    Ok(Noncurrent { days: days(action, "NoncurrentDays", found.noncurrent_days)?, newer: newer.transpose()? })
 }
 
 fn abort_days(found: AbortIncompleteMultipartUpload) -> S3Result<u32> {
-    days(
-        "AbortIncompleteMultipartUpload",
-        "DaysAfterInitiation",
-        found.days_after_initiation,
-    )
+    days("AbortIncompleteMultipartUpload", "DaysAfterInitiation", found.days_after_initiation)
 }
 
 /// Converts rules to an S3 document.
@@ -306,11 +255,7 @@ fn number(number: u32) -> Option<i32> {
 }
 
 fn written(rule: Rule) -> LifecycleRule {
-    let status = if rule.enabled {
-        ExpirationStatus::ENABLED
-    } else {
-        ExpirationStatus::DISABLED
-    };
+    let status = if rule.enabled { ExpirationStatus::ENABLED } else { ExpirationStatus::DISABLED };
     let (prefix, filter) = written_filter(rule.filter);
     let mut expiration = rule.expiration.as_ref().map(|_| LifecycleExpiration::default());
     match (&mut expiration, rule.expiration) {
@@ -320,9 +265,9 @@ fn written(rule: Rule) -> LifecycleRule {
         _ => {}
     }
     LifecycleRule {
-        abort_incomplete_multipart_upload: rule.abort_days.map(|days| AbortIncompleteMultipartUpload {
-            days_after_initiation: number(days),
-        }),
+        abort_incomplete_multipart_upload: rule
+            .abort_days
+            .map(|days| AbortIncompleteMultipartUpload { days_after_initiation: number(days) }),
         expiration,
         filter,
         id: Some(rule.id),
@@ -330,12 +275,8 @@ fn written(rule: Rule) -> LifecycleRule {
             newer_noncurrent_versions: noncurrent.newer.and_then(number),
             noncurrent_days: number(noncurrent.days),
         }),
-        noncurrent_version_transitions: (!rule.noncurrent_transitions.is_empty()).then(|| {
-            rule.noncurrent_transitions
-                .into_iter()
-                .map(Transition::write_noncurrent)
-                .collect()
-        }),
+        noncurrent_version_transitions: (!rule.noncurrent_transitions.is_empty())
+            .then(|| rule.noncurrent_transitions.into_iter().map(Transition::write_noncurrent).collect()),
         prefix,
         status: ExpirationStatus::from_static(status),
         transitions: (!rule.transitions.is_empty())
@@ -345,10 +286,7 @@ fn written(rule: Rule) -> LifecycleRule {
 
 fn written_filter(filter: Filter) -> (Option<String>, Option<LifecycleRuleFilter>) {
     let size = |size: Option<u64>| size.map(crate::ops::signed);
-    let mut tags = filter.tags.into_iter().map(|(key, value)| Tag {
-        key: Some(key),
-        value: Some(value),
-    });
+    let mut tags = filter.tags.into_iter().map(|(key, value)| Tag { key: Some(key), value: Some(value) });
     let mut out = LifecycleRuleFilter::default();
     match filter.form {
         Form::Prefix => return (filter.prefix, None),
@@ -378,9 +316,6 @@ pub const X_AMZ_EXPIRATION: http::HeaderName = http::HeaderName::from_static("x-
 pub fn header(due: Due<'_>) -> Option<String> {
     due::has_date(due.at).then(|| {
         let rule = utf8_percent_encode(due.rule, ID);
-        format!(
-            "expiry-date=\"{}\", rule-id=\"{rule}\"",
-            crate::dates::http(due.at)
-        )
+        format!("expiry-date=\"{}\", rule-id=\"{rule}\"", crate::dates::http(due.at))
     })
 }

@@ -21,9 +21,7 @@ impl Day {
     /// A day of this many seconds, at least one.
     pub fn of_seconds(seconds: u64) -> Self {
         let micros = seconds.clamp(1, 86_400 * 366) * 1_000_000;
-        Self {
-            micros: micros as i64,
-        }
+        Self { micros: micros as i64 }
     }
 
     /// Adds `days` to `from` and rounds up to the next midnight, as AWS does.
@@ -68,10 +66,7 @@ mod tests {
         let made = at("2014-01-15T10:30:00Z");
         // The example of the Amazon S3 User Guide, "Lifecycle rules: based on an object's age".
         assert_eq!(day.due(made, 3), at("2014-01-19T00:00:00Z"));
-        assert_eq!(
-            day.due(at("2024-02-28T23:59:59.999999Z"), 1),
-            at("2024-03-01T00:00:00Z")
-        );
+        assert_eq!(day.due(at("2024-02-28T23:59:59.999999Z"), 1), at("2024-03-01T00:00:00Z"));
         assert_eq!(day.due(at("2024-01-01T00:00:00Z"), 1), at("2024-01-03T00:00:00Z"));
         assert_eq!(day.next(made), at("2014-01-16T00:00:00Z"));
         assert_eq!(day.next(at("2014-01-16T00:00:00Z")), at("2014-01-17T00:00:00Z"));
@@ -91,12 +86,7 @@ mod tests {
         let far = Day::default().due(at("2026-01-01T00:00:00Z"), u32::MAX);
         assert!(far > at("9999-12-31T23:59:59Z") && !has_date(far));
         assert!(has_date(at("9999-12-31T23:59:59Z")));
-        assert_eq!(
-            Day::default()
-                .due(Timestamp::from_micros(i64::MAX), 1)
-                .as_micros(),
-            i64::MAX
-        );
+        assert_eq!(Day::default().due(Timestamp::from_micros(i64::MAX), 1).as_micros(), i64::MAX);
     }
 
     #[test]

@@ -32,29 +32,18 @@ struct Key {
 
 impl<'a> Planner<'a> {
     pub(super) fn new(rules: &'a Rules, day: Day, now: Timestamp) -> Self {
-        Self {
-            rules,
-            day,
-            now,
-            key: None,
-            moves: BTreeMap::new(),
-        }
+        Self { rules, day, now, key: None, moves: BTreeMap::new() }
     }
 
     /// Processes the next version, and adds due deletions to `out`.
     pub(super) fn look(&mut self, entry: VersionEntry, out: &mut Vec<Expiry>) {
         let VersionEntry { key, latest, record } = entry;
         let same = self.key.as_ref().is_some_and(|known| known.key == key);
-        let noncurrent = self
-            .key
-            .as_ref()
-            .filter(|_| same && !latest)
-            .map(|known| (known.newer_at, known.noncurrent));
-        if let Some((root, class)) = record.cid.zip(self.rules.class_due(
-            (&key, &record),
-            noncurrent,
-            (self.day, self.now),
-        )) {
+        let noncurrent =
+            self.key.as_ref().filter(|_| same && !latest).map(|known| (known.newer_at, known.noncurrent));
+        if let Some((root, class)) =
+            record.cid.zip(self.rules.class_due((&key, &record), noncurrent, (self.day, self.now)))
+        {
             self.moves.entry(class).or_default().push((record.seq, root));
         }
         if latest || !same {
@@ -71,12 +60,7 @@ impl<'a> Planner<'a> {
             && let Some(due) = self.rules.expiry(&key, &record, self.day)
             && due.at <= self.now
         {
-            out.push(Expiry {
-                key: key.clone(),
-                version: None,
-                current,
-                rule: due.rule.to_owned(),
-            });
+            out.push(Expiry { key: key.clone(), version: None, current, rule: due.rule.to_owned() });
         }
         self.key = Some(Key {
             key,

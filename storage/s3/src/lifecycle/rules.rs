@@ -111,10 +111,7 @@ impl Filter {
         key.starts_with(self.prefix())
             && self.larger_than.is_none_or(|size| record.size > size)
             && self.smaller_than.is_none_or(|size| record.size < size)
-            && self
-                .tags
-                .iter()
-                .all(|(name, value)| record.tags.get(name) == Some(value))
+            && self.tags.iter().all(|(name, value)| record.tags.get(name) == Some(value))
     }
 }
 
@@ -168,14 +165,7 @@ impl Rules {
 
     fn first<'a>(&'a self, when: impl Fn(&'a Rule) -> Option<Timestamp>) -> Option<Due<'a>> {
         let enabled = self.rules.iter().filter(|rule| rule.enabled);
-        enabled
-            .filter_map(|rule| {
-                Some(Due {
-                    at: when(rule)?,
-                    rule: &rule.id,
-                })
-            })
-            .min_by_key(|due| due.at)
+        enabled.filter_map(|rule| Some(Due { at: when(rule)?, rule: &rule.id })).min_by_key(|due| due.at)
     }
 
     /// The earliest expiry of a current object.
@@ -206,9 +196,7 @@ impl Rules {
     /// When an incomplete upload is aborted.
     pub fn abort(&self, key: &str, started: Timestamp, day: Day) -> Option<Due<'_>> {
         self.first(|rule| {
-            let days = rule
-                .abort_days
-                .filter(|_| key.starts_with(rule.filter.prefix()))?;
+            let days = rule.abort_days.filter(|_| key.starts_with(rule.filter.prefix()))?;
             Some(day.due(started, days))
         })
     }

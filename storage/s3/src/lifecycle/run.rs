@@ -42,10 +42,7 @@ pub struct Lifecycle {
 impl Lifecycle {
     /// Creates the worker.
     pub fn new(context: WriteContext, day: Day) -> Self {
-        Self {
-            objects: Objects::new(context),
-            day,
-        }
+        Self { objects: Objects::new(context), day }
     }
 
     fn now(&self) -> Timestamp {
@@ -62,10 +59,7 @@ impl Lifecycle {
                 continue;
             }
             match self.pass().await {
-                Ok(Report {
-                    deleted: 0,
-                    aborted: 0,
-                }) => {}
+                Ok(Report { deleted: 0, aborted: 0 }) => {}
                 Ok(Report { deleted, aborted }) => {
                     tracing::info!(deleted, aborted, "applied lifecycle rules");
                 }
@@ -107,10 +101,7 @@ impl Lifecycle {
     }
 
     fn caller(&self) -> Caller {
-        let via = Via {
-            protocol: NAME.into(),
-            ..Via::default()
-        };
+        let via = Via { protocol: NAME.into(), ..Via::default() };
         Caller::new(Identity::local(NAME), via)
     }
 
@@ -122,19 +113,10 @@ impl Lifecycle {
         now: Timestamp,
     ) -> Result<u64, ObjectError> {
         let mut planner = Planner::new(rules, self.day, now);
-        let mut query = VersionQuery {
-            prefix: prefix.to_owned(),
-            max: PAGE,
-            ..VersionQuery::default()
-        };
+        let mut query = VersionQuery { prefix: prefix.to_owned(), max: PAGE, ..VersionQuery::default() };
         let mut deleted = 0;
         loop {
-            let page = self
-                .objects
-                .context()
-                .views
-                .names()?
-                .list_versions(bucket, &query)?;
+            let page = self.objects.context().views.names()?.list_versions(bucket, &query)?;
             let mut due = Vec::new();
             for mut entry in page.versions {
                 entry.record.retention = self.objects.effective_retention(&entry.record);
@@ -178,10 +160,7 @@ impl Lifecycle {
     /// S3 clients and `stead cp` can resume an upload at any time, so theirs never count as abandoned.
     async fn is_abandoned(&self, upload: &UploadRecord, now: Timestamp) -> Result<bool, ObjectError> {
         let context = self.objects.context().clone();
-        let parts = context
-            .views
-            .names()?
-            .parts(&upload.id.to_string(), 0, usize::MAX)?;
+        let parts = context.views.names()?.parts(&upload.id.to_string(), 0, usize::MAX)?;
         let newest = parts.iter().max_by_key(|part| part.seq);
         let last_write = context.corrected(newest.map_or(upload.started, |part| part.at));
         if self.day.due(last_write, ABANDONED_DAYS) > now {
@@ -194,9 +173,7 @@ impl Lifecycle {
         let Some(line) = lines.first() else {
             return Err(ObjectError::State(format!("the log has no position {position}")));
         };
-        let event = line
-            .event()
-            .map_err(|error| ObjectError::State(error.to_string()))?;
+        let event = line.event().map_err(|error| ObjectError::State(error.to_string()))?;
         let Body::UploadStarted(started) = &event.body else {
             return Ok(false);
         };
@@ -224,10 +201,7 @@ impl Lifecycle {
     }
 
     async fn uploads(&self, bucket: &str, rules: Option<&Rules>, now: Timestamp) -> Result<u64, ObjectError> {
-        let mut query = UploadQuery {
-            max: PAGE,
-            ..UploadQuery::default()
-        };
+        let mut query = UploadQuery { max: PAGE, ..UploadQuery::default() };
         let mut aborted = 0;
         loop {
             let page = self.objects.context().views.names()?.uploads(bucket, &query)?;

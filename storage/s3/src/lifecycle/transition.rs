@@ -34,10 +34,7 @@ impl Transition {
         date: Option<Timestamp>,
         newer: Option<i32>,
     ) -> S3Result<Self> {
-        let class = class
-            .ok_or_else(|| s3_error!(InvalidStorageClass))?
-            .as_str()
-            .to_owned();
+        let class = class.ok_or_else(|| s3_error!(InvalidStorageClass))?.as_str().to_owned();
         if days.is_some() == date.is_some() {
             return Err(s3_error!(MalformedXML));
         }
@@ -50,12 +47,7 @@ impl Transition {
                 .transpose()
                 .map_err(|_| s3_error!(InvalidArgument, "Numbers in a transition must not be negative."))
         };
-        Ok(Self {
-            class,
-            days: unsigned(days)?,
-            date,
-            newer: unsigned(newer)?,
-        })
+        Ok(Self { class, days: unsigned(days)?, date, newer: unsigned(newer)? })
     }
 
     pub(super) fn read(found: dto::Transition) -> S3Result<Self> {
@@ -64,12 +56,7 @@ impl Transition {
     }
 
     pub(super) fn read_noncurrent(found: NoncurrentVersionTransition) -> S3Result<Self> {
-        Self::new(
-            found.storage_class,
-            found.noncurrent_days,
-            None,
-            found.newer_noncurrent_versions,
-        )
+        Self::new(found.storage_class, found.noncurrent_days, None, found.newer_noncurrent_versions)
     }
 
     pub(super) fn write(self) -> dto::Transition {
@@ -92,10 +79,8 @@ impl Transition {
 impl Rules {
     /// The storage classes that the rules name.
     pub(crate) fn classes(&self) -> impl Iterator<Item = &str> {
-        let transitions = self
-            .rules
-            .iter()
-            .flat_map(|rule| rule.transitions.iter().chain(&rule.noncurrent_transitions));
+        let transitions =
+            self.rules.iter().flat_map(|rule| rule.transitions.iter().chain(&rule.noncurrent_transitions));
         transitions.map(|transition| transition.class.as_str())
     }
 
@@ -114,23 +99,16 @@ impl Rules {
             rule.enabled && is_large && rule.filter.covers(key, record)
         };
         let (since, newer) = noncurrent.unwrap_or((record.at, 0));
-        let transitions = self
-            .rules
-            .iter()
-            .filter(applies)
-            .flat_map(|rule| match noncurrent {
-                Some(_) => &rule.noncurrent_transitions,
-                None => &rule.transitions,
-            });
-        let due = transitions
-            .filter(|transition| newer >= transition.newer.unwrap_or(0))
-            .filter_map(|transition| {
-                let at = transition
-                    .days
-                    .map(|days| day.due(since, days))
-                    .or(transition.date)?;
+        let transitions = self.rules.iter().filter(applies).flat_map(|rule| match noncurrent {
+            Some(_) => &rule.noncurrent_transitions,
+            None => &rule.transitions,
+        });
+        let due = transitions.filter(|transition| newer >= transition.newer.unwrap_or(0)).filter_map(
+            |transition| {
+                let at = transition.days.map(|days| day.due(since, days)).or(transition.date)?;
                 (at <= now).then_some((at, transition.class.as_str()))
-            });
+            },
+        );
         due.max().map(|(_, class)| class)
     }
 }

@@ -53,11 +53,7 @@ impl Batches {
         let batch = self
             .batches
             .entry((logged.owner.clone(), logged.bucket.clone(), day))
-            .or_insert_with(|| Batch {
-                logged: logged.clone(),
-                from: at,
-                lines: Vec::new(),
-            });
+            .or_insert_with(|| Batch { logged: logged.clone(), from: at, lines: Vec::new() });
         // The newest configuration applies to all buffered lines.
         batch.logged = logged.clone();
         batch.lines.extend_from_slice(line.as_bytes());
@@ -95,10 +91,8 @@ impl Batch {
         if granted.is_empty() {
             return self.put(objects, AclSpec::Unspecified).await;
         }
-        let mut grants = vec![Grant {
-            permission: Permission::FullControl,
-            to: Grantee::Canonical(owner.owner.clone()),
-        }];
+        let mut grants =
+            vec![Grant { permission: Permission::FullControl, to: Grantee::Canonical(owner.owner.clone()) }];
         grants.extend_from_slice(granted);
         match self.put(objects, AclSpec::Grants(grants)).await {
             // The target now has ACLs disabled or blocks these grants, so deliver the logs without them.
@@ -111,16 +105,9 @@ impl Batch {
 
     async fn put(&self, objects: &Objects, acl: AclSpec) -> Result<(), ObjectError> {
         let context = objects.context();
-        let LoggedBucket {
-            bucket,
-            owner,
-            logging,
-        } = &*self.logged;
+        let LoggedBucket { bucket, owner, logging } = &*self.logged;
         let end = hex::encode_upper(context.rng.bytes::<8>());
-        let via = Via {
-            protocol: NAME.into(),
-            ..Via::default()
-        };
+        let via = Via { protocol: NAME.into(), ..Via::default() };
         let request = PutRequest {
             bucket: logging.target.clone(),
             key: logging.key((owner, crate::REGION, bucket), self.from, context.now(), &end),
@@ -155,10 +142,7 @@ mod tests {
         Arc::new(LoggedBucket {
             bucket: bucket.into(),
             owner: "0a".into(),
-            logging: Logging {
-                form,
-                ..Logging::default()
-            },
+            logging: Logging { form, ..Logging::default() },
         })
     }
 
@@ -166,9 +150,7 @@ mod tests {
     fn what_waits_is_bounded_and_told_once() {
         let mut batches = Batches::default();
         let (one, line) = (logged("a", KeyFormat::Simple), "x".repeat(1 << 20));
-        let told: Vec<_> = (0..20)
-            .filter(|_| batches.add(&one, Timestamp::default(), &line))
-            .collect();
+        let told: Vec<_> = (0..20).filter(|_| batches.add(&one, Timestamp::default(), &line)).collect();
         assert_eq!(told, [3]);
         assert_eq!((batches.bytes, batches.dropped), (WAITING_MAX, 4));
         let taken = batches.take();

@@ -63,12 +63,8 @@ impl Logging {
     /// # Errors
     /// `MalformedXML`, `InvalidArgument`, or an error about a key or a grant.
     pub fn from_s3(document: LoggingEnabled, users: &Users) -> S3Result<Self> {
-        let LoggingEnabled {
-            target_bucket,
-            target_grants,
-            target_object_key_format,
-            target_prefix,
-        } = document;
+        let LoggingEnabled { target_bucket, target_grants, target_object_key_format, target_prefix } =
+            document;
         if target_bucket.is_empty() {
             return Err(s3_error!(MalformedXML));
         }
@@ -80,30 +76,23 @@ impl Logging {
         }
         check_key(&format!("{target_prefix}0"))?;
         let grants = target_grants.unwrap_or_default().into_iter();
-        let grants = grants
-            .map(|grant| granted(grant, users))
-            .collect::<S3Result<_>>()?;
+        let grants = grants.map(|grant| granted(grant, users)).collect::<S3Result<_>>()?;
         Ok(Self {
             target: target_bucket,
             prefix: target_prefix,
             grants: acl::bounded(grants)?,
-            form: target_object_key_format
-                .map(form)
-                .transpose()?
-                .unwrap_or_default(),
+            form: target_object_key_format.map(form).transpose()?.unwrap_or_default(),
         })
     }
 
     /// Converts it to an S3 document.
     pub fn to_s3(&self, users: &Users) -> LoggingEnabled {
-        let grants = acl::shown(&self.grants, users)
-            .into_iter()
-            .map(|grant| TargetGrant {
-                grantee: grant.grantee,
-                permission: grant
-                    .permission
-                    .map(|permission| BucketLogsPermission::from(permission.as_str().to_owned())),
-            });
+        let grants = acl::shown(&self.grants, users).into_iter().map(|grant| TargetGrant {
+            grantee: grant.grantee,
+            permission: grant
+                .permission
+                .map(|permission| BucketLogsPermission::from(permission.as_str().to_owned())),
+        });
         let partitioned = |source| TargetObjectKeyFormat {
             partitioned_prefix: Some(PartitionedPrefix {
                 partition_date_source: Some(PartitionDateSource::from_static(source)),
@@ -187,10 +176,7 @@ mod tests {
 
     #[test]
     fn the_default_key_format_keeps_its_stored_name() {
-        assert_eq!(
-            serde_json::from_str::<KeyFormat>("\"unsaid\"").unwrap(),
-            KeyFormat::Unspecified
-        );
+        assert_eq!(serde_json::from_str::<KeyFormat>("\"unsaid\"").unwrap(), KeyFormat::Unspecified);
     }
 
     #[test]
@@ -198,11 +184,7 @@ mod tests {
         let at = |text: &str| text.parse::<Timestamp>().unwrap();
         let (from, now) = (at("2026-01-31T23:59:58Z"), at("2026-02-01T00:05:07Z"));
         let key = |form| {
-            let logging = Logging {
-                prefix: "logs/".into(),
-                form,
-                ..Logging::default()
-            };
+            let logging = Logging { prefix: "logs/".into(), form, ..Logging::default() };
             logging.key(("0a1b", "us-east-1", "photos"), from, now, "77AF")
         };
         assert_eq!(key(KeyFormat::Unspecified), "logs/2026-02-01-00-05-07-77AF");

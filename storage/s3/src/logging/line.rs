@@ -123,9 +123,7 @@ impl CapturedRequest {
             return "REST.OPTIONS.PREFLIGHT".into();
         }
         let query = self.uri.query();
-        let names: Vec<_> = query_pairs(query.unwrap_or_default())
-            .map(|(name, _)| name)
-            .collect();
+        let names: Vec<_> = query_pairs(query.unwrap_or_default()).map(|(name, _)| name).collect();
         let has = |wanted: &str| names.iter().any(|name| name == wanted);
         let copies = *method == Method::PUT && self.headers.contains_key(&COPY);
         let (known, plain) = match self.key {
@@ -168,12 +166,7 @@ impl CapturedRequest {
             let pairs: Vec<_> = query.split('&').map(shown).collect();
             format!("?{}", pairs.join("&"))
         });
-        let line = format!(
-            "{} {path}{} {:?}",
-            self.method,
-            query.unwrap_or_default(),
-            self.version
-        );
+        let line = format!("{} {path}{} {:?}", self.method, query.unwrap_or_default(), self.version);
         quoted(Some(&line))
     }
 

@@ -89,20 +89,12 @@ impl AccessLogs {
 
     /// Delivers the buffered lines. Failed batches are buffered again if they fit.
     pub async fn deliver(&self, objects: &Objects) {
-        let batches = self
-            .0
-            .waiting
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let batches = self.0.waiting.lock().unwrap_or_else(PoisonError::into_inner).take();
         for batch in batches {
             if let Err(error) = batch.deliver(objects).await {
                 let bucket = &batch.logged.bucket;
                 tracing::warn!(bucket, %error, "cannot deliver access logs");
-                if matches!(
-                    error,
-                    ObjectError::Busy | ObjectError::Full | ObjectError::Unavailable(_)
-                ) {
+                if matches!(error, ObjectError::Busy | ObjectError::Full | ObjectError::Unavailable(_)) {
                     let mut waiting = self.0.waiting.lock().unwrap_or_else(PoisonError::into_inner);
                     waiting.put_back(batch);
                 }
@@ -114,18 +106,16 @@ impl AccessLogs {
     pub fn spawn(&self, context: &WriteContext, every: Duration) {
         let (logs, objects) = (self.clone(), Objects::new(context.clone()));
         let mut stop = context.tasks.shutdown_signal();
-        context
-            .tasks
-            .spawn(TaskKind::Background, "access-logs", async move {
-                loop {
-                    tokio::select! {
-                        () = tokio::time::sleep(every) => {}
-                        () = logs.0.much.notified() => {}
-                        () = stop.wait() => return,
-                    }
-                    logs.deliver(&objects).await;
+        context.tasks.spawn(TaskKind::Background, "access-logs", async move {
+            loop {
+                tokio::select! {
+                    () = tokio::time::sleep(every) => {}
+                    () = logs.0.much.notified() => {}
+                    () = stop.wait() => return,
                 }
-            });
+                logs.deliver(&objects).await;
+            }
+        });
     }
 }
 
@@ -135,9 +125,5 @@ fn read(context: &ReadContext, bucket: &str) -> Result<Option<LoggedBucket>, Obj
     };
     let logging = serde_json::from_str(&kept).map_err(|error| ObjectError::Internal(error.to_string()))?;
     let owner = context.access().existing(bucket)?.owner.clone();
-    Ok(Some(LoggedBucket {
-        bucket: bucket.to_owned(),
-        owner,
-        logging,
-    }))
+    Ok(Some(LoggedBucket { bucket: bucket.to_owned(), owner, logging }))
 }

@@ -92,20 +92,12 @@ impl Notification {
             add(Kind::Queue, one.id, one.queue_arn, one.events, one.filter)?;
         }
         for one in document.lambda_function_configurations.unwrap_or_default() {
-            add(
-                Kind::Function,
-                one.id,
-                one.lambda_function_arn,
-                one.events,
-                one.filter,
-            )?;
+            add(Kind::Function, one.id, one.lambda_function_arn, one.events, one.filter)?;
         }
         for (at, one) in targets.iter().enumerate() {
             for other in &targets[..at] {
                 if one.id == other.id {
-                    return Err(wrong(
-                        "Same ID used for multiple configurations. IDs must be unique".into(),
-                    ));
+                    return Err(wrong("Same ID used for multiple configurations. IDs must be unique".into()));
                 }
                 if one.overlaps(other) {
                     return Err(wrong(
@@ -194,9 +186,7 @@ impl Target {
             ))
         })?;
         if events.is_empty() || id.len() > 255 {
-            return Err(wrong(
-                "A configuration needs an event, and its ID at most 255 characters.".into(),
-            ));
+            return Err(wrong("A configuration needs an event, and its ID at most 255 characters.".into()));
         }
         let mut kept = Vec::new();
         for event in events {
@@ -206,17 +196,9 @@ impl Target {
                 name.ok_or_else(|| wrong(format!("The event '{event}' is not supported for notifications")))?;
             kept.push(name.to_owned());
         }
-        let mut target = Self {
-            kind,
-            id,
-            webhook: webhook.to_owned(),
-            events: kept,
-            prefix: None,
-            suffix: None,
-        };
-        let rules = filter
-            .and_then(|filter| filter.key?.filter_rules)
-            .unwrap_or_default();
+        let mut target =
+            Self { kind, id, webhook: webhook.to_owned(), events: kept, prefix: None, suffix: None };
+        let rules = filter.and_then(|filter| filter.key?.filter_rules).unwrap_or_default();
         for rule in rules {
             target.narrow(rule)?;
         }
@@ -224,11 +206,7 @@ impl Target {
     }
 
     fn narrow(&mut self, rule: FilterRule) -> S3Result<()> {
-        let name = rule
-            .name
-            .as_ref()
-            .map_or("", FilterRuleName::as_str)
-            .to_ascii_lowercase();
+        let name = rule.name.as_ref().map_or("", FilterRuleName::as_str).to_ascii_lowercase();
         let end = match name.as_str() {
             "prefix" => &mut self.prefix,
             "suffix" => &mut self.suffix,
@@ -239,9 +217,7 @@ impl Target {
             return Err(wrong("Size of filter rule value cannot exceed 1024 bytes".into()));
         }
         if end.replace(value).is_some() {
-            return Err(wrong(format!(
-                "Cannot specify more than one {name} rule in a filter."
-            )));
+            return Err(wrong(format!("Cannot specify more than one {name} rule in a filter.")));
         }
         Ok(())
     }
@@ -251,27 +227,17 @@ impl Target {
     }
 
     fn events(&self) -> Vec<Event> {
-        self.events
-            .iter()
-            .map(|name| Event::from(format!("s3:{name}")))
-            .collect()
+        self.events.iter().map(|name| Event::from(format!("s3:{name}"))).collect()
     }
 
     fn filter(&self) -> Option<NotificationConfigurationFilter> {
         let rule = |name: &'static str, value: &Option<String>| {
-            Some(FilterRule {
-                name: Some(FilterRuleName::from_static(name)),
-                value: Some(value.clone()?),
-            })
+            Some(FilterRule { name: Some(FilterRuleName::from_static(name)), value: Some(value.clone()?) })
         };
-        let rules: Vec<_> = [rule("Prefix", &self.prefix), rule("Suffix", &self.suffix)]
-            .into_iter()
-            .flatten()
-            .collect();
+        let rules: Vec<_> =
+            [rule("Prefix", &self.prefix), rule("Suffix", &self.suffix)].into_iter().flatten().collect();
         (!rules.is_empty()).then_some(NotificationConfigurationFilter {
-            key: Some(S3KeyFilter {
-                filter_rules: Some(rules),
-            }),
+            key: Some(S3KeyFilter { filter_rules: Some(rules) }),
         })
     }
 
@@ -326,14 +292,8 @@ mod tests {
     }
 
     fn read(topics: Vec<TopicConfiguration>) -> Result<Notification, String> {
-        let hook = Webhook {
-            name: "hook".into(),
-            ..Webhook::default()
-        };
-        let document = NotificationConfiguration {
-            topic_configurations: Some(topics),
-            ..Default::default()
-        };
+        let hook = Webhook { name: "hook".into(), ..Webhook::default() };
+        let document = NotificationConfiguration { topic_configurations: Some(topics), ..Default::default() };
         Notification::from_s3(document, &Webhooks::new(vec![hook]), || "made".into())
             .map_err(|error| error.message().unwrap_or_default().to_owned())
     }
@@ -358,10 +318,7 @@ mod tests {
         assert!(read(vec![one.clone(), topic("b", "s3:ObjectRemoved:*", "in/", "")]).is_ok());
         assert!(read(vec![one.clone(), topic("a", "s3:ObjectRemoved:*", "in/", "")]).is_err());
         assert!(read(vec![topic("a", "s3:ReducedRedundancyLostObject", "", "")]).is_err());
-        let elsewhere = TopicConfiguration {
-            topic_arn: "arn:aws:sns:us-east-1:1:t".into(),
-            ..one
-        };
+        let elsewhere = TopicConfiguration { topic_arn: "arn:aws:sns:us-east-1:1:t".into(), ..one };
         assert!(read(vec![elsewhere]).unwrap_err().contains("Unable to validate"));
     }
 }

@@ -50,9 +50,7 @@ impl Webhook {
                 self.name
             ));
         }
-        WebhookUrl::parse(&self.url)
-            .map(drop)
-            .map_err(|why| format!("webhook {}: {why}", self.name))
+        WebhookUrl::parse(&self.url).map(drop).map_err(|why| format!("webhook {}: {why}", self.name))
     }
 }
 
@@ -80,10 +78,7 @@ struct Inner {
 impl Webhooks {
     /// Creates it from the configured webhooks.
     pub fn new(declared: Vec<Webhook>) -> Self {
-        Self(Arc::new(Inner {
-            declared,
-            states: Mutex::default(),
-        }))
+        Self(Arc::new(Inner { declared, states: Mutex::default() }))
     }
 
     /// Whether a name is declared.
@@ -93,11 +88,7 @@ impl Webhooks {
 
     /// The status of each webhook, by name.
     pub fn states(&self) -> BTreeMap<String, State> {
-        self.0
-            .states
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.0.states.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     fn update(&self, name: &str, change: impl FnOnce(&mut State)) {
@@ -136,9 +127,7 @@ pub(crate) fn log_readers() -> LogReaders {
                 continue;
             };
             for webhook in rules.webhooks() {
-                let position = names
-                    .config(&bucket, &cursor(webhook))?
-                    .and_then(|text| text.parse().ok());
+                let position = names.config(&bucket, &cursor(webhook))?.and_then(|text| text.parse().ok());
                 let own = format!("bucket/{bucket}");
                 readers.push(PendingReader {
                     position: position.unwrap_or(0),
@@ -156,11 +145,8 @@ mod tests {
 
     #[test]
     fn declarations_are_checked() {
-        let webhook = |name: &str, url: &str| Webhook {
-            name: name.into(),
-            url: url.into(),
-            ..Webhook::default()
-        };
+        let webhook =
+            |name: &str, url: &str| Webhook { name: name.into(), url: url.into(), ..Webhook::default() };
         assert_eq!(webhook("a-b_1.c", "http://host:80/path?x=y").check(), Ok(()));
         assert_eq!(webhook("a", "https://host/").check(), Ok(()));
         for (name, url) in [

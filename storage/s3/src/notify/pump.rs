@@ -197,19 +197,13 @@ impl Pump {
 
     /// Stores the position of each bucket.
     async fn remember(&mut self) {
-        let via = Via {
-            protocol: NAME.into(),
-            ..Via::default()
-        };
+        let via = Via { protocol: NAME.into(), ..Via::default() };
         for bucket in std::mem::take(&mut self.told) {
             let Some(floor) = self.floors.get(&bucket).map(Position::to_string) else {
                 continue;
             };
             let caller = Caller::new(Identity::local(NAME), via.clone());
-            let done = self
-                .objects
-                .configure_bucket(&bucket, &cursor(&self.name), Some(floor), caller)
-                .await;
+            let done = self.objects.configure_bucket(&bucket, &cursor(&self.name), Some(floor), caller).await;
             match done {
                 Ok(_) => {}
                 Err(ObjectError::NoSuchBucket(_)) => {
@@ -230,13 +224,9 @@ impl Consumer for Pump {
     const SAVE_DELAY: Duration = REMEMBER;
 
     async fn next(&mut self) -> Result<Vec<Message>, Failure> {
-        let (tail, tenant, position) = (
-            self.objects.context().tail.clone(),
-            self.tenant.clone(),
-            self.position,
-        );
-        self.webhooks
-            .update(&self.name, |state| state.position = position);
+        let (tail, tenant, position) =
+            (self.objects.context().tail.clone(), self.tenant.clone(), self.position);
+        self.webhooks.update(&self.name, |state| state.position = position);
         self.metrics().webhook_at(&self.name, position);
         self.wait(position).await;
         let lines = blocking(move || read_kept(&tail, &tenant, position + 1, LINES)).await;
@@ -263,10 +253,7 @@ impl Consumer for Pump {
 
     async fn send(&mut self, message: &Message, _: Duration) -> Result<Attempt, Failure> {
         let records = Vec::from_iter(message.iter().flat_map(|(_, _, records)| records));
-        let (count, body) = (
-            records.len() as u64,
-            Bytes::from(json!({ "Records": records }).to_string()),
-        );
+        let (count, body) = (records.len() as u64, Bytes::from(json!({ "Records": records }).to_string()));
         if let Err(why) = self.sender.post(body).await {
             self.metrics().webhook_retried(&self.name);
             tracing::warn!(webhook = self.name, why, "webhook delivery failed");

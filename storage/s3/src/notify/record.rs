@@ -165,12 +165,8 @@ fn event_version(name: &str) -> &'static str {
 /// Encodes a key as S3 does in messages: percent-encoded, with `+` for a space.
 fn form_encoded(key: &str) -> String {
     use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-    const KEPT: &AsciiSet = &NON_ALPHANUMERIC
-        .remove(b'-')
-        .remove(b'_')
-        .remove(b'.')
-        .remove(b'*')
-        .remove(b'/');
+    const KEPT: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'*').remove(b'/');
     utf8_percent_encode(key, KEPT).to_string().replace("%20", "+")
 }
 

@@ -94,9 +94,9 @@ impl Sender {
             .map_err(|_| format!("request timed out after {} seconds", REQUEST_TIMEOUT.as_secs()))??;
         match status {
             status if status.is_success() => Ok(()),
-            status if status.is_redirection() => Err(format!(
-                "the server returned {status}; redirects are not followed"
-            )),
+            status if status.is_redirection() => {
+                Err(format!("the server returned {status}; redirects are not followed"))
+            }
             StatusCode::GONE | StatusCode::NOT_FOUND => {
                 Err(format!("the server returned {status}; check the URL"))
             }
@@ -105,9 +105,8 @@ impl Sender {
     }
 
     fn request(&self, message: Bytes) -> Result<Request<Full<Bytes>>, String> {
-        let mut request = Request::post(&self.path)
-            .header(USER_AGENT, "Stead")
-            .header(CONTENT_TYPE, "application/json");
+        let mut request =
+            Request::post(&self.path).header(USER_AGENT, "Stead").header(CONTENT_TYPE, "application/json");
         if let Some(secret) = &self.secret {
             let now = self.context.system_now().as_secs();
             let digest = sign(secret, now, &message);

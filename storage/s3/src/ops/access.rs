@@ -22,10 +22,7 @@ impl S3Gateway {
         self.bucket(bucket)?;
         let found = self.names()?.config(bucket, document::POLICY).map_err(failed)?;
         let Some(policy) = found else {
-            return Err(not_found(
-                "NoSuchBucketPolicy",
-                "The bucket policy does not exist",
-            ));
+            return Err(not_found("NoSuchBucketPolicy", "The bucket policy does not exist"));
         };
         let output = GetBucketPolicyOutput { policy: Some(policy) };
         let mut headers = HeaderMap::new();
@@ -39,10 +36,7 @@ impl S3Gateway {
     ) -> S3Result<S3Response<PutBucketPolicyOutput>> {
         let caller = caller(&request)?;
         let PutBucketPolicyInput { bucket, policy, .. } = request.input;
-        self.objects
-            .put_policy(&bucket, policy, caller)
-            .await
-            .map_err(failed)?;
+        self.objects.put_policy(&bucket, policy, caller).await.map_err(failed)?;
         let status = StatusCode::NO_CONTENT;
         Ok(S3Response::with_status(PutBucketPolicyOutput {}, status))
     }
@@ -67,9 +61,7 @@ impl S3Gateway {
     ) -> S3Result<S3Response<GetBucketPolicyStatusOutput>> {
         let is_public = self.access_of(&request.input.bucket)?.is_public();
         Ok(S3Response::new(GetBucketPolicyStatusOutput {
-            policy_status: Some(PolicyStatus {
-                is_public: Some(is_public),
-            }),
+            policy_status: Some(PolicyStatus { is_public: Some(is_public) }),
         }))
     }
 
@@ -117,10 +109,7 @@ impl S3Gateway {
         request: S3Request<DeletePublicAccessBlockInput>,
     ) -> S3Result<S3Response<DeletePublicAccessBlockOutput>> {
         let caller = caller(&request)?;
-        self.objects
-            .set_public_access_block(&request.input.bucket, None, caller)
-            .await
-            .map_err(failed)?;
+        self.objects.set_public_access_block(&request.input.bucket, None, caller).await.map_err(failed)?;
         let status = StatusCode::NO_CONTENT;
         Ok(S3Response::with_status(DeletePublicAccessBlockOutput {}, status))
     }
@@ -135,9 +124,7 @@ impl S3Gateway {
                 "The bucket ownership controls were not found",
             ));
         };
-        let rule = OwnershipControlsRule {
-            object_ownership: ObjectOwnership::from_static(ownership.name()),
-        };
+        let rule = OwnershipControlsRule { object_ownership: ObjectOwnership::from_static(ownership.name()) };
         Ok(S3Response::new(GetBucketOwnershipControlsOutput {
             ownership_controls: Some(OwnershipControls { rules: vec![rule] }),
         }))
@@ -153,10 +140,7 @@ impl S3Gateway {
             _ => None,
         };
         let ownership = ownership.ok_or_else(|| s3_error!(MalformedXML))?;
-        self.objects
-            .set_ownership(&request.input.bucket, Some(ownership), caller)
-            .await
-            .map_err(failed)?;
+        self.objects.set_ownership(&request.input.bucket, Some(ownership), caller).await.map_err(failed)?;
         Ok(S3Response::new(PutBucketOwnershipControlsOutput {}))
     }
 
@@ -165,14 +149,8 @@ impl S3Gateway {
         request: S3Request<DeleteBucketOwnershipControlsInput>,
     ) -> S3Result<S3Response<DeleteBucketOwnershipControlsOutput>> {
         let caller = caller(&request)?;
-        self.objects
-            .set_ownership(&request.input.bucket, None, caller)
-            .await
-            .map_err(failed)?;
+        self.objects.set_ownership(&request.input.bucket, None, caller).await.map_err(failed)?;
         let status = StatusCode::NO_CONTENT;
-        Ok(S3Response::with_status(
-            DeleteBucketOwnershipControlsOutput {},
-            status,
-        ))
+        Ok(S3Response::with_status(DeleteBucketOwnershipControlsOutput {}, status))
     }
 }

@@ -25,10 +25,7 @@ impl S3Gateway {
         let shown = shown(&known, &known.acl, &known.owner);
         let (owner, grants) = (acl::owner(&known.owner, &users), acl::shown(&shown, &users));
         let document = document(&owner, &grants)?;
-        let mut response = S3Response::new(GetBucketAclOutput {
-            grants: Some(grants),
-            owner: Some(owner),
-        });
+        let mut response = S3Response::new(GetBucketAclOutput { grants: Some(grants), owner: Some(owner) });
         response.extensions.insert(document);
         Ok(response)
     }
@@ -38,18 +35,11 @@ impl S3Gateway {
         request: S3Request<PutBucketAclInput>,
     ) -> S3Result<S3Response<PutBucketAclOutput>> {
         let caller = caller(&request)?;
-        let PutBucketAclInput {
-            bucket,
-            access_control_policy: document,
-            ..
-        } = request.input;
+        let PutBucketAclInput { bucket, access_control_policy: document, .. } = request.input;
         let known = self.access_of(&bucket)?;
         let facts = self.keys.facts(&caller, &request.headers, request.uri.query());
         let list = self.list_put(&facts, document, &known.owner)?;
-        self.objects
-            .set_bucket_acl(&bucket, &list, caller.clone())
-            .await
-            .map_err(failed)?;
+        self.objects.set_bucket_acl(&bucket, &list, caller.clone()).await.map_err(failed)?;
         Ok(S3Response::new(PutBucketAclOutput {}))
     }
 
@@ -67,21 +57,14 @@ impl S3Gateway {
             at: None,
             range: None,
         };
-        let record = self
-            .objects
-            .head_for(&get, Action::GetObjectAcl, get.who)
-            .map_err(failed)?;
+        let record = self.objects.head_for(&get, Action::GetObjectAcl, get.who).map_err(failed)?;
         let known = self.access_of(&input.bucket)?;
         let users = self.users()?;
         let owner = known.owner_of(record.owner.as_deref());
         let shown = shown(&known, &record.acl, owner);
         let (owner, grants) = (acl::owner(owner, &users), acl::shown(&shown, &users));
         let document = document(&owner, &grants)?;
-        let output = GetObjectAclOutput {
-            grants: Some(grants),
-            owner: Some(owner),
-            request_charged: None,
-        };
+        let output = GetObjectAclOutput { grants: Some(grants), owner: Some(owner), request_charged: None };
         let mut answer = HeaderMap::new();
         headers::version(&mut answer, record.version.as_deref());
         let mut response = S3Response::with_headers(output, answer);
@@ -94,13 +77,8 @@ impl S3Gateway {
         request: S3Request<PutObjectAclInput>,
     ) -> S3Result<S3Response<PutObjectAclOutput>> {
         let caller = caller(&request)?;
-        let PutObjectAclInput {
-            bucket,
-            key,
-            version_id: version,
-            access_control_policy: document,
-            ..
-        } = request.input;
+        let PutObjectAclInput { bucket, key, version_id: version, access_control_policy: document, .. } =
+            request.input;
         let get = GetRequest {
             who: &caller.identity,
             bucket: &bucket,
@@ -133,9 +111,7 @@ impl S3Gateway {
             .map_err(failed)?;
         let mut answer = HeaderMap::new();
         headers::version(&mut answer, version.as_deref());
-        let output = PutObjectAclOutput {
-            request_charged: None,
-        };
+        let output = PutObjectAclOutput { request_charged: None };
         Ok(S3Response::with_headers(output, answer))
     }
 
@@ -153,10 +129,9 @@ impl S3Gateway {
             )),
             (true, None) => self.requested_acl(facts),
             (false, Some(document)) => acl::in_document(document, owner, &*self.users()?),
-            (false, None) => Err(s3_error!(
-                MissingSecurityHeader,
-                "Your request was missing a required header: x-amz-acl"
-            )),
+            (false, None) => {
+                Err(s3_error!(MissingSecurityHeader, "Your request was missing a required header: x-amz-acl"))
+            }
         }
     }
 }
@@ -168,10 +143,7 @@ fn document(owner: &Owner, grants: &[Grant]) -> S3Result<Document> {
     let written = document.decl().and_then(|()| {
         document.element_with_ns("AccessControlPolicy", xml::NAMESPACE, |document| {
             document.element("Owner", |document| {
-                write_texts(
-                    document,
-                    &[("ID", &owner.id), ("DisplayName", &owner.display_name)],
-                )
+                write_texts(document, &[("ID", &owner.id), ("DisplayName", &owner.display_name)])
             })?;
             document.element("AccessControlList", |document| {
                 grants.iter().try_for_each(|grant| write_grant(document, grant))
@@ -185,16 +157,10 @@ fn document(owner: &Owner, grants: &[Grant]) -> S3Result<Document> {
 fn write_grant<W: Write>(document: &mut Serializer<W>, grant: &Grant) -> SerResult {
     document.element("Grant", |document| {
         if let Some(to) = &grant.grantee {
-            let kind = [
-                ("xmlns:xsi", "http://www.w3.org/2001/XMLSchema-instance"),
-                ("xsi:type", to.type_.as_str()),
-            ];
+            let kind =
+                [("xmlns:xsi", "http://www.w3.org/2001/XMLSchema-instance"), ("xsi:type", to.type_.as_str())];
             document.element_with_attrs("Grantee", &kind, |document| {
-                let fields = [
-                    ("ID", &to.id),
-                    ("DisplayName", &to.display_name),
-                    ("URI", &to.uri),
-                ];
+                let fields = [("ID", &to.id), ("DisplayName", &to.display_name), ("URI", &to.uri)];
                 write_texts(document, &fields)
             })?;
         }
@@ -218,11 +184,7 @@ fn write_texts<W: Write>(document: &mut Serializer<W>, elements: &[(&str, &Optio
 /// The effective ACL. It has only the owner if ACLs are disabled, and omits public grants that Block Public Access
 /// ignores.
 fn shown(bucket: &BucketAccess, kept: &[Kept], owner: &str) -> Vec<Kept> {
-    let kept = if bucket.effective_ownership().has_acls() {
-        kept
-    } else {
-        &[]
-    };
+    let kept = if bucket.effective_ownership().has_acls() { kept } else { &[] };
     let mut shown = grants::from_stored(kept, owner);
     if bucket.public_access_block().ignore_public_acls {
         shown.retain(|grant| !grants::is_public(std::slice::from_ref(grant)));

@@ -33,9 +33,7 @@ impl S3Gateway {
         self.show_class(&mut record);
         self.seen(request, Action::GetObject, &get)?;
         let key = sse::of_read(request.headers)?;
-        self.objects
-            .check_key(&record, key.as_ref())
-            .map_err(errors::from_object)?;
+        self.objects.check_key(&record, key.as_ref()).map_err(errors::from_object)?;
         check_conditions(request.headers, &record)?;
         let shown = self.response_version(request.bucket, &record, version.is_some())?;
         let mut response = Response::new(Body::from(document(&record, &wanted, request.headers)?));
@@ -51,13 +49,7 @@ impl S3Gateway {
 fn wanted(headers: &HeaderMap) -> S3Result<Vec<&str>> {
     let mut wanted = Vec::new();
     for value in headers.get_all("x-amz-object-attributes") {
-        for name in value
-            .to_str()
-            .unwrap_or("?")
-            .split(',')
-            .map(str::trim)
-            .filter(|name| !name.is_empty())
-        {
+        for name in value.to_str().unwrap_or("?").split(',').map(str::trim).filter(|name| !name.is_empty()) {
             if !KNOWN.contains(&name) {
                 return Err(s3_error!(InvalidArgument, "Invalid attribute name specified."));
             }
@@ -85,11 +77,7 @@ fn document(record: &ObjectRecord, wanted: &[&str], headers: &HeaderMap) -> S3Re
         && let Some(checksum) = &record.checksum
     {
         let kind = headers::checksum_type(checksum);
-        let _ = write!(
-            out,
-            "<Checksum>{}<ChecksumType>{kind}</ChecksumType></Checksum>",
-            element(checksum)
-        );
+        let _ = write!(out, "<Checksum>{}<ChecksumType>{kind}</ChecksumType></Checksum>", element(checksum));
     }
     if wanted.contains(&"ObjectParts") && !record.parts.is_empty() {
         parts(record, headers, &mut out)?;
@@ -114,11 +102,7 @@ fn element(checksum: &Checksum) -> String {
 fn parts(record: &ObjectRecord, headers: &HeaderMap, out: &mut String) -> S3Result<()> {
     let max = number(headers, "x-amz-max-parts")?.unwrap_or(1000).min(1000);
     let marker = number(headers, "x-amz-part-number-marker")?.unwrap_or(0);
-    let _ = write!(
-        out,
-        "<ObjectParts><PartsCount>{}</PartsCount>",
-        record.parts.len()
-    );
+    let _ = write!(out, "<ObjectParts><PartsCount>{}</PartsCount>", record.parts.len());
     if record.parts.iter().any(|part| part.checksum.is_some()) {
         let behind: Vec<_> = record.parts.iter().filter(|part| part.number > marker).collect();
         let shown = &behind[..behind.len().min(max as usize)];
@@ -147,7 +131,5 @@ fn number(headers: &HeaderMap, name: &'static str) -> S3Result<Option<u32>> {
         return Ok(None);
     };
     let value = value.to_str().ok().and_then(|text| text.parse().ok());
-    value
-        .map(Some)
-        .ok_or_else(|| s3_error!(InvalidArgument, "{name} must be a number."))
+    value.map(Some).ok_or_else(|| s3_error!(InvalidArgument, "{name} must be a number."))
 }

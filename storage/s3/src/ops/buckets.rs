@@ -18,10 +18,7 @@ impl S3Gateway {
         let input = request.input;
         let prefix = input.prefix.clone().unwrap_or_default();
         // An empty token begins at the beginning: the reference gives it no least length.
-        let token = input
-            .continuation_token
-            .as_deref()
-            .filter(|token| !token.is_empty());
+        let token = input.continuation_token.as_deref().filter(|token| !token.is_empty());
         let after = token.map(token::read).transpose()?;
         let wanted_region = input.bucket_region.as_deref().filter(|region| !region.is_empty());
         // The region is reported only if the request uses one of the newer parameters.
@@ -31,15 +28,11 @@ impl S3Gateway {
             || wanted_region.is_some();
         let max = match input.max_buckets {
             None => 10_000,
-            Some(max) => usize::try_from(max)
-                .ok()
-                .filter(|max| (1..=10_000).contains(max))
-                .ok_or_else(|| {
-                    s3_error!(
-                        InvalidArgument,
-                        "Argument max-buckets must be an integer between 1 and 10000"
-                    )
-                })?,
+            Some(max) => {
+                usize::try_from(max).ok().filter(|max| (1..=10_000).contains(max)).ok_or_else(|| {
+                    s3_error!(InvalidArgument, "Argument max-buckets must be an integer between 1 and 10000")
+                })?
+            }
         };
         let mut found = self.objects.list_buckets(&identity).map_err(failed)?;
         found
@@ -95,14 +88,8 @@ impl S3Gateway {
         request: S3Request<DeleteBucketInput>,
     ) -> S3Result<S3Response<DeleteBucketOutput>> {
         let caller = caller(&request)?;
-        self.objects
-            .delete_bucket(&request.input.bucket, caller)
-            .await
-            .map_err(failed)?;
-        Ok(S3Response::with_status(
-            DeleteBucketOutput {},
-            http::StatusCode::NO_CONTENT,
-        ))
+        self.objects.delete_bucket(&request.input.bucket, caller).await.map_err(failed)?;
+        Ok(S3Response::with_status(DeleteBucketOutput {}, http::StatusCode::NO_CONTENT))
     }
 
     pub(crate) async fn get_bucket_location(
@@ -126,10 +113,7 @@ impl S3Gateway {
             Versioning::Suspended => Some(BucketVersioningStatus::SUSPENDED),
         };
         let status = status.map(BucketVersioningStatus::from_static);
-        Ok(S3Response::new(GetBucketVersioningOutput {
-            status,
-            ..Default::default()
-        }))
+        Ok(S3Response::new(GetBucketVersioningOutput { status, ..Default::default() }))
     }
 
     pub(crate) async fn put_bucket_versioning(
@@ -137,11 +121,7 @@ impl S3Gateway {
         request: S3Request<PutBucketVersioningInput>,
     ) -> S3Result<S3Response<PutBucketVersioningOutput>> {
         let caller = caller(&request)?;
-        let PutBucketVersioningInput {
-            bucket,
-            versioning_configuration: wanted,
-            ..
-        } = request.input;
+        let PutBucketVersioningInput { bucket, versioning_configuration: wanted, .. } = request.input;
         match wanted.mfa_delete.as_ref().map(MFADelete::as_str) {
             None | Some(MFADelete::DISABLED) => {}
             Some(MFADelete::ENABLED) => {
@@ -160,10 +140,7 @@ impl S3Gateway {
                 ));
             }
         };
-        self.objects
-            .set_versioning(&bucket, state, caller)
-            .await
-            .map_err(failed)?;
+        self.objects.set_versioning(&bucket, state, caller).await.map_err(failed)?;
         Ok(S3Response::new(PutBucketVersioningOutput {}))
     }
 }
@@ -172,10 +149,7 @@ impl S3Gateway {
 pub(crate) fn limit(name: &str, asked: Option<i32>) -> S3Result<(usize, i32)> {
     let max = usize::try_from(asked.unwrap_or(1000))
         .map_err(|_| {
-            s3_error!(
-                InvalidArgument,
-                "Argument {name} must be an integer between 0 and 2147483647"
-            )
+            s3_error!(InvalidArgument, "Argument {name} must be an integer between 0 and 2147483647")
         })?
         .min(1000);
     Ok((max, small(max)))

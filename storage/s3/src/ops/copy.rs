@@ -31,12 +31,7 @@ struct Source {
 
 impl Source {
     fn of(source: &CopySource) -> S3Result<Self> {
-        let CopySource::Bucket {
-            bucket,
-            key,
-            version_id,
-        } = source
-        else {
+        let CopySource::Bucket { bucket, key, version_id } = source else {
             return Err(s3_error!(NotImplemented, "Access points are not implemented."));
         };
         if key.is_empty() {
@@ -79,17 +74,15 @@ impl S3Gateway {
         };
         self.keys.check_payer(&ask.facts(self), &source.bucket)?;
         let read = access::AccessRequest::object(request.who, Action::GetObject, request.bucket, request.key);
-        let record = self.seen(&ask, Action::GetObject, &request)
-            .map_err(|error| match error.code() {
-                S3ErrorCode::MethodNotAllowed => s3_error!(
-                    InvalidRequest,
-                    "The source of a copy request may not specifically refer to a delete marker by version id."
-                ),
-                _ => error,
-            })?;
+        let record = self.seen(&ask, Action::GetObject, &request).map_err(|error| match error.code() {
+            S3ErrorCode::MethodNotAllowed => s3_error!(
+                InvalidRequest,
+                "The source of a copy request may not specifically refer to a delete marker by version id."
+            ),
+            _ => error,
+        })?;
         // The copy looks the source up again, without the condition keys of S3.
-        self.keys
-            .permit(&read.version(request.version).values(&ask.facts(self)))?;
+        self.keys.permit(&read.version(request.version).values(&ask.facts(self)))?;
         let key = sse::SOURCE.read(headers)?;
         self.objects.check_key(&record, key.as_ref()).map_err(failed)?;
         match conditions::evaluate(&conditions::COPY, headers, &record.etag, record.at.as_secs()) {
@@ -116,8 +109,7 @@ impl S3Gateway {
                 &source.key,
             )
         };
-        self.keys
-            .permit(&ask.version(source.version.as_deref()).values(&facts))
+        self.keys.permit(&ask.version(source.version.as_deref()).values(&facts))
     }
 
     pub(crate) async fn copy_object(
@@ -129,14 +121,9 @@ impl S3Gateway {
         let source = Source::of(&input.copy_source)?;
         let described = headers::described(&request.headers)?;
         let algorithm = claims::algorithm(request.headers.get("x-amz-checksum-algorithm"))?;
-        let new_metadata = replaces(
-            input.metadata_directive.as_ref().map(MetadataDirective::as_str),
-            "metadata",
-        )?;
-        let new_tags = replaces(
-            input.tagging_directive.as_ref().map(TaggingDirective::as_str),
-            "tagging",
-        )?;
+        let new_metadata =
+            replaces(input.metadata_directive.as_ref().map(MetadataDirective::as_str), "metadata")?;
+        let new_tags = replaces(input.tagging_directive.as_ref().map(TaggingDirective::as_str), "tagging")?;
         let record = self.source(&source, &caller, &request)?;
         let list = self.requested_acl(&self.keys.facts(&caller, &request.headers, request.uri.query()))?;
         if !new_tags && !record.tags.is_empty() {
@@ -159,10 +146,9 @@ impl S3Gateway {
             ));
         }
         let metadata = match headers::of_copy(&record.headers, &described) {
-            _ if new_metadata => Some((
-                described.headers,
-                with_file_attributes(described.metadata, &record.metadata),
-            )),
+            _ if new_metadata => {
+                Some((described.headers, with_file_attributes(described.metadata, &record.metadata)))
+            }
             Some(headers) => Some((headers, record.metadata.clone())),
             None if same => Some((record.headers.clone(), record.metadata.clone())),
             None => None,
@@ -240,11 +226,8 @@ impl S3Gateway {
         let number = part_number(&input.part_number.to_string())?;
         let source = Source::of(&input.copy_source)?;
         let record = self.source(&source, &caller, &request)?;
-        let bytes = input
-            .copy_source_range
-            .as_deref()
-            .map(|text| copy_range(text, record.size))
-            .transpose()?;
+        let bytes =
+            input.copy_source_range.as_deref().map(|text| copy_range(text, record.size)).transpose()?;
         let length = bytes.map_or(record.size, |(first, last)| last - first + 1);
         if length > SOURCE_MAX {
             return Err(s3_error!(
@@ -317,10 +300,9 @@ fn replaces(directive: Option<&str>, what: &str) -> S3Result<bool> {
 fn copy_range(text: &str, size: u64) -> S3Result<(u64, u64)> {
     match range::parse_single(text) {
         Some(ByteRange::From(first, Some(last))) if last < size => Ok((first, last)),
-        Some(ByteRange::From(_, Some(_))) => Err(s3_error!(
-            InvalidArgument,
-            "Range specified is not valid for source object of size: {size}"
-        )),
+        Some(ByteRange::From(_, Some(_))) => {
+            Err(s3_error!(InvalidArgument, "Range specified is not valid for source object of size: {size}"))
+        }
         _ => Err(s3_error!(
             InvalidArgument,
             "The x-amz-copy-source-range value must be of the form bytes=first-last where first and last are the \
@@ -347,11 +329,7 @@ mod tests {
     fn ranges_of_a_copy_must_lie_within_the_source() {
         assert_eq!(copy_range("bytes=0-9", 10).unwrap(), (0, 9));
         for bad in ["bytes=0-10", "bytes=5-", "bytes=-5", "bytes=5-4", "0-9", ""] {
-            assert_eq!(
-                copy_range(bad, 10).unwrap_err().code().as_str(),
-                "InvalidArgument",
-                "{bad}"
-            );
+            assert_eq!(copy_range(bad, 10).unwrap_err().code().as_str(), "InvalidArgument", "{bad}");
         }
     }
 

@@ -22,9 +22,7 @@ impl S3Gateway {
                 "The CORS configuration does not exist".into(),
             )
         })?;
-        Ok(S3Response::new(GetBucketCorsOutput {
-            cors_rules: Some(rules.to_s3()),
-        }))
+        Ok(S3Response::new(GetBucketCorsOutput { cors_rules: Some(rules.to_s3()) }))
     }
 
     pub(crate) async fn put_bucket_cors(
@@ -46,10 +44,7 @@ impl S3Gateway {
         request: S3Request<DeleteBucketCorsInput>,
     ) -> S3Result<S3Response<DeleteBucketCorsOutput>> {
         let caller = caller(&request)?;
-        self.objects
-            .configure_bucket(&request.input.bucket, DOCUMENT, None, caller)
-            .await
-            .map_err(failed)?;
+        self.objects.configure_bucket(&request.input.bucket, DOCUMENT, None, caller).await.map_err(failed)?;
         let status = StatusCode::NO_CONTENT;
         Ok(S3Response::with_status(DeleteBucketCorsOutput {}, status))
     }

@@ -112,10 +112,7 @@ impl S3Gateway {
         there: ObjectError,
     ) -> S3Result<()> {
         let BucketOptions { acl: list, .. } = &options;
-        let only_list = BucketOptions {
-            acl: list.clone(),
-            ..BucketOptions::default()
-        };
+        let only_list = BucketOptions { acl: list.clone(), ..BucketOptions::default() };
         if options != only_list || self.place(bucket)? != REGION {
             return Err(failed(there));
         }
@@ -128,10 +125,7 @@ impl S3Gateway {
         }
         let ask = AccessRequest::bucket(&facts.caller.identity, Action::PutBucketAcl, bucket);
         self.keys.permit(&ask.values(facts))?;
-        self.objects
-            .set_bucket_acl(bucket, list, facts.caller.clone())
-            .await
-            .map_err(failed)
+        self.objects.set_bucket_acl(bucket, list, facts.caller.clone()).await.map_err(failed)
     }
 
     /// The location that a bucket was created with.
@@ -179,18 +173,13 @@ fn check_namespace(headers: &HeaderMap) -> S3Result<()> {
             NotImplemented,
             "Account namespaces are not supported: all buckets are in the global namespace."
         )),
-        Some(_) => Err(s3_error!(
-            InvalidArgument,
-            "{NAMESPACE} must be global or account-regional."
-        )),
+        Some(_) => Err(s3_error!(InvalidArgument, "{NAMESPACE} must be global or account-regional.")),
     }
 }
 
 /// Whether the new bucket is to lock objects.
 fn locks(headers: &HeaderMap) -> S3Result<bool> {
-    let text = headers
-        .get(&LOCKS)
-        .map(|value| value.to_str().unwrap_or_default());
+    let text = headers.get(&LOCKS).map(|value| value.to_str().unwrap_or_default());
     match text.map(str::to_ascii_lowercase).as_deref() {
         None | Some("false") => Ok(false),
         Some("true") => Ok(true),
@@ -205,10 +194,7 @@ fn ownership(headers: &HeaderMap, list: &AclSpec, owner: &str) -> S3Result<Optio
     };
     let asked = asked.to_str().unwrap_or_default();
     let Some(ownership) = Ownership::parse(asked) else {
-        return Err(s3_error!(
-            InvalidArgument,
-            "Invalid x-amz-object-ownership header: {asked}"
-        ));
+        return Err(s3_error!(InvalidArgument, "Invalid x-amz-object-ownership header: {asked}"));
     };
     let plain = list.is_valid_without_acls(owner) || *list == AclSpec::Canned(CannedAcl::Private);
     if !ownership.has_acls() && !plain {
@@ -229,16 +215,7 @@ mod tests {
         for good in ["eu-west-1", "us-gov-east-1", "eusc-de-east-1"] {
             assert!(is_region(good), "{good}");
         }
-        for bad in [
-            "",
-            "eu",
-            "west-1",
-            "EU-west-1",
-            "eu-west-x",
-            "eu-west-",
-            "nowhere-at-all",
-            "a-b-1",
-        ] {
+        for bad in ["", "eu", "west-1", "EU-west-1", "eu-west-x", "eu-west-", "nowhere-at-all", "a-b-1"] {
             assert!(!is_region(bad), "{bad}");
         }
         assert_eq!(region_of("EU".into()), "eu-west-1");

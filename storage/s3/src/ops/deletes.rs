@@ -24,12 +24,7 @@ impl S3Gateway {
     ) -> S3Result<S3Response<DeleteObjectOutput>> {
         let caller = caller(&request)?;
         refuse_unsupported(&request.headers)?;
-        let DeleteObjectInput {
-            bucket,
-            key,
-            version_id,
-            ..
-        } = request.input;
+        let DeleteObjectInput { bucket, key, version_id, .. } = request.input;
         let ask = ObjectRequest {
             headers: &request.headers,
             query: request.uri.query(),
@@ -42,21 +37,8 @@ impl S3Gateway {
         self.may_compare(&ask, etag, last)?;
         let expect = self.unchanged(&ask, self.expected(&ask)?, last)?;
         let bypass = self.bypasses(&ask.facts(self), &bucket, &key);
-        let target = DeleteTarget {
-            key,
-            version: version_id,
-            expect,
-            bypass,
-        };
-        let done = self
-            .objects
-            .delete(DeleteRequest {
-                bucket,
-                target,
-                caller,
-            })
-            .await
-            .map_err(failed)?;
+        let target = DeleteTarget { key, version: version_id, expect, bypass };
+        let done = self.objects.delete(DeleteRequest { bucket, target, caller }).await.map_err(failed)?;
         let output = DeleteObjectOutput {
             delete_marker: done.marker.then_some(true),
             version_id: done.version,
@@ -78,10 +60,7 @@ impl S3Gateway {
             return Err(s3_error!(MalformedXML));
         }
         if !claims::has_digest(&request.headers) {
-            return Err(s3_error!(
-                InvalidRequest,
-                "Missing required header for this request: Content-MD5"
-            ));
+            return Err(s3_error!(InvalidRequest, "Missing required header for this request: Content-MD5"));
         }
         self.bucket(bucket)?;
         let facts = self.keys.facts(&caller, &request.headers, request.uri.query());
@@ -95,8 +74,7 @@ impl S3Gateway {
                     bucket,
                     &target.key,
                 );
-                self.keys
-                    .permit(&ask.version(target.version.as_deref()).values(&facts))?;
+                self.keys.permit(&ask.version(target.version.as_deref()).values(&facts))?;
                 let ask = ObjectRequest {
                     headers: &request.headers,
                     query: request.uri.query(),
@@ -114,17 +92,11 @@ impl S3Gateway {
                 Err(error) => errors.push(reported(error, &object.key, object.version_id.as_deref())),
             }
         }
-        let named: Vec<_> = targets
-            .iter()
-            .map(|target| (target.key.clone(), target.version.clone()))
-            .collect();
+        let named: Vec<_> =
+            targets.iter().map(|target| (target.key.clone(), target.version.clone())).collect();
         let outcomes = match targets.is_empty() {
             true => Vec::new(),
-            false => self
-                .objects
-                .delete_many(bucket, targets, caller.clone())
-                .await
-                .map_err(failed)?,
+            false => self.objects.delete_many(bucket, targets, caller.clone()).await.map_err(failed)?,
         };
         let mut deleted = Vec::new();
         let mut position = None;
@@ -185,18 +157,12 @@ impl ExpectedAttributes {
         if size == Some(None) || changed == Some(None) {
             return Err(s3_error!(InvalidArgument, "A delete condition is invalid."));
         }
-        Ok(Self {
-            size: size.flatten(),
-            changed: changed.flatten(),
-        })
+        Ok(Self { size: size.flatten(), changed: changed.flatten() })
     }
 
     fn of(object: &ObjectIdentifier) -> Self {
         let changed = object.last_modified_time.clone().map(dates::from_s3);
-        Self {
-            size: object.size,
-            changed: changed.map(|at| at.as_secs()),
-        }
+        Self { size: object.size, changed: changed.map(|at| at.as_secs()) }
     }
 }
 
@@ -256,12 +222,7 @@ fn target(object: &ObjectIdentifier, bypass: bool) -> S3Result<DeleteTarget> {
         "*" => Expect::Present,
         value => Expect::ETag(value.to_owned()),
     });
-    Ok(DeleteTarget {
-        key: object.key.clone(),
-        version: object.version_id.clone(),
-        expect,
-        bypass,
-    })
+    Ok(DeleteTarget { key: object.key.clone(), version: object.version_id.clone(), expect, bypass })
 }
 
 /// The result for one key. The delete has happened, so the XML must be valid for any key.
@@ -276,9 +237,7 @@ fn entry(done: DeleteOutput, key: &str, version: Option<&str>) -> DeletedObject 
 
 fn reported(error: S3Error, key: &str, version: Option<&str>) -> Error {
     let code = error.code().as_str().to_owned();
-    let message = error
-        .message()
-        .map_or_else(|| errors::message(&code).to_owned(), str::to_owned);
+    let message = error.message().map_or_else(|| errors::message(&code).to_owned(), str::to_owned);
     Error {
         code: Some(code),
         key: Some(printable(key)),
@@ -300,10 +259,7 @@ mod tests {
             position: Some(1),
         };
         let made = entry(done(true, "m"), "k", None);
-        assert_eq!(
-            (made.delete_marker, made.delete_marker_version_id),
-            (Some(true), Some("m".into()))
-        );
+        assert_eq!((made.delete_marker, made.delete_marker_version_id), (Some(true), Some("m".into())));
         assert_eq!(made.version_id, None);
         let gone = entry(done(false, "v"), "k", Some("v"));
         assert_eq!((gone.delete_marker, gone.delete_marker_version_id), (None, None));
@@ -312,10 +268,7 @@ mod tests {
 
     #[test]
     fn bad_keys_are_reported_one_by_one() {
-        let object = |key: &str| ObjectIdentifier {
-            key: key.into(),
-            ..Default::default()
-        };
+        let object = |key: &str| ObjectIdentifier { key: key.into(), ..Default::default() };
         assert!(target(&object("a"), false).is_ok());
         for (key, code) in [("a/../../b", "InvalidURI"), ("", "UserKeyMustBeSpecified")] {
             let error = reported(target(&object(key), false).unwrap_err(), key, None);
@@ -323,10 +276,7 @@ mod tests {
             assert!(error.message.is_some());
         }
         for (version, is_one) in [("null", true), ("", false), ("nonsense", false)] {
-            let object = ObjectIdentifier {
-                version_id: Some(version.into()),
-                ..object("a")
-            };
+            let object = ObjectIdentifier { version_id: Some(version.into()), ..object("a") };
             assert_eq!(target(&object, false).is_ok(), is_one, "{version:?}");
         }
     }
@@ -342,20 +292,12 @@ mod tests {
             assert_eq!(keys(text).unwrap(), "a&é😀", "{text}");
         }
         assert_eq!(keys("&#x110000;").unwrap_err(), "MalformedXML");
-        assert_eq!(
-            listed(Vec::new()).unwrap_err().code().as_str(),
-            "MissingRequestBodyError"
-        );
+        assert_eq!(listed(Vec::new()).unwrap_err().code().as_str(), "MissingRequestBodyError");
     }
 
     #[test]
     fn what_xml_cannot_hold_is_replaced() {
-        let done = DeleteOutput {
-            key: "a\u{1}".into(),
-            version: None,
-            marker: false,
-            position: Some(1),
-        };
+        let done = DeleteOutput { key: "a\u{1}".into(), version: None, marker: false, position: Some(1) };
         let made = entry(done, "a\u{1}", None);
         assert_eq!(made.key.as_deref(), Some("a\u{fffd}"));
         let error = reported(s3_error!(AccessDenied), "\u{fffe}a", Some("\u{2}"));

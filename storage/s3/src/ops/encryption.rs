@@ -78,20 +78,9 @@ impl S3Gateway {
         let caller = caller(&request)?;
         let bucket = &request.input.bucket;
         self.bucket(bucket)?;
-        if self
-            .names()?
-            .config(bucket, ENCRYPTION)
-            .map_err(failed)?
-            .is_some()
-        {
-            self.objects
-                .configure_bucket(bucket, ENCRYPTION, None, caller)
-                .await
-                .map_err(failed)?;
+        if self.names()?.config(bucket, ENCRYPTION).map_err(failed)?.is_some() {
+            self.objects.configure_bucket(bucket, ENCRYPTION, None, caller).await.map_err(failed)?;
         }
-        Ok(S3Response::with_status(
-            DeleteBucketEncryptionOutput::default(),
-            StatusCode::NO_CONTENT,
-        ))
+        Ok(S3Response::with_status(DeleteBucketEncryptionOutput::default(), StatusCode::NO_CONTENT))
     }
 }

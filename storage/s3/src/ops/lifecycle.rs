@@ -18,11 +18,7 @@ impl S3Gateway {
 
     /// Sets the storage class of an object that a lifecycle rule has moved.
     pub(crate) fn show_class(&self, record: &mut ObjectRecord) {
-        if let Some(class) = self
-            .context()
-            .stores()
-            .and_then(|stores| stores.class_of(record.seq))
-        {
+        if let Some(class) = self.context().stores().and_then(|stores| stores.class_of(record.seq)) {
             record.headers.insert(crate::headers::CLASS.to_owned(), class);
         }
     }
@@ -36,9 +32,7 @@ impl S3Gateway {
     ) -> S3Result<Option<(stead_event::Timestamp, String)>> {
         let rules = self.lifecycle_rules(bucket)?.unwrap_or_default();
         let due = rules.abort(key, started, self.options.lifecycle_day);
-        Ok(due
-            .filter(|due| crate::lifecycle::due::has_date(due.at))
-            .map(|due| (due.at, due.rule.to_owned())))
+        Ok(due.filter(|due| crate::lifecycle::due::has_date(due.at)).map(|due| (due.at, due.rule.to_owned())))
     }
 
     /// Adds the expiry of the current object, and its rule, to a response.
@@ -112,9 +106,8 @@ impl S3Gateway {
         let mut rules = document::read(configuration, || hex::encode(rng.bytes::<24>()))?;
         rules.smallest_moved = document::smallest_moved(smallest)?;
         let stores = self.context().stores();
-        if let Some(class) = rules
-            .classes()
-            .find(|class| !stores.is_some_and(|stores| stores.has_class(class)))
+        if let Some(class) =
+            rules.classes().find(|class| !stores.is_some_and(|stores| stores.has_class(class)))
         {
             return Err(s3_error!(
                 InvalidStorageClass,
@@ -138,10 +131,7 @@ impl S3Gateway {
         let bucket = request.input.bucket;
         self.bucket(&bucket)?;
         if self.lifecycle_rules(&bucket)?.is_some() {
-            self.objects
-                .configure_bucket(&bucket, DOCUMENT, None, caller)
-                .await
-                .map_err(failed)?;
+            self.objects.configure_bucket(&bucket, DOCUMENT, None, caller).await.map_err(failed)?;
         }
         let status = StatusCode::NO_CONTENT;
         Ok(S3Response::with_status(DeleteBucketLifecycleOutput {}, status))

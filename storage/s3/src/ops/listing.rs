@@ -14,12 +14,8 @@ use s3s::{S3Request, S3Response, S3Result, s3_error};
 use stead_view::{ListQuery, ObjectRecord, VersionEntry, VersionQuery};
 
 pub(super) fn prefixes(found: Vec<String>, encoding: Encoding) -> Option<CommonPrefixList> {
-    let list: CommonPrefixList = found
-        .iter()
-        .map(|prefix| CommonPrefix {
-            prefix: Some(encoding.text(prefix)),
-        })
-        .collect();
+    let list: CommonPrefixList =
+        found.iter().map(|prefix| CommonPrefix { prefix: Some(encoding.text(prefix)) }).collect();
     Some(list).filter(|list| !list.is_empty())
 }
 
@@ -42,10 +38,7 @@ fn check_order(uri: &http::Uri, delimiter: Option<&str>) -> S3Result<()> {
     let unordered = query_value(uri.query(), "allow-unordered");
     let asked = unordered.is_some_and(|value| value.eq_ignore_ascii_case("true"));
     if asked && delimiter.is_some_and(|delimiter| !delimiter.is_empty()) {
-        return Err(s3_error!(
-            InvalidArgument,
-            "allow-unordered and delimiter cannot be used together."
-        ));
+        return Err(s3_error!(InvalidArgument, "allow-unordered and delimiter cannot be used together."));
     }
     Ok(())
 }
@@ -80,9 +73,7 @@ impl S3Gateway {
                     owner: owners.map(|owners| owners.of(record.owner.as_deref())),
                     restore_status: None,
                     size: Some(signed(record.size)),
-                    storage_class: Some(ObjectStorageClass::from(
-                        headers::class(&record.headers).to_owned(),
-                    )),
+                    storage_class: Some(ObjectStorageClass::from(headers::class(&record.headers).to_owned())),
                 }
             })
             .collect()
@@ -185,10 +176,7 @@ impl S3Gateway {
             ));
         }
         query.version_marker.as_deref().map_or(Ok(()), check_version)?;
-        let (page, _) = self
-            .objects
-            .list_versions(&who, &input.bucket, &query)
-            .map_err(failed)?;
+        let (page, _) = self.objects.list_versions(&who, &input.bucket, &query).map_err(failed)?;
         let owners = self.owners(&input.bucket)?;
         let (next_key, next_version) = page.next.clone().unzip();
         let output = ListObjectVersionsOutput {
@@ -213,9 +201,7 @@ impl S3Gateway {
             }
         });
         let mut response = S3Response::new(output);
-        response
-            .extensions
-            .insert(document.map_err(|_| s3_error!(InternalError))?);
+        response.extensions.insert(document.map_err(|_| s3_error!(InternalError))?);
         Ok(response)
     }
 }

@@ -27,22 +27,11 @@ fn none_there() -> S3Error {
 impl S3Gateway {
     /// Whether the caller requests to bypass governance retention, and may. Without permission, the header is ignored.
     pub(super) fn bypasses(&self, facts: &ConditionValues<'_>, bucket: &str, key: &str) -> bool {
-        let asked = facts
-            .headers
-            .get(BYPASS)
-            .is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true"));
-        let ask = AccessRequest::object(
-            &facts.caller.identity,
-            Action::BypassGovernanceRetention,
-            bucket,
-            key,
-        );
-        asked
-            && self
-                .context()
-                .access()
-                .permit(&ask.values(facts), Requirement::OnBucket)
-                .is_ok()
+        let asked =
+            facts.headers.get(BYPASS).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true"));
+        let ask =
+            AccessRequest::object(&facts.caller.identity, Action::BypassGovernanceRetention, bucket, key);
+        asked && self.context().access().permit(&ask.values(facts), Requirement::OnBucket).is_ok()
     }
 
     pub(crate) async fn get_object_lock_configuration(
@@ -72,16 +61,9 @@ impl S3Gateway {
         request: S3Request<PutObjectLockConfigurationInput>,
     ) -> S3Result<S3Response<PutObjectLockConfigurationOutput>> {
         let caller = caller(&request)?;
-        let PutObjectLockConfigurationInput {
-            bucket,
-            object_lock_configuration,
-            ..
-        } = request.input;
+        let PutObjectLockConfigurationInput { bucket, object_lock_configuration, .. } = request.input;
         let config = read(object_lock_configuration.ok_or_else(|| s3_error!(MissingRequestBodyError))?)?;
-        self.objects
-            .configure_lock(&bucket, config, caller)
-            .await
-            .map_err(failed)?;
+        self.objects.configure_lock(&bucket, config, caller).await.map_err(failed)?;
         Ok(S3Response::new(PutObjectLockConfigurationOutput::default()))
     }
 
@@ -95,14 +77,7 @@ impl S3Gateway {
         version: Option<&str>,
     ) -> S3Result<ObjectRecord> {
         self.objects.require_lock(bucket).map_err(failed)?;
-        let get = GetRequest {
-            who: &caller.identity,
-            bucket,
-            key,
-            version,
-            at: None,
-            range: None,
-        };
+        let get = GetRequest { who: &caller.identity, bucket, key, version, at: None, range: None };
         self.objects.head_for(&get, action, get.who).map_err(failed)
     }
 
@@ -122,9 +97,7 @@ impl S3Gateway {
         let retention = record.retention.ok_or_else(none_there)?;
         Ok(S3Response::new(GetObjectRetentionOutput {
             retention: Some(ObjectLockRetention {
-                mode: Some(ObjectLockRetentionMode::from_static(lock::mode_name(
-                    retention.mode,
-                ))),
+                mode: Some(ObjectLockRetentionMode::from_static(lock::mode_name(retention.mode))),
                 retain_until_date: Some(super::when(retention.until)),
             }),
         }))
@@ -135,13 +108,7 @@ impl S3Gateway {
         request: S3Request<PutObjectRetentionInput>,
     ) -> S3Result<S3Response<PutObjectRetentionOutput>> {
         let caller = caller(&request)?;
-        let PutObjectRetentionInput {
-            bucket,
-            key,
-            retention,
-            version_id: version,
-            ..
-        } = request.input;
+        let PutObjectRetentionInput { bucket, key, retention, version_id: version, .. } = request.input;
         let wanted = retention.ok_or_else(|| s3_error!(MalformedXML))?;
         let facts = self.keys.facts(&caller, &request.headers, request.uri.query());
         let ask = AccessRequest::object(&caller.identity, Action::PutObjectRetention, &bucket, &key)
@@ -159,24 +126,13 @@ impl S3Gateway {
             }
             _ => return Err(s3_error!(MalformedXML)),
         };
-        self.keys.permit(&ask.values(&ConditionValues {
-            document_values: &document_values,
-            ..facts
-        }))?;
+        self.keys.permit(&ask.values(&ConditionValues { document_values: &document_values, ..facts }))?;
         self.objects.require_lock(&bucket).map_err(failed)?;
-        let retention = retention
-            .map(|(mode, until)| lock::retention(mode, until, self.context().now()))
-            .transpose()?;
+        let retention =
+            retention.map(|(mode, until)| lock::retention(mode, until, self.context().now())).transpose()?;
         let bypass = self.bypasses(&facts, &bucket, &key);
         self.objects
-            .retain(RetainRequest {
-                bucket,
-                key,
-                version,
-                retention,
-                bypass,
-                caller: caller.clone(),
-            })
+            .retain(RetainRequest { bucket, key, version, retention, bypass, caller: caller.clone() })
             .await
             .map_err(failed)?;
         Ok(S3Response::new(PutObjectRetentionOutput::default()))
@@ -209,13 +165,7 @@ impl S3Gateway {
         request: S3Request<PutObjectLegalHoldInput>,
     ) -> S3Result<S3Response<PutObjectLegalHoldOutput>> {
         let caller = caller(&request)?;
-        let PutObjectLegalHoldInput {
-            bucket,
-            key,
-            legal_hold,
-            version_id: version,
-            ..
-        } = request.input;
+        let PutObjectLegalHoldInput { bucket, key, legal_hold, version_id: version, .. } = request.input;
         let legal_hold = legal_hold.ok_or_else(|| s3_error!(MalformedXML))?;
         let hold = legal_hold
             .status
@@ -227,19 +177,9 @@ impl S3Gateway {
             ..self.keys.facts(&caller, &request.headers, request.uri.query())
         };
         let ask = AccessRequest::object(&caller.identity, Action::PutObjectLegalHold, &bucket, &key);
-        self.keys
-            .permit(&ask.version(version.as_deref()).values(&facts))?;
+        self.keys.permit(&ask.version(version.as_deref()).values(&facts))?;
         self.objects.require_lock(&bucket).map_err(failed)?;
-        self.objects
-            .hold(HoldRequest {
-                bucket,
-                key,
-                version,
-                hold,
-                caller,
-            })
-            .await
-            .map_err(failed)?;
+        self.objects.hold(HoldRequest { bucket, key, version, hold, caller }).await.map_err(failed)?;
         Ok(S3Response::new(PutObjectLegalHoldOutput::default()))
     }
 }
@@ -255,18 +195,13 @@ fn read(found: ObjectLockConfiguration) -> S3Result<LockConfig> {
         return Ok(LockConfig::default());
     };
     let default = rule.default_retention.ok_or_else(malformed)?;
-    let mode = default
-        .mode
-        .and_then(|mode| lock::mode(mode.as_str()))
-        .ok_or_else(malformed)?;
+    let mode = default.mode.and_then(|mode| lock::mode(mode.as_str())).ok_or_else(malformed)?;
     let period = match (default.days, default.years) {
         (Some(days), None) => Period::Days(length(days, YEARS_MAX * 365)?),
         (None, Some(years)) => Period::Years(length(years, YEARS_MAX)?),
         _ => return Err(malformed()),
     };
-    Ok(LockConfig {
-        default: Some(DefaultRetention { mode, period }),
-    })
+    Ok(LockConfig { default: Some(DefaultRetention { mode, period }) })
 }
 
 /// The length of a default retention, in days or years.
@@ -274,9 +209,7 @@ fn length(number: i32, max: u32) -> S3Result<u32> {
     let wrong =
         |why: &str| crate::errors::custom("InvalidRetentionPeriod", StatusCode::BAD_REQUEST, why.to_owned());
     match u32::try_from(number) {
-        Err(_) | Ok(0) => Err(wrong(
-            "Default retention period must be a positive integer value.",
-        )),
+        Err(_) | Ok(0) => Err(wrong("Default retention period must be a positive integer value.")),
         Ok(number) if number > max => Err(wrong("Default retention period must not exceed 100 years.")),
         Ok(number) => Ok(number),
     }
@@ -291,9 +224,7 @@ fn written(default: DefaultRetention) -> ObjectLockRule {
     ObjectLockRule {
         default_retention: Some(s3s::dto::DefaultRetention {
             days,
-            mode: Some(ObjectLockRetentionMode::from_static(lock::mode_name(
-                default.mode,
-            ))),
+            mode: Some(ObjectLockRetentionMode::from_static(lock::mode_name(default.mode))),
             years,
         }),
     }
@@ -317,24 +248,16 @@ mod tests {
         };
         read(ObjectLockConfiguration {
             object_lock_enabled: Some(ObjectLockEnabled::from(enabled.to_owned())),
-            rule: Some(ObjectLockRule {
-                default_retention: Some(default_retention),
-            }),
+            rule: Some(ObjectLockRule { default_retention: Some(default_retention) }),
         })
         .map_err(|error| error.code().as_str().to_owned())
     }
 
     #[test]
     fn a_default_has_a_mode_and_one_period() {
-        let good = config("Enabled", "GOVERNANCE", Some(3), None)
-            .unwrap()
-            .default
-            .unwrap();
+        let good = config("Enabled", "GOVERNANCE", Some(3), None).unwrap().default.unwrap();
         assert_eq!((good.mode, good.period), (LockMode::Governance, Period::Days(3)));
-        let good = config("Enabled", "COMPLIANCE", None, Some(1))
-            .unwrap()
-            .default
-            .unwrap();
+        let good = config("Enabled", "COMPLIANCE", None, Some(1)).unwrap().default.unwrap();
         assert_eq!((good.mode, good.period), (LockMode::Compliance, Period::Years(1)));
         for (enabled, mode, days, years) in [
             ("Disabled", "GOVERNANCE", Some(1), None),
@@ -344,12 +267,7 @@ mod tests {
         ] {
             assert_eq!(config(enabled, mode, days, years).unwrap_err(), "MalformedXML");
         }
-        for (days, years) in [
-            (Some(0), None),
-            (Some(-1), None),
-            (Some(36_501), None),
-            (None, Some(101)),
-        ] {
+        for (days, years) in [(Some(0), None), (Some(-1), None), (Some(36_501), None), (None, Some(101))] {
             let code = config("Enabled", "GOVERNANCE", days, years).unwrap_err();
             assert_eq!(code, "InvalidRetentionPeriod");
         }

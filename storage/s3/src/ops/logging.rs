@@ -31,11 +31,7 @@ impl S3Gateway {
         request: S3Request<PutBucketLoggingInput>,
     ) -> S3Result<S3Response<PutBucketLoggingOutput>> {
         let caller = caller(&request)?;
-        let PutBucketLoggingInput {
-            bucket,
-            bucket_logging_status: status,
-            ..
-        } = request.input;
+        let PutBucketLoggingInput { bucket, bucket_logging_status: status, .. } = request.input;
         self.bucket(&bucket)?;
         let kept = match status.logging_enabled {
             Some(document) => {
@@ -45,10 +41,7 @@ impl S3Gateway {
             }
             None => None,
         };
-        self.objects
-            .configure_bucket(&bucket, DOCUMENT, kept, caller)
-            .await
-            .map_err(failed)?;
+        self.objects.configure_bucket(&bucket, DOCUMENT, kept, caller).await.map_err(failed)?;
         Ok(S3Response::new(PutBucketLoggingOutput::default()))
     }
 
@@ -64,10 +57,7 @@ impl S3Gateway {
         if target.owner != source.owner {
             return Err(bad_target("is not owned by you"));
         }
-        self.context()
-            .access()
-            .check_owner(who, &logging.target)
-            .map_err(failed)?;
+        self.context().access().check_owner(who, &logging.target).map_err(failed)?;
         if target.requester_pays {
             return Err(bad_target("must not have Requester Pays enabled"));
         }

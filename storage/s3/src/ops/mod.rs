@@ -209,12 +209,7 @@ mod tests {
         let page = include_str!("../../../../docs/reference/s3.md");
         for name in OPERATIONS.lines() {
             let rows = page.matches(&format!("\n| {} | ", camel(name))).count();
-            assert_eq!(
-                rows,
-                1,
-                "docs/reference/s3.md has {rows} rows for {}",
-                camel(name)
-            );
+            assert_eq!(rows, 1, "docs/reference/s3.md has {rows} rows for {}", camel(name));
         }
         for name in NAMES {
             assert!(OPERATIONS.lines().any(|known| known == *name), "{name}");

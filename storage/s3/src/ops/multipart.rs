@@ -28,12 +28,7 @@ impl S3Gateway {
         let algorithm = of_parts(claims::named(&request.headers)?)?;
         let composite = composite(algorithm, request.input.checksum_type.as_ref())?;
         let lock = self.requested_lock(&request.input.bucket, &request.headers)?;
-        let CreateMultipartUploadInput {
-            bucket,
-            key,
-            checksum_type,
-            ..
-        } = request.input;
+        let CreateMultipartUploadInput { bucket, key, checksum_type, .. } = request.input;
         let list = self.requested_acl(&self.keys.facts(&caller, &request.headers, request.uri.query()))?;
         let start = StartUploadRequest {
             acl: list,
@@ -131,19 +126,13 @@ impl S3Gateway {
             delimiter: filled(&input.delimiter),
             max,
         };
-        let page = self
-            .objects
-            .list_uploads(&who, &input.bucket, &query)
-            .map_err(failed)?;
+        let page = self.objects.list_uploads(&who, &input.bucket, &query).map_err(failed)?;
         let (next_key, next_upload) = page.next.clone().unzip();
         let owners = self.owners(&input.bucket)?;
         Ok(S3Response::new(ListMultipartUploadsOutput {
             bucket: Some(input.bucket),
             common_prefixes: prefixes(page.prefixes, encoding),
-            delimiter: query
-                .delimiter
-                .as_deref()
-                .map(|delimiter| encoding.text(delimiter)),
+            delimiter: query.delimiter.as_deref().map(|delimiter| encoding.text(delimiter)),
             encoding_type: input.encoding_type,
             is_truncated: Some(page.next.is_some()),
             key_marker: Some(encoding.text(input.key_marker.as_deref().unwrap_or_default())),
@@ -152,12 +141,7 @@ impl S3Gateway {
             next_upload_id_marker: next_upload.flatten(),
             prefix: Some(encoding.text(&query.prefix)),
             upload_id_marker: Some(input.upload_id_marker.unwrap_or_default()),
-            uploads: Some(
-                page.uploads
-                    .into_iter()
-                    .map(|record| open(record, encoding, &owners))
-                    .collect(),
-            ),
+            uploads: Some(page.uploads.into_iter().map(|record| open(record, encoding, &owners)).collect()),
             request_charged: None,
         }))
     }
@@ -187,9 +171,7 @@ impl S3Gateway {
             upload: input.upload_id.clone(),
             parts,
             checksum: whole_checksum(&request.headers, &record)?,
-            size: input
-                .mpu_object_size
-                .map(|size| size.try_into().unwrap_or(u64::MAX)),
+            size: input.mpu_object_size.map(|size| size.try_into().unwrap_or(u64::MAX)),
             expect: self.expected(&ask)?,
             caller: caller.clone(),
         };
@@ -212,22 +194,13 @@ impl S3Gateway {
         request: &S3Request<CompleteMultipartUploadInput>,
     ) -> S3Result<S3Response<CompleteMultipartUploadOutput>> {
         let input = &request.input;
-        let states = self
-            .names()?
-            .versions(&input.bucket, &input.key)
-            .map_err(failed)?;
-        let made = states
-            .into_iter()
-            .find(|state| state.listed && state.upload.as_ref() == Some(&input.upload_id));
+        let states = self.names()?.versions(&input.bucket, &input.key).map_err(failed)?;
+        let made =
+            states.into_iter().find(|state| state.listed && state.upload.as_ref() == Some(&input.upload_id));
         let Some(record) = made else {
             return Err(s3_error!(NoSuchUpload));
         };
-        let output = completed(
-            request,
-            &record.etag,
-            record.version.clone(),
-            record.checksum.as_ref(),
-        );
+        let output = completed(request, &record.etag, record.version.clone(), record.checksum.as_ref());
         let mut answer = HeaderMap::new();
         headers::stead(&mut answer, record.cid.as_ref(), Some(record.seq));
         let encrypted = record.encryption.map(|encryption| encryption.holder);
@@ -291,10 +264,7 @@ fn composite(algorithm: Option<Algorithm>, kind: Option<&ChecksumType>) -> S3Res
         ChecksumType::COMPOSITE => true,
         ChecksumType::FULL_OBJECT => false,
         _ => {
-            return Err(s3_error!(
-                InvalidRequest,
-                "Value for x-amz-checksum-type header is invalid."
-            ));
+            return Err(s3_error!(InvalidRequest, "Value for x-amz-checksum-type header is invalid."));
         }
     };
     let fits = match algorithm {
@@ -316,9 +286,7 @@ fn completed_parts(
     listed: Option<&CompletedMultipartUpload>,
     record: &UploadRecord,
 ) -> S3Result<Vec<objects::CompletedPart>> {
-    let listed = listed
-        .and_then(|listed| listed.parts.as_ref())
-        .filter(|parts| !parts.is_empty());
+    let listed = listed.and_then(|listed| listed.parts.as_ref()).filter(|parts| !parts.is_empty());
     let Some(listed) = listed else {
         return Err(s3_error!(MalformedXML));
     };
@@ -350,11 +318,7 @@ fn completed_parts(
                  checksum for each part. It was missing for part {number} in the request."
             ));
         }
-        parts.push(objects::CompletedPart {
-            number,
-            etag: etag.value().to_owned(),
-            checksum,
-        });
+        parts.push(objects::CompletedPart { number, etag: etag.value().to_owned(), checksum });
     }
     Ok(parts)
 }
@@ -372,9 +336,7 @@ fn part_checksum(part: &CompletedPart) -> Option<String> {
 
 /// The whole object's checksum as the request's headers have it.
 fn whole_checksum(headers: &HeaderMap, record: &UploadRecord) -> S3Result<Option<(Algorithm, String)>> {
-    let kind = headers
-        .get("x-amz-checksum-type")
-        .and_then(|kind| kind.to_str().ok());
+    let kind = headers.get("x-amz-checksum-type").and_then(|kind| kind.to_str().ok());
     if let (Some(kind), Some(known)) = (kind, &record.checksum_type)
         && kind != known
     {
@@ -401,22 +363,14 @@ fn completed(
     checksum: Option<&event::Checksum>,
 ) -> CompleteMultipartUploadOutput {
     let input = &request.input;
-    let host = request
-        .headers
-        .get(HOST)
-        .and_then(|host| host.to_str().ok())
-        .unwrap_or("localhost");
+    let host = request.headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost");
     let mut output = CompleteMultipartUploadOutput {
         bucket: Some(input.bucket.clone()),
         checksum_type: checksum.map(checksum_type),
         e_tag: Some(tag(etag)),
         key: Some(printable(&input.key)),
         // Use the same addressing style as the client.
-        location: Some(format!(
-            "{}://{host}{}",
-            scheme(&request.headers),
-            request.uri.path()
-        )),
+        location: Some(format!("{}://{host}{}", scheme(&request.headers), request.uri.path())),
         version_id: version,
         ..Default::default()
     };

@@ -16,10 +16,7 @@ impl S3Gateway {
             return Ok(Notification::default());
         };
         serde_json::from_str(&kept).map_err(|error| {
-            s3_error!(
-                InternalError,
-                "the notifications of {bucket} cannot be read: {error}"
-            )
+            s3_error!(InternalError, "the notifications of {bucket} cannot be read: {error}")
         })
     }
 
@@ -40,11 +37,10 @@ impl S3Gateway {
         let caller = caller(&request)?;
         let bucket = request.input.bucket;
         let rng = self.context().rng.clone();
-        let wanted = Notification::from_s3(
-            request.input.notification_configuration,
-            &self.options.webhooks,
-            || hex::encode(rng.bytes::<12>()),
-        )?;
+        let wanted =
+            Notification::from_s3(request.input.notification_configuration, &self.options.webhooks, || {
+                hex::encode(rng.bytes::<12>())
+            })?;
         self.bucket(&bucket)?;
         let before = self.notification(&bucket)?;
         let known: BTreeSet<_> = before.webhooks().collect();
@@ -52,23 +48,13 @@ impl S3Gateway {
         for webhook in new {
             let position = self.context().views.position(&self.context().tenant);
             self.objects
-                .configure_bucket(
-                    &bucket,
-                    &cursor(webhook),
-                    Some(position.to_string()),
-                    caller.clone(),
-                )
+                .configure_bucket(&bucket, &cursor(webhook), Some(position.to_string()), caller.clone())
                 .await
                 .map_err(failed)?;
         }
         let kept = serde_json::to_string(&wanted).map_err(|error| s3_error!(InternalError, "{error}"))?;
         self.objects
-            .configure_bucket(
-                &bucket,
-                DOCUMENT,
-                Some(kept).filter(|_| !wanted.is_empty()),
-                caller,
-            )
+            .configure_bucket(&bucket, DOCUMENT, Some(kept).filter(|_| !wanted.is_empty()), caller)
             .await
             .map_err(failed)?;
         Ok(S3Response::new(PutBucketNotificationConfigurationOutput {}))

@@ -11,11 +11,7 @@ use stead_auth::access::Action;
 use stead_objects::GetRequest;
 
 fn no_configuration() -> S3Error {
-    custom(
-        "NoSuchConfiguration",
-        StatusCode::NOT_FOUND,
-        "The specified configuration does not exist.".into(),
-    )
+    custom("NoSuchConfiguration", StatusCode::NOT_FOUND, "The specified configuration does not exist.".into())
 }
 
 /// Families of configurations that no bucket has: lists are empty, and none can be read or removed.
@@ -33,10 +29,7 @@ macro_rules! none {
 /// A list of no configurations, which ends here.
 macro_rules! none_of {
     ($output:ident) => {
-        Ok(S3Response::new($output {
-            is_truncated: Some(false),
-            ..Default::default()
-        }))
+        Ok(S3Response::new($output { is_truncated: Some(false), ..Default::default() }))
     };
 }
 
@@ -110,10 +103,9 @@ impl S3Gateway {
                     .map_err(failed)?;
                 Ok(S3Response::new(PutBucketAccelerateConfigurationOutput {}))
             }
-            Some(BucketAccelerateStatus::ENABLED) => Err(s3_error!(
-                NotImplemented,
-                "Transfer Acceleration is not supported."
-            )),
+            Some(BucketAccelerateStatus::ENABLED) => {
+                Err(s3_error!(NotImplemented, "Transfer Acceleration is not supported."))
+            }
             _ => Err(s3_error!(MalformedXML)),
         }
     }
@@ -133,13 +125,8 @@ impl S3Gateway {
             at: None,
             range: None,
         };
-        self.objects
-            .head_for(&get, Action::RestoreObject, get.who)
-            .map_err(failed)?;
-        Err(s3_error!(
-            InvalidObjectState,
-            "Restore is not allowed for the object's current storage class"
-        ))
+        self.objects.head_for(&get, Action::RestoreObject, get.who).map_err(failed)?;
+        Err(s3_error!(InvalidObjectState, "Restore is not allowed for the object's current storage class"))
     }
 
     /// Fails if the bucket's owner is not the one that the request expects.
@@ -151,14 +138,7 @@ impl S3Gateway {
             return Ok(()); // which is said by the operation
         };
         let users = self.context().access().users().map_err(failed)?;
-        let owner = record
-            .owner_id
-            .as_deref()
-            .unwrap_or_else(|| users.administrator());
-        if expected == owner {
-            Ok(())
-        } else {
-            Err(s3_error!(AccessDenied, "Access Denied"))
-        }
+        let owner = record.owner_id.as_deref().unwrap_or_else(|| users.administrator());
+        if expected == owner { Ok(()) } else { Err(s3_error!(AccessDenied, "Access Denied")) }
     }
 }

@@ -26,10 +26,7 @@ impl S3Gateway {
             at: None,
             range: None,
         };
-        let record = self
-            .objects
-            .head_for(&get, Action::GetObjectTagging, get.who)
-            .map_err(failed)?;
+        let record = self.objects.head_for(&get, Action::GetObjectTagging, get.who).map_err(failed)?;
         let output = GetObjectTaggingOutput {
             version_id: self.response_version(&input.bucket, &record, input.version_id.is_some())?,
             tag_set: tags::to_set(&record.tags),
@@ -42,21 +39,14 @@ impl S3Gateway {
         request: S3Request<PutObjectTaggingInput>,
     ) -> S3Result<S3Response<PutObjectTaggingOutput>> {
         let caller = caller(&request)?;
-        let PutObjectTaggingInput {
-            bucket,
-            key,
-            tagging,
-            version_id: version,
-            ..
-        } = request.input;
+        let PutObjectTaggingInput { bucket, key, tagging, version_id: version, .. } = request.input;
         let tags = tags::from_set(tagging.tag_set, tags::OBJECT_MAX)?;
         let facts = ConditionValues {
             tags: Some(&tags),
             ..self.keys.facts(&caller, &request.headers, request.uri.query())
         };
         let ask = AccessRequest::object(&caller.identity, Action::PutObjectTagging, &bucket, &key);
-        self.keys
-            .permit(&ask.version(version.as_deref()).values(&facts))?;
+        self.keys.permit(&ask.version(version.as_deref()).values(&facts))?;
         let version_id = self.tag(bucket, key, version, tags, caller).await?;
         Ok(S3Response::new(PutObjectTaggingOutput { version_id }))
     }
@@ -66,12 +56,7 @@ impl S3Gateway {
         request: S3Request<DeleteObjectTaggingInput>,
     ) -> S3Result<S3Response<DeleteObjectTaggingOutput>> {
         let caller = caller(&request)?;
-        let DeleteObjectTaggingInput {
-            bucket,
-            key,
-            version_id: version,
-            ..
-        } = request.input;
+        let DeleteObjectTaggingInput { bucket, key, version_id: version, .. } = request.input;
         let version_id = self.tag(bucket, key, version, TextMap::new(), caller).await?;
         let output = DeleteObjectTaggingOutput { version_id };
         Ok(S3Response::with_status(output, http::StatusCode::NO_CONTENT))
@@ -85,16 +70,7 @@ impl S3Gateway {
         tags: TextMap,
         caller: Caller,
     ) -> S3Result<Option<String>> {
-        self.objects
-            .tag(TagRequest {
-                bucket,
-                key,
-                version,
-                tags,
-                caller,
-            })
-            .await
-            .map_err(failed)
+        self.objects.tag(TagRequest { bucket, key, version, tags, caller }).await.map_err(failed)
     }
 
     pub(crate) async fn get_bucket_tagging(
@@ -119,10 +95,7 @@ impl S3Gateway {
         let caller = caller(&request)?;
         let PutBucketTaggingInput { bucket, tagging, .. } = request.input;
         let kept = tags::to_query(&tags::from_set(tagging.tag_set, tags::BUCKET_MAX)?);
-        self.objects
-            .configure_bucket(&bucket, tags::DOCUMENT, Some(kept), caller)
-            .await
-            .map_err(failed)?;
+        self.objects.configure_bucket(&bucket, tags::DOCUMENT, Some(kept), caller).await.map_err(failed)?;
         let status = http::StatusCode::NO_CONTENT;
         Ok(S3Response::with_status(PutBucketTaggingOutput {}, status))
     }
@@ -133,10 +106,7 @@ impl S3Gateway {
     ) -> S3Result<S3Response<DeleteBucketTaggingOutput>> {
         let caller = caller(&request)?;
         let bucket = request.input.bucket;
-        self.objects
-            .configure_bucket(&bucket, tags::DOCUMENT, None, caller)
-            .await
-            .map_err(failed)?;
+        self.objects.configure_bucket(&bucket, tags::DOCUMENT, None, caller).await.map_err(failed)?;
         let status = http::StatusCode::NO_CONTENT;
         Ok(S3Response::with_status(DeleteBucketTaggingOutput {}, status))
     }

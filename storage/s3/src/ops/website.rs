@@ -34,10 +34,7 @@ impl S3Gateway {
         request: S3Request<DeleteBucketWebsiteInput>,
     ) -> S3Result<S3Response<DeleteBucketWebsiteOutput>> {
         let caller = caller(&request)?;
-        self.objects
-            .configure_bucket(&request.input.bucket, DOCUMENT, None, caller)
-            .await
-            .map_err(failed)?;
+        self.objects.configure_bucket(&request.input.bucket, DOCUMENT, None, caller).await.map_err(failed)?;
         let status = StatusCode::NO_CONTENT;
         Ok(S3Response::with_status(DeleteBucketWebsiteOutput {}, status))
     }

@@ -77,8 +77,7 @@ pub fn write(wanted: &ResponseSpec, stored: &Stored<'_>, done: Response<Body>) -
         location = redirected(redirect, stored, &etag);
     } else if wanted.status == StatusCode::CREATED {
         body = Body::from(document(&location, stored, &etag));
-        head.headers
-            .insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
+        head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/xml"));
     }
     errors::insert(&mut head.headers, LOCATION, &location);
     Response::from_parts(head, body)
@@ -116,11 +115,7 @@ mod tests {
     use super::*;
 
     fn stored(head: &Parts) -> Stored<'_> {
-        Stored {
-            head,
-            bucket: "photos",
-            key: "a b/é&.png",
-        }
+        Stored { head, bucket: "photos", key: "a b/é&.png" }
     }
 
     #[test]
@@ -128,10 +123,7 @@ mod tests {
         let request = http::Request::post("/photos/").header(HOST, "s3.localhost:7300");
         let (head, ()) = request.body(()).unwrap().into_parts();
         let stored = stored(&head);
-        assert_eq!(
-            stored.location(),
-            "http://s3.localhost:7300/photos/a%20b/%C3%A9%26.png"
-        );
+        assert_eq!(stored.location(), "http://s3.localhost:7300/photos/a%20b/%C3%A9%26.png");
         assert_eq!(
             redirected("http://x/done?a=1#top", &stored, "\"e\""),
             "http://x/done?a=1&bucket=photos&key=a%20b%2F%C3%A9%26.png&etag=%22e%22#top"

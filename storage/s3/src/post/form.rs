@@ -35,19 +35,12 @@ impl Form {
     /// `MalformedPOSTRequest`, `MaxPostPreDataLengthExceededError`, an error of the body, or `InvalidArgument` for a
     /// missing file or a repeated field other than metadata.
     pub async fn read(headers: &HeaderMap, body: Body) -> S3Result<Self> {
-        let kind = headers
-            .get(header::CONTENT_TYPE)
-            .and_then(|kind| kind.to_str().ok());
+        let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
         let boundary = kind
             .and_then(|kind| multer::parse_boundary(kind).ok())
             .ok_or_else(|| malformed("The boundary is missing."))?;
         let in_file = Arc::new(AtomicBool::new(false));
-        let sips = PacedBody {
-            body,
-            before: 0,
-            in_file: in_file.clone(),
-            rest: false,
-        };
+        let sips = PacedBody { body, before: 0, in_file: in_file.clone(), rest: false };
         let mut parts = Multipart::with_constraints(sips, boundary, Constraints::new());
         let mut fields: Vec<(String, String)> = Vec::new();
         let mut size = 0;
@@ -58,11 +51,7 @@ impl Form {
             if name == "file" {
                 in_file.store(true, Ordering::Relaxed);
                 let file_name = bare_name(field.file_name().unwrap_or_default());
-                return Ok(Self {
-                    fields,
-                    file_name,
-                    file: field,
-                });
+                return Ok(Self { fields, file_name, file: field });
             }
             let value = value(&mut field, &mut size, name.len()).await?;
             let Some((_, known)) = fields.iter_mut().find(|(known, _)| *known == name) else {
@@ -79,10 +68,7 @@ impl Form {
             known.push(',');
             known.push_str(&value);
         }
-        Err(s3_error!(
-            InvalidArgument,
-            "POST requires exactly one file upload per request."
-        ))
+        Err(s3_error!(InvalidArgument, "POST requires exactly one file upload per request."))
     }
 
     /// A field's value.
@@ -237,15 +223,9 @@ mod tests {
         assert_eq!(code(part("key", "a") + "--cut--\r\n").await, "InvalidArgument");
         assert_eq!(code(part("key", "a")).await, "MalformedPOSTRequest");
         assert_eq!(code("nothing".into()).await, "MalformedPOSTRequest");
-        assert_eq!(
-            code(part("key", "a") + &part("Key", "b") + FILE).await,
-            "InvalidArgument"
-        );
+        assert_eq!(code(part("key", "a") + &part("Key", "b") + FILE).await, "InvalidArgument");
         let large = "v".repeat(FIELDS_MAX);
-        assert_eq!(
-            code(part("key", &large) + FILE).await,
-            "MaxPostPreDataLengthExceededError"
-        );
+        assert_eq!(code(part("key", &large) + FILE).await, "MaxPostPreDataLengthExceededError");
         let headless = format!("--cut\r\nX: {}", "v".repeat(BEFORE_FILE_MAX));
         assert_eq!(code(headless).await, "MaxPostPreDataLengthExceededError");
     }

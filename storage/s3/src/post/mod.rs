@@ -38,9 +38,7 @@ pub const NAME: &str = "form";
 /// Whether a request's content type is that of a form.
 pub fn is_form(headers: &HeaderMap) -> bool {
     headers.get(http::header::CONTENT_TYPE).is_some_and(|kind| {
-        kind.as_bytes()
-            .get(..19)
-            .is_some_and(|kind| kind.eq_ignore_ascii_case(b"multipart/form-data"))
+        kind.as_bytes().get(..19).is_some_and(|kind| kind.eq_ignore_ascii_case(b"multipart/form-data"))
     })
 }
 
@@ -55,14 +53,9 @@ impl S3Gateway {
     ) -> S3Result<Response<Body>> {
         let mut form = Form::read(&head.headers, body).await?;
         form.expand();
-        let (claimed, via) = (
-            signature::claimed_key(&form),
-            stead_auth::identity::via(NAME, arrival.peer),
-        );
+        let (claimed, via) = (signature::claimed_key(&form), stead_auth::identity::via(NAME, arrival.peer));
         if let Some(key) = claimed {
-            self.context()
-                .check_throttle(key, &via)
-                .map_err(crate::errors::from_object)?;
+            self.context().check_throttle(key, &via).map_err(crate::errors::from_object)?;
         }
         let signer = signature::signer(&form, &self.keys);
         if let Some(key) = claimed {
@@ -70,15 +63,9 @@ impl S3Gateway {
         }
         let signer = signer?;
         let policy = form.value("policy").map(Policy::parse).transpose()?;
-        let key = form
-            .value("key")
-            .ok_or_else(|| signature::missing("key"))?
-            .to_owned();
+        let key = form.value("key").ok_or_else(|| signature::missing("key"))?.to_owned();
         if key.is_empty() {
-            return Err(s3_error!(
-                InvalidArgument,
-                "User key must have a length greater than 0."
-            ));
+            return Err(s3_error!(InvalidArgument, "User key must have a length greater than 0."));
         }
         if let Some(policy) = &policy {
             policy.check(&form.fields, bucket, self.context().system_now())?;
@@ -94,13 +81,7 @@ impl S3Gateway {
         };
         self.keys.check_payer(&facts, bucket)?;
         actions::check_put(self.context().access(), &facts, bucket, &key)?;
-        let ask = ObjectRequest {
-            headers: &headers,
-            query: None,
-            bucket,
-            key: &key,
-            caller: &caller,
-        };
+        let ask = ObjectRequest { headers: &headers, query: None, bucket, key: &key, caller: &caller };
         let verify = Verify {
             content_length: None,
             md5: claims::md5(&headers)?,
@@ -112,28 +93,15 @@ impl S3Gateway {
         let length = policy.and_then(|policy| policy.length);
         let file = file(form.file, length, trouble.clone());
         match self.put(&ask, verify, file).await {
-            Ok(done) => Ok(answer::write(
-                &wanted,
-                &answer::Stored {
-                    head,
-                    bucket,
-                    key: &key,
-                },
-                done,
-            )),
+            Ok(done) => Ok(answer::write(&wanted, &answer::Stored { head, bucket, key: &key }, done)),
             Err(error) => Err(trouble.take().unwrap_or(error)),
         }
     }
 }
 
 /// The fields that describe the request instead of the object, and the copy source, which forms do not support.
-const NOT_HEADERS: [&str; 5] = [
-    "x-amz-algorithm",
-    "x-amz-copy-source",
-    "x-amz-credential",
-    "x-amz-date",
-    "x-amz-signature",
-];
+const NOT_HEADERS: [&str; 5] =
+    ["x-amz-algorithm", "x-amz-copy-source", "x-amz-credential", "x-amz-date", "x-amz-signature"];
 /// Content fields that an object keeps.
 const CONTENT: [&str; 7] = [
     "cache-control",
@@ -175,10 +143,7 @@ fn headers(form: &Form, browser: &HeaderMap) -> S3Result<HeaderMap> {
 fn tagging(document: &str) -> S3Result<String> {
     elements::check(document.as_bytes())?;
     let tagging: Tagging = xml::read(document.as_bytes())?;
-    Ok(tags::to_query(&tags::from_set(
-        tagging.tag_set,
-        tags::OBJECT_MAX,
-    )?))
+    Ok(tags::to_query(&tags::from_set(tagging.tag_set, tags::OBJECT_MAX)?))
 }
 
 /// Receives the S3 error of the file, because the object service reports only that reading failed.

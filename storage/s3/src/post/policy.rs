@@ -29,28 +29,21 @@ struct Condition {
 }
 
 fn invalid(why: &str) -> S3Error {
-    custom(
-        "InvalidPolicyDocument",
-        StatusCode::BAD_REQUEST,
-        format!("Invalid Policy: {why}"),
-    )
+    custom("InvalidPolicyDocument", StatusCode::BAD_REQUEST, format!("Invalid Policy: {why}"))
 }
 
 impl Policy {
     /// Parses the field, which is base64-encoded JSON. Fails with `InvalidPolicyDocument`.
     pub fn parse(field: &str) -> S3Result<Self> {
         let bare: String = field.chars().filter(|c| !c.is_ascii_whitespace()).collect();
-        let document = STANDARD
-            .decode(bare)
-            .map_err(|_| invalid("Could not decode base64."))?;
+        let document = STANDARD.decode(bare).map_err(|_| invalid("Could not decode base64."))?;
         let document: Value = serde_json::from_slice(&as_json(&document))
             .map_err(|error| invalid(&format!("Invalid JSON: {error}.")))?;
         let Value::Object(document) = document else {
             return Err(invalid("Invalid JSON: not an object."));
         };
-        if let Some(other) = document
-            .keys()
-            .find(|name| !matches!(name.as_str(), "expiration" | "conditions"))
+        if let Some(other) =
+            document.keys().find(|name| !matches!(name.as_str(), "expiration" | "conditions"))
         {
             return Err(invalid(&format!("Unexpected: {other:?}.")));
         }
@@ -63,15 +56,11 @@ impl Policy {
         };
         let conditions = match document.get("conditions") {
             None => return Err(invalid("Policy missing conditions.")),
-            Some(value) => value
-                .as_array()
-                .ok_or_else(|| invalid("Invalid 'conditions' value: must be a List."))?,
+            Some(value) => {
+                value.as_array().ok_or_else(|| invalid("Invalid 'conditions' value: must be a List."))?
+            }
         };
-        let mut policy = Self {
-            expiration,
-            conditions: Vec::with_capacity(conditions.len()),
-            length: None,
-        };
+        let mut policy = Self { expiration, conditions: Vec::with_capacity(conditions.len()), length: None };
         for condition in conditions {
             policy.add(condition)?;
         }
@@ -189,10 +178,8 @@ fn as_json(document: &[u8]) -> Vec<u8> {
 
 /// Fields that need no condition.
 fn is_exempt(name: &str) -> bool {
-    matches!(
-        name,
-        "x-amz-signature" | "signature" | "awsaccesskeyid" | "policy" | "file"
-    ) || name.starts_with("x-ignore-")
+    matches!(name, "x-amz-signature" | "signature" | "awsaccesskeyid" | "policy" | "file")
+        || name.starts_with("x-ignore-")
 }
 
 impl Condition {
@@ -200,9 +187,7 @@ impl Condition {
         match (self.prefix, self.field.as_str()) {
             (false, _) => value == self.value,
             // A list of types: each must begin so.
-            (true, "content-type") => value
-                .split(',')
-                .all(|one| one.trim_start().starts_with(&self.value)),
+            (true, "content-type") => value.split(',').all(|one| one.trim_start().starts_with(&self.value)),
             (true, _) => value.starts_with(&self.value),
         }
     }
@@ -253,26 +238,17 @@ mod tests {
     use super::*;
 
     fn parse(document: &str) -> Result<Policy, String> {
-        Policy::parse(&STANDARD.encode(document)).map_err(|error| {
-            format!(
-                "{} {}",
-                error.code().as_str(),
-                error.message().unwrap_or_default()
-            )
-        })
+        Policy::parse(&STANDARD.encode(document))
+            .map_err(|error| format!("{} {}", error.code().as_str(), error.message().unwrap_or_default()))
     }
 
     fn with(conditions: &str) -> Result<Policy, String> {
-        parse(&format!(
-            r#"{{"expiration":"2030-01-01T00:00:00Z","conditions":{conditions}}}"#
-        ))
+        parse(&format!(r#"{{"expiration":"2030-01-01T00:00:00Z","conditions":{conditions}}}"#))
     }
 
     fn checked(conditions: &str, fields: &[(&str, &str)]) -> Result<(), String> {
-        let fields: Vec<_> = fields
-            .iter()
-            .map(|(name, value)| (name.to_string(), value.to_string()))
-            .collect();
+        let fields: Vec<_> =
+            fields.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
         with(conditions)
             .unwrap()
             .check(&fields, "photos", Timestamp::default())
@@ -298,23 +274,14 @@ mod tests {
             ("nonsense", "Invalid JSON"),
             ("[]", "not an object"),
             (r#"{"conditions":[]}"#, "missing expiration"),
-            (
-                r#"{"EXPIRATION":"2030-01-01T00:00:00Z","conditions":[]}"#,
-                "Unexpected",
-            ),
+            (r#"{"EXPIRATION":"2030-01-01T00:00:00Z","conditions":[]}"#, "Unexpected"),
             (r#"{"expiration":"2030-01-01T00:00:00Z"}"#, "missing conditions"),
-            (
-                r#"{"expiration":"2030-01-01 00:00:00+00:00","conditions":[]}"#,
-                "'expiration'",
-            ),
+            (r#"{"expiration":"2030-01-01 00:00:00+00:00","conditions":[]}"#, "'expiration'"),
             (r#"{"expiration":7,"conditions":[]}"#, "'expiration'"),
             (r#"{"expiration":"2030-01-01T00:00:00Z","conditions":{}}"#, "List"),
         ] {
             let said = parse(document).unwrap_err();
-            assert!(
-                said.starts_with("InvalidPolicyDocument") && said.contains(why),
-                "{said}"
-            );
+            assert!(said.starts_with("InvalidPolicyDocument") && said.contains(why), "{said}");
         }
         assert!(parse(r#"{"expiration":"2030-01-01T00:00:00.000Z","conditions":[]}"#).is_ok());
     }
@@ -333,10 +300,7 @@ mod tests {
             r#"[["content-length-range",2,1]]"#,
             r#"[["eq","$key",1]]"#,
         ] {
-            assert!(
-                with(bad).unwrap_err().starts_with("InvalidPolicyDocument"),
-                "{bad}"
-            );
+            assert!(with(bad).unwrap_err().starts_with("InvalidPolicyDocument"), "{bad}");
         }
         let policy = with(r#"[["Content-Length-Range",1,"9"],["content-length-range",3,20]]"#).unwrap();
         assert_eq!(policy.length, Some((3, 9)));
@@ -345,22 +309,11 @@ mod tests {
     #[test]
     fn a_form_keeps_to_its_policy_or_is_denied() {
         let conditions = r#"[{"bUcKeT":"photos"},["StArTs-WiTh","$KeY","user/"],["eq","$x-amz-meta-a","1"]]"#;
-        let fields = [
-            ("key", "user/a"),
-            ("x-amz-meta-a", "1"),
-            ("policy", "…"),
-            ("x-ignore-b", "2"),
-        ];
+        let fields = [("key", "user/a"), ("x-amz-meta-a", "1"), ("policy", "…"), ("x-ignore-b", "2")];
         assert_eq!(checked(conditions, &fields), Ok(()));
         let said = checked(conditions, &[("key", "other/a"), ("x-amz-meta-a", "1")]).unwrap_err();
-        assert!(
-            said.contains("Policy Condition failed") && said.contains("user/"),
-            "{said}"
-        );
-        assert!(
-            checked(conditions, &[("key", "user/a")]).is_err(),
-            "the field is missing"
-        );
+        assert!(said.contains("Policy Condition failed") && said.contains("user/"), "{said}");
+        assert!(checked(conditions, &[("key", "user/a")]).is_err(), "the field is missing");
         let said = checked(conditions, &[fields[0], fields[1], ("acl", "public-read")]).unwrap_err();
         assert!(said.contains("Extra input fields: acl"), "{said}");
         assert!(checked(r#"[{"bucket":"other"}]"#, &[]).is_err());
@@ -372,10 +325,7 @@ mod tests {
     #[test]
     fn a_list_of_types_begins_everywhere_as_it_must() {
         let conditions = r#"[{"bucket":"photos"},["starts-with","$Content-Type","image/"]]"#;
-        assert_eq!(
-            checked(conditions, &[("content-type", "image/png,image/gif")]),
-            Ok(())
-        );
+        assert_eq!(checked(conditions, &[("content-type", "image/png,image/gif")]), Ok(()));
         assert!(checked(conditions, &[("content-type", "image/png,text/html")]).is_err());
     }
 

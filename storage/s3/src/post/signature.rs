@@ -18,9 +18,7 @@ pub fn signer(form: &Form, keys: &Keys) -> S3Result<Option<Arc<Identity>>> {
     if has("x-amz-security-token") && !key.starts_with(stead_auth::identity::TEMPORARY_PREFIX) {
         return Err(s3_error!(InvalidToken));
     }
-    let version_4 = ["x-amz-signature", "x-amz-algorithm", "x-amz-credential"]
-        .into_iter()
-        .any(has);
+    let version_4 = ["x-amz-signature", "x-amz-algorithm", "x-amz-credential"].into_iter().any(has);
     if version_4 {
         return version_4_signer(form, keys).map(Some);
     }
@@ -37,10 +35,7 @@ pub fn signer(form: &Form, keys: &Keys) -> S3Result<Option<Arc<Identity>>> {
 
 /// The access key that a form names.
 pub fn claimed_key(form: &Form) -> Option<&str> {
-    form.value("x-amz-credential")
-        .or(form.value("awsaccesskeyid"))?
-        .split('/')
-        .next()
+    form.value("x-amz-credential").or(form.value("awsaccesskeyid"))?.split('/').next()
 }
 
 /// The signing time of a Version 4 form.
@@ -50,9 +45,7 @@ pub fn signed_at(form: &Form) -> Option<Timestamp> {
 }
 
 fn needed<'a>(form: &'a Form, name: &str, shown: &str) -> S3Result<&'a str> {
-    form.value(name)
-        .filter(|value| !value.is_empty())
-        .ok_or_else(|| missing(shown))
+    form.value(name).filter(|value| !value.is_empty()).ok_or_else(|| missing(shown))
 }
 
 /// A field that the form must have.
@@ -66,10 +59,7 @@ pub fn missing(name: &str) -> S3Error {
 fn version_4_signer(form: &Form, keys: &Keys) -> S3Result<Arc<Identity>> {
     let policy = needed(form, "policy", "policy")?;
     if needed(form, "x-amz-algorithm", "X-Amz-Algorithm")? != "AWS4-HMAC-SHA256" {
-        return Err(s3_error!(
-            InvalidArgument,
-            "X-Amz-Algorithm only supports \"AWS4-HMAC-SHA256\""
-        ));
+        return Err(s3_error!(InvalidArgument, "X-Amz-Algorithm only supports \"AWS4-HMAC-SHA256\""));
     }
     let credential = needed(form, "x-amz-credential", "X-Amz-Credential")?;
     let date = needed(form, "x-amz-date", "X-Amz-Date")?;
@@ -120,10 +110,7 @@ mod tests {
     fn a_scope_is_read_from_the_right() {
         let scope = "A/K/20260101/eu-west-1/s3/aws4_request";
         let found = claim(scope, "20260101T000000Z", &"0a".repeat(32)).unwrap();
-        assert_eq!(
-            (found.access_key.as_str(), found.region.as_str()),
-            ("A/K", "eu-west-1")
-        );
+        assert_eq!((found.access_key.as_str(), found.region.as_str()), ("A/K", "eu-west-1"));
         assert!(claim(scope, "20260102T000000Z", "").is_none());
         assert!(claim("AK/20260101/s3/aws4_request", "20260101T000000Z", "").is_none());
         assert!(claim("", "", "").is_none());

@@ -68,12 +68,8 @@ impl Website {
     /// # Errors
     /// `InvalidArgument`, `InvalidRequest` or `MalformedXML`.
     pub fn from_s3(document: WebsiteConfiguration) -> S3Result<Self> {
-        let WebsiteConfiguration {
-            error_document,
-            index_document,
-            redirect_all_requests_to,
-            routing_rules,
-        } = document;
+        let WebsiteConfiguration { error_document, index_document, redirect_all_requests_to, routing_rules } =
+            document;
         if let Some(all) = redirect_all_requests_to {
             if index_document.is_some() || error_document.is_some() || routing_rules.is_some() {
                 return Err(s3_error!(
@@ -86,19 +82,15 @@ impl Website {
             }
             let protocol = protocol(all.protocol)?;
             let host = all.host_name;
-            return Ok(Self {
-                elsewhere: Some(RedirectAll { host, protocol }),
-                ..Self::default()
-            });
+            return Ok(Self { elsewhere: Some(RedirectAll { host, protocol }), ..Self::default() });
         }
-        let index = index_document
-            .map(|index| index.suffix)
-            .filter(|suffix| !suffix.is_empty())
-            .ok_or_else(|| {
+        let index = index_document.map(|index| index.suffix).filter(|suffix| !suffix.is_empty()).ok_or_else(
+            || {
                 argument(
                     "A value for IndexDocument Suffix must be provided if RedirectAllRequestsTo is empty",
                 )
-            })?;
+            },
+        )?;
         if index.contains('/') {
             return Err(argument("The IndexDocument Suffix is not well formed"));
         }
@@ -183,10 +175,8 @@ mod tests {
         assert_eq!(code(plain("a/index.html", None)), "InvalidArgument");
         assert_eq!(code(plain("index.html", Some(""))), "InvalidArgument");
         assert_eq!(code(elsewhere("ftp")), "InvalidRequest");
-        let both = WebsiteConfiguration {
-            index_document: plain("i", None).index_document,
-            ..elsewhere("http")
-        };
+        let both =
+            WebsiteConfiguration { index_document: plain("i", None).index_document, ..elsewhere("http") };
         assert_eq!(code(both), "InvalidRequest");
     }
 

@@ -13,10 +13,8 @@ pub fn error(error: &S3Error, key: Option<&str>, request: &str) -> Response<Body
     let mut rows = vec![("Code", code), ("Message", said)];
     rows.extend(key.map(|key| ("Key", key)));
     rows.extend([("RequestId", request), ("HostId", "stead")]);
-    let rows: String = rows
-        .into_iter()
-        .map(|(name, value)| format!("<li>{name}: {}</li>\n", escape(value)))
-        .collect();
+    let rows: String =
+        rows.into_iter().map(|(name, value)| format!("<li>{name}: {}</li>\n", escape(value))).collect();
     let mut answer = page(status, &format!("<ul>\n{rows}</ul>\n"));
     answer.extensions_mut().insert(errors::ErrorCode(code.to_owned()));
     answer
@@ -30,19 +28,13 @@ pub fn redirect(status: StatusCode, place: &str) -> Response<Body> {
 }
 
 fn page(status: StatusCode, rest: &str) -> Response<Body> {
-    let title = format!(
-        "{} {}",
-        status.as_u16(),
-        status.canonical_reason().unwrap_or_default()
-    );
+    let title = format!("{} {}", status.as_u16(), status.canonical_reason().unwrap_or_default());
     let text = format!(
         "<!doctype html>\n<html>\n<head><title>{title}</title></head>\n<body>\n<h1>{title}</h1>\n{rest}</body>\n</html>\n"
     );
     let mut answer = Response::new(Body::from(text));
     *answer.status_mut() = status;
-    answer
-        .headers_mut()
-        .insert(CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8"));
+    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8"));
     answer
 }
 

@@ -36,10 +36,7 @@ fn status(given: Option<String>, valid: std::ops::Range<u16>, what: &str) -> S3R
     };
     match text.parse() {
         Ok(code) if valid.contains(&code) => Ok(Some(code)),
-        _ => Err(s3_error!(
-            InvalidRequest,
-            "The provided HTTP {what} code ({text}) is not valid."
-        )),
+        _ => Err(s3_error!(InvalidRequest, "The provided HTTP {what} code ({text}) is not valid.")),
     }
 }
 
@@ -85,11 +82,7 @@ impl Rule {
             || rule.replace_prefix.is_some()
             || rule.replace_key.is_some()
             || rule.status.is_some();
-        if leads {
-            Ok(rule)
-        } else {
-            Err(s3_error!(MalformedXML))
-        }
+        if leads { Ok(rule) } else { Err(s3_error!(MalformedXML)) }
     }
 
     /// Converts it to an S3 document.
@@ -112,11 +105,7 @@ impl Rule {
 
     /// Whether the rule is about a key: before it is looked up (`None`), or after that failed so.
     pub fn is_about(&self, key: &str, failed: Option<u16>) -> bool {
-        self.error == failed
-            && self
-                .prefix
-                .as_ref()
-                .is_none_or(|prefix| key.starts_with(prefix.as_str()))
+        self.error == failed && self.prefix.as_ref().is_none_or(|prefix| key.starts_with(prefix.as_str()))
     }
 
     /// The redirect for a request to `host`.
@@ -151,35 +140,24 @@ mod tests {
     }
 
     fn host() -> Redirect {
-        Redirect {
-            host_name: Some("example.com".into()),
-            ..Default::default()
-        }
+        Redirect { host_name: Some("example.com".into()), ..Default::default() }
     }
 
     #[test]
     fn rules_that_are_none_are_refused() {
         let invalid = Err("InvalidRequest".to_owned());
         assert_eq!(rule(Some(Condition::default()), host()), invalid);
-        let not_an_error = Condition {
-            http_error_code_returned_equals: Some("200".into()),
-            key_prefix_equals: None,
-        };
+        let not_an_error =
+            Condition { http_error_code_returned_equals: Some("200".into()), key_prefix_equals: None };
         assert_eq!(rule(Some(not_an_error), host()), invalid);
         for bad in [
-            Redirect {
-                http_redirect_code: Some("300".into()),
-                ..host()
-            },
+            Redirect { http_redirect_code: Some("300".into()), ..host() },
             Redirect {
                 replace_key_with: Some("a".into()),
                 replace_key_prefix_with: Some("b".into()),
                 ..host()
             },
-            Redirect {
-                protocol: Some(Protocol::from("ftp".to_owned())),
-                ..host()
-            },
+            Redirect { protocol: Some(Protocol::from("ftp".to_owned())), ..host() },
         ] {
             assert_eq!(rule(None, bad), invalid);
         }

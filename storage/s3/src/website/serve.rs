@@ -63,13 +63,7 @@ impl S3Gateway {
         let visitor = arrival.caller(&Identity::anonymous());
         let facts = self.keys.facts(&visitor, &head.headers, None);
         self.keys.check_payer(&facts, bucket)?;
-        Ok(Visit {
-            site,
-            bucket,
-            key,
-            head,
-            visitor,
-        })
+        Ok(Visit { site, bucket, key, head, visitor })
     }
 
     async fn answer_visit(&self, visit: &Visit<'_>) -> S3Result<Response<Body>> {
@@ -85,11 +79,7 @@ impl S3Gateway {
         }
         let index = site.index.as_deref().unwrap_or_default();
         let folder = key.is_empty() || key.ends_with('/');
-        let wanted = if folder {
-            format!("{key}{index}")
-        } else {
-            key.clone()
-        };
+        let wanted = if folder { format!("{key}{index}") } else { key.clone() };
         let refused = match self.find(visit, &wanted) {
             Ok(record) => return self.show(visit, &wanted, &record).await,
             Err(error) => error,
@@ -112,17 +102,8 @@ impl S3Gateway {
         let (who, bucket) = (&visit.visitor.identity, visit.bucket);
         let facts = self.keys.facts(&visit.visitor, &visit.head.headers, None);
         let ask = access::AccessRequest::object(who, access::Action::GetObject, bucket, key);
-        self.keys
-            .permit(&ask.values(&facts))
-            .map_err(|_| s3_error!(AccessDenied, "Access Denied"))?;
-        let get = GetRequest {
-            who,
-            bucket,
-            key,
-            version: None,
-            at: None,
-            range: None,
-        };
+        self.keys.permit(&ask.values(&facts)).map_err(|_| s3_error!(AccessDenied, "Access Denied"))?;
+        let get = GetRequest { who, bucket, key, version: None, at: None, range: None };
         self.objects.head(&get).map_err(errors::from_object)
     }
 
@@ -130,14 +111,7 @@ impl S3Gateway {
         if let Some(place) = record.headers.get(REDIRECT) {
             return Ok(page::redirect(StatusCode::MOVED_PERMANENTLY, place));
         }
-        let conditions = [
-            RANGE,
-            IF_RANGE,
-            IF_MATCH,
-            IF_NONE_MATCH,
-            IF_MODIFIED_SINCE,
-            IF_UNMODIFIED_SINCE,
-        ];
+        let conditions = [RANGE, IF_RANGE, IF_MATCH, IF_NONE_MATCH, IF_MODIFIED_SINCE, IF_UNMODIFIED_SINCE];
         self.read_as(visit, key, &conditions).await
     }
 
@@ -193,11 +167,7 @@ impl S3Gateway {
 impl Visit<'_> {
     /// The redirect of the first rule that is about the key.
     fn ruled(&self, failed: Option<u16>) -> Option<Response<Body>> {
-        let rule = self
-            .site
-            .rules
-            .iter()
-            .find(|rule| rule.is_about(&self.key, failed))?;
+        let rule = self.site.rules.iter().find(|rule| rule.is_about(&self.key, failed))?;
         let host = self.head.headers.get(HOST).and_then(|host| host.to_str().ok());
         let (status, place) = rule.leads(&self.key, scheme(&self.head.headers), host.unwrap_or(self.bucket));
         Some(page::redirect(status, &place))

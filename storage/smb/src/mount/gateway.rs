@@ -34,11 +34,7 @@ struct State {
 
 impl Gateway {
     pub fn new(server: &Arc<Server>, bucket: &str) -> Self {
-        Self {
-            server: server.clone(),
-            bucket: bucket.into(),
-            state: Arc::default(),
-        }
+        Self { server: server.clone(), bucket: bucket.into(), state: Arc::default() }
     }
 
     /// Replaces the clients and the processes that may use the mount.
@@ -77,22 +73,14 @@ impl Gateway {
             return true;
         }
         let tail = &self.server.host.context().tail;
-        let lines = tail
-            .read_unparsed(&Tenant::main(), after + 1, count as usize)
-            .unwrap_or_default();
+        let lines = tail.read_unparsed(&Tenant::main(), after + 1, count as usize).unwrap_or_default();
         let events = lines.iter().filter_map(|line| line.event().ok());
         let harmless = events.filter(|event| keeps_caches_valid(&event.body, &self.bucket));
         harmless.count() as u64 != count
     }
 
     fn client(&self, request: &Request<Body>) -> Option<Client> {
-        let id: u32 = request
-            .headers()
-            .get(CLIENT_HEADER)?
-            .to_str()
-            .ok()?
-            .parse()
-            .ok()?;
+        let id: u32 = request.headers().get(CLIENT_HEADER)?.to_str().ok()?.parse().ok()?;
         self.state.lock().clients.get(&id).cloned()
     }
 }
@@ -121,16 +109,9 @@ impl net::Service for Gateway {
             return Json(self.state.lock().callers.clone()).into_response();
         }
         let Some(client) = self.client(&request) else {
-            return ApiError::new(
-                StatusCode::FORBIDDEN,
-                codes::ACCESS_DENIED,
-                "the SMB session has ended",
-            )
-            .into_response();
+            return ApiError::new(StatusCode::FORBIDDEN, codes::ACCESS_DENIED, "the SMB session has ended")
+                .into_response();
         };
-        client
-            .forward(request)
-            .await
-            .unwrap_or_else(IntoResponse::into_response)
+        client.forward(request).await.unwrap_or_else(IntoResponse::into_response)
     }
 }

@@ -68,10 +68,7 @@ pub enum Action {
         shrink: bool,
     },
     /// Move a volume to the trash
-    #[command(
-        visible_alias = "rm",
-        after_help = "Example:\n  stead volume delete vm1 --snapshots"
-    )]
+    #[command(visible_alias = "rm", after_help = "Example:\n  stead volume delete vm1 --snapshots")]
     Delete {
         /// The volume
         name: String,
@@ -142,10 +139,7 @@ pub enum SnapshotAction {
         name: String,
     },
     /// Delete a snapshot; its clones are unaffected
-    #[command(
-        visible_alias = "rm",
-        after_help = "Example:\n  stead volume snapshot delete vm1@monday"
-    )]
+    #[command(visible_alias = "rm", after_help = "Example:\n  stead volume snapshot delete vm1@monday")]
     Delete {
         /// VOLUME@SNAPSHOT
         snapshot: SnapshotName,
@@ -205,9 +199,8 @@ impl FromStr for SnapshotName {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let parts = text
-            .split_once('@')
-            .filter(|(volume, snapshot)| !volume.is_empty() && !snapshot.is_empty());
+        let parts =
+            text.split_once('@').filter(|(volume, snapshot)| !volume.is_empty() && !snapshot.is_empty());
         let (volume, snapshot) = parts.ok_or("expected VOLUME@SNAPSHOT, such as vm1@monday")?;
         Ok(Self(volume.to_owned(), snapshot.to_owned()))
     }
@@ -215,11 +208,7 @@ impl FromStr for SnapshotName {
 
 /// Single-letter units are binary, as in `qemu-img` and `lvcreate`.
 fn parse_size(text: &str) -> Result<u64, &'static str> {
-    let unit = if text.ends_with(|c: char| c.is_ascii_digit()) {
-        "B"
-    } else {
-        ""
-    };
+    let unit = if text.ends_with(|c: char| c.is_ascii_digit()) { "B" } else { "" };
     format!("{text}{unit}")
         .parse()
         .map(|Size(bytes)| bytes)

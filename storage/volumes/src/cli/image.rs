@@ -27,10 +27,8 @@ pub async fn import(
     let (mut file, mut start) = (std::fs::File::open(path).map_err(failed)?, [0; 8]);
     file.read_at(&mut start, 0).map_err(failed)?;
     if let Some((_, format)) = FORMATS.iter().find(|(signature, _)| start.starts_with(signature)) {
-        return Err(
-            invalid(format!("{} is a {format} image, not a raw one", path.display()))
-                .next("convert it first: qemu-img convert -O raw IMAGE IMAGE.raw"),
-        );
+        return Err(invalid(format!("{} is a {format} image, not a raw one", path.display()))
+            .next("convert it first: qemu-img convert -O raw IMAGE IMAGE.raw"));
     }
     // A block device has no length in its metadata.
     let length = file.seek(SeekFrom::End(0)).map_err(failed)?;
@@ -49,28 +47,17 @@ pub async fn import(
 pub async fn export(global: &Global, client: &Client, data: Url, path: &Path) -> Result<u64, Failure> {
     let failed = |error| Failure::io(format_args!("cannot write {}", path.display()), &error);
     if path.symlink_metadata().is_ok() {
-        return Err(
-            Failure::new(codes::LOCAL_FILE, format!("{} already exists", path.display()))
-                .next("choose another file"),
-        );
+        return Err(Failure::new(codes::LOCAL_FILE, format!("{} already exists", path.display()))
+            .next("choose another file"));
     }
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     let file = tempfile::NamedTempFile::new_in(directory.unwrap_or(Path::new("."))).map_err(failed)?;
-    let response = client
-        .send(client::request(Method::GET, data, client::empty())?)
-        .await?;
-    let length = response
-        .headers()
-        .get("content-length")
-        .and_then(|value| value.to_str().ok()?.parse().ok());
+    let response = client.send(client::request(Method::GET, data, client::empty())?).await?;
+    let length = response.headers().get("content-length").and_then(|value| value.to_str().ok()?.parse().ok());
     let bar = progress::bytes("exporting", length.unwrap_or(0), global.json);
     let mut offset = 0;
     let mut content = response.into_body().into_data_stream();
-    while let Some(chunk) = content
-        .try_next()
-        .await
-        .map_err(|error| client::interrupted(&error))?
-    {
+    while let Some(chunk) = content.try_next().await.map_err(|error| client::interrupted(&error))? {
         for part in chunk.chunks(16 * PAGE_BYTES) {
             if part != &[0; 16 * PAGE_BYTES][..part.len()] {
                 file.as_file().write_all_at(part, offset).map_err(failed)?;
@@ -80,12 +67,8 @@ pub async fn export(global: &Global, client: &Client, data: Url, path: &Path) ->
         bar.set_position(offset);
     }
     bar.finish_and_clear();
-    file.as_file()
-        .set_len(offset)
-        .and_then(|()| file.as_file().sync_all())
-        .map_err(failed)?;
-    file.persist_noclobber(path)
-        .map_err(|error| failed(error.error))?;
+    file.as_file().set_len(offset).and_then(|()| file.as_file().sync_all()).map_err(failed)?;
+    file.persist_noclobber(path).map_err(|error| failed(error.error))?;
     // The export is complete, and a write-only directory cannot be synced.
     if let Err(error) = stead_runtime::durable::sync_parent(path) {
         stead_cli::output::notice(format_args!("warning: cannot sync the directory: {error}"));

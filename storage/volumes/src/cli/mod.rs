@@ -26,8 +26,7 @@ fn snapshot_url(SnapshotName(volume, snapshot): &SnapshotName) -> Url {
 }
 
 fn split(name: &str) -> (&str, Option<&str>) {
-    name.split_once('@')
-        .map_or((name, None), |(volume, snapshot)| (volume, Some(snapshot)))
+    name.split_once('@').map_or((name, None), |(volume, snapshot)| (volume, Some(snapshot)))
 }
 
 async fn put(client: &Client, url: Url, body: &impl Serialize) -> Result<VolumeInfo, Failure> {
@@ -36,55 +35,28 @@ async fn put(client: &Client, url: Url, body: &impl Serialize) -> Result<VolumeI
 
 fn confirm(global: &Global, action: &str, volume: VolumeInfo) {
     print(global, volume, |volume| {
-        output::line(format_args!(
-            "{action} volume {} ({})",
-            volume.name,
-            size(volume.size_bytes)
-        ))
+        output::line(format_args!("{action} volume {} ({})", volume.name, size(volume.size_bytes)))
     });
 }
 
 pub async fn run(global: &Global, Command::Volume(action): Command) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
     match action {
-        Action::Create {
-            name,
-            size,
-            write_back,
-            store,
-        } => {
-            let request = CreateVolume {
-                size_bytes: size,
-                write_back,
-                store,
-            };
+        Action::Create { name, size, write_back, store } => {
+            let request = CreateVolume { size_bytes: size, write_back, store };
             confirm(global, "created", client.post(url(&name), &request).await?);
         }
         Action::List => print(global, client.get(Url::new("/api/v1/volumes")).await?, list),
         Action::Show { name } => print(global, client.get(url(&name)).await?, show),
-        Action::Set { name, write_back } => confirm(
-            global,
-            "changed",
-            put(&client, url(&name), &ConfigureVolume { write_back }).await?,
-        ),
+        Action::Set { name, write_back } => {
+            confirm(global, "changed", put(&client, url(&name), &ConfigureVolume { write_back }).await?)
+        }
         Action::Resize { name, size, shrink } => {
-            let request = ResizeVolume {
-                size_bytes: size,
-                shrink,
-            };
-            confirm(
-                global,
-                "resized",
-                client.post(url(&name).segment("resize"), &request).await?,
-            );
+            let request = ResizeVolume { size_bytes: size, shrink };
+            confirm(global, "resized", client.post(url(&name).segment("resize"), &request).await?);
         }
         Action::Delete { name, snapshots } => {
-            client
-                .call(
-                    Method::DELETE,
-                    url(&name).with("snapshots", &snapshots.to_string()),
-                )
-                .await?;
+            client.call(Method::DELETE, url(&name).with("snapshots", &snapshots.to_string())).await?;
             print(global, json!({ "deleted": name }), |_| {
                 output::line(format_args!("deleted volume {name}"))
             });
@@ -93,28 +65,20 @@ pub async fn run(global: &Global, Command::Volume(action): Command) -> Result<u8
             confirm(
                 global,
                 "detached",
-                client
-                    .post(url(&name).segment("detach"), &DetachVolume { force })
-                    .await?,
+                client.post(url(&name).segment("detach"), &DetachVolume { force }).await?,
             );
         }
         Action::Token { name, key } => {
             let volume = split(&name).0;
             let request = VolumeTokenRequest { access_key: key };
             let VolumeToken { export } = client.post(url(volume).segment("token"), &request).await?;
-            print(
-                global,
-                VolumeToken {
-                    export: export.replacen(volume, &name, 1),
-                },
-                |token| output::line(token.export),
-            );
+            print(global, VolumeToken { export: export.replacen(volume, &name, 1) }, |token| {
+                output::line(token.export)
+            });
         }
-        Action::Import { name, file } => confirm(
-            global,
-            "imported",
-            image::import(global, &client, url(&name), &file).await?,
-        ),
+        Action::Import { name, file } => {
+            confirm(global, "imported", image::import(global, &client, url(&name), &file).await?)
+        }
         Action::Export { name, file } => {
             let (volume, snapshot) = split(&name);
             let bytes = image::export(
@@ -125,11 +89,7 @@ pub async fn run(global: &Global, Command::Volume(action): Command) -> Result<u8
             )
             .await?;
             print(global, json!({ "size_bytes": bytes }), |_| {
-                output::line(format_args!(
-                    "exported {name} to {} ({})",
-                    file.display(),
-                    size(bytes)
-                ));
+                output::line(format_args!("exported {name} to {} ({})", file.display(), size(bytes)));
             });
         }
         Action::Snapshot(action) => snapshot(global, &client, action).await?,
@@ -143,30 +103,17 @@ async fn snapshot(global: &Global, client: &Client, action: SnapshotAction) -> R
             format!("created snapshot {} of", snapshot.1),
             client.post(snapshot_url(&snapshot), &json!({})).await?,
         ),
-        SnapshotAction::Delete { snapshot } => (
-            format!("deleted snapshot {} of", snapshot.1),
-            client.delete(snapshot_url(&snapshot)).await?,
-        ),
+        SnapshotAction::Delete { snapshot } => {
+            (format!("deleted snapshot {} of", snapshot.1), client.delete(snapshot_url(&snapshot)).await?)
+        }
         SnapshotAction::Clone { snapshot, name } => (
             "created".into(),
-            client
-                .post(snapshot_url(&snapshot).segment("clone"), &CloneVolume { name })
-                .await?,
+            client.post(snapshot_url(&snapshot).segment("clone"), &CloneVolume { name }).await?,
         ),
-        SnapshotAction::Restore { snapshot } => (
-            "restored".into(),
-            client
-                .post(snapshot_url(&snapshot).segment("restore"), &json!({}))
-                .await?,
-        ),
-        SnapshotAction::Schedule {
-            name,
-            every,
-            keep,
-            cron,
-            retention,
-            off: false,
-        } => {
+        SnapshotAction::Restore { snapshot } => {
+            ("restored".into(), client.post(snapshot_url(&snapshot).segment("restore"), &json!({})).await?)
+        }
+        SnapshotAction::Schedule { name, every, keep, cron, retention, off: false } => {
             let volume: VolumeInfo = client.get(url(&name)).await?;
             let current = volume.schedule.or(volume.stopped_schedule);
             let schedule = Schedule {
@@ -177,21 +124,13 @@ async fn snapshot(global: &Global, client: &Client, action: SnapshotAction) -> R
                 keep: keep.or(current.as_ref().map(|old| old.keep)).unwrap_or(24),
                 calendar: retention.over(cron.over(current.and_then(|old| old.calendar), every.is_some())),
             };
-            (
-                "scheduled snapshots of".into(),
-                put(client, url(&name).segment("schedule"), &schedule).await?,
-            )
+            ("scheduled snapshots of".into(), put(client, url(&name).segment("schedule"), &schedule).await?)
         }
-        SnapshotAction::Schedule { name, .. } => (
-            "stopped scheduled snapshots of".into(),
-            client.delete(url(&name).segment("schedule")).await?,
-        ),
+        SnapshotAction::Schedule { name, .. } => {
+            ("stopped scheduled snapshots of".into(), client.delete(url(&name).segment("schedule")).await?)
+        }
         SnapshotAction::List { name } => {
-            print(
-                global,
-                client.get(url(&name).segment("snapshots")).await?,
-                list_snapshots,
-            );
+            print(global, client.get(url(&name).segment("snapshots")).await?, list_snapshots);
             return Ok(());
         }
         SnapshotAction::Diff { snapshot, to } => return diff(global, client, &snapshot, to.as_deref()).await,
@@ -210,10 +149,7 @@ async fn diff(
     let mut ranges = Vec::new();
     let mut next = Some(0);
     while let Some(offset) = next {
-        let url = snapshot_url(from)
-            .segment("diff")
-            .maybe("to", to)
-            .with("offset", &offset.to_string());
+        let url = snapshot_url(from).segment("diff").maybe("to", to).with("offset", &offset.to_string());
         let page: VolumeDiff = client.get(url).await?;
         ranges.extend(page.ranges);
         next = page.next;
@@ -221,9 +157,7 @@ async fn diff(
     print(global, ranges, |ranges| {
         let mut table =
             Table::new(&[("Offset", Align::Right), ("Length", Align::Right)]).or("no differences");
-        ranges
-            .iter()
-            .for_each(|range| table.row([range.offset.to_string(), range.length.to_string()]));
+        ranges.iter().for_each(|range| table.row([range.offset.to_string(), range.length.to_string()]));
         table.print();
     });
     Ok(())
@@ -281,19 +215,8 @@ fn show(volume: VolumeInfo) {
             ),
         ),
         ("Created", moment(volume.created)),
-        (
-            "Cache",
-            if volume.write_back {
-                "write-back"
-            } else {
-                "write-through"
-            }
-            .into(),
-        ),
-        (
-            "Attached",
-            volume.node.as_ref().map_or_else(|| "no".into(), attached),
-        ),
+        ("Cache", if volume.write_back { "write-back" } else { "write-through" }.into()),
+        ("Attached", volume.node.as_ref().map_or_else(|| "no".into(), attached)),
         (
             "Snapshots",
             count(volume.snapshots.into(), "snapshot") + &volume.schedule.map(schedule).unwrap_or_default(),

@@ -56,14 +56,10 @@ impl Session {
         let key = key.join("/");
         // The answer and its lease breaks are only for a caller who may make the change. Others are refused later.
         let may_change = |key: &str| {
-            [Action::PutObject, Action::DeleteObject]
-                .into_iter()
-                .any(|action| {
-                    let who = &self.0.caller.identity;
-                    host.context()
-                        .authorize_object(who, action, bucket, key, None)
-                        .is_ok()
-                })
+            [Action::PutObject, Action::DeleteObject].into_iter().any(|action| {
+                let who = &self.0.caller.identity;
+                host.context().authorize_object(who, action, bucket, key, None).is_ok()
+            })
         };
         if !may_change(&key) && !may_change(&format!("{key}/")) {
             return Ok(false);

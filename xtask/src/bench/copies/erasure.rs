@@ -77,11 +77,7 @@ fn put_round(server: &Server, bucket: &str, first: u64) -> Outcome<f64> {
     let request = |id| Object::new(id, LARGE).put_at(&signer, &format!("/{bucket}/{id}"), false);
     let requests: Vec<Request> = (first..first + ROUND).map(request).collect();
     let mut requests = requests.into_iter();
-    let target = Target {
-        address: server.address,
-        clients: 1,
-        quick_ack: false,
-    };
+    let target = Target { address: server.address, clients: 1, quick_ack: false };
     let measured = load::run(target, Duration::MAX, &mut || requests.next())?;
     Ok(measured.mib_s())
 }
@@ -96,10 +92,7 @@ fn overhead(cluster: &Nodes) -> Outcome<f64> {
     let kept = patiently(|| client.list("pieces"))?;
     let data: u64 = kept.iter().map(|(_, size)| size).sum();
     // Without this, what others hold is given up after an hour.
-    for (name, seconds) in [
-        ("copies.every_seconds", "2"),
-        ("copies.surplus_after_seconds", "1"),
-    ] {
+    for (name, seconds) in [("copies.every_seconds", "2"), ("copies.surplus_after_seconds", "1")] {
         cluster.stead(0, &["config", "set", name, seconds])?;
     }
     let until = Instant::now() + PATIENCE * 5;

@@ -27,11 +27,7 @@ impl Drop for Nodes {
 impl Nodes {
     /// None yet.
     pub fn new(binary: &Path, dir: &Path) -> Self {
-        Self {
-            dir: dir.to_owned(),
-            binary: binary.to_owned(),
-            all: Vec::new(),
-        }
+        Self { dir: dir.to_owned(), binary: binary.to_owned(), all: Vec::new() }
     }
 
     /// Three that may lose one.

@@ -83,10 +83,7 @@ pub fn measure(binary: &Path, dir: &Path, gib: u64, section: &mut Section) -> Ou
         section,
         "client p99 during repair against idle, 4 KiB PUT and GET",
         "≤ 3 ×",
-        &format!(
-            "{} × ({during_said} and {before_said} ms; {refused} of {asked} failed)",
-            number(slower)
-        ),
+        &format!("{} × ({during_said} and {before_said} ms; {refused} of {asked} failed)", number(slower)),
         // Who is refused more often than one time in a hundred has no p99.
         slower <= 3.0 && refused * 100 <= asked,
     );
@@ -115,10 +112,7 @@ fn fill(client: &mut Client, gib: u64) -> Outcome {
 fn replace(cluster: &mut Nodes, held: u64, patience: Duration) -> Outcome<(u64, f64)> {
     let begin = Instant::now();
     cluster.add(FAST)?;
-    println!(
-        "  the new node is up after {:.0} s",
-        begin.elapsed().as_secs_f64()
-    );
+    println!("  the new node is up after {:.0} s", begin.elapsed().as_secs_f64());
     let (mut has, mut told) = (0, 0);
     loop {
         // It may be too busy to say so now.
@@ -220,9 +214,5 @@ fn look(mut client: Client, over: &AtomicBool) -> Option<Seen> {
         std::thread::sleep(Duration::from_millis(2));
     }
     good.sort_by(f64::total_cmp);
-    Some(Seen {
-        p99_ms: *good.get(good.len() * 99 / 100)?,
-        asked,
-        refused: asked - good.len(),
-    })
+    Some(Seen { p99_ms: *good.get(good.len() * 99 / 100)?, asked, refused: asked - good.len() })
 }

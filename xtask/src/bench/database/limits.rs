@@ -20,10 +20,7 @@ const UPDATE_CLIENTS: u64 = 50;
 
 fn at_most(what: String, limit: f64, unit: &str, value: f64, figure: String) -> Row {
     Row {
-        what,
-        bar: format!("≤ {limit} {unit}"),
-        figure: format!("**{figure}**"),
-        met: Some(value <= limit),
+        what, bar: format!("≤ {limit} {unit}"), figure: format!("**{figure}**"), met: Some(value <= limit)
     }
 }
 
@@ -38,33 +35,22 @@ pub fn failover(bench: &Bench, section: &mut Section) -> Outcome {
         database.psql(EVENTS)?;
         // The next primary must replay a journal of realistic size.
         bench.pgbench(&database, bench.rows, INSERT)?;
-        let (status, primary) = (
-            cluster.status(leader)?,
-            stead(&node, &["db", "show", &name])?["node"].take(),
-        );
+        let (status, primary) =
+            (cluster.status(leader)?, stead(&node, &["db", "show", &name])?["node"].take());
         let mut members = status["nodes"].as_array().into_iter().flatten();
         if !members.any(|member| member["id"] == status["node"] && member["name"] == primary)
             || cluster.leader()? != leader
         {
             return Err(format!("the primary, {primary}, is not the leader").into());
         }
-        let api = cluster
-            .server((leader + 1) % 3)?
-            .api
-            .as_deref()
-            .ok_or("the node has no API")?;
+        let api = cluster.server((leader + 1) % 3)?.api.as_deref().ok_or("the node has no API")?;
         let mut client = Client::api(api.trim_start_matches("http://").parse()?, &key);
-        let (path, body) = (
-            format!("/api/v1/databases/{name}/sql"),
-            json!({"sql": INSERT.replace(":id", "0")}).to_string(),
-        );
+        let (path, body) =
+            (format!("/api/v1/databases/{name}/sql"), json!({"sql": INSERT.replace(":id", "0")}).to_string());
         let mut insert = || Ok(client.send("POST", &path, "", &[], body.as_bytes())?.head.status == 200);
         wait_for("a write", &mut insert)?;
         let started = Instant::now();
-        cluster.servers[leader]
-            .take()
-            .ok_or("the leader is not running")?
-            .kill()?;
+        cluster.servers[leader].take().ok_or("the leader is not running")?.kill()?;
         wait_for("a write after the failover", insert)?;
         pauses.push(started.elapsed().as_secs_f64());
         cluster.servers[leader] = Some(Server::start(&node, Some(&key))?);
@@ -82,10 +68,7 @@ fn peak_resident_mib(server: &Server) -> Outcome<f64> {
 /// Fills a database with incompressible rows, scans it, and then reads and updates random rows.
 pub fn memory(bench: &Bench, section: &mut Section) -> Outcome {
     let (node, server) = bench.node("postgres")?;
-    let (database, rows) = (
-        Database::create(&node, &server.key, "bench")?,
-        bench.memory_mib << 10,
-    );
+    let (database, rows) = (Database::create(&node, &server.key, "bench")?, bench.memory_mib << 10);
     let mut load = "SET statement_timeout = '1h'; CREATE TABLE items(id integer PRIMARY KEY, version integer, content blob);".to_owned();
     for first in (1..=rows).step_by(LOAD_ROWS as usize) {
         let last = rows.min(first + LOAD_ROWS - 1);
@@ -95,19 +78,11 @@ pub fn memory(bench: &Bench, section: &mut Section) -> Outcome {
     }
     database.psql(&load)?;
     let loaded = peak_resident_mib(&server)?;
-    database.expect(
-        "SET statement_timeout = '1h'; SELECT sum(version) FROM items",
-        rows,
-    )?;
+    database.expect("SET statement_timeout = '1h'; SELECT sum(version) FROM items", rows)?;
     bench.pgbench(&database, rows, "SELECT content FROM items WHERE id = :id")?;
-    bench.pgbench(
-        &database,
-        rows,
-        "UPDATE items SET version = version + 1 WHERE id = :id",
-    )?;
-    let size = stead(&node, &["db", "show", "bench"])?["size_bytes"]
-        .as_f64()
-        .ok_or("the database has no size")?;
+    bench.pgbench(&database, rows, "UPDATE items SET version = version + 1 WHERE id = :id")?;
+    let size =
+        stead(&node, &["db", "show", "bench"])?["size_bytes"].as_f64().ok_or("the database has no size")?;
     let what = format!(
         "Peak resident memory to load, scan, read and update {} GiB, MiB",
         number(size / MIB / 1024.0)
@@ -120,9 +95,7 @@ pub fn memory(bench: &Bench, section: &mut Section) -> Outcome {
 
 fn bytes_below(path: &Path) -> Outcome<u64> {
     match path.is_dir() {
-        true => std::fs::read_dir(path)?
-            .map(|entry| bytes_below(&entry?.path()))
-            .sum(),
+        true => std::fs::read_dir(path)?.map(|entry| bytes_below(&entry?.path())).sum(),
         false => Ok(path.metadata()?.len()),
     }
 }
@@ -130,18 +103,11 @@ fn bytes_below(path: &Path) -> Outcome<u64> {
 /// Updates random rows, one in each transaction. The figure includes the checkpoint of a clean shutdown.
 pub fn log_growth(bench: &Bench, section: &mut Section) -> Outcome {
     let (node, server) = bench.node("postgres")?;
-    let (database, log) = (
-        Database::create(&node, &server.key, "bench")?,
-        node.data.join("log"),
-    );
+    let (database, log) = (Database::create(&node, &server.key, "bench")?, node.data.join("log"));
     database.psql(&accounts(bench.rows))?;
     let (before, each) = (bytes_below(&log)?, bench.updates.div_ceil(UPDATE_CLIENTS));
     let options = format!("--client={UPDATE_CLIENTS} --transactions={each}");
-    database.pgbench(
-        &options,
-        bench.rows,
-        "UPDATE accounts SET balance = balance + 1 WHERE id = :id",
-    )?;
+    database.pgbench(&options, bench.rows, "UPDATE accounts SET balance = balance + 1 WHERE id = :id")?;
     database.expect("SELECT sum(balance) FROM accounts", each * UPDATE_CLIENTS)?;
     server.stop(Duration::from_secs(120))?;
     let growth = (bytes_below(&log)? as f64 - before as f64) / MIB;

@@ -90,32 +90,21 @@ pub fn run(mut args: Args) -> Outcome {
 }
 
 fn stead(node: &Settings, words: &[&str]) -> Outcome<Value> {
-    Ok(serde_json::from_str(&process::output(
-        node.stead(words).arg("--json"),
-    )?)?)
+    Ok(serde_json::from_str(&process::output(node.stead(words).arg("--json"))?)?)
 }
 
 /// The port of a running node's module.
 fn port(node: &Settings, module: &str) -> Outcome<u16> {
     let status = stead(node, &["status"])?;
-    let url = status["endpoints"][module]
-        .as_str()
-        .ok_or_else(|| format!("the node has no {module} endpoint"))?;
-    Ok(url
-        .rsplit(':')
-        .next()
-        .unwrap_or_default()
-        .trim_end_matches('/')
-        .parse()?)
+    let url =
+        status["endpoints"][module].as_str().ok_or_else(|| format!("the node has no {module} endpoint"))?;
+    Ok(url.rsplit(':').next().unwrap_or_default().trim_end_matches('/').parse()?)
 }
 
 /// Creates a data directory whose node runs `module`.
 pub(super) fn enable(data: &Path, module: &str) -> Outcome {
     std::fs::create_dir(data)?;
-    Ok(std::fs::write(
-        data.join("stead.toml"),
-        format!("[modules]\nenable = [{module:?}]\n"),
-    )?)
+    Ok(std::fs::write(data.join("stead.toml"), format!("[modules]\nenable = [{module:?}]\n"))?)
 }
 
 impl Bench {

@@ -73,11 +73,7 @@ impl Postgres {
         let options =
             "--pgdata=primary --username=bench --pwfile=password --auth=scram-sha-256 --locale=C --no-sync";
         process::output(unprivileged("initdb", &dir).args(options.split(' ')))?;
-        let mut postgres = Self {
-            database,
-            dir,
-            servers: Vec::new(),
-        };
+        let mut postgres = Self { database, dir, servers: Vec::new() };
         postgres.serve("primary", postgres.database.port)?;
         Ok(postgres)
     }
@@ -85,32 +81,19 @@ impl Postgres {
     fn serve(&mut self, data: &str, port: u16) -> Outcome {
         let mut command = unprivileged("postgres", &self.dir);
         command.args(["-D", data, "-h", "127.0.0.1", "-k", "", "-p", &port.to_string()]);
-        let database = Database {
-            port,
-            ..self.database.clone()
-        };
+        let database = Database { port, ..self.database.clone() };
         let is_ready = || database.psql("SELECT 1").is_ok();
-        self.servers.push(Daemon::start(
-            &mut command,
-            &self.dir.join(format!("{data}.log")),
-            is_ready,
-        )?);
+        self.servers.push(Daemon::start(&mut command, &self.dir.join(format!("{data}.log")), is_ready)?);
         Ok(())
     }
 
     /// Afterwards, each commit waits until a standby has synced it.
     pub fn add_synchronous_standby(&mut self) -> Outcome {
         let mut backup = unprivileged("pg_basebackup", &self.dir);
-        let options = [
-            "--pgdata=standby",
-            "--write-recovery-conf",
-            "--checkpoint=fast",
-            "--no-sync",
-        ];
+        let options = ["--pgdata=standby", "--write-recovery-conf", "--checkpoint=fast", "--no-sync"];
         process::output(self.database.connect(&mut backup).args(options))?;
         self.serve("standby", free_port()?)?;
-        self.database
-            .psql("ALTER SYSTEM SET synchronous_standby_names = '*'; SELECT pg_reload_conf()")?;
+        self.database.psql("ALTER SYSTEM SET synchronous_standby_names = '*'; SELECT pg_reload_conf()")?;
         wait_for("the standby", || {
             Ok(self.database.psql("SELECT sync_state FROM pg_stat_replication")? == "sync")
         })
@@ -137,13 +120,7 @@ impl Redis {
         command.args(options.split(' ')).args(["--save", ""]);
         let is_ready = || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok();
         let daemon = Daemon::start(&mut command, &dir.join("valkey.log"), is_ready)?;
-        Ok((
-            Self {
-                port,
-                login: ["default".to_owned(), password],
-            },
-            daemon,
-        ))
+        Ok((Self { port, login: ["default".to_owned(), password] }, daemon))
     }
 
     /// Runs valkey-benchmark, which fails on any error reply. Returns the requests per second.
@@ -156,14 +133,10 @@ impl Redis {
             "-p",
             &self.port.to_string(),
         ]);
-        command
-            .args(["--user", &self.login[0], "-a", &self.login[1]])
-            .args(options.split(' '));
+        command.args(["--user", &self.login[0], "-a", &self.login[1]]).args(options.split(' '));
         let report = process::output(&mut command)?;
-        let rate = report
-            .lines()
-            .last()
-            .and_then(|line| line.split(',').nth(1)?.trim_matches('"').parse().ok());
+        let rate =
+            report.lines().last().and_then(|line| line.split(',').nth(1)?.trim_matches('"').parse().ok());
         rate.ok_or_else(|| format!("valkey-benchmark printed no rate:\n{report}").into())
     }
 }

@@ -39,45 +39,26 @@ impl Database {
 
     /// The same database through another node.
     pub fn through(&self, node: &Settings) -> Outcome<Self> {
-        Ok(Self {
-            port: port(node, "postgres")?,
-            ..self.clone()
-        })
+        Ok(Self { port: port(node, "postgres")?, ..self.clone() })
     }
 
     /// Points a libpq program at this database.
     pub fn connect<'a>(&self, command: &'a mut Command) -> &'a mut Command {
         let [user, password] = &self.login;
-        command.envs([
-            ("PGHOST", "127.0.0.1"),
-            ("PGSSLMODE", "disable"),
-            ("PGPORT", &self.port.to_string()),
-        ]);
-        command.envs([
-            ("PGDATABASE", &self.name),
-            ("PGUSER", user),
-            ("PGPASSWORD", password),
-        ])
+        command.envs([("PGHOST", "127.0.0.1"), ("PGSSLMODE", "disable"), ("PGPORT", &self.port.to_string())]);
+        command.envs([("PGDATABASE", &self.name), ("PGUSER", user), ("PGPASSWORD", password)])
     }
 
     fn run(&self, name: &str, options: &str, script: &str) -> Outcome<String> {
         std::fs::write(&self.script, script)?;
         let (mut command, file): (_, &Path) = (Command::new(program(name)), &self.script);
-        process::output(
-            self.connect(&mut command)
-                .args(options.split(' '))
-                .arg("--file")
-                .arg(file),
-        )
+        process::output(self.connect(&mut command).args(options.split(' ')).arg("--file").arg(file))
     }
 
     /// Runs a script, with one transaction for each statement, and returns its output.
     pub fn psql(&self, script: &str) -> Outcome<String> {
-        let output = self.run(
-            "psql",
-            "--no-psqlrc --quiet --no-align --tuples-only --set=ON_ERROR_STOP=1",
-            script,
-        )?;
+        let output =
+            self.run("psql", "--no-psqlrc --quiet --no-align --tuples-only --set=ON_ERROR_STOP=1", script)?;
         Ok(output.trim().to_owned())
     }
 
@@ -94,11 +75,8 @@ impl Database {
         let options = format!("--no-vacuum --protocol=prepared {options}");
         // A command of pgbench itself takes no semicolon.
         let end = if statement.starts_with('\\') { "" } else { ";" };
-        let report = self.run(
-            "pgbench",
-            &options,
-            &format!("\\set id random(1, {rows})\n{statement}{end}\n"),
-        )?;
+        let report =
+            self.run("pgbench", &options, &format!("\\set id random(1, {rows})\n{statement}{end}\n"))?;
         let figure = |label: &str| report.split_once(label)?.1.split(' ').next()?.parse::<f64>().ok();
         let rate = figure("tps = ").filter(|_| figure("number of failed transactions: ") == Some(0.0));
         rate.ok_or_else(|| format!("pgbench had failures:\n{report}").into())

@@ -44,25 +44,16 @@ impl Bench {
 /// Point selects and inserts on one node.
 pub fn single_node(bench: &Bench, section: &mut Section) -> Outcome {
     let ((node, server), postgres) = (bench.node("postgres")?, Postgres::start(&bench.dir)?);
-    let databases = [
-        &Database::create(&node, &server.key, "bench")?,
-        &postgres.database,
-    ];
+    let databases = [&Database::create(&node, &server.key, "bench")?, &postgres.database];
     for database in databases {
         database.psql(&format!("{EVENTS} {} ANALYZE;", accounts(bench.rows)))?;
     }
     for (headline, statement) in [(summary::SELECTS, SELECT), (summary::INSERTS, INSERT)] {
-        bench.compare(
-            section,
-            (headline, "PostgreSQL"),
-            (&server, databases),
-            |database| bench.pgbench(database, bench.rows, statement),
-        )?;
+        bench.compare(section, (headline, "PostgreSQL"), (&server, databases), |database| {
+            bench.pgbench(database, bench.rows, statement)
+        })?;
     }
-    let pipeline = format!(
-        "\\startpipeline\n{}\\endpipeline",
-        format!("{INSERT};\n").repeat(PIPELINE)
-    );
+    let pipeline = format!("\\startpipeline\n{}\\endpipeline", format!("{INSERT};\n").repeat(PIPELINE));
     let mut rates = databases.map(|_| Vec::new());
     for _ in 0..bench.rounds {
         for (database, rates) in databases.iter().zip(&mut rates) {
@@ -80,11 +71,7 @@ pub fn three_nodes(bench: &Bench, section: &mut Section) -> Outcome {
     let (cluster, mut postgres) = (bench.cluster()?, Postgres::start(&bench.dir)?);
     postgres.add_synchronous_standby()?;
     let primary = Database::create(&cluster.settings[0], &cluster.server(0)?.key, "bench")?;
-    let databases = [
-        &primary,
-        &postgres.database,
-        &primary.through(&cluster.settings[1])?,
-    ];
+    let databases = [&primary, &postgres.database, &primary.through(&cluster.settings[1])?];
     primary.psql(EVENTS)?;
     postgres.database.psql(EVENTS)?;
     let mut rates = databases.map(|_| Vec::new());
@@ -116,13 +103,7 @@ pub fn three_nodes(bench: &Bench, section: &mut Section) -> Outcome {
 pub fn redis(bench: &Bench, section: &mut Section) -> Outcome {
     let ((node, server), (valkey, _daemon)) = (bench.node("redis")?, Redis::valkey(&bench.dir)?);
     let login = [server.key.access.clone(), server.key.secret.clone()];
-    let servers = [
-        &Redis {
-            port: port(&node, "redis")?,
-            login,
-        },
-        &valkey,
-    ];
+    let servers = [&Redis { port: port(&node, "redis")?, login }, &valkey];
     let common = format!("-c 50 -d 64 -r {}", bench.rows);
     for server in servers {
         // Fills 95% of the keys, so that GET finds values on both servers.
@@ -140,11 +121,7 @@ pub fn redis(bench: &Bench, section: &mut Section) -> Outcome {
 fn batch(number: u64) -> Outcome<[String; 2]> {
     let (mut lines, mut rows, mut random) = (String::new(), String::new(), Random::new(number));
     for point in number * BATCH_POINTS..(number + 1) * BATCH_POINTS {
-        let (host, time, value) = (
-            point % SERIES,
-            1_700_000_000 + point / SERIES,
-            random.below(10_000),
-        );
+        let (host, time, value) = (point % SERIES, 1_700_000_000 + point / SERIES, random.below(10_000));
         writeln!(lines, "cpu,host=host-{host} usage={value}.5 {time}")?;
         writeln!(rows, "host-{host}\t{time}\t{value}.5")?;
     }
@@ -158,10 +135,7 @@ pub fn series(bench: &Bench, section: &mut Section) -> Outcome {
     postgres
         .database
         .psql("CREATE TABLE cpu(host text, time bigint, usage float8, PRIMARY KEY (host, time))")?;
-    let url = format!(
-        "http://127.0.0.1:{}/write?db=bench&precision=s",
-        port(&node, "timeseries")?
-    );
+    let url = format!("http://127.0.0.1:{}/write?db=bench&precision=s", port(&node, "timeseries")?);
     let login = format!("{}:{}", server.key.access, server.key.secret);
     let batches = (5 * bench.rows).div_ceil(BATCH_POINTS);
     let (points, mut ours, mut theirs) = (batches * BATCH_POINTS, Vec::new(), Vec::new());
@@ -172,8 +146,7 @@ pub fn series(bench: &Bench, section: &mut Section) -> Outcome {
     };
     for round in 0..bench.rounds {
         let (mut curl, mut copy) = (Command::new("curl"), String::new());
-        curl.args(["--disable", "--fail-early", "--no-progress-meter"])
-            .current_dir(&bench.dir);
+        curl.args(["--disable", "--fail-early", "--no-progress-meter"]).current_dir(&bench.dir);
         for number in 0..batches {
             let ([lines, rows], file) = (batch(round * batches + number)?, format!("batch-{number}"));
             std::fs::write(bench.dir.join(&file), lines)?;
@@ -194,13 +167,8 @@ pub fn series(bench: &Bench, section: &mut Section) -> Outcome {
         ours.push(rate(&mut || process::output(&mut curl))?);
         theirs.push(rate(&mut || postgres.database.psql(&copy))?);
     }
-    postgres
-        .database
-        .expect("SELECT count(*) FROM cpu", points * bench.rounds)?;
-    let stored = stead(
-        &node,
-        &["db", "sql", "bench", "SELECT count(*) FROM stead_points"],
-    )?;
+    postgres.database.expect("SELECT count(*) FROM cpu", points * bench.rounds)?;
+    let stored = stead(&node, &["db", "sql", "bench", "SELECT count(*) FROM stead_points"])?;
     if stored["results"][0]["rows"][0][0] != points * bench.rounds {
         return Err(format!("expected {} points, got {stored}", points * bench.rounds).into());
     }

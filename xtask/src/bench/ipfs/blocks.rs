@@ -13,11 +13,8 @@ use std::time::Duration;
 const CLIENTS: usize = 32;
 const BAR: f64 = 0.8;
 /// Sizes, their names, and how many objects the requests go round.
-const SIZES: [(u64, &str, u64); 3] = [
-    (4 << 10, "4 KiB", 2_000),
-    (64 << 10, "64 KiB", 500),
-    (1 << 20, "1 MiB", 64),
-];
+const SIZES: [(u64, &str, u64); 3] =
+    [(4 << 10, "4 KiB", 2_000), (64 << 10, "64 KiB", 500), (1 << 20, "1 MiB", 64)];
 
 pub fn measure(node: &Node, scale: &Scale, section: &mut Section) -> Outcome {
     let signer = Signer::new(&node.server.key, &node.server.address.to_string());
@@ -33,10 +30,7 @@ pub fn measure(node: &Node, scale: &Scale, section: &mut Section) -> Outcome {
     super::make_public(node, BUCKET)?;
     for (name, objects) in &sets {
         let by_key: Vec<Request> = objects.iter().map(|object| object.get(&signer)).collect();
-        let by_cid = objects
-            .iter()
-            .map(|object| request(node, object))
-            .collect::<Outcome<Vec<_>>>()?;
+        let by_cid = objects.iter().map(|object| request(node, object)).collect::<Outcome<Vec<_>>>()?;
         let mut s3_rate = Figure::default();
         let mut ipfs = Cell::default();
         for _ in 0..scale.rounds {
@@ -51,12 +45,7 @@ pub fn measure(node: &Node, scale: &Scale, section: &mut Section) -> Outcome {
         section.row(&Row {
             what: "requests per second; server CPU, µs each; p99, µs".to_owned(),
             bar: String::new(),
-            figure: format!(
-                "{}; {}; {}",
-                ipfs.rate.spread(),
-                ipfs.cpu_us.spread(),
-                ipfs.p99_us.spread()
-            ),
+            figure: format!("{}; {}; {}", ipfs.rate.spread(), ipfs.cpu_us.spread(), ipfs.p99_us.spread()),
             met: None,
         });
     }
@@ -64,16 +53,8 @@ pub fn measure(node: &Node, scale: &Scale, section: &mut Section) -> Outcome {
 }
 
 fn request(node: &Node, object: &Object) -> Outcome<Request> {
-    let head = format!(
-        "GET /ipfs/{}?format=raw HTTP/1.1\r\nhost: {}\r\n\r\n",
-        cid(object)?,
-        node.ipfs
-    );
-    Ok(Request {
-        head: head.into_bytes(),
-        body: None,
-        expect: Expect::Content(object.content),
-    })
+    let head = format!("GET /ipfs/{}?format=raw HTTP/1.1\r\nhost: {}\r\n\r\n", cid(object)?, node.ipfs);
+    Ok(Request { head: head.into_bytes(), body: None, expect: Expect::Content(object.content) })
 }
 
 fn window(node: &Node, scale: &Scale, requests: &[Request]) -> Outcome<Sample> {
@@ -90,10 +71,6 @@ fn run(
     window: Duration,
     next: &mut dyn FnMut() -> Option<Request>,
 ) -> Outcome<Measured> {
-    let target = Target {
-        address,
-        clients: CLIENTS,
-        quick_ack: false,
-    };
+    let target = Target { address, clients: CLIENTS, quick_ack: false };
     load::run(target, window, next)
 }

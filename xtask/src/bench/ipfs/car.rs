@@ -23,11 +23,7 @@ pub fn measure(node: &Node, scale: &Scale, section: &mut Section) -> Outcome {
     let signer = Signer::new(&node.server.key, &node.server.address.to_string());
     let object = Object::new(ID, scale.large);
     let mut put = Some(object.put(&signer, false));
-    let target = load::Target {
-        address: node.server.address,
-        clients: 1,
-        quick_ack: false,
-    };
+    let target = load::Target { address: node.server.address, clients: 1, quick_ack: false };
     load::run(target, Duration::from_secs(600), &mut || put.take())?;
     let path = format!("/{BUCKET}/{}", crate::bench::work::key(ID));
     let cid = published(node, &path)?;
@@ -41,26 +37,15 @@ pub fn measure(node: &Node, scale: &Scale, section: &mut Section) -> Outcome {
             headers: &[("connection", "close")],
             length: 0,
         });
-        s3.push(stream(
-            node.server.address,
-            &signed,
-            &mut Plain::new(object.content),
-        )?);
-        let head = format!(
-            "GET /ipfs/{cid}?format=car HTTP/1.0\r\nhost: {}\r\n\r\n",
-            node.ipfs
-        );
+        s3.push(stream(node.server.address, &signed, &mut Plain::new(object.content))?);
+        let head = format!("GET /ipfs/{cid}?format=car HTTP/1.0\r\nhost: {}\r\n\r\n", node.ipfs);
         let before = process::resident(node.server.pid())?;
-        let (seconds, highest) = watched(node, || {
-            stream(node.ipfs, head.as_bytes(), &mut Blocks::new(object.content))
-        })?;
+        let (seconds, highest) =
+            watched(node, || stream(node.ipfs, head.as_bytes(), &mut Blocks::new(object.content)))?;
         car.push(seconds);
         most.push(highest.saturating_sub(before) as f64 / MIB);
     }
-    let what = format!(
-        "CAR of a {} object",
-        if scale.large >> 30 == 1 { "1 GiB" } else { "small" }
-    );
+    let what = format!("CAR of a {} object", if scale.large >> 30 == 1 { "1 GiB" } else { "small" });
     // Both transfer the same object, so the ratio of the rates is the inverse ratio of the times.
     let ratio = s3.median() / car.median();
     section.row(&Row::ratio(&what, ratio, "S3", Some(BAR)));
@@ -75,22 +60,13 @@ pub fn measure(node: &Node, scale: &Scale, section: &mut Section) -> Outcome {
 
 /// The CID of the object, once its block is public.
 fn published(node: &Node, path: &str) -> Outcome<String> {
-    let key = path
-        .trim_start_matches('/')
-        .trim_start_matches(BUCKET)
-        .trim_start_matches('/');
+    let key = path.trim_start_matches('/').trim_start_matches(BUCKET).trim_start_matches('/');
     let listing = format!("/api/v1/objects/{BUCKET}?prefix={key}");
     let found = socket::call(&node.settings.data, "GET", &listing, "")?;
-    let cid = found["items"][0]["cid"]
-        .as_str()
-        .ok_or("the object has no CID")?
-        .to_owned();
+    let cid = found["items"][0]["cid"].as_str().ok_or("the object has no CID")?.to_owned();
     let began = Instant::now();
     loop {
-        let head = format!(
-            "HEAD /ipfs/{cid}?format=raw HTTP/1.0\r\nhost: {}\r\n\r\n",
-            node.ipfs
-        );
+        let head = format!("HEAD /ipfs/{cid}?format=raw HTTP/1.0\r\nhost: {}\r\n\r\n", node.ipfs);
         let mut stream = TcpStream::connect(node.ipfs)?;
         stream.write_all(head.as_bytes())?;
         let mut answer = String::new();
@@ -197,10 +173,7 @@ struct Blocks {
 
 impl Blocks {
     fn new(content: Content) -> Self {
-        Self {
-            file: Plain::new(content),
-            header: true,
-        }
+        Self { file: Plain::new(content), header: true }
     }
 }
 

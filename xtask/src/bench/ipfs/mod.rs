@@ -85,11 +85,7 @@ fn start(dir: &std::path::Path) -> Outcome<Node> {
     let ipfs = server.ipfs.clone().ok_or("the server names no IPFS endpoint")?;
     let ipfs = ipfs.trim_start_matches("http://").parse()?;
     server.client().create_bucket(BUCKET).map_err(|e| e.to_string())?;
-    Ok(Node {
-        server,
-        settings,
-        ipfs,
-    })
+    Ok(Node { server, settings, ipfs })
 }
 
 /// The CID of an object of one block: version 1, raw, sha2-256, in base32.

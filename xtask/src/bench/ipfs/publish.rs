@@ -77,21 +77,13 @@ pub fn measure(node: &Node, scale: &Scale, section: &mut Section) -> Outcome {
         met: Some(extra <= BAR_MS),
     });
     let mut say = |what: &str, figure: String| {
-        section.row(&Row {
-            what: what.to_owned(),
-            bar: String::new(),
-            figure,
-            met: None,
-        });
+        section.row(&Row { what: what.to_owned(), bar: String::new(), figure, met: None });
     };
     say(
         "duration of these PUTs, against a private bucket",
         format!("{:.2}×", with.seconds.median() / without.seconds.median()),
     );
-    say(
-        "additional server CPU per PUT, µs",
-        number(with.cpu_us.median() - without.cpu_us.median()),
-    );
+    say("additional server CPU per PUT, µs", number(with.cpu_us.median() - without.cpu_us.median()));
     say("publication delay of a single PUT, ms", lag.spread());
     let more = highest.saturating_sub(before) as f64 / 1_048_576.0;
     section.row(&Row {
@@ -120,11 +112,7 @@ fn round(node: &Node, next: &mut u64, puts: u64, cost: &mut Cost, published: boo
 /// Stores `count` new keys, and returns the duration in seconds.
 fn put(node: &Node, next: &mut u64, count: u64, clients: usize) -> Outcome<f64> {
     let signer = Signer::new(&node.server.key, &node.server.address.to_string());
-    let target = Target {
-        address: node.server.address,
-        clients,
-        quick_ack: false,
-    };
+    let target = Target { address: node.server.address, clients, quick_ack: false };
     let requests: Vec<_> = (*next..*next + count)
         // All in one directory, in no order: the hardest that there is.
         .map(|id| {

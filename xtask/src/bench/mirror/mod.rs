@@ -46,9 +46,5 @@ pub fn run(mut args: Args) -> Outcome {
             std::fs::remove_dir_all(&dir)?;
         }
     }
-    if chosen.is_empty() {
-        section.write()
-    } else {
-        Ok(())
-    }
+    if chosen.is_empty() { section.write() } else { Ok(()) }
 }

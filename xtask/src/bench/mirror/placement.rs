@@ -12,18 +12,13 @@ use std::time::Instant;
 fn fleet() -> String {
     let mut text = String::new();
     for (project, draws) in content::bytes(1, 2000).chunks(20).enumerate() {
-        let sizes = draws
-            .iter()
-            .map(|draw| (2.0 * 500f64.powf(f64::from(*draw) / 255.0)) as u64);
+        let sizes = draws.iter().map(|draw| (2.0 * 500f64.powf(f64::from(*draw) / 255.0)) as u64);
         let total: u64 = sizes.clone().sum();
         text += &format!(
             "[project.p{project}]\nupstream = 'rsync://hub.invalid/p{project}'\nsize = '{total} GB'\n"
         );
         text.extend(
-            sizes
-                .skip(1)
-                .enumerate()
-                .map(|(subtree, size)| format!("subtrees.s{subtree} = '{size} GB'\n")),
+            sizes.skip(1).enumerate().map(|(subtree, size)| format!("subtrees.s{subtree} = '{size} GB'\n")),
         );
     }
     for node in 0..44 {
@@ -43,17 +38,7 @@ pub fn run(stead: &Path, dir: &Path, section: &mut Section) -> Outcome {
     std::fs::write(&file, fleet())?;
     for (scope, regions) in [("fleet", "one region"), ("continent", "three regions")] {
         let mut command = Command::new(stead);
-        command
-            .args([
-                "mirror",
-                "plan",
-                "--synthetic",
-                "--json",
-                "--scope",
-                scope,
-                "--file",
-            ])
-            .arg(&file);
+        command.args(["mirror", "plan", "--synthetic", "--json", "--scope", scope, "--file"]).arg(&file);
         let (mut seconds, mut output) = (Figure::default(), String::new());
         for _ in 0..3 {
             let start = Instant::now();
@@ -61,15 +46,9 @@ pub fn run(stead: &Path, dir: &Path, section: &mut Section) -> Outcome {
             seconds.push(start.elapsed().as_secs_f64());
         }
         let plan: serde_json::Value = serde_json::from_str(&output)?;
-        let percent = 100.0
-            - plan["gap_percent"]
-                .as_f64()
-                .ok_or("the plan has no gap_percent")?;
+        let percent = 100.0 - plan["gap_percent"].as_f64().ok_or("the plan has no gap_percent")?;
         section.row(&Row {
-            what: format!(
-                "placement of {} items on 44 nodes, {regions}, synthetic demand",
-                plan["items"]
-            ),
+            what: format!("placement of {} items on 44 nodes, {regions}, synthetic demand", plan["items"]),
             bar: "≤ 1 s, ≥ 95% of the bound".into(),
             figure: format!("**{:.2} s, {percent:.1}%**", seconds.median()),
             met: Some(seconds.median() <= 1.0 && percent >= 95.0),

@@ -24,10 +24,7 @@ pub struct Daemon {
 
 impl Daemon {
     pub fn start(command: &mut Command, log: &Path, ports: &[u16]) -> Outcome<Self> {
-        let daemon = Self {
-            child: spawn(command, log)?,
-            ports: ports.to_vec(),
-        };
+        let daemon = Self { child: spawn(command, log)?, ports: ports.to_vec() };
         for port in ports {
             listening(([127, 0, 0, 1], *port).into(), log)?;
         }
@@ -35,10 +32,7 @@ impl Daemon {
     }
 
     fn url(&self, scheme: usize, file: &str) -> String {
-        format!(
-            "{}://127.0.0.1:{}/bench/{file}",
-            SCHEMES[scheme], self.ports[scheme]
-        )
+        format!("{}://127.0.0.1:{}/bench/{file}", SCHEMES[scheme], self.ports[scheme])
     }
 
     /// GiB sent per second of this process's CPU time.
@@ -78,10 +72,7 @@ pub fn run(stead: &Path, dir: &Path, section: &mut Section) -> Outcome {
     let upstream = upstream(dir)?;
     let settings = Settings::new(stead, &dir.join("cluster"), &dir.join("cluster.log"));
     fs::create_dir(&settings.data)?;
-    fs::write(
-        settings.data.join("stead.toml"),
-        "[mirror]\nlisten = '127.0.0.1:0'\n",
-    )?;
+    fs::write(settings.data.join("stead.toml"), "[mirror]\nlisten = '127.0.0.1:0'\n")?;
     let _cluster = Server::start(&settings, None)?;
     let cli = |arguments| process::output(&mut command(dir, &format!("./stead --data cluster {arguments}")));
     let ports @ [http, https] = [free_port()?, free_port()?];
@@ -97,11 +88,7 @@ pub fn run(stead: &Path, dir: &Path, section: &mut Section) -> Outcome {
     fs::write(dir.join("token"), cli("mirror token edge")?)?;
     let start_edge = |prefix| {
         let line = "./stead mirror edge --data edge --token-file token --tls-cert cert.pem --tls-key key.pem";
-        Daemon::start(
-            &mut command(dir, &format!("{prefix} {line}")),
-            &dir.join("edge.log"),
-            &ports,
-        )
+        Daemon::start(&mut command(dir, &format!("{prefix} {line}")), &dir.join("edge.log"), &ports)
     };
     let edge = start_edge("")?;
     cli("mirror sync bench --wait")?;
@@ -117,15 +104,9 @@ fn upstream(dir: &Path) -> Outcome<Daemon> {
     let root = dir.join("upstream");
     fs::create_dir(&root)?;
     for (name, bytes) in [("large", 1 << 30), ("small", 64 << 10)] {
-        io::copy(
-            &mut File::open("/dev/urandom")?.take(bytes),
-            &mut File::create(root.join(name))?,
-        )?;
+        io::copy(&mut File::open("/dev/urandom")?.take(bytes), &mut File::create(root.join(name))?)?;
     }
-    fs::write(
-        dir.join("rsyncd.conf"),
-        format!("[bench]\npath = {}\n", root.display()),
-    )?;
+    fs::write(dir.join("rsyncd.conf"), format!("[bench]\npath = {}\n", root.display()))?;
     let port = free_port()?;
     let line = format!("rsync --daemon --no-detach --config rsyncd.conf --address 127.0.0.1 --port {port}");
     Daemon::start(&mut command(dir, &line), &dir.join("rsyncd.log"), &[port])
@@ -144,11 +125,7 @@ fn nginx(dir: &Path) -> Outcome<Daemon> {
         temporary.concat()
     );
     fs::write(dir.join("nginx.conf"), config)?;
-    let prefix = if process::installed("nginx") {
-        ""
-    } else {
-        "/usr/sbin/"
-    };
+    let prefix = if process::installed("nginx") { "" } else { "/usr/sbin/" };
     let line = format!("taskset -c 0 {prefix}nginx -c nginx.conf -p");
     Daemon::start(command(dir, &line).arg(dir), &dir.join("nginx.log"), &ports)
 }
@@ -167,25 +144,15 @@ fn memory(dir: &Path, edge: &Daemon, section: &mut Section) -> Outcome {
     row("idle after a sync", 48.0, process::resident(pid)? as f64 / MIB);
     fs::write(dir.join("downloads.py"), include_str!("downloads.py"))?;
     for (scheme, name) in SCHEMES.iter().enumerate() {
-        let line = format!(
-            "python3 downloads.py {} 1000 {pid} cert.pem",
-            edge.url(scheme, "large")
-        );
+        let line = format!("python3 downloads.py {} 1000 {pid} cert.pem", edge.url(scheme, "large"));
         let kib: f64 = process::output(&mut command(dir, &line))?.trim().parse()?;
-        row(
-            &format!("1,000 stalled {} downloads", name.to_uppercase()),
-            150.0,
-            kib / 1024.0,
-        );
+        row(&format!("1,000 stalled {} downloads", name.to_uppercase()), 150.0, kib / 1024.0);
     }
     Ok(())
 }
 
 fn compare(dir: &Path, servers: [Daemon; 2], section: &mut Section) -> Outcome {
-    io::copy(
-        &mut File::open(dir.join("edge/trees/bench/large"))?,
-        &mut io::sink(),
-    )?;
+    io::copy(&mut File::open(dir.join("edge/trees/bench/large"))?, &mut io::sink())?;
     for (what, scheme, file, connections, target) in [
         ("HTTP, 1 GiB file", 0, "large", 4, 0.9),
         ("HTTP, 64 KiB file", 0, "small", 64, 0.8),

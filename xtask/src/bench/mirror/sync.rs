@@ -21,10 +21,7 @@ pub fn run(stead: &Path, dir: &Path, section: &mut Section) -> Outcome {
     let settings = Settings::new(stead, &dir.join("node"), &dir.join("node.log"));
     let _node = Server::start(&settings, None)?;
     let fleet = dir.join("fleet.toml");
-    fs::write(
-        &fleet,
-        format!("[project.bench]\nupstream = '{url}'\nfreshness.file = 'timestamp'\n"),
-    )?;
+    fs::write(&fleet, format!("[project.bench]\nupstream = '{url}'\nfreshness.file = 'timestamp'\n"))?;
     process::output(&mut settings.stead(&["module", "enable", "mirror"]))?;
     process::output(settings.stead(&["mirror", "apply"]).arg(fleet))?;
     let mut sync = settings.stead(&["mirror", "sync", "bench", "--wait"]);
@@ -59,13 +56,7 @@ fn upstream(dir: &Path) -> Outcome<(Daemon, String)> {
         }
     }
     fs::write(root.join("timestamp"), "1\n")?;
-    fs::write(
-        &config,
-        format!(
-            "address = 127.0.0.1\nport = {port}\n[bench]\npath = {}\n",
-            root.display()
-        ),
-    )?;
+    fs::write(&config, format!("address = 127.0.0.1\nport = {port}\n[bench]\npath = {}\n", root.display()))?;
     let mut command = Command::new("rsync");
     command.args(["--daemon", "--no-detach", "--config"]).arg(config);
     let daemon = Daemon::start(&mut command, &dir.join("rsyncd.log"), &[port])?;

@@ -41,10 +41,7 @@ impl Bench {
         command.args(["--daemon", "--no-detach", "--config"]).arg(config);
         let settings = Settings::new(stead, &dir.join("node"), &dir.join("node.log"));
         fs::create_dir(&settings.data)?;
-        fs::write(
-            settings.data.join("stead.toml"),
-            "[mirror]\nlisten = '127.0.0.1:0'\n",
-        )?;
+        fs::write(settings.data.join("stead.toml"), "[mirror]\nlisten = '127.0.0.1:0'\n")?;
         let bench = Self {
             dir: dir.into(),
             url: format!("rsync://127.0.0.1:{port}/bench"),
@@ -52,18 +49,10 @@ impl Bench {
             node: Server::start(&settings, None)?,
             settings,
         };
-        let project = format!(
-            "[project.bench]\nupstream = '{}'\nschedule = 'manual'\n",
-            bench.url
-        );
+        let project = format!("[project.bench]\nupstream = '{}'\nschedule = 'manual'\n", bench.url);
         fs::write(dir.join("fleet.toml"), project + fleet)?;
         process::output(&mut bench.settings.stead(&["module", "enable", "mirror"]))?;
-        process::output(
-            bench
-                .settings
-                .stead(&["mirror", "apply"])
-                .arg(dir.join("fleet.toml")),
-        )?;
+        process::output(bench.settings.stead(&["mirror", "apply"]).arg(dir.join("fleet.toml")))?;
         Ok(bench)
     }
 
@@ -79,32 +68,17 @@ impl Bench {
 
     fn rsync(&self, options: &[&str], target: &str) -> Outcome<String> {
         let mut command = Command::new("rsync");
-        process::output(
-            command
-                .args(options)
-                .arg(format!("{}/", self.url))
-                .arg(self.dir.join(target)),
-        )
+        process::output(command.args(options).arg(format!("{}/", self.url)).arg(self.dir.join(target)))
     }
 
     /// The command of an ordinary mirror.
     fn control(&self, target: &str) -> Outcome {
-        self.rsync(&["-aH", "--fuzzy", "--delete-delay", "--delay-updates"], target)
-            .map(drop)
+        self.rsync(&["-aH", "--fuzzy", "--delete-delay", "--delay-updates"], target).map(drop)
     }
 
     fn check(&self, tree: &str) -> Outcome {
         match self
-            .rsync(
-                &[
-                    "-rlt",
-                    "--omit-dir-times",
-                    "--delete",
-                    "--dry-run",
-                    "--itemize-changes",
-                ],
-                tree,
-            )?
+            .rsync(&["-rlt", "--omit-dir-times", "--delete", "--dry-run", "--itemize-changes"], tree)?
             .trim()
         {
             "" => Ok(()),
@@ -118,14 +92,9 @@ impl Bench {
             // The daemon logs a session after the client has exited.
             std::thread::sleep(Duration::from_secs(1));
             let log = fs::read_to_string(self.dir.join("sent.log"))?;
-            let counts = log.lines().filter_map(|line| {
-                line.split_once("] sent ")?
-                    .1
-                    .split(' ')
-                    .next()?
-                    .parse::<f64>()
-                    .ok()
-            });
+            let counts = log
+                .lines()
+                .filter_map(|line| line.split_once("] sent ")?.1.split(' ').next()?.parse::<f64>().ok());
             Ok(counts.sum::<f64>() / MIB as f64)
         };
         let before = sent()?;
@@ -138,27 +107,19 @@ fn ratio(what: String, target: f64, ours: f64, theirs: f64, unit: &str) -> Row {
     Row {
         what,
         bar: format!("≤ {target}×"),
-        figure: format!(
-            "{:.2}× ({ours:.1} {unit} against {theirs:.1} {unit})",
-            ours / theirs
-        ),
+        figure: format!("{:.2}× ({ours:.1} {unit} against {theirs:.1} {unit})", ours / theirs),
         met: Some(ours <= theirs * target),
     }
 }
 
 /// The update adds hard links, replaces a dated image with a similar one, and adds new packages.
 pub fn downloads(stead: &Path, dir: &Path, section: &mut Section) -> Outcome {
-    let ports = (0..EDGES)
-        .map(|_| Ok([free_port()?, free_port()?]))
-        .collect::<Outcome<Vec<_>>>()?;
+    let ports = (0..EDGES).map(|_| Ok([free_port()?, free_port()?])).collect::<Outcome<Vec<_>>>()?;
     let node = |(number, [http, rsync]): (usize, &[u16; 2])| {
         format!("[node.e{number}]\nhostname = '127.0.0.1'\nhttp_port = {http}\nrsync_port = {rsync}\n")
     };
-    let fleet = Bench::start(
-        stead,
-        &dir.join("fleet"),
-        &ports.iter().enumerate().map(node).collect::<String>(),
-    )?;
+    let fleet =
+        Bench::start(stead, &dir.join("fleet"), &ports.iter().enumerate().map(node).collect::<String>())?;
     let single = Bench::start(stead, &dir.join("single"), "")?;
     let mut edges = Vec::new();
     for (number, ports) in ports.iter().enumerate() {
@@ -197,32 +158,18 @@ fn update(bench: &Bench, controls: usize) -> Outcome<(f64, f64)> {
     let controls = || (0..controls).try_for_each(|number| bench.control(&format!("control{number}")));
     bench.write("images/day-0101.iso", &image)?;
     for number in 0..5000 {
-        let (directory, size) = if number < 100 {
-            ("testing/44", MIB / 4)
-        } else {
-            ("other", 100)
-        };
+        let (directory, size) = if number < 100 { ("testing/44", MIB / 4) } else { ("other", 100) };
         bench.write(
             &format!("{directory}/{}/{number}.rpm", number / 100),
             &content::bytes(100 + number, size),
         )?;
     }
     bench.sync().and_then(|()| controls())?;
-    process::output(
-        Command::new("cp")
-            .arg("-al")
-            .args([root.join("testing/44"), root.join("44")]),
-    )?;
+    process::output(Command::new("cp").arg("-al").args([root.join("testing/44"), root.join("44")]))?;
     fs::remove_file(root.join("images/day-0101.iso"))?;
-    bench.write(
-        "images/day-0102.iso",
-        &[&image[..36 * MIB], &content::bytes(2, 4 * MIB)].concat(),
-    )?;
+    bench.write("images/day-0102.iso", &[&image[..36 * MIB], &content::bytes(2, 4 * MIB)].concat())?;
     for number in 0..20 {
-        bench.write(
-            &format!("testing/44/new{number}.rpm"),
-            &content::bytes(10 + number, MIB / 4),
-        )?;
+        bench.write(&format!("testing/44/new{number}.rpm"), &content::bytes(10 + number, MIB / 4))?;
     }
     Ok((bench.cost(|| bench.sync())?, bench.cost(controls)?))
 }
@@ -231,10 +178,7 @@ fn update(bench: &Bench, controls: usize) -> Outcome<(f64, f64)> {
 pub fn file_list(stead: &Path, dir: &Path, section: &mut Section) -> Outcome {
     let mut bench = Bench::start(stead, dir, &format!("freshness.file = '{FILE_LIST}'\n"))?;
     let name = |number: usize| {
-        format!(
-            "releases/{}/Packages/package-{number}-1.0-1.x86_64.rpm",
-            number / FILES_PER_DIRECTORY
-        )
+        format!("releases/{}/Packages/package-{number}-1.0-1.x86_64.rpm", number / FILES_PER_DIRECTORY)
     };
     let mut sizes = vec![0; FILES];
     let write_list = |sizes: &[usize]| -> Outcome {
@@ -245,10 +189,7 @@ pub fn file_list(stead: &Path, dir: &Path, section: &mut Section) -> Outcome {
         }
         writeln!(list, "\n[End]")?;
         list.flush()?;
-        Ok(fs::rename(
-            dir.join("list"),
-            dir.join("upstream").join(FILE_LIST),
-        )?)
+        Ok(fs::rename(dir.join("list"), dir.join("upstream").join(FILE_LIST))?)
     };
     (0..FILES).try_for_each(|number| bench.write(&name(number), b""))?;
     write_list(&sizes)?;
@@ -262,9 +203,8 @@ pub fn file_list(stead: &Path, dir: &Path, section: &mut Section) -> Outcome {
             bench.write(&name(number), &content::bytes(number as u64, sizes[number]))?;
         }
         write_list(&sizes)?;
-        let runs: [&dyn Fn() -> Outcome; 3] = [&|| bench.sync(), &|| bench.control("control"), &|| {
-            bench.rsync(&["-rt"], "control").map(drop)
-        }];
+        let runs: [&dyn Fn() -> Outcome; 3] =
+            [&|| bench.sync(), &|| bench.control("control"), &|| bench.rsync(&["-rt"], "control").map(drop)];
         for (run, times) in runs.iter().zip(&mut times) {
             let started = Instant::now();
             run()?;
@@ -277,13 +217,7 @@ pub fn file_list(stead: &Path, dir: &Path, section: &mut Section) -> Outcome {
         times[ROUNDS / 2]
     });
     let what = format!("{CHANGES} changed files among {FILES}, with a file list");
-    let mut row = ratio(
-        format!("{what}: time against `rsync -aH --fuzzy`"),
-        0.5,
-        ours,
-        control,
-        "s",
-    );
+    let mut row = ratio(format!("{what}: time against `rsync -aH --fuzzy`"), 0.5, ours, control, "s");
     row.figure += &format!("; `rsync -rt` needs {scan:.1} s to find no change");
     section.row(&row);
     let peak = process::peak_resident(bench.node.pid())? as f64 / MIB as f64;

@@ -30,14 +30,7 @@ fn allocated(path: &Path) -> Outcome<u64> {
 fn wait_sealed(data: &Path) -> Outcome {
     let deadline = Instant::now() + SEAL_TIMEOUT;
     let is_plain = |entry: &std::fs::DirEntry| entry.path().extension().is_some_and(|end| end == "jsonl");
-    while data
-        .join("log/main")
-        .read_dir()?
-        .flatten()
-        .filter(is_plain)
-        .count()
-        > 1
-    {
+    while data.join("log/main").read_dir()?.flatten().filter(is_plain).count() > 1 {
         if Instant::now() > deadline {
             return Err("the log was not sealed in time".into());
         }
@@ -78,24 +71,12 @@ pub fn measure(binary: &Path, dir: &Path, objects: u64, section: &mut Section) -
     wait_sealed(&data)?;
     peer.stop()?;
     let (peer, ready) = peers::stead(binary, dir, Some(&key))?;
-    at_most(
-        "Start with N objects after a clean stop, s",
-        2.0,
-        ready.as_secs_f64(),
-    );
+    at_most("Start with N objects after a clean stop, s", 2.0, ready.as_secs_f64());
     let (signer, mut random) = (work::signer(&peer), Random::new(11));
-    let listings = (0..300).map(|_| {
-        work::list(
-            &signer,
-            &work::key(random.below(objects.saturating_sub(1100).max(1))),
-        )
-    });
+    let listings =
+        (0..300).map(|_| work::list(&signer, &work::key(random.below(objects.saturating_sub(1100).max(1)))));
     let listed = work::all(&peer, 1, listings.collect())?.measured;
-    at_most(
-        "Listing 1,000 of N keys, median, ms",
-        10.0,
-        f64::from(listed.latency_us(0.5)) / 1000.0,
-    );
+    at_most("Listing 1,000 of N keys, median, ms", 10.0, f64::from(listed.latency_us(0.5)) / 1000.0);
     peer.stop()?;
 
     let total = allocated(&data)?;

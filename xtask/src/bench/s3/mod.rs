@@ -19,11 +19,7 @@ pub fn run(mut args: Args) -> Outcome {
     if cfg!(debug_assertions) {
         return super::in_release();
     }
-    let (quick, only, parts) = (
-        args.flag("--quick"),
-        args.values("--only")?,
-        args.values("--part")?,
-    );
+    let (quick, only, parts) = (args.flag("--quick"), args.values("--only")?, args.values("--part")?);
     let rounds = args.number("--rounds", if quick { 1 } else { 5 })?.max(1);
     let objects = args.number("--objects", if quick { 50_000 } else { 1_000_000 })?;
     args.done()?;

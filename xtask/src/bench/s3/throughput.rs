@@ -77,9 +77,7 @@ fn report(
 }
 
 fn fastest_peer(rounds: &[Rounds]) -> usize {
-    (1..rounds.len())
-        .max_by(|a, b| rounds[*a].median().total_cmp(&rounds[*b].median()))
-        .unwrap_or(0)
+    (1..rounds.len()).max_by(|a, b| rounds[*a].median().total_cmp(&rounds[*b].median())).unwrap_or(0)
 }
 
 impl Bench<'_> {
@@ -117,19 +115,14 @@ impl Bench<'_> {
         for _ in 0..self.rounds {
             for (index, server) in servers.iter().enumerate() {
                 let signer = work::signer(server);
-                let fastest = puts[index]
-                    .rates
-                    .iter()
-                    .copied()
-                    .fold(warmup_rates[index], f64::max);
+                let fastest = puts[index].rates.iter().copied().fold(warmup_rates[index], f64::max);
                 let count = (HEADROOM * fastest * self.window.as_secs_f64()) as u64;
                 let fresh = objects(next_id, count, 4096);
                 next_id += count;
                 let mut writes =
                     Vec::from_iter(fresh.iter().map(|object| object.put(&signer, true))).into_iter();
-                let mut reads = Vec::from_iter(set.iter().map(|object| object.get(&signer)))
-                    .into_iter()
-                    .cycle();
+                let mut reads =
+                    Vec::from_iter(set.iter().map(|object| object.get(&signer))).into_iter().cycle();
                 // No server pays for another's unwritten data.
                 rustix::fs::sync();
                 let put = work::measure(server, SMALL_CLIENTS, self.window, &mut || writes.next())?;
@@ -172,13 +165,7 @@ impl Bench<'_> {
                 puts.push("PUT 32 MiB", server, &put, put.measured.mib_s());
             }
         }
-        report(
-            section,
-            (summary::LARGE_PUT, "PUT of 32 MiB, MiB/s"),
-            &servers,
-            &puts,
-            1,
-        );
+        report(section, (summary::LARGE_PUT, "PUT of 32 MiB, MiB/s"), &servers, &puts, 1);
         if servers.get(1).is_none_or(|server| server.name != "MinIO") {
             return Ok(());
         }
@@ -191,13 +178,7 @@ impl Bench<'_> {
             }
         }
         let what = "PUT of 128 MiB, 1 client, MiB/s";
-        compare(
-            section,
-            what,
-            ("MinIO", Some(1.0)),
-            &puts[0].rates,
-            &puts[1].rates,
-        );
+        compare(section, what, ("MinIO", Some(1.0)), &puts[0].rates, &puts[1].rates);
         Ok(())
     }
 

@@ -20,9 +20,7 @@ const MAX_PAUSE_SECONDS: f64 = 120.0;
 /// `cargo xtask bench soak [--minutes N] [--smoke]`
 pub fn run(mut args: Args) -> Outcome {
     let smoke = args.flag("--smoke");
-    let minutes = args
-        .number("--minutes", if smoke { 2 } else { FULL_MINUTES })?
-        .max(1);
+    let minutes = args.number("--minutes", if smoke { 2 } else { FULL_MINUTES })?.max(1);
     args.done()?;
     tools::programs(&[
         "runc",
@@ -39,10 +37,7 @@ pub fn run(mut args: Args) -> Outcome {
         .arg("-B")
         .arg(paths::root().join("xtask/src/bench/soak/soak.py"))
         .arg((60 * minutes).to_string())
-        .env(
-            "STEAD_BIN",
-            binary(if smoke { Build::Test } else { Build::Release })?,
-        )
+        .env("STEAD_BIN", binary(if smoke { Build::Test } else { Build::Release })?)
         .env("PATH", tools::search_path())
         // The default temporary directory may be in memory.
         .env("TMPDIR", "/var/tmp")
@@ -61,11 +56,7 @@ pub fn run(mut args: Args) -> Outcome {
     for row in rows(&figures, minutes >= FULL_MINUTES, !smoke).ok_or("the script's figures are incomplete")? {
         section.row(&row);
     }
-    if minutes < FULL_MINUTES {
-        section.verdict()
-    } else {
-        section.write()
-    }
+    if minutes < FULL_MINUTES { section.verdict() } else { section.write() }
 }
 
 fn rows(figures: &Value, judges_growth: bool, judges_latency: bool) -> Option<Vec<Row>> {
@@ -87,10 +78,7 @@ fn rows(figures: &Value, judges_growth: bool, judges_latency: bool) -> Option<Ve
         rows.push(row(
             &format!("{}: longest pause, s", client[0].as_str()?),
             format!("≤ {MAX_PAUSE_SECONDS}"),
-            format!(
-                "**{pause:.0}**, in {} writes with {failures} failed attempts",
-                number(writes)
-            ),
+            format!("**{pause:.0}**, in {} writes with {failures} failed attempts", number(writes)),
             Some(writes > 0.0 && pause <= MAX_PAUSE_SECONDS),
         ));
     }
@@ -106,10 +94,7 @@ fn rows(figures: &Value, judges_growth: bool, judges_latency: bool) -> Option<Ve
             judges_growth.then_some(last <= middle * (1.0 + GROWTH_PERCENT / 100.0)),
         ));
     }
-    let (quiet, busy) = (
-        figures["quiet_p99_ms"].as_f64()?,
-        figures["busy_p99_ms"].as_f64()?,
-    );
+    let (quiet, busy) = (figures["quiet_p99_ms"].as_f64()?, figures["busy_p99_ms"].as_f64()?);
     let rate = number(figures["bulk_mib_s"].as_f64()?);
     rows.push(row(
         "p99 of 4 KiB PUTs and GETs during a bulk upload",

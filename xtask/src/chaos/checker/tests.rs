@@ -48,11 +48,7 @@ impl Specification for Register {
 
 fn entry(call: Call, invoked: u64, returned: u64) -> Entry<Call> {
     let returned = (returned > 0).then_some(returned);
-    Entry {
-        call,
-        invoked,
-        returned,
-    }
+    Entry { call, invoked, returned }
 }
 
 fn verdict(history: &[Entry<Call>]) -> Verdict {
@@ -62,19 +58,11 @@ fn verdict(history: &[Entry<Call>]) -> Verdict {
 #[test]
 fn what_overlaps_may_come_in_any_order_and_what_does_not_may_not() {
     use Call::{Read, Write};
-    let overlapping = [
-        entry(Write(1), 1, 10),
-        entry(Write(2), 2, 9),
-        entry(Read(2), 3, 4),
-        entry(Read(1), 5, 6),
-    ];
+    let overlapping =
+        [entry(Write(1), 1, 10), entry(Write(2), 2, 9), entry(Read(2), 3, 4), entry(Read(1), 5, 6)];
     assert_eq!(verdict(&overlapping), Verdict::Linearizable);
-    let after_one_another = [
-        entry(Write(1), 1, 2),
-        entry(Write(2), 3, 4),
-        entry(Read(2), 5, 6),
-        entry(Read(1), 7, 8),
-    ];
+    let after_one_another =
+        [entry(Write(1), 1, 2), entry(Write(2), 3, 4), entry(Read(2), 5, 6), entry(Read(1), 7, 8)];
     assert_eq!(verdict(&after_one_another), Verdict::Violated);
     assert_eq!(verdict(&[]), Verdict::Linearizable);
 }
@@ -134,11 +122,7 @@ fn other_verdict(history: &[Entry<Call>]) -> bool {
     times.sort_unstable();
     let action = |(_, is_return, at): (u64, bool, usize)| {
         let call = history[at].call;
-        let action = if is_return {
-            Action::Response(call)
-        } else {
-            Action::Call(call)
-        };
+        let action = if is_return { Action::Response(call) } else { Action::Call(call) };
         (at, action)
     };
     WGLChecker::<Register>::is_linearizable(History::from_actions(times.into_iter().map(action).collect()))

@@ -54,9 +54,7 @@ impl<'a> Bank<'a> {
             field,
             number,
             random: Random::new(field.seed ^ (0xBA2C + ((number as u64) << 32))),
-            nodes: (0..field.apis.len())
-                .map(|node| Sql::new(field, node, TIMEOUT))
-                .collect(),
+            nodes: (0..field.apis.len()).map(|node| Sql::new(field, node, TIMEOUT)).collect(),
             last_id: (number as i64 + 1) * 10_000_000,
             next_large_ns: LARGE_INTERVAL_NS * number as u64 / field.apis.len() as u64,
             history: History::default(),
@@ -81,9 +79,7 @@ impl<'a> Bank<'a> {
     pub fn read(&mut self, node: usize) -> Result<(), Failure> {
         let sql = STATE.join([" UNION ALL ", "; "][self.random.below(2) as usize]);
         let invoked_ns = self.field.clock.now_ns();
-        let rows = self.nodes[node]
-            .query(DATABASE, &sql)
-            .map_err(Failure::definite)?;
+        let rows = self.nodes[node].query(DATABASE, &sql).map_err(Failure::definite)?;
         self.history.reads.push(Read {
             node: node + 1,
             // The checker rejects an empty state.
@@ -117,17 +113,11 @@ impl<'a> Bank<'a> {
         };
         let result = match transfer.interactive {
             true => self.transfer_interactively(node, &transfer),
-            false => self.nodes[node]
-                .query(DATABASE, &script(&transfer, ["balance"; 2]))
-                .map(drop),
+            false => self.nodes[node].query(DATABASE, &script(&transfer, ["balance"; 2])).map(drop),
         };
         transfer.returned_ns = self.field.clock.now_ns();
         if let Err(failure) = &result {
-            let status = if failure.unknown {
-                Status::Unknown
-            } else {
-                Status::Failed
-            };
+            let status = if failure.unknown { Status::Unknown } else { Status::Failed };
             transfer.status = status(format!("{}: {}", failure.code, failure.message));
         }
         self.history.transfers.push(transfer);
@@ -138,22 +128,12 @@ impl<'a> Bank<'a> {
     fn transfer_interactively(&mut self, node: usize, transfer: &Transfer) -> Result<(), Failure> {
         let begin = ["BEGIN", "BEGIN IMMEDIATE"][self.random.below(2) as usize];
         let balance = |account| format!("SELECT balance FROM accounts WHERE id = {account}");
-        let read = format!(
-            "{begin}; {}; {}",
-            balance(transfer.source),
-            balance(transfer.target)
-        );
+        let read = format!("{begin}; {}; {}", balance(transfer.source), balance(transfer.target));
         let sql = &mut self.nodes[node];
-        let rows = sql
-            .step(DATABASE, &Value::Null, &read)
-            .map_err(Failure::definite)?;
+        let rows = sql.step(DATABASE, &Value::Null, &read).map_err(Failure::definite)?;
         let (transaction, [source, target]) = (&rows.transaction, [0, 1].map(|at| rows.values.get(at)));
         let balances = [source, target].map(|balance| balance.unwrap_or(&Value::Null).to_string());
-        let failure = match sql.step(
-            DATABASE,
-            transaction,
-            &script(transfer, [&balances[0], &balances[1]]),
-        ) {
+        let failure = match sql.step(DATABASE, transaction, &script(transfer, [&balances[0], &balances[1]])) {
             Ok(_) if self.random.below(10) > 0 => return sql.step(DATABASE, transaction, "COMMIT").map(drop),
             Ok(_) => Failure::new("rollback", "the client rolled back", false),
             Err(failure) => failure.definite(),
@@ -166,13 +146,7 @@ impl<'a> Bank<'a> {
 
 /// The statements of a transfer, given expressions for the old balances of its source and its target.
 fn script(transfer: &Transfer, [source_balance, target_balance]: [&str; 2]) -> String {
-    let Transfer {
-        id,
-        source,
-        target,
-        amount,
-        ..
-    } = transfer;
+    let Transfer { id, source, target, amount, .. } = transfer;
     let mut script = format!(
         "UPDATE accounts SET balance = {source_balance} - {amount} WHERE id = {source};
          INSERT INTO ledger(id, source, target, amount) VALUES ({id}, {source}, {target}, {amount});

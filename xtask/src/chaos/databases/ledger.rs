@@ -83,9 +83,7 @@ struct Step<'a> {
 
 impl History {
     fn acknowledged(&self) -> impl Iterator<Item = &Transfer> {
-        self.transfers
-            .iter()
-            .filter(|transfer| transfer.status == Status::Acknowledged)
+        self.transfers.iter().filter(|transfer| transfer.status == Status::Acknowledged)
     }
 
     /// Fails for a history that is valid only because nothing succeeded.
@@ -105,28 +103,19 @@ impl History {
             steps.push(Step {
                 rank: 2 * states.len(),
                 invoked_ns: transfer.invoked_ns,
-                returned_ns: if acknowledged {
-                    transfer.returned_ns
-                } else {
-                    u64::MAX
-                },
+                returned_ns: if acknowledged { transfer.returned_ns } else { u64::MAX },
                 operation: transfer,
             });
             states.push(apply(&states[states.len() - 1], transfer));
         }
         for read in &self.reads {
             if read.state.iter().skip(BALANCES).sum::<i64>() != OPENING_BALANCE * ACCOUNTS as i64 {
-                return Err(format!(
-                    "a read through node {} saw a wrong total: {read:?}",
-                    read.node
-                ));
+                return Err(format!("a read through node {} saw a wrong total: {read:?}", read.node));
             }
             let length = read.state[0] as usize;
             if states.get(length) != Some(&read.state) {
                 let expected = states.get(length);
-                return Err(format!(
-                    "a read does not match the ledger, which gives {expected:?}: {read:?}"
-                ));
+                return Err(format!("a read does not match the ledger, which gives {expected:?}: {read:?}"));
             }
             steps.push(Step {
                 rank: 2 * length + 1,
@@ -140,11 +129,8 @@ impl History {
 
     /// The ledger's transfers. They must include every acknowledged one, and no failed one.
     fn committed(&self, ledger: &[i64]) -> Result<Vec<&Transfer>, String> {
-        let mut absent: HashMap<_, _> = self
-            .transfers
-            .iter()
-            .map(|transfer| (transfer.id, transfer))
-            .collect();
+        let mut absent: HashMap<_, _> =
+            self.transfers.iter().map(|transfer| (transfer.id, transfer)).collect();
         let mut committed = Vec::new();
         for row in ledger.chunks(4) {
             let matches = |one: &&Transfer| row == [one.id, one.source as i64, one.target as i64, one.amount];
@@ -156,14 +142,10 @@ impl History {
             }
             committed.push(transfer);
         }
-        match self
-            .acknowledged()
-            .find(|transfer| absent.contains_key(&transfer.id))
-        {
-            Some(transfer) => Err(format!(
-                "an acknowledged transfer is lost (node {}): {transfer:?}",
-                transfer.node
-            )),
+        match self.acknowledged().find(|transfer| absent.contains_key(&transfer.id)) {
+            Some(transfer) => {
+                Err(format!("an acknowledged transfer is lost (node {}): {transfer:?}", transfer.node))
+            }
             None => Ok(committed),
         }
     }
@@ -185,20 +167,11 @@ impl History {
 
     /// One line for each operation, by start time, and then the ledger.
     pub fn describe(&self, ledger: &[i64]) -> String {
-        let transfers = self
-            .transfers
-            .iter()
-            .map(|one| (one.invoked_ns, format!("{one:?}\n")));
-        let reads = self
-            .reads
-            .iter()
-            .map(|one| (one.invoked_ns, format!("{one:?}\n")));
+        let transfers = self.transfers.iter().map(|one| (one.invoked_ns, format!("{one:?}\n")));
+        let reads = self.reads.iter().map(|one| (one.invoked_ns, format!("{one:?}\n")));
         let mut lines: Vec<_> = transfers.chain(reads).collect();
         lines.sort();
-        let rows = ledger
-            .chunks(4)
-            .zip(1..)
-            .map(|(row, position)| format!("ledger {position}: {row:?}\n"));
+        let rows = ledger.chunks(4).zip(1..).map(|(row, position)| format!("ledger {position}: {row:?}\n"));
         lines.into_iter().map(|(_, line)| line).chain(rows).collect()
     }
 }

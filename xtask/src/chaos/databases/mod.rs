@@ -52,12 +52,8 @@ impl<'a> Workloads<'a> {
         }
         Ok(Some(Self {
             field,
-            bank: (0..CLIENTS * field.apis.len())
-                .map(|number| Bank::new(field, number))
-                .collect(),
-            redis: (0..CLIENTS * redis.len())
-                .map(|number| Registers::new(field, &redis, number))
-                .collect(),
+            bank: (0..CLIENTS * field.apis.len()).map(|number| Bank::new(field, number)).collect(),
+            redis: (0..CLIENTS * redis.len()).map(|number| Registers::new(field, &redis, number)).collect(),
         }))
     }
 
@@ -81,9 +77,7 @@ impl<'a> Workloads<'a> {
         ];
         println!("database checks took {:.1} s", started.elapsed().as_secs_f64());
         for (name, result) in results {
-            report
-                .wrong
-                .extend(result.err().map(|error| format!("{name}: {error}")));
+            report.wrong.extend(result.err().map(|error| format!("{name}: {error}")));
         }
     }
 
@@ -94,9 +88,7 @@ impl<'a> Workloads<'a> {
             history.reads.append(&mut client.history.reads);
             tally.add(std::mem::take(&mut client.tally));
         };
-        self.bank
-            .iter_mut()
-            .for_each(|client| collect(client, &mut history));
+        self.bank.iter_mut().for_each(|client| collect(client, &mut history));
         report.wrong.extend(history.check_progress().err());
         for (node, client) in self.bank.iter_mut().enumerate().take(self.field.apis.len()) {
             for interactive in [false, true] {
@@ -139,9 +131,7 @@ impl<'a> Workloads<'a> {
         let mut judged = verdict::judge(&operations, dir, redis::name)?;
         report.wrong.append(&mut judged.violations);
         let undecided = judged.undecided.iter();
-        report
-            .wrong
-            .extend(undecided.map(|key| format!("the check of {key} exceeded its budget")));
+        report.wrong.extend(undecided.map(|key| format!("the check of {key} exceeded its budget")));
         let summary = json!({
             "completed": tally.done, "unknown": tally.unknown, "failed": tally.refused, "errors": tally.said,
             "linearizable_keys": judged.in_order, "planted_stale_reads_detected": judged.spoiled,
@@ -169,9 +159,7 @@ impl<'a> Workloads<'a> {
                 }
             }
         }
-        report
-            .databases
-            .push(("integrity", json!({ "checks_passed": passed })));
+        report.databases.push(("integrity", json!({ "checks_passed": passed })));
         Ok(())
     }
 }
@@ -209,19 +197,12 @@ struct Failure {
 
 impl Failure {
     fn new(code: &str, message: impl ToString, unknown: bool) -> Self {
-        Self {
-            code: code.to_owned(),
-            message: message.to_string(),
-            unknown,
-        }
+        Self { code: code.to_owned(), message: message.to_string(), unknown }
     }
 
     /// The same failure, of a request that cannot have committed anything.
     fn definite(self) -> Self {
-        Self {
-            unknown: false,
-            ..self
-        }
+        Self { unknown: false, ..self }
     }
 
     fn count(&self, tally: &mut Tally) {

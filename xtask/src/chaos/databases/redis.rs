@@ -87,9 +87,7 @@ impl<'a> Registers<'a> {
     /// Runs an operation and records it.
     pub fn perform(&mut self, node: usize, key: u32, kind: Kind) -> Result<(), Failure> {
         let (address, slot) = &mut self.nodes[node];
-        let mut connection = slot
-            .take()
-            .map_or_else(|| Connection::open(*address, &self.field.key), Ok)?;
+        let mut connection = slot.take().map_or_else(|| Connection::open(*address, &self.field.key), Ok)?;
         let invoked_ns = self.field.clock.now_ns();
         let result = execute(&mut connection, &name(key), kind, self.random.below(2) == 0);
         let outcome = match &result {
@@ -102,10 +100,7 @@ impl<'a> Registers<'a> {
                 return result.map(drop);
             }
         };
-        if result
-            .as_ref()
-            .is_err_and(|failure| failure.code == "invalid reply")
-        {
+        if result.as_ref().is_err_and(|failure| failure.code == "invalid reply") {
             self.field.finding(format!("redis: {kind:?}: {result:?}"));
         }
         *slot = result.is_ok().then_some(connection);
@@ -133,10 +128,7 @@ fn invalid(reply: &Reply) -> Failure {
 fn get(connection: &mut Connection, key: &str) -> Result<Value, Failure> {
     match connection.call(&["GET", key]).map_err(Failure::definite)? {
         Reply::Null => Ok(0),
-        reply => reply
-            .as_str()
-            .and_then(|text| text.parse().ok())
-            .ok_or_else(|| invalid(&reply)),
+        reply => reply.as_str().and_then(|text| text.parse().ok()).ok_or_else(|| invalid(&reply)),
     }
 }
 
@@ -147,14 +139,9 @@ fn execute(connection: &mut Connection, key: &str, kind: Kind, watch: bool) -> R
         Kind::Create(new) => connection.call(&["SETNX", key, &new.to_string()]),
         Kind::Delete => connection.call(&["DEL", key]),
         Kind::Swap { expected, new } if watch => return swap_watched(connection, key, expected, new),
-        Kind::Swap { expected, new } => connection.call(&[
-            "EVAL",
-            COMPARE_AND_SET,
-            "1",
-            key,
-            &expected.to_string(),
-            &new.to_string(),
-        ]),
+        Kind::Swap { expected, new } => {
+            connection.call(&["EVAL", COMPARE_AND_SET, "1", key, &expected.to_string(), &new.to_string()])
+        }
     }?;
     match kind {
         Kind::Put(_) if reply == "OK" => Ok(Outcome::Done(0)),
@@ -177,9 +164,7 @@ fn swap_watched(
         return Ok(Outcome::Unmet);
     }
     connection.call(&["MULTI"]).map_err(Failure::definite)?;
-    connection
-        .call(&["SET", key, &new.to_string()])
-        .map_err(Failure::definite)?;
+    connection.call(&["SET", key, &new.to_string()]).map_err(Failure::definite)?;
     match connection.call(&["EXEC"])? {
         // Values are unique, so a key that changed no longer has the expected one.
         Reply::Null => Ok(Outcome::Unmet),

@@ -21,24 +21,15 @@ impl Connection {
             io::Result::Ok(Self(BufReader::new(stream)))
         };
         let mut connection = connect().map_err(|error| Failure::new("offline", error, false))?;
-        connection
-            .call(&["AUTH", &key.access, &key.secret])
-            .map_err(Failure::definite)?;
+        connection.call(&["AUTH", &key.access, &key.secret]).map_err(Failure::definite)?;
         Ok(connection)
     }
 
     /// Sends one command and reads its reply.
     pub fn call(&mut self, words: &[&str]) -> Result<Value, Failure> {
         let bulk = |word: &&str| format!("${}\r\n{word}\r\n", word.len());
-        let request = format!(
-            "*{}\r\n{}",
-            words.len(),
-            words.iter().map(bulk).collect::<String>()
-        );
-        self.0
-            .get_mut()
-            .write_all(request.as_bytes())
-            .map_err(no_response)?;
+        let request = format!("*{}\r\n{}", words.len(), words.iter().map(bulk).collect::<String>());
+        self.0.get_mut().write_all(request.as_bytes()).map_err(no_response)?;
         read(&mut self.0)
     }
 }
@@ -67,11 +58,7 @@ pub fn read(input: &mut impl BufRead) -> Result<Value, Failure> {
         ("-", _) => {
             let code = text.split(' ').next().unwrap_or_default();
             // A generic error is counted by its whole message.
-            Err(Failure::new(
-                if code == "ERR" { text } else { code },
-                text,
-                code == "OUTCOMEUNKNOWN",
-            ))
+            Err(Failure::new(if code == "ERR" { text } else { code }, text, code == "OUTCOMEUNKNOWN"))
         }
         _ => Err(Failure::new("invalid reply", line, true)),
     }

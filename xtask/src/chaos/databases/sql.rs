@@ -33,11 +33,8 @@ pub struct Rows {
 impl Rows {
     /// Fails unless every value is an integer.
     pub fn integers(&self) -> Outcome<Vec<i64>> {
-        let integer = |value: &Value| {
-            value
-                .as_i64()
-                .ok_or_else(|| format!("{value} is not an integer").into())
-        };
+        let integer =
+            |value: &Value| value.as_i64().ok_or_else(|| format!("{value} is not an integer").into());
         self.values.iter().map(integer).collect()
     }
 }
@@ -76,20 +73,15 @@ impl<'a> Sql<'a> {
 
     /// Continues an interactive transaction, or starts one if `transaction` is null.
     pub(super) fn step(&mut self, database: &str, transaction: &Value, sql: &str) -> Result<Rows, Failure> {
-        self.run(
-            database,
-            &json!({"sql": sql, "interactive": true, "transaction": transaction}),
-        )
+        self.run(database, &json!({"sql": sql, "interactive": true, "transaction": transaction}))
     }
 
     fn run(&mut self, database: &str, request: &Value) -> Result<Rows, Failure> {
-        let response = self
-            .post(&format!("{database}/sql"), request)
-            .inspect_err(|failure| {
-                if UNEXPECTED.iter().any(|class| failure.code.starts_with(class)) {
-                    self.field.finding(format!("{database}: {request}: {failure:?}"));
-                }
-            })?;
+        let response = self.post(&format!("{database}/sql"), request).inspect_err(|failure| {
+            if UNEXPECTED.iter().any(|class| failure.code.starts_with(class)) {
+                self.field.finding(format!("{database}: {request}: {failure:?}"));
+            }
+        })?;
         fn items(array: &Value) -> impl Iterator<Item = &Value> {
             array.as_array().into_iter().flatten()
         }
@@ -101,16 +93,9 @@ impl<'a> Sql<'a> {
     }
 
     fn post(&mut self, path: &str, request: &Value) -> Result<Value, Failure> {
-        self.client
-            .connect()
-            .map_err(|error| Failure::new("offline", error, false))?;
-        let (path, headers) = (
-            format!("{DATABASES}/{path}"),
-            [("content-type", "application/json")],
-        );
-        let response = self
-            .client
-            .send("POST", &path, "", &headers, request.to_string().as_bytes());
+        self.client.connect().map_err(|error| Failure::new("offline", error, false))?;
+        let (path, headers) = (format!("{DATABASES}/{path}"), [("content-type", "application/json")]);
+        let response = self.client.send("POST", &path, "", &headers, request.to_string().as_bytes());
         classify(&response.map_err(|error| Failure::new("no response", error, true))?)
     }
 }
@@ -119,18 +104,10 @@ impl<'a> Sql<'a> {
 pub fn classify(response: &Answer) -> Result<Value, Failure> {
     let (status, text) = (response.head.status, String::from_utf8_lossy(&response.body));
     let body: Value = serde_json::from_str(&text).unwrap_or_default();
-    match response
-        .head
-        .get("x-stead-sqlstate")
-        .or(body["sqlstate"].as_str())
-    {
+    match response.head.get("x-stead-sqlstate").or(body["sqlstate"].as_str()) {
         Some(sqlstate) => Err(Failure::new(sqlstate, text, sqlstate == UNKNOWN_OUTCOME)),
         None if status < 300 && body.is_object() && body["error"].is_null() => Ok(body),
         // A 4xx, such as a signature that a wrong clock refuses, precedes the handler.
-        None => Err(Failure::new(
-            &format!("HTTP {status}"),
-            text,
-            !(400..500).contains(&status),
-        )),
+        None => Err(Failure::new(&format!("HTTP {status}"), text, !(400..500).contains(&status))),
     }
 }

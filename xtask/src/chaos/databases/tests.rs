@@ -28,12 +28,7 @@ fn read(length: i64, invoked_ns: u64) -> Read {
     balances[0] -= 10 * length;
     balances[1] += 10 * length;
     let ledger = [length, (1..=length).sum(), if length < 2 { 0 } else { 2 }];
-    Read {
-        node: 1,
-        state: [&ledger[..], &balances].concat(),
-        invoked_ns,
-        returned_ns: invoked_ns + 10,
-    }
+    Read { node: 1, state: [&ledger[..], &balances].concat(), invoked_ns, returned_ns: invoked_ns + 10 }
 }
 
 /// The third transfer times out, and commits much later.
@@ -44,20 +39,9 @@ fn history() -> History {
         Status::Unknown(String::new()),
         Status::Failed(String::new()),
     ];
-    let reads = [
-        (0, 50),
-        (0, 105),
-        (1, 150),
-        (2, 250),
-        (2, 500),
-        (3, 600),
-        (3, 700),
-    ];
+    let reads = [(0, 50), (0, 105), (1, 150), (2, 250), (2, 500), (3, 600), (3, 700)];
     History {
-        transfers: (1..)
-            .zip(statuses)
-            .map(|(id, status)| transfer(id, status))
-            .collect(),
+        transfers: (1..).zip(statuses).map(|(id, status)| transfer(id, status)).collect(),
         reads: reads.map(|(length, at)| read(length, at)).into(),
     }
 }
@@ -87,16 +71,8 @@ fn a_wrong_ledger_is_detected() {
         let violation = history().check(&ledger(ids)).unwrap_err();
         assert!(violation.contains(expected), "{ids:?}: {violation}");
     }
-    let without_reads = History {
-        reads: Vec::new(),
-        ..history()
-    };
-    assert!(
-        without_reads
-            .check(&ledger(&[2, 1]))
-            .unwrap_err()
-            .contains("missed")
-    );
+    let without_reads = History { reads: Vec::new(), ..history() };
+    assert!(without_reads.check(&ledger(&[2, 1])).unwrap_err().contains("missed"));
 }
 
 #[test]
@@ -108,13 +84,7 @@ fn a_wrong_read_is_detected() {
     };
     for (planted, expected) in [
         (changed(&[(3, 10)]), "wrong total"),
-        (
-            Read {
-                state: Vec::new(),
-                ..read(0, 0)
-            },
-            "wrong total",
-        ),
+        (Read { state: Vec::new(), ..read(0, 0) }, "wrong total"),
         (changed(&[(3, 10), (4, -10)]), "does not match the ledger"),
         (changed(&[(2, -2)]), "does not match the ledger"),
         // It lacks an acknowledged transfer.
@@ -168,14 +138,7 @@ fn a_wrong_redis_reply_is_detected() {
 #[test]
 fn a_workload_without_progress_fails() {
     assert_eq!(history().check_progress(), Ok(()));
-    assert!(
-        History {
-            reads: Vec::new(),
-            ..history()
-        }
-        .check_progress()
-        .is_err()
-    );
+    assert!(History { reads: Vec::new(), ..history() }.check_progress().is_err());
     let mut unacknowledged = history();
     unacknowledged.transfers.drain(..2);
     assert!(unacknowledged.check_progress().is_err());
@@ -191,18 +154,8 @@ fn a_workload_without_progress_fails() {
 fn only_ambiguous_responses_are_unknown() {
     for (status, sqlstate, body, unknown) in [
         (200, None, r#"{"results": []}"#, None),
-        (
-            200,
-            None,
-            r#"{"error": "conflict", "sqlstate": "40001"}"#,
-            Some(false),
-        ),
-        (
-            200,
-            None,
-            r#"{"error": "no quorum", "sqlstate": "08007"}"#,
-            Some(true),
-        ),
+        (200, None, r#"{"error": "conflict", "sqlstate": "40001"}"#, Some(false)),
+        (200, None, r#"{"error": "no quorum", "sqlstate": "08007"}"#, Some(true)),
         (502, Some("08007"), "{}", Some(true)),
         (503, Some("57P03"), "{}", Some(false)),
         (503, None, "{}", Some(true)),
@@ -210,19 +163,8 @@ fn only_ambiguous_responses_are_unknown() {
     ] {
         let headers =
             Vec::from_iter(sqlstate.map(|code: &str| ("x-stead-sqlstate".to_owned(), code.to_owned())));
-        let response = Answer {
-            head: Head {
-                status,
-                headers,
-                length: 0,
-            },
-            body: body.into(),
-        };
-        assert_eq!(
-            sql::classify(&response).err().map(|failure| failure.unknown),
-            unknown,
-            "{status} {body}"
-        );
+        let response = Answer { head: Head { status, headers, length: 0 }, body: body.into() };
+        assert_eq!(sql::classify(&response).err().map(|failure| failure.unknown), unknown, "{status} {body}");
     }
     for (reply, expected) in [
         ("*3\r\n+OK\r\n$2\r\n42\r\n:1\r\n", Ok(json!(["OK", "42", 1]))),

@@ -36,10 +36,7 @@ pub fn possessions(calls: &[Call]) -> Vec<Possession> {
         tokens.entry(call.token).or_default().push(call);
     }
     let breaks: Vec<&Call> = calls.iter().filter(|call| call.kind == Kind::Break).collect();
-    tokens
-        .values()
-        .filter_map(|own| possession(own, &breaks))
-        .collect()
+    tokens.values().filter_map(|own| possession(own, &breaks)).collect()
 }
 
 fn possession(own: &[&Call], breaks: &[&Call]) -> Option<Possession> {
@@ -47,22 +44,11 @@ fn possession(own: &[&Call], breaks: &[&Call]) -> Option<Possession> {
     let granted = **own.iter().filter(is_grant).min_by_key(|call| call.returned_ns)?;
     let alive = |call: &&&Call| matches!(call.kind, Kind::Acquire(_) | Kind::Renew) && call.done();
     let last = **own.iter().filter(alive).max_by_key(|call| call.invoked_ns)?;
-    let given_up_ns = own
-        .iter()
-        .filter(|call| call.kind == Kind::Release)
-        .map(|call| call.invoked_ns)
-        .min();
-    let lost_ns = own
-        .iter()
-        .filter(|call| call.outcome == Outcome::Lost)
-        .map(|call| call.returned_ns)
-        .min();
+    let given_up_ns = own.iter().filter(|call| call.kind == Kind::Release).map(|call| call.invoked_ns).min();
+    let lost_ns = own.iter().filter(|call| call.outcome == Outcome::Lost).map(|call| call.returned_ns).min();
     // It may be meant by any break that had not certainly happened before it was granted.
-    let broken_ns = breaks
-        .iter()
-        .filter(|call| call.may_act_after(granted.invoked_ns))
-        .map(|call| call.invoked_ns)
-        .min();
+    let broken_ns =
+        breaks.iter().filter(|call| call.may_act_after(granted.invoked_ns)).map(|call| call.invoked_ns).min();
     let lease_ns = last.invoked_ns + TTL_NS;
     let undisturbed_until_ns = broken_ns.map_or(lease_ns, |at_ns| at_ns.min(lease_ns));
     let ends = [Some(undisturbed_until_ns), given_up_ns, lost_ns];

@@ -49,11 +49,7 @@ fn wrong(value: u64, read: &Call, writes: &HashMap<u64, &Call>, latest: Option<&
         return match (value, latest) {
             (0, None) => None,
             (0, Some(latest)) => lost("nothing is there after a write".to_owned(), &[*latest, *read]),
-            _ => Some(Violation::new(
-                "ghost",
-                "nobody wrote what was read".to_owned(),
-                &[*read],
-            )),
+            _ => Some(Violation::new("ghost", "nobody wrote what was read".to_owned(), &[*read])),
         };
     };
     if write.outcome == Outcome::Lost {

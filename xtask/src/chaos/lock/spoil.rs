@@ -17,16 +17,9 @@ pub fn spoiled(calls: &[Call]) -> Vec<(&'static str, Vec<Call>)> {
         ("early", lease_cut_short),
     ];
     // A break may end any possession of its time: where there are some, less can be known for sure.
-    let broken: BTreeSet<u8> = calls
-        .iter()
-        .filter(|call| call.kind == Kind::Break)
-        .map(|call| call.lock)
-        .collect();
-    let steady: Vec<Call> = calls
-        .iter()
-        .filter(|call| !broken.contains(&call.lock))
-        .copied()
-        .collect();
+    let broken: BTreeSet<u8> =
+        calls.iter().filter(|call| call.kind == Kind::Break).map(|call| call.lock).collect();
+    let steady: Vec<Call> = calls.iter().filter(|call| !broken.contains(&call.lock)).copied().collect();
     let spoil = |(rule, way): (&'static str, Way)| {
         let mut calls = steady.clone();
         way(&mut calls).then_some((rule, calls))
@@ -37,13 +30,8 @@ pub fn spoiled(calls: &[Call]) -> Vec<(&'static str, Vec<Call>)> {
 /// By token, the lock and the first time at which somebody knew that it was granted.
 fn granted(calls: &[Call]) -> Vec<(u8, u64, u64)> {
     let mut first: HashMap<u64, (u8, u64, u64)> = HashMap::new();
-    for call in calls
-        .iter()
-        .filter(|call| matches!(call.kind, Kind::Acquire(_)) && call.done())
-    {
-        let at = first
-            .entry(call.token)
-            .or_insert((call.lock, call.token, call.returned_ns));
+    for call in calls.iter().filter(|call| matches!(call.kind, Kind::Acquire(_)) && call.done()) {
+        let at = first.entry(call.token).or_insert((call.lock, call.token, call.returned_ns));
         at.2 = at.2.min(call.returned_ns);
     }
     let mut all: Vec<_> = first.into_values().collect();
@@ -98,15 +86,9 @@ fn one_token_twice(calls: &mut [Call]) -> bool {
 fn late_write_taken(calls: &mut [Call]) -> bool {
     let granted = granted(calls);
     // A token of another lock is tried now and then, too; nothing here says when that one's possession ended.
-    let own = |call: &Call| {
-        granted
-            .iter()
-            .any(|one| (one.0, one.1) == (call.lock, call.token))
-    };
+    let own = |call: &Call| granted.iter().any(|one| (one.0, one.1) == (call.lock, call.token));
     let after = |call: &Call| {
-        let mut higher = granted
-            .iter()
-            .filter(|one| one.0 == call.lock && one.1 > call.token);
+        let mut higher = granted.iter().filter(|one| one.0 == call.lock && one.1 > call.token);
         higher.any(|one| one.2 < call.invoked_ns)
     };
     let late = |call: &&mut Call| {
@@ -122,10 +104,7 @@ fn late_write_taken(calls: &mut [Call]) -> bool {
 /// A read that came after a write finds nothing.
 fn write_gone(calls: &mut [Call]) -> bool {
     let mut writes: HashMap<u8, u64> = HashMap::new();
-    for call in calls
-        .iter()
-        .filter(|call| matches!(call.kind, Kind::Write(_)) && call.done())
-    {
+    for call in calls.iter().filter(|call| matches!(call.kind, Kind::Write(_)) && call.done()) {
         let first = writes.entry(call.lock).or_insert(u64::MAX);
         *first = call.returned_ns.min(*first);
     }

@@ -12,16 +12,7 @@ fn ms(time: u64) -> u64 {
 
 /// A call on lock 1 from when until when, in ms.
 fn call(kind: Kind, token: u64, outcome: Outcome, from: u64, to: u64) -> Call {
-    Call {
-        lock: 1,
-        client: 1,
-        node: 1,
-        kind,
-        token,
-        outcome,
-        invoked_ns: ms(from),
-        returned_ns: ms(to),
-    }
+    Call { lock: 1, client: 1, node: 1, kind, token, outcome, invoked_ns: ms(from), returned_ns: ms(to) }
 }
 
 fn grant(request: u64, token: u64, from: u64, to: u64) -> Call {
@@ -71,14 +62,8 @@ fn one_after_the_other_is_taken() {
     ];
     assert_eq!(rules(&calls), NOTHING, "{:#?}", judge(&calls));
     let held = possessions(&calls);
-    let sure: Vec<(u64, u64)> = held
-        .iter()
-        .map(|one| (one.sure_from_ns, one.sure_until_ns))
-        .collect();
-    assert_eq!(
-        sure,
-        [(ms(5), ms(3_000)), (ms(3_005), ms(4_500)), (ms(5_600), ms(7_000))]
-    );
+    let sure: Vec<(u64, u64)> = held.iter().map(|one| (one.sure_from_ns, one.sure_until_ns)).collect();
+    assert_eq!(sure, [(ms(5), ms(3_000)), (ms(3_005), ms(4_500)), (ms(5_600), ms(7_000))]);
 }
 
 #[test]
@@ -88,24 +73,12 @@ fn two_at_once_are_refused() {
     let in_time = [grant(1, 10, 0, 5), grant(2, 20, 1_500, 3_001)];
     assert_eq!(rules(&in_time), NOTHING);
     // A sign of life that was answered makes its holder sure for longer; one that was not, does not.
-    let renewed = [
-        grant(1, 10, 0, 5),
-        renew(10, DONE, 1_000, 1_005),
-        grant(2, 20, 1_500, 3_500),
-    ];
+    let renewed = [grant(1, 10, 0, 5), renew(10, DONE, 1_000, 1_005), grant(2, 20, 1_500, 3_500)];
     assert_eq!(rules(&renewed), ["overlap"]);
-    let unknown = [
-        grant(1, 10, 0, 5),
-        renew(10, Outcome::Unknown, 1_000, 1_005),
-        grant(2, 20, 1_500, 3_500),
-    ];
+    let unknown = [grant(1, 10, 0, 5), renew(10, Outcome::Unknown, 1_000, 1_005), grant(2, 20, 1_500, 3_500)];
     assert_eq!(rules(&unknown), NOTHING);
     // Whoever asked for its end is not sure any more, answer or none.
-    let given_up = [
-        grant(1, 10, 0, 5),
-        release(10, Outcome::Unknown, 10, 6_000),
-        grant(2, 20, 1, 15),
-    ];
+    let given_up = [grant(1, 10, 0, 5), release(10, Outcome::Unknown, 10, 6_000), grant(2, 20, 1, 15)];
     assert_eq!(rules(&given_up), NOTHING);
 }
 
@@ -119,34 +92,19 @@ fn a_break_ends_what_it_may_have_meant() {
         grant(2, 20, 1, 112),
     ];
     assert_eq!(rules(&calls), NOTHING, "{:#?}", judge(&calls));
-    let late = [
-        grant(1, 10, 0, 5),
-        broken(Outcome::Unknown, 100, 110),
-        grant(2, 20, 1, 2_000),
-    ];
+    let late = [grant(1, 10, 0, 5), broken(Outcome::Unknown, 100, 110), grant(2, 20, 1, 2_000)];
     assert_eq!(rules(&late), NOTHING);
     // It was over before the lock was granted, so it is no excuse.
-    let no_excuse = [
-        broken(DONE, 0, 10),
-        grant(1, 10, 20, 25),
-        renew(10, Outcome::Lost, 120, 125),
-    ];
+    let no_excuse = [broken(DONE, 0, 10), grant(1, 10, 20, 25), renew(10, Outcome::Lost, 120, 125)];
     assert_eq!(rules(&no_excuse), ["early"]);
-    let outlived = [
-        grant(1, 10, 0, 5),
-        broken(DONE, 100, 110),
-        write(1, 10, DONE, 120, 125),
-    ];
+    let outlived = [grant(1, 10, 0, 5), broken(DONE, 100, 110), write(1, 10, DONE, 120, 125)];
     assert_eq!(rules(&outlived), ["fence"]);
 }
 
 #[test]
 fn tokens_that_do_not_grow_are_refused() {
     let end = release(20, DONE, 10, 20);
-    assert_eq!(
-        rules(&[grant(1, 20, 0, 5), end, grant(2, 10, 30, 35)]),
-        ["order", "fence"]
-    );
+    assert_eq!(rules(&[grant(1, 20, 0, 5), end, grant(2, 10, 30, 35)]), ["order", "fence"]);
     let twice = [grant(1, 20, 0, 5), end, grant(2, 20, 15, 35)];
     assert_eq!(rules(&twice), ["order"]);
     let mut elsewhere = grant(2, 20, 30, 35);
@@ -155,10 +113,7 @@ fn tokens_that_do_not_grow_are_refused() {
     // The same request made again after an answer that was lost: the same token, or a new one when that is over.
     let again = [grant(1, 20, 0, 5), grant(1, 20, 100, 105)];
     assert_eq!(rules(&again), NOTHING);
-    let anew = [
-        call(Kind::Acquire(1), 0, Outcome::Unknown, 0, 5),
-        grant(1, 30, 5_000, 5_005),
-    ];
+    let anew = [call(Kind::Acquire(1), 0, Outcome::Unknown, 0, 5), grant(1, 30, 5_000, 5_005)];
     assert_eq!(rules(&anew), NOTHING);
     // Asked at the same time, answered in whatever order.
     let together = [grant(2, 20, 0, 9_000), grant(1, 10, 1, 2_000)];
@@ -179,19 +134,10 @@ fn a_token_that_is_over_does_not_count() {
     assert_eq!(rules(&[first, write(7, 10, DONE, 9_000, 9_010)]), NOTHING);
     let released = [first, release(10, DONE, 10, 20), write(7, 10, DONE, 30, 40)];
     assert_eq!(rules(&released), ["fence"]);
-    let open = [
-        first,
-        release(10, Outcome::Unknown, 10, 20),
-        write(7, 10, DONE, 30, 40),
-    ];
+    let open = [first, release(10, Outcome::Unknown, 10, 20), write(7, 10, DONE, 30, 40)];
     assert_eq!(rules(&open), NOTHING);
     // The third one's token says that the second's is over too, though only the first's end was seen.
-    let third = [
-        first,
-        grant(2, 20, 1, 9_500),
-        grant(3, 30, 1, 8_000),
-        write(7, 10, DONE, 8_100, 8_110),
-    ];
+    let third = [first, grant(2, 20, 1, 9_500), grant(3, 30, 1, 8_000), write(7, 10, DONE, 8_100, 8_110)];
     assert_eq!(rules(&third), ["fence"]);
     let mut elsewhere = write(7, 10, DONE, 10, 20);
     elsewhere.lock = 2;
@@ -230,11 +176,7 @@ fn a_lease_that_was_cut_short_is_refused() {
         assert_eq!(rules(&[first, lost]), ["early"], "{lost:?}");
     }
     assert_eq!(rules(&[first, renew(10, Outcome::Lost, 2_900, 3_010)]), NOTHING);
-    let given_up = [
-        first,
-        release(10, Outcome::Unknown, 50, 60),
-        release(10, Outcome::Lost, 100, 110),
-    ];
+    let given_up = [first, release(10, Outcome::Unknown, 50, 60), release(10, Outcome::Lost, 100, 110)];
     assert_eq!(rules(&given_up), NOTHING);
 }
 
@@ -261,10 +203,7 @@ fn real(seed: u64) -> Vec<Call> {
             next(&mut calls, renew(token, DONE, 0, 0));
             next(&mut calls, read(stored, 0, 0));
             if let Some(old) = old {
-                next(
-                    &mut calls,
-                    write(number * 100 + 50 + at, old, Outcome::Lost, 0, 0),
-                );
+                next(&mut calls, write(number * 100 + 50 + at, old, Outcome::Lost, 0, 0));
             }
         }
         next(&mut calls, release(token, DONE, 0, 0));
@@ -278,12 +217,7 @@ fn real(seed: u64) -> Vec<Call> {
 fn what_a_correct_cluster_answers_is_taken_until_an_answer_is_changed() {
     for seed in 0..40 {
         let calls = real(seed);
-        assert_eq!(
-            rules(&calls),
-            NOTHING,
-            "seed {seed}: {:#?}",
-            judge(&calls).first()
-        );
+        assert_eq!(rules(&calls), NOTHING, "seed {seed}: {:#?}", judge(&calls).first());
         let bad = spoiled(&calls);
         assert_eq!(bad.len(), 5, "seed {seed}");
         for (rule, calls) in bad {

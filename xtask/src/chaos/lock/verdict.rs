@@ -46,9 +46,7 @@ pub fn verdict(calls: &[Call], dir: &Path) -> Outcome<Judged> {
     std::fs::write(&file, lines.join("\n") + "\n")?;
     judged.violations = found.iter().take(SHOWN).map(|one| words(one, &file)).collect();
     if found.len() > SHOWN {
-        judged
-            .violations
-            .push(format!("… and {} more like these", found.len() - SHOWN));
+        judged.violations.push(format!("… and {} more like these", found.len() - SHOWN));
     }
     for (rule, calls) in spoiled(calls) {
         if !judge(&calls).iter().any(|violation| violation.rule == rule) {

@@ -30,16 +30,8 @@ impl Connection {
         let length = export.len() as u32;
         let header = [OPT_GO, length + 6, length].map(u32::to_be_bytes).concat();
         let (flags, no_info_requests) = (FIXED_NEWSTYLE_NO_ZEROES.to_be_bytes(), [0; 2]);
-        this.0.write_all(
-            &[
-                &flags[..],
-                b"IHAVEOPT",
-                &header,
-                export.as_bytes(),
-                &no_info_requests,
-            ]
-            .concat(),
-        )?;
+        this.0
+            .write_all(&[&flags[..], b"IHAVEOPT", &header, export.as_bytes(), &no_info_requests].concat())?;
         loop {
             let [_magic, _, _option, reply, length] = this.receive_words()?;
             let payload = this.receive(length as usize)?;
@@ -65,13 +57,8 @@ impl Connection {
 
     fn request(&mut self, command: u32, offset: usize, length: usize, data: &[u8]) -> Outcome {
         let header = [REQUEST_MAGIC, command].map(u32::to_be_bytes).concat();
-        let (cookie, offset, length) = (
-            [0; 8],
-            (offset as u64).to_be_bytes(),
-            (length as u32).to_be_bytes(),
-        );
-        self.0
-            .write_all(&[&header[..], &cookie, &offset, &length, data].concat())?;
+        let (cookie, offset, length) = ([0; 8], (offset as u64).to_be_bytes(), (length as u32).to_be_bytes());
+        self.0.write_all(&[&header[..], &cookie, &offset, &length, data].concat())?;
         match self.receive_words()? {
             [REPLY_MAGIC, 0, _, _] => Ok(()),
             [REPLY_MAGIC, errno, _, _] => {

@@ -34,17 +34,11 @@ pub struct Objects {
 impl Objects {
     /// `check` must be unique within the run.
     pub fn new(field: &Field, check: u64) -> Self {
-        Self {
-            clients: field.clients(),
-            seed: check << 32,
-        }
+        Self { clients: field.clients(), seed: check << 32 }
     }
 
     fn object(&self, record: usize) -> (String, Vec<u8>) {
-        (
-            format!("can-lose-{record}"),
-            content::bytes(self.seed + record as u64, OBJECT_BYTES),
-        )
+        (format!("can-lose-{record}"), content::bytes(self.seed + record as u64, OBJECT_BYTES))
     }
 }
 
@@ -58,10 +52,7 @@ impl Store for Objects {
     fn contains(&mut self, node: usize, count: usize) -> Outcome<bool> {
         for record in 0..count {
             let (key, body) = self.object(record);
-            if self.clients[node]
-                .get(PROBES, &key)?
-                .is_none_or(|response| response.body != body)
-            {
+            if self.clients[node].get(PROBES, &key)?.is_none_or(|response| response.body != body) {
                 return Ok(false);
             }
         }
@@ -108,9 +99,7 @@ fn page(record: usize) -> Vec<u8> {
 
 impl Store for Volume {
     fn write(&mut self, node: usize, record: usize) -> Outcome {
-        self.through(node, |nbd| {
-            nbd.write_and_flush(record * PAGE_BYTES, &page(record))
-        })
+        self.through(node, |nbd| nbd.write_and_flush(record * PAGE_BYTES, &page(record)))
     }
 
     fn contains(&mut self, node: usize, count: usize) -> Outcome<bool> {
@@ -129,10 +118,7 @@ impl<'a> Table<'a> {
     /// Creates a database. `node` uses it first, and so becomes its primary.
     pub fn create(field: &'a Field, name: &str, node: usize) -> Outcome<Self> {
         Sql::new(field, node, REQUEST_TIMEOUT).create(name, None)?;
-        let table = Self {
-            field,
-            database: name.to_owned(),
-        };
+        let table = Self { field, database: name.to_owned() };
         table.query(node, "CREATE TABLE records (id INTEGER PRIMARY KEY)")?;
         Ok(table)
     }
@@ -144,8 +130,7 @@ impl<'a> Table<'a> {
 
 impl Store for Table<'_> {
     fn write(&mut self, node: usize, record: usize) -> Outcome {
-        self.query(node, &format!("REPLACE INTO records VALUES ({record})"))
-            .map(drop)
+        self.query(node, &format!("REPLACE INTO records VALUES ({record})")).map(drop)
     }
 
     fn contains(&mut self, node: usize, count: usize) -> Outcome<bool> {

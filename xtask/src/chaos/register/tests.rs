@@ -5,15 +5,7 @@ use crate::chaos::verdict;
 use crate::content::Random;
 
 fn operation(kind: Kind, outcome: Outcome, invoked_ns: u64, returned_ns: u64) -> Operation {
-    Operation {
-        key: 1,
-        client: 1,
-        node: 1,
-        kind,
-        outcome,
-        invoked_ns,
-        returned_ns,
-    }
+    Operation { key: 1, client: 1, node: 1, kind, outcome, invoked_ns, returned_ns }
 }
 
 fn put(value: Value, from: u64, to: u64) -> Operation {
@@ -63,11 +55,7 @@ fn real(seed: u64, count: usize) -> Vec<Operation> {
             Kind::Get => (true, state),
         };
         let lost = random.below(12) == 0;
-        let mut outcome = if holds {
-            Outcome::Done(state)
-        } else {
-            Outcome::Unmet
-        };
+        let mut outcome = if holds { Outcome::Done(state) } else { Outcome::Unmet };
         if holds && !(lost && random.below(2) == 0) {
             (old, state) = (state, after);
         }
@@ -111,11 +99,7 @@ fn a_lost_update_is_refused() {
 #[test]
 fn a_split_brain_is_refused() {
     // Two sides that each go on from the same value.
-    let split = [
-        put(1, 1, 2),
-        swap(1, 2, Outcome::Done(0), 3, 6),
-        swap(1, 3, Outcome::Done(0), 4, 7),
-    ];
+    let split = [put(1, 1, 2), swap(1, 2, Outcome::Done(0), 3, 6), swap(1, 3, Outcome::Done(0), 4, 7)];
     assert_eq!(judge(&split), Verdict::Violated);
     let reads = [put(1, 1, 2), put(2, 3, 20), get(2, 4, 5), get(1, 6, 7)];
     assert_eq!(judge(&reads), Verdict::Violated);
@@ -164,22 +148,14 @@ fn a_real_history_is_refused_once_an_answer_in_it_is_changed() {
         assert_eq!(judge(&bad), Verdict::Violated, "seed {seed}: a stale read");
         if seed < 3 {
             let shown = window(&bad);
-            assert!(
-                !shown.is_empty() && shown.len() < 40,
-                "seed {seed}: {} shown",
-                shown.len()
-            );
+            assert!(!shown.is_empty() && shown.len() < 40, "seed {seed}: {} shown", shown.len());
         }
 
         let mut bad = history;
         let read = |one: &Operation| one.kind == Kind::Get && one.outcome != Outcome::Unknown;
         let at = bad.iter().position(read).expect("somebody reads");
         bad[at].outcome = Outcome::Done(999_999);
-        assert_eq!(
-            judge(&bad),
-            Verdict::Violated,
-            "seed {seed}: a value from nowhere"
-        );
+        assert_eq!(judge(&bad), Verdict::Violated, "seed {seed}: a value from nowhere");
         damaged += 1;
     }
     assert!(damaged > 8, "{damaged}");

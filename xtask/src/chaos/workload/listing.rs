@@ -85,9 +85,7 @@ impl<'a> Listing<'a> {
         let delete = self.random.below(3) == 0;
         let done = match delete {
             true => client.delete(BUCKET, &name),
-            false => client
-                .put(BUCKET, &name, &content::bytes(length, length as usize))
-                .map(drop),
+            false => client.put(BUCKET, &name, &content::bytes(length, length as usize)).map(drop),
         };
         match done {
             Ok(()) => {
@@ -117,15 +115,9 @@ impl<'a> Listing<'a> {
         let listed: BTreeMap<String, u64> = listed.into_iter().filter(|(name, _)| certain(name)).collect();
         self.compared += 1;
         if listed != self.there {
-            let missing: Vec<_> = self
-                .there
-                .iter()
-                .filter(|(name, size)| listed.get(*name) != Some(size))
-                .collect();
-            let extra: Vec<_> = listed
-                .iter()
-                .filter(|(name, _)| !self.there.contains_key(*name))
-                .collect();
+            let missing: Vec<_> =
+                self.there.iter().filter(|(name, size)| listed.get(*name) != Some(size)).collect();
+            let extra: Vec<_> = listed.iter().filter(|(name, _)| !self.there.contains_key(*name)).collect();
             let node = self.field.doors[door].0;
             let at_ms = self.field.clock.now_ns() / 1_000_000;
             self.field.finding(format!(
@@ -148,8 +140,7 @@ impl<'a> Listing<'a> {
             });
             if !answered {
                 let node = self.field.doors[door].0;
-                self.field
-                    .finding(format!("node {node} lists nothing after all healed"));
+                self.field.finding(format!("node {node} lists nothing after all healed"));
             }
         }
     }

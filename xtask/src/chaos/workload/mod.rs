@@ -43,10 +43,7 @@ pub struct Field {
 impl Field {
     /// A client of each node.
     pub fn clients(&self) -> Vec<Client> {
-        self.doors
-            .iter()
-            .map(|(_, address)| Client::new(*address, &self.key).patience(PATIENCE))
-            .collect()
+        self.doors.iter().map(|(_, address)| Client::new(*address, &self.key).patience(PATIENCE)).collect()
     }
 
     /// The same, of the API.
@@ -89,10 +86,7 @@ impl Tally {
         let problem: Option<serde_json::Value> = serde_json::from_str(&text).ok();
         let problem = problem.as_ref().and_then(|problem| problem["code"].as_str());
         let code = element(&text, "Code").or(problem).unwrap_or("no code");
-        *self
-            .said
-            .entry(format!("{} {code}", answer.head.status))
-            .or_default() += 1;
+        *self.said.entry(format!("{} {code}", answer.head.status)).or_default() += 1;
     }
 
     /// Both.

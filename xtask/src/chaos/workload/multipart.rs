@@ -63,9 +63,7 @@ impl Registers<'_> {
         if let CallError::Refused(status @ 400..=499, text) = why
             && !matches!(status, 403 | 409)
         {
-            self.field.finding(format!(
-                "{at}: an upload in parts was answered with {status}: {text}"
-            ));
+            self.field.finding(format!("{at}: an upload in parts was answered with {status}: {text}"));
         }
     }
 }

@@ -155,11 +155,7 @@ impl<'a> Registers<'a> {
             Kind::Get => ("GET", None),
         };
         let body = new.map(body).unwrap_or_default();
-        let etag = self
-            .known
-            .get(&key)
-            .map(|(_, etag)| etag.clone())
-            .unwrap_or_default();
+        let etag = self.known.get(&key).map(|(_, etag)| etag.clone()).unwrap_or_default();
         let headers: &[(&str, &str)] = match kind {
             Kind::Swap { .. } => &[("if-match", &etag)],
             Kind::Create(_) => &[("if-none-match", "*")],
@@ -180,8 +176,7 @@ impl<'a> Registers<'a> {
                 let found = value(&answer.body).unwrap_or(NONSENSE);
                 if found == NONSENSE {
                     let length = answer.body.len();
-                    self.field
-                        .finding(format!("{}: {length} bytes that nobody put", name(key)));
+                    self.field.finding(format!("{}: {length} bytes that nobody put", name(key)));
                 }
                 self.known.insert(key, (found, etag()));
                 Some(Outcome::Done(found))

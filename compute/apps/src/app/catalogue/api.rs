@@ -33,14 +33,14 @@ struct AppInstallation {
     keep_mounts: bool,
 }
 
-#[rustfmt::skip]
 pub fn routes() -> [Endpoint; 3] {
     let (tag, path) = ("apps", "/api/v1/apps/{name}/installation");
     [
         get("/api/v1/app-templates", tag, "Lists the templates of the catalogue", templates).any_json(),
         get(path, tag, "Returns an app's template or Compose file", show).json::<AppInstallation>(),
         post(path, tag, "Installs or updates an app, even if the client disconnects", install)
-            .takes::<AppInstallation>().steps::<Installed>(),
+            .takes::<AppInstallation>()
+            .steps::<Installed>(),
     ]
 }
 

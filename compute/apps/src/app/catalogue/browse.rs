@@ -28,9 +28,7 @@ pub fn browse(global: &Global, Browse { name, write }: Browse) -> Result<u8, Fai
         (Some(name), None) => show(global, &Template::find(&name)?)?,
         (None, _) => output::report(global, Template::all()?, |all| {
             let rows = all.iter().map(|one| {
-                [one.name.as_str(), one.summary.as_str(), sign_in(one), tested(one)]
-                    .map(str::to_owned)
-                    .into()
+                [one.name.as_str(), one.summary.as_str(), sign_in(one), tested(one)].map(str::to_owned).into()
             });
             output::table(&["Name", "Purpose", "Sign-in", "Tested"], "no templates", rows);
         }),
@@ -53,10 +51,7 @@ fn tested(template: &Template) -> &'static str {
 /// Example values for the variables that `install` takes from the cluster, and the settings' defaults.
 fn examples(template: &Template) -> Variables {
     let name = &template.name;
-    let defaults = template
-        .settings
-        .iter()
-        .map(|(key, setting)| (key.clone(), setting.default.clone()));
+    let defaults = template.settings.iter().map(|(key, setting)| (key.clone(), setting.default.clone()));
     let mut variables = Variables::from_iter(
         defaults.filter(|(key, _)| !["SIGN_IN", "ISSUER_ADDRESS"].contains(&key.as_str())),
     );
@@ -86,22 +81,13 @@ fn show(global: &Global, template: &Template) -> Result<(), Failure> {
     (result["images"], result["secrets"]) = (json!(images), json!(secrets));
     output::report(global, result, |_| {
         output::line(format_args!("{name}: {}\n", template.summary));
-        output::line(format_args!(
-            "Tested   {}\nSign-in  {}",
-            tested(template),
-            sign_in(template)
-        ));
+        output::line(format_args!("Tested   {}\nSign-in  {}", tested(template), sign_in(template)));
         output::line(format_args!("Images   {}", images.join(", ")));
         if !secrets.is_empty() {
             output::line(format_args!("Secrets  {}", secrets.join(", ")));
         }
-        output::line(format_args!(
-            "\nstead app install {name} --host HOST\n{first_sign_in}"
-        ));
-        template
-            .sign_in_note
-            .iter()
-            .for_each(|note| output::line(fill(note, name, "https://HOST")));
+        output::line(format_args!("\nstead app install {name} --host HOST\n{first_sign_in}"));
+        template.sign_in_note.iter().for_each(|note| output::line(fill(note, name, "https://HOST")));
         output::line("");
         let rows = template
             .settings
@@ -116,10 +102,8 @@ fn write_out(global: &Global, template: &Template, directory: &Path) -> Result<(
     let failed = |error| Failure::io(directory.display(), &error);
     fs::create_dir_all(directory).map_err(failed)?;
     if fs::read_dir(directory).map_err(failed)?.next().is_some() {
-        return Err(
-            Failure::new(codes::CONFLICT, format!("{} is not empty", directory.display()))
-                .next("name a new directory"),
-        );
+        return Err(Failure::new(codes::CONFLICT, format!("{} is not empty", directory.display()))
+            .next("name a new directory"));
     }
     let variables = examples(template);
     let environment = String::from_iter(variables.iter().map(|(key, value)| format!("{key}={value}\n")));
@@ -131,11 +115,7 @@ fn write_out(global: &Global, template: &Template, directory: &Path) -> Result<(
     }
     let names = Vec::from_iter(files.iter().map(|(name, _)| name.as_str()));
     output::report(global, json!({ "files": names, "secrets": secrets }), |_| {
-        output::line(format_args!(
-            "wrote {} to {}",
-            names.join(", "),
-            directory.display()
-        ));
+        output::line(format_args!("wrote {} to {}", names.join(", "), directory.display()));
         output::line("Set HOST and URL in .env, and install the directory with `stead app install`.");
         if !secrets.is_empty() {
             output::line(format_args!(

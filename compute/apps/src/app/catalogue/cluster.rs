@@ -42,28 +42,18 @@ impl Cluster {
         let get = |path| client.get::<Value>(Url::new(path));
         let (modules, config) = (get("/api/v1/modules").await?, get("/api/v1/config").await?);
         let (tls, targets) = (get("/api/v1/tls").await?, get("/api/v1/backup/targets").await?);
-        let (module, setting) = (
-            |name| named(&modules["items"], name),
-            |name| &named(&config["settings"], name)["value"],
-        );
-        let (network, has_tls) = (
-            setting("compute.network").as_str().unwrap_or_default(),
-            tls["enabled"] == true,
-        );
+        let (module, setting) =
+            (|name| named(&modules["items"], name), |name| &named(&config["settings"], name)["value"]);
+        let (network, has_tls) =
+            (setting("compute.network").as_str().unwrap_or_default(), tls["enabled"] == true);
         let is_public = |name| {
-            let address = setting(name)
-                .as_str()
-                .and_then(|text| text.parse::<SocketAddr>().ok());
+            let address = setting(name).as_str().and_then(|text| text.parse::<SocketAddr>().ok());
             address.is_some_and(|address| !address.ip().is_loopback())
         };
         let has_standard_port =
             *setting("web.standard_ports") == true && is_public("web.listen") && is_public("ingress.listen");
         let standard_port = if has_tls { 443 } else { 80 };
-        let port = |uri: Uri| {
-            uri.port_u16()
-                .filter(|_| !has_standard_port)
-                .unwrap_or(standard_port)
-        };
+        let port = |uri: Uri| uri.port_u16().filter(|_| !has_standard_port).unwrap_or(standard_port);
         Ok(Self {
             ca: tls["ca"].as_str().unwrap_or_default().into(),
             proxy_network: format!("{}/22", network.split('/').next().unwrap_or_default()),
@@ -107,13 +97,8 @@ impl Cluster {
         };
         let tls = "TLS is off, so the app has no HTTPS. Run `stead config set tls.mode auto`, restart the nodes, and install again.";
         let backups = "The cluster has no backup target, so the app's data has no copy outside it. Add one with `stead backup target add`.";
-        let missing = [(self.has_tls, tls), (self.has_backups, backups)]
-            .into_iter()
-            .filter(|(has, _)| !has);
-        [ingress]
-            .into_iter()
-            .chain(missing.map(|(_, note)| note.into()))
-            .collect()
+        let missing = [(self.has_tls, tls), (self.has_backups, backups)].into_iter().filter(|(has, _)| !has);
+        [ingress].into_iter().chain(missing.map(|(_, note)| note.into())).collect()
     }
 }
 
@@ -121,16 +106,13 @@ impl Cluster {
 pub fn check_url(url: &str, host: &str) -> Result<String, Failure> {
     let url = url.trim_end_matches('/');
     let rest = url.strip_prefix("https://").or(url.strip_prefix("http://"));
-    let is_port = |port: &str| {
-        port.strip_prefix(':')
-            .is_some_and(|port| port.parse::<u16>().is_ok())
-    };
+    let is_port = |port: &str| port.strip_prefix(':').is_some_and(|port| port.parse::<u16>().is_ok());
     match rest.and_then(|rest| rest.strip_prefix(host)) {
         Some(port) if port.is_empty() || is_port(port) => Ok(url.into()),
-        _ => Err(Failure::usage(format!(
-            "URL must be http://{host} or https://{host}, with an optional port"
-        ))
-        .next("change --host or --set URL")),
+        _ => {
+            Err(Failure::usage(format!("URL must be http://{host} or https://{host}, with an optional port"))
+                .next("change --host or --set URL"))
+        }
     }
 }
 
@@ -156,10 +138,7 @@ pub async fn has_app(remote: &Remote<'_>, name: &str) -> Result<bool, Failure> {
 pub fn data_volumes(application: &Application) -> BTreeSet<String> {
     let services = application.deployment.services.values();
     let mounts = services.flat_map(|one| one.task.mounts_of(MountKind::Volume));
-    mounts
-        .map(|mount| mount.source.clone())
-        .filter(|name| !name.ends_with(".cache"))
-        .collect()
+    mounts.map(|mount| mount.source.clone()).filter(|name| !name.ends_with(".cache")).collect()
 }
 
 /// Schedules the volumes that have never had a schedule. Returns a note if some do not exist yet.
@@ -174,12 +153,7 @@ pub async fn schedule_snapshots(
         if volume.is_null() {
             note = Some("Its volumes do not all exist yet. To schedule their snapshots, install again without --detach.".into());
         } else if volume["schedule"].is_null() && volume["stopped_schedule"].is_null() {
-            client
-                .put(
-                    Url::new("/api/v1/volumes").segment(name).segment("schedule"),
-                    &schedule,
-                )
-                .await?;
+            client.put(Url::new("/api/v1/volumes").segment(name).segment("schedule"), &schedule).await?;
         }
     }
     Ok(note)

@@ -51,9 +51,7 @@ fn replace_host_paths(application: &mut Application) -> Result<(), Failure> {
         others.any(|other| other != path && path.starts_with(other))
     };
     let services = &mut application.deployment.services;
-    let mounts = services
-        .values()
-        .flat_map(|one| one.task.mounts_of(MountKind::Bind));
+    let mounts = services.values().flat_map(|one| one.task.mounts_of(MountKind::Bind));
     let written = BTreeSet::from_iter(mounts.filter(|one| !one.read_only).map(|one| one.source.clone()));
     for (service, one) in services {
         let mounts = one.task.mounts.iter_mut();
@@ -62,10 +60,7 @@ fn replace_host_paths(application: &mut Application) -> Result<(), Failure> {
             let inside = path.strip_prefix(DIRECTORY).ok();
             let Some(label) = inside.filter(|_| relative.contains(&mount.source)) else {
                 return Err(invalid(
-                    format!(
-                        "service {service} mounts {}, which is a path of the node",
-                        mount.source
-                    ),
+                    format!("service {service} mounts {}, which is a path of the node", mount.source),
                     format!("remove the mount, use a named volume, {USE_DIRECTORY}"),
                 ));
             };
@@ -134,10 +129,7 @@ impl Pasted {
         match candidates[..] {
             [name] if port != 0 => Ok(Some((name.clone(), port))),
             _ => Err(invalid(
-                format!(
-                    "the web port {:?} does not name a port of one service",
-                    self.web_port
-                ),
+                format!("the web port {:?} does not name a port of one service", self.web_port),
                 "write it as SERVICE:PORT, such as web:8080",
             )),
         }
@@ -155,11 +147,7 @@ impl Pasted {
             && let Some((service, port)) = self.web_service(application)?
             && let Some(one) = application.deployment.services.get_mut(&service)
         {
-            one.service.routes.push(Route {
-                location: Location::parse(host),
-                port,
-                sign_in: None,
-            });
+            one.service.routes.push(Route { location: Location::parse(host), port, sign_in: None });
         }
         client.map_or(Ok(()), |client| require_sign_in(application, client))
     }
@@ -186,10 +174,9 @@ fn require_sign_in(application: &mut Application, client: &str) -> Result<(), Fa
         one.service.ports.retain(|port| {
             let is_bypass = port.protocol == Protocol::Tcp && Some(port.target) == web_port;
             application.warnings.push(match is_bypass {
-                true => format!(
-                    "port {} is not published, because it would bypass the sign-in",
-                    port.published
-                ),
+                true => {
+                    format!("port {} is not published, because it would bypass the sign-in", port.published)
+                }
                 false => format!("port {} is published without a sign-in", port.published),
             });
             !is_bypass

@@ -54,10 +54,7 @@ pub fn generated(application: &Application) -> BTreeSet<String> {
         files.chain(task.secret_environment.values())
     });
     let prefix = full_name(&application.name, "");
-    names
-        .filter(|name| name.starts_with(&prefix) && !name.ends_with(OIDC_SECRET))
-        .cloned()
-        .collect()
+    names.filter(|name| name.starts_with(&prefix) && !name.ends_with(OIDC_SECRET)).cloned().collect()
 }
 
 impl<'a> Secrets<'a> {
@@ -68,33 +65,20 @@ impl<'a> Secrets<'a> {
         let (name, mut record) = (full_name(app, RECORD), None);
         if existing.contains(&name) {
             let secret: Value = client.get(url().segment(&name)).await?;
-            record = Some(
-                serde_json::from_str(secret["value"].as_str().unwrap_or_default()).map_err(|_| {
-                    Failure::new(
-                        codes::CONFLICT,
-                        format!("secret {name} is not a record of an install"),
-                    )
-                    .next("choose another name with --name")
-                })?,
-            );
+            record =
+                Some(serde_json::from_str(secret["value"].as_str().unwrap_or_default()).map_err(|_| {
+                    Failure::new(codes::CONFLICT, format!("secret {name} is not a record of an install"))
+                        .next("choose another name with --name")
+                })?);
         }
-        Ok(Self {
-            client,
-            app: app.into(),
-            existing,
-            created: Vec::new(),
-            record,
-        })
+        Ok(Self { client, app: app.into(), existing, created: Vec::new(), record })
     }
 
     /// The record to start from. Fails unless the app's existing data belongs to this template and has its secrets.
     pub fn previous(&self, template: &str, is_new: bool) -> Result<Record, Failure> {
         let record = match self.record.clone().filter(|record| record.template == template) {
             Some(record) => record,
-            None if is_new => Record {
-                template: template.into(),
-                ..Record::default()
-            },
+            None if is_new => Record { template: template.into(), ..Record::default() },
             None => {
                 let problem = format!(
                     "app {} or its volumes exist, and were not installed from the template {template}",
@@ -103,12 +87,7 @@ impl<'a> Secrets<'a> {
                 return Err(Failure::new(codes::CONFLICT, problem).next("choose another name with --name"));
             }
         };
-        match record
-            .secrets
-            .difference(&self.existing)
-            .next()
-            .filter(|_| !is_new)
-        {
+        match record.secrets.difference(&self.existing).next().filter(|_| !is_new) {
             Some(name) => Err(Failure::new(
                 codes::CONFLICT,
                 format!("secret {name} is missing, and the app's data may depend on it"),
@@ -123,9 +102,7 @@ impl<'a> Secrets<'a> {
     }
 
     async fn put(&mut self, name: String, value: &str) -> Result<(), Failure> {
-        self.client
-            .put(url().segment(&name), &json!({ "value": value }))
-            .await?;
+        self.client.put(url().segment(&name), &json!({ "value": value })).await?;
         if self.existing.insert(name.clone()) {
             self.created.push(name);
         }
@@ -152,10 +129,7 @@ impl<'a> Secrets<'a> {
             let value = String::from_iter(bytes[..length].iter().map(|byte| format!("{byte:02x}")));
             self.put(name, &value).await?;
         }
-        let previous = self
-            .record
-            .clone()
-            .filter(|record| record.template == wanted.template);
+        let previous = self.record.clone().filter(|record| record.template == wanted.template);
         let record = Record {
             template: wanted.template.clone(),
             secrets: wanted.secrets.clone(),

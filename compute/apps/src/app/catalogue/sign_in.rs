@@ -59,9 +59,9 @@ async fn issuer_address(
     });
     match address {
         Some(address) => Ok(Some((host, address))),
-        None => Err(format!(
-            "containers cannot resolve {host}; give its address with --set ISSUER_ADDRESS=IP"
-        )),
+        None => {
+            Err(format!("containers cannot resolve {host}; give its address with --set ISSUER_ADDRESS=IP"))
+        }
     }
 }
 
@@ -78,21 +78,14 @@ impl<'a> SignIn<'a> {
         if !["auto", "on", "off"].contains(&mode) {
             return Err(Failure::usage("SIGN_IN must be on, off or auto"));
         }
-        let given = settings
-            .get("ISSUER_ADDRESS")
-            .map(|text| text.parse())
-            .transpose();
+        let given = settings.get("ISSUER_ADDRESS").map(|text| text.parse()).transpose();
         let given = given.map_err(|_| Failure::usage("ISSUER_ADDRESS must be an IPv4 address"))?;
         let list = match template.sign_in.is_some() && cluster.has_oidc {
             true => client.get(url()).await?,
             false => Value::Null,
         };
         let id = format!("app.{app}");
-        let own = list["clients"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .find(|own| own["client_id"] == id);
+        let own = list["clients"].as_array().into_iter().flatten().find(|own| own["client_id"] == id);
         let mut this = Self {
             client,
             current: own.map(|own| own["config"].clone()),
@@ -114,20 +107,15 @@ impl<'a> SignIn<'a> {
         };
         match reachable {
             Err(reason) if mode == "on" => {
-                return Err(
-                    Failure::new(codes::INVALID, format!("cannot set up the sign-in: {reason}"))
-                        .next("correct that, or install with --set SIGN_IN=off"),
-                );
+                return Err(Failure::new(codes::INVALID, format!("cannot set up the sign-in: {reason}"))
+                    .next("correct that, or install with --set SIGN_IN=off"));
             }
             Err(reason) => this.obstacle = Some(reason),
             Ok(address) => {
                 // Its other settings, such as the admitted groups, are the administrator's.
                 let mut wanted = this.current.clone().unwrap_or_else(|| json!({}));
-                wanted["redirect_uris"] = template
-                    .callbacks
-                    .iter()
-                    .map(|uri| fill(uri, app, app_url))
-                    .collect();
+                wanted["redirect_uris"] =
+                    template.callbacks.iter().map(|uri| fill(uri, app, app_url)).collect();
                 wanted["origin"] = json!((!this.needs_secret).then_some(app_url));
                 (this.wanted, this.issuer_address) = (Some(wanted), address);
             }
@@ -161,10 +149,7 @@ impl<'a> SignIn<'a> {
     pub fn add_issuer_address(&self, application: &mut Application) {
         let services = application.deployment.services.values_mut();
         for one in services.filter(|one| !one.service.routes.is_empty()) {
-            let entry = self
-                .issuer_address
-                .iter()
-                .map(|(host, address)| (host.clone(), address.to_string()));
+            let entry = self.issuer_address.iter().map(|(host, address)| (host.clone(), address.to_string()));
             one.task.extra_hosts.extend(entry);
         }
     }
@@ -183,12 +168,8 @@ impl<'a> SignIn<'a> {
 
     async fn send(&self, method: Method, config: &Value, new_secret: bool) -> Result<Value, Failure> {
         let body = json!({ "config": config, "new_secret": new_secret });
-        client::read(
-            self.client
-                .send(client::json_request(method, url().segment(&self.id), &body)?)
-                .await?,
-        )
-        .await
+        client::read(self.client.send(client::json_request(method, url().segment(&self.id), &body)?).await?)
+            .await
     }
 
     /// Makes the client and its secret exist.
@@ -213,11 +194,7 @@ impl<'a> SignIn<'a> {
 
     /// Removes the client if this command has created it.
     pub async fn undo(&self) -> Result<(), Failure> {
-        if self.is_created {
-            self.remove().await
-        } else {
-            Ok(())
-        }
+        if self.is_created { self.remove().await } else { Ok(()) }
     }
 
     /// Updates or removes a client that existed before.

@@ -72,10 +72,7 @@ pub struct Setting {
 impl Setting {
     fn default_for(&self, variables: &Variables) -> String {
         let other = self.version_of.as_ref().and_then(|key| variables.get(key));
-        match (
-            self.default.rsplit_once(':'),
-            other.and_then(|image| version(image)),
-        ) {
+        match (self.default.rsplit_once(':'), other.and_then(|image| version(image))) {
             (Some((repository, _)), Some(version)) => format!("{repository}:{version}"),
             _ => self.default.clone(),
         }
@@ -115,66 +112,38 @@ pub fn fill(text: &str, app: &str, url: &str) -> String {
 }
 
 fn embedded(name: &str) -> &'static str {
-    FILES
-        .iter()
-        .find(|(own, _)| *own == name)
-        .map_or("", |(_, text)| text)
+    FILES.iter().find(|(own, _)| *own == name).map_or("", |(_, text)| text)
 }
 
 impl Template {
     pub fn all() -> Result<Vec<Self>, Failure> {
         let index: BTreeMap<String, Self> = toml::from_str(INDEX).map_err(|error| {
-            Failure::new(
-                codes::INVALID,
-                format!("the catalogue's index is invalid: {error}"),
-            )
+            Failure::new(codes::INVALID, format!("the catalogue's index is invalid: {error}"))
         })?;
-        let templates = index
-            .into_iter()
-            .map(|(name, template)| Self { name, ..template }.with_common_settings());
+        let templates =
+            index.into_iter().map(|(name, template)| Self { name, ..template }.with_common_settings());
         Ok(templates.collect())
     }
 
     pub fn find(name: &str) -> Result<Self, Failure> {
-        Self::all()?
-            .into_iter()
-            .find(|template| template.name == name)
-            .ok_or_else(|| {
-                Failure::usage(format!("the catalogue has no template {name:?}"))
-                    .next("list them with `stead app catalogue`")
-            })
+        Self::all()?.into_iter().find(|template| template.name == name).ok_or_else(|| {
+            Failure::usage(format!("the catalogue has no template {name:?}"))
+                .next("list them with `stead app catalogue`")
+        })
     }
 
     /// The template that stands for a pasted Compose file.
     pub fn for_pasted_file() -> Self {
-        let template = Self {
-            name: "compose".into(),
-            sign_in: Some(SignInMethod::Forward),
-            ..Self::default()
-        };
+        let template =
+            Self { name: "compose".into(), sign_in: Some(SignInMethod::Forward), ..Self::default() };
         template.with_common_settings()
     }
 
     fn with_common_settings(mut self) -> Self {
         let common = [
-            (
-                true,
-                "URL",
-                "",
-                "The address that users open, if a proxy or port forwarding changes it",
-            ),
-            (
-                embedded(&self.file_name("yaml")).contains("${TZ}"),
-                "TZ",
-                "UTC",
-                "The time zone",
-            ),
-            (
-                self.sign_in.is_some(),
-                "SIGN_IN",
-                "auto",
-                "Sign in with Stead's users: on, off or auto",
-            ),
+            (true, "URL", "", "The address that users open, if a proxy or port forwarding changes it"),
+            (embedded(&self.file_name("yaml")).contains("${TZ}"), "TZ", "UTC", "The time zone"),
+            (self.sign_in.is_some(), "SIGN_IN", "auto", "Sign in with Stead's users: on, off or auto"),
             (
                 self.sign_in == Some(SignInMethod::Oidc),
                 "ISSUER_ADDRESS",
@@ -185,12 +154,7 @@ impl Template {
         for (_, key, default, help) in common.into_iter().filter(|(applies, ..)| *applies) {
             self.settings.insert(
                 key.into(),
-                Setting {
-                    default: default.into(),
-                    help: help.into(),
-                    file: None,
-                    version_of: None,
-                },
+                Setting { default: default.into(), help: help.into(), file: None, version_of: None },
             );
         }
         self
@@ -203,14 +167,9 @@ impl Template {
     /// The main file, the files that it includes, and all optional overrides.
     pub fn files(&self) -> Vec<(String, &'static str)> {
         let main = embedded(&self.file_name("yaml"));
-        let included = SHARED
-            .into_iter()
-            .filter(|name| main.contains(name))
-            .map(str::to_owned);
+        let included = SHARED.into_iter().filter(|name| main.contains(name)).map(str::to_owned);
         let overrides = self.settings.values().filter_map(|setting| setting.file.clone());
-        let others = included
-            .chain(self.sign_in.map(|_| self.file_name("sign-in.yaml")))
-            .chain(overrides);
+        let others = included.chain(self.sign_in.map(|_| self.file_name("sign-in.yaml"))).chain(overrides);
         let mut files = vec![("compose.yaml".to_owned(), main)];
         files.extend(others.map(|name| (name.clone(), embedded(&name))));
         files
@@ -244,13 +203,7 @@ impl Template {
         for (key, setting) in &self.settings {
             let default = setting.default_for(&variables);
             let value = variables.entry(key.clone()).or_insert(default);
-            overrides.extend(
-                setting
-                    .file
-                    .as_ref()
-                    .filter(|_| !value.is_empty())
-                    .map(PathBuf::from),
-            );
+            overrides.extend(setting.file.as_ref().filter(|_| !value.is_empty()).map(PathBuf::from));
         }
         let read = |path: &Path| {
             let file = FILES.iter().find(|(name, _)| path.ends_with(name));

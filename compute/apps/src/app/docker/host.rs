@@ -63,10 +63,7 @@ fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Failure> {
 
 impl Host {
     pub fn open(root: Option<&Path>, data_root: Option<&Path>) -> Result<Self, Failure> {
-        let resolve = |path: &Path| {
-            path.canonicalize()
-                .map_err(|error| Failure::io(path.display(), &error))
-        };
+        let resolve = |path: &Path| path.canonicalize().map_err(|error| Failure::io(path.display(), &error));
         let data_root = data_root.map(resolve).transpose()?;
         // The bind mounts of /mnt/old/var/lib/docker are below /mnt/old, not on this machine.
         let standard = data_root.as_ref().filter(|path| path.ends_with("var/lib/docker"));
@@ -159,9 +156,7 @@ impl Host {
             return Ok(Some(digest.to_owned()));
         }
         let tagged = image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/'));
-        let name = tagged
-            .map_or(image, |(name, _)| name)
-            .trim_start_matches("docker.io/");
+        let name = tagged.map_or(image, |(name, _)| name).trim_start_matches("docker.io/");
         let repository = &index["Repositories"][name.trim_start_matches("library/")];
         let references = repository.as_object().into_iter().flatten();
         let mut matching = references.filter(|(_, id)| **id == container.image);

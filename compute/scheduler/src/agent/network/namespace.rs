@@ -18,10 +18,7 @@ use stead_workload::Options;
 const LOCAL_ADDRESS: &str = "local-address";
 
 fn link(container: &Container) -> String {
-    format!(
-        "{LINK_PREFIX}{:.12}",
-        hex::encode(Sha256::digest(container.name()))
-    )
+    format!("{LINK_PREFIX}{:.12}", hex::encode(Sha256::digest(container.name())))
 }
 
 /// The mount point of a container's namespace.
@@ -58,11 +55,7 @@ impl Agent {
                 "link add {link} mtu {MTU} type veth peer name eth0 mtu {MTU} netns ./network\naddress add {gateway}/32 dev {link}\nlink set {link} addrgenmode none\nlink set {link} up\nroute replace {address}/32 dev {link} src {}",
                 self.node_address()
             );
-            output(
-                command("ip", ["-batch", "-"]).current_dir(&container.directory),
-                &outside,
-            )
-            .await?;
+            output(command("ip", ["-batch", "-"]).current_dir(&container.directory), &outside).await?;
             allow_loopback(&link)?;
             let destination = match options.internal {
                 true => format!("{}/16", addresses.0),
@@ -76,11 +69,7 @@ impl Agent {
             inside += &format!("\nroute add {DOCKER_RESOLVER} via {gateway} src {address} table local");
             script = "echo 1 > /proc/sys/net/ipv4/conf/eth0/route_localnet && exec ip -batch -";
         }
-        output(
-            &mut command("nsenter", [&option(&namespace), "sh", "-c", script]),
-            &inside,
-        )
-        .await?;
+        output(&mut command("nsenter", [&option(&namespace), "sh", "-c", script]), &inside).await?;
         Ok(namespace)
     }
 
@@ -96,14 +85,7 @@ impl Agent {
         let enter = option(&path(owner));
         run(
             "nsenter",
-            &[
-                &enter,
-                &"mount",
-                &"--no-canonicalize",
-                &"--bind",
-                &"/proc/self/ns/net",
-                &namespace,
-            ],
+            &[&enter, &"mount", &"--no-canonicalize", &"--bind", &"/proc/self/ns/net", &namespace],
         )
         .await?;
         Ok(namespace)
@@ -112,11 +94,7 @@ impl Agent {
     /// Delivers an instance's address to the node itself, so that the ingress and other services reach it as usual.
     pub(super) async fn connect_to_host(&self, container: &Container, address: Ipv4Addr) -> io::Result<()> {
         fs::write(container.directory.join(LOCAL_ADDRESS), address.to_string())?;
-        ip(&format!(
-            "route replace local {address} dev lo src {}",
-            self.node_address()
-        ))
-        .await
+        ip(&format!("route replace local {address} dev lo src {}", self.node_address())).await
     }
 
     /// Undoes any of the above.

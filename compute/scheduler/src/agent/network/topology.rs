@@ -30,27 +30,18 @@ impl<'a> Topology<'a> {
 
     /// The networks of a service. One that joins another's namespace is on that service's networks.
     pub fn networks(self, workload: &Workload, service: &str) -> BTreeSet<Network<'a>> {
-        let definition = workload
-            .current()
-            .and_then(|revision| revision.services.get(service));
+        let definition = workload.current().and_then(|revision| revision.services.get(service));
         let service = definition.and_then(|own| own.network_owner()).unwrap_or(service);
         let names = self.0.networks.get(&workload.id).and_then(|all| all.get(service));
-        let named = names
-            .into_iter()
-            .flatten()
-            .map(|name| match name.starts_with(OWN_PREFIX) {
-                true => Network::Own(workload.id, name),
-                false => Network::Shared(name),
-            });
-        named
-            .chain(self.is_flat(workload).then_some(Network::Flat(workload.id)))
-            .collect()
+        let named = names.into_iter().flatten().map(|name| match name.starts_with(OWN_PREFIX) {
+            true => Network::Own(workload.id, name),
+            false => Network::Shared(name),
+        });
+        named.chain(self.is_flat(workload).then_some(Network::Flat(workload.id))).collect()
     }
 
     /// Whether two services have a network in common.
     pub fn connects(self, one: (&Workload, &str), other: (&Workload, &str)) -> bool {
-        !self
-            .networks(one.0, one.1)
-            .is_disjoint(&self.networks(other.0, other.1))
+        !self.networks(one.0, one.1).is_disjoint(&self.networks(other.0, other.1))
     }
 }

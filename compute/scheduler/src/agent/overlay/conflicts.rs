@@ -55,16 +55,8 @@ struct Route {
 fn routes(is_overlay: impl Fn(Ipv4Addr) -> bool) -> Vec<Route> {
     let parse = |line: &str| {
         let columns = Vec::from_iter(line.split_whitespace());
-        let bits = |index: usize| {
-            u32::from_str_radix(columns.get(index)?, 16)
-                .ok()
-                .map(u32::from_be)
-        };
-        Some(Route {
-            interface: (*columns.first()?).to_owned(),
-            network: bits(1)?,
-            mask: bits(7)?,
-        })
+        let bits = |index: usize| u32::from_str_radix(columns.get(index)?, 16).ok().map(u32::from_be);
+        Some(Route { interface: (*columns.first()?).to_owned(), network: bits(1)?, mask: bits(7)? })
     };
     let table = std::fs::read_to_string("/proc/net/route").unwrap_or_default();
     let mut routes = Vec::from_iter(table.lines().filter_map(parse));
@@ -74,18 +66,14 @@ fn routes(is_overlay: impl Fn(Ipv4Addr) -> bool) -> Vec<Route> {
 }
 
 fn side_of(routes: &[Route], address: Ipv4Addr) -> Option<Side<'_>> {
-    let route = routes
-        .iter()
-        .find(|route| address.to_bits() & route.mask == route.network)?;
+    let route = routes.iter().find(|route| address.to_bits() & route.mask == route.network)?;
     Some(Side(&route.interface, address))
 }
 
 /// A host in the LAN, which is the network on the interface of the widest route.
 fn neighbor(routes: &[Route]) -> Option<Side<'_>> {
     let uplink = &routes.last()?.interface;
-    let lan = routes
-        .iter()
-        .rfind(|route| route.interface == *uplink && route.mask != 0);
+    let lan = routes.iter().rfind(|route| route.interface == *uplink && route.mask != 0);
     Some(Side(uplink, lan.map_or(INTERNET, |lan| (lan.network | 1).into())))
 }
 
@@ -128,15 +116,9 @@ fn remedy(table: &Table, chain: &str, hook: &str, network: &str, port: u16) -> (
         false => (format!("{program} chain {name} {chain}"), chain),
     };
     let matches = match (program, hook) {
-        ("nft", "input") => [
-            format!("ip saddr {network} ip daddr {network}"),
-            format!("udp dport {port}"),
-        ],
+        ("nft", "input") => [format!("ip saddr {network} ip daddr {network}"), format!("udp dport {port}")],
         ("nft", _) => [format!("ip saddr {network}"), format!("ip daddr {network}")],
-        (_, "input") => [
-            format!("-s {network} -d {network}"),
-            format!("-p udp --dport {port}"),
-        ],
+        (_, "input") => [format!("-s {network} -d {network}"), format!("-p udp --dport {port}")],
         _ => [format!("-s {network}"), format!("-d {network}")],
     };
     let commands = matches.map(|matches| match (program, name.as_str()) {
@@ -172,58 +154,31 @@ impl Agent {
         else {
             return Vec::new();
         };
-        let (links, tcp, udp) = (
-            [0, 1].map(|index| format!("{LINK_PREFIX}{index}")),
-            Protocol::Tcp,
-            Protocol::Udp,
-        );
+        let (links, tcp, udp) =
+            ([0, 1].map(|index| format!("{LINK_PREFIX}{index}")), Protocol::Tcp, Protocol::Udp);
         let [one, other] = [0, 1].map(|index| {
-            Side(
-                &links[usize::from(index)],
-                addresses.host(workload, FIRST_INSTANCE_ADDRESS + index),
-            )
+            Side(&links[usize::from(index)], addresses.host(workload, FIRST_INSTANCE_ADDRESS + index))
         });
         let mut samples = vec![
-            (
-                "DNS queries of containers",
-                packet(one, Side("", addresses.gateway()), udp, dns_port, true),
-            ),
+            ("DNS queries of containers", packet(one, Side("", addresses.gateway()), udp, dns_port, true)),
             ("traffic between containers", packet(one, other, tcp, 80, true)),
         ];
         let internet = side_of(&routes, INTERNET);
         samples
             .extend(internet.map(|to| ("outgoing traffic of containers", packet(one, to, tcp, 443, false))));
-        let mut ports = snapshot
-            .active()
-            .flat_map(Workload::services)
-            .flat_map(|(_, service)| &service.ports);
+        let mut ports =
+            snapshot.active().flat_map(Workload::services).flat_map(|(_, service)| &service.ports);
         let port = ports.find(|port| !port.address.is_some_and(|address| address.is_loopback()));
         samples.extend(port.zip(neighbor(&routes)).map(|(port, from)| {
-            (
-                "traffic to published ports",
-                packet(from, one, port.protocol, port.target, true),
-            )
+            ("traffic to published ports", packet(from, one, port.protocol, port.target, true))
         }));
-        for peer in snapshot
-            .peers
-            .iter()
-            .filter(|peer| peer.node != self.scheduler.node())
-        {
+        for peer in snapshot.peers.iter().filter(|peer| peer.node != self.scheduler.node()) {
             let tunnel = Side(&self.overlay.tunnel, addresses.node(peer.number));
             samples.push(("traffic from other nodes", packet(tunnel, one, tcp, 80, false)));
-            let endpoint = peer
-                .endpoint
-                .as_ref()
-                .and_then(|text| text.parse::<SocketAddrV4>().ok());
+            let endpoint = peer.endpoint.as_ref().and_then(|text| text.parse::<SocketAddrV4>().ok());
             samples.extend(endpoint.and_then(|endpoint| {
-                let (from, to) = (
-                    side_of(&routes, *endpoint.ip())?,
-                    Side("", own_address(*endpoint.ip())?),
-                );
-                Some((
-                    "traffic from other nodes",
-                    packet(from, to, udp, self.settings.overlay_port, false),
-                ))
+                let (from, to) = (side_of(&routes, *endpoint.ip())?, Side("", own_address(*endpoint.ip())?));
+                Some(("traffic from other nodes", packet(from, to, udp, self.settings.overlay_port, false)))
             }));
         }
         samples
@@ -236,16 +191,10 @@ impl Agent {
         tables: &[Table],
         dns_port: u16,
     ) -> Vec<String> {
-        let (network, mut found) = (
-            format!("{}/16", self.scheduler.addresses.0),
-            BTreeMap::<_, BTreeSet<_>>::new(),
-        );
+        let (network, mut found) =
+            (format!("{}/16", self.scheduler.addresses.0), BTreeMap::<_, BTreeSet<_>>::new());
         for (traffic, packet) in self.samples(snapshot, dns_port) {
-            let hook = if packet["oifname"].is_empty() {
-                "input"
-            } else {
-                "forward"
-            };
+            let hook = if packet["oifname"].is_empty() { "input" } else { "forward" };
             for table in tables {
                 if let Some(chain) = table.dropping_chain(hook, &packet) {
                     let remedy = remedy(table, chain, hook, &network, self.settings.overlay_port);
@@ -265,11 +214,7 @@ impl Agent {
         if (port.protocol, port.published) == (Protocol::Udp, self.settings.overlay_port) {
             return Some("Stead's overlay network uses it (compute.overlay_port)".into());
         }
-        let routes = if tables.is_empty() {
-            Vec::new()
-        } else {
-            self.routes()
-        };
+        let routes = if tables.is_empty() { Vec::new() } else { self.routes() };
         let incoming = neighbor(&routes).and_then(|from| {
             let own = port.address.or_else(|| own_address(from.1))?;
             Some(packet(from, Side("", own), port.protocol, port.published, false))
@@ -279,10 +224,7 @@ impl Agent {
                 return Some("a Docker container publishes it".into());
             }
             Some(table) => {
-                return Some(format!(
-                    "a NAT rule in the {} table {} forwards it",
-                    table.program, table.name
-                ));
+                return Some(format!("a NAT rule in the {} table {} forwards it", table.program, table.name));
             }
             None if !is_bound(port) => return None,
             None => {}
@@ -292,13 +234,11 @@ impl Agent {
             && standard.is_some_and(|own| [own, standard_ports::HTTP_PORT].contains(&port.published));
         let suffix = format!(":{}", port.published);
         let mut endpoints = self.host().registry().endpoints().into_iter();
-        Some(
-            match endpoints.find(|(_, url)| port.protocol == Protocol::Tcp && url.ends_with(&suffix)) {
-                Some((module, _)) => format!("Stead's module {module} listens on it"),
-                None if is_standard_port => "Stead's console listens on it (web.standard_ports)".into(),
-                None => "a program listens on it".into(),
-            },
-        )
+        Some(match endpoints.find(|(_, url)| port.protocol == Protocol::Tcp && url.ends_with(&suffix)) {
+            Some((module, _)) => format!("Stead's module {module} listens on it"),
+            None if is_standard_port => "Stead's console listens on it (web.standard_ports)".into(),
+            None => "a program listens on it".into(),
+        })
     }
 
     /// Why this node must not forward a port.

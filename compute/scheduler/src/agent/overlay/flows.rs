@@ -75,28 +75,16 @@ fn acknowledgement(from: SocketAddrV4, to: SocketAddrV4) -> Vec<u8> {
     // The header's length, and the ACK flag.
     (segment[12], segment[13]) = (0x50, 0x10);
     let summed = [&addresses[..], &[0, 6, 0, 20], &segment].concat();
-    let words = summed
-        .chunks(2)
-        .map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]])));
+    let words = summed.chunks(2).map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]])));
     let checksum = !((words.sum::<u32>() % 0xffff) as u16);
     segment[16..18].copy_from_slice(&checksum.to_be_bytes());
-    [
-        &[0x45, 0, 0, 0, 0, 0, 0, 0, 64, 6, 0, 0][..],
-        &addresses,
-        &segment,
-    ]
-    .concat()
+    [&[0x45, 0, 0, 0, 0, 0, 0, 0, 64, 6, 0, 0][..], &addresses, &segment].concat()
 }
 
 /// Ends a connection whose client is waiting for a dead server. A reset needs the client's sequence number, so this
 /// sends a segment that is out of sequence. The client acknowledges it, and the node answers that with the reset.
 fn reset(flow: &Flow) -> io::Result<()> {
-    let socket = socket_with(
-        AddressFamily::INET,
-        SocketType::RAW,
-        SocketFlags::CLOEXEC,
-        Some(ipproto::RAW),
-    )?;
+    let socket = socket_with(AddressFamily::INET, SocketType::RAW, SocketFlags::CLOEXEC, Some(ipproto::RAW))?;
     let packet = acknowledgement(flow.destination, flow.client);
     sendto(&socket, &packet, SendFlags::DONTWAIT, &flow.client)?;
     Ok(())
@@ -132,20 +120,14 @@ impl Agent {
             occupants
                 .extend(live.map(|one| (addresses.host(workload, one.address), workload.instance_id(one))));
             for (name, last_byte) in &workload.addresses {
-                services.insert(
-                    addresses.host(workload, *last_byte),
-                    service_targets(addresses, workload, name),
-                );
+                services
+                    .insert(addresses.host(workload, *last_byte), service_targets(addresses, workload, name));
             }
             for (name, service) in workload.services() {
                 let ready = Vec::from_iter(workload.ready(name).map(|one| addresses.instance(workload, one)));
                 let is_forwarded = |port: &&Port| port.protocol == Protocol::Udp && published.contains(port);
                 ports.extend(
-                    service
-                        .ports
-                        .iter()
-                        .filter(is_forwarded)
-                        .map(|port| (port.clone(), ready.clone())),
+                    service.ports.iter().filter(is_forwarded).map(|port| (port.clone(), ready.clone())),
                 );
             }
         }
@@ -154,13 +136,8 @@ impl Agent {
             return Ok(());
         }
         occupants.retain(|address, id| previous.get(address).is_none_or(|old| old == id));
-        let translations = Translations {
-            addresses,
-            dns_port,
-            unchanged: occupants.into_keys().collect(),
-            services,
-            ports,
-        };
+        let translations =
+            Translations { addresses, dns_port, unchanged: occupants.into_keys().collect(), services, ports };
         blocking(move || remove_stale(&translations)).await
     }
 }

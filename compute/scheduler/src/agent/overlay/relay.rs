@@ -50,29 +50,20 @@ impl Agent {
             mac: mac(own),
             ip: format!("address replace {own}/32 dev {RELAY}\nlink set {RELAY} up\n"),
             // With `src_valid_mark`, the reverse path filter would otherwise use the peer's table.
-            rules: vec![(
-                5100,
-                format!("fwmark {MARK:#x}/0xffff0000 iif {RELAY} lookup main"),
-            )],
+            rules: vec![(5100, format!("fwmark {MARK:#x}/0xffff0000 iif {RELAY} lookup main"))],
             ..Relay::default()
         };
         let base = addresses.0;
         let mut zones = String::new();
         let mut marks = String::new();
-        for peer in snapshot
-            .peers
-            .iter()
-            .filter(|peer| peer.node != self.scheduler.node())
-        {
+        for peer in snapshot.peers.iter().filter(|peer| peer.node != self.scheduler.node()) {
             let node = addresses.node(peer.number);
             let mac = mac(node);
             let mark = MARK | (node.to_bits() & 0xffff);
             relay.bridge += &format!("fdb replace {mac} dev {RELAY} dst {node}\n");
             relay.ip += &format!("neighbor replace {node} lladdr {mac} dev {RELAY}\n");
             relay.ip += &format!("route replace default via {node} dev {RELAY} onlink table {mark}\n");
-            relay
-                .rules
-                .push((5101, format!("fwmark {mark:#x} lookup {mark}")));
+            relay.rules.push((5101, format!("fwmark {mark:#x} lookup {mark}")));
             let from_peer = format!("iifname \"{RELAY}\" ether saddr {mac} ip daddr {base}/16");
             // Zones separate the flows of a client that contacts several nodes from one port.
             zones += &format!("{from_peer} ct original zone set {}\n", mark & 0xffff);

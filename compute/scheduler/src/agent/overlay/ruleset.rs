@@ -70,11 +70,7 @@ fn is_in_range(value: &str, first: &str, last: &str) -> Option<bool> {
 
 /// A pattern is a value, `PREFIX*`, `NETWORK/LENGTH` or `FIRST..LAST`.
 fn matches(pattern: &str, value: &str) -> bool {
-    let compound = match (
-        pattern.strip_suffix('*'),
-        pattern.split_once('/'),
-        pattern.split_once(".."),
-    ) {
+    let compound = match (pattern.strip_suffix('*'), pattern.split_once('/'), pattern.split_once("..")) {
         (Some(prefix), _, _) => Some(value.starts_with(prefix)),
         (_, Some((network, length)), _) => is_in_network(value, network, length),
         (_, _, Some((first, last))) => is_in_range(value, first, last),
@@ -85,11 +81,7 @@ fn matches(pattern: &str, value: &str) -> bool {
 
 impl Condition {
     fn new(field: &str, is_negated: bool, patterns: Vec<String>) -> Self {
-        Self {
-            field: field.to_owned(),
-            is_negated,
-            patterns,
-        }
+        Self { field: field.to_owned(), is_negated, patterns }
     }
 
     fn unknown() -> Self {
@@ -124,9 +116,7 @@ impl Table {
     }
 
     fn base_chains(&self, hook: &str) -> impl Iterator<Item = (&String, &Chain)> {
-        self.chains
-            .iter()
-            .filter(move |(_, chain)| chain.hook.as_deref() == Some(hook))
+        self.chains.iter().filter(move |(_, chain)| chain.hook.as_deref() == Some(hook))
     }
 
     /// The base chain at `hook` that drops or rejects the packet.
@@ -155,9 +145,7 @@ async fn dump(program: &str, arguments: &[&(dyn AsRef<std::ffi::OsStr> + Sync)])
         return String::new();
     }
     let output = run(program, arguments).await;
-    output
-        .inspect_err(|error| tracing::debug!(%error, "cannot read the host's firewall"))
-        .unwrap_or_default()
+    output.inspect_err(|error| tracing::debug!(%error, "cannot read the host's firewall")).unwrap_or_default()
 }
 
 /// All IPv4 tables except Stead's.
@@ -165,25 +153,15 @@ pub async fn read() -> Vec<Table> {
     let mut tables = nftables::parse(&dump("nft", &[&"--json", &"--terse", &"list", &"ruleset"]).await);
     tables.retain(|table| table.name != "ip stead" && table.name != "ip stead-relay");
     // nft does not show the extensions in the rules of iptables-nft, whose base chains have uppercase names.
-    let is_iptables = |table: &Table| {
-        ["INPUT", "FORWARD", "PREROUTING"]
-            .iter()
-            .any(|name| table.has_chain(name))
-    };
+    let is_iptables =
+        |table: &Table| ["INPUT", "FORWARD", "PREROUTING"].iter().any(|name| table.has_chain(name));
     if tables.iter().any(is_iptables) {
         let saved = iptables::parse("iptables-nft", &dump("iptables-nft-save", &[]).await);
-        tables.retain(|table| {
-            !saved
-                .iter()
-                .any(|other| table.name == format!("ip {}", other.name))
-        });
+        tables.retain(|table| !saved.iter().any(|other| table.name == format!("ip {}", other.name)));
         tables.extend(saved);
     }
     if std::fs::read_to_string("/proc/net/ip_tables_names").is_ok_and(|names| !names.is_empty()) {
-        tables.extend(iptables::parse(
-            "iptables-legacy",
-            &dump("iptables-legacy-save", &[]).await,
-        ));
+        tables.extend(iptables::parse("iptables-legacy", &dump("iptables-legacy-save", &[]).await));
     }
     tables
 }

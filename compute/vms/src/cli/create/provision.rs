@@ -65,10 +65,8 @@ pub fn routes() -> [Endpoint; 2] {
 async fn check_image(remote: &Remote<'_>, name: &str, request: &ProvisionMachine) -> Result<(), Failure> {
     let disk = disk_of(name);
     match (request.iso, volumes::exists(remote, &disk).await?) {
-        (false, true) => Err(
-            Failure::new(codes::CONFLICT, format!("volume {disk} already exists"))
-                .next("choose another name, or use that volume as the disk"),
-        ),
+        (false, true) => Err(Failure::new(codes::CONFLICT, format!("volume {disk} already exists"))
+            .next("choose another name, or use that volume as the disk")),
         (true, false) if request.disk_bytes.is_none() => {
             Err(invalid("an installer needs the size of a disk"))
         }
@@ -127,9 +125,7 @@ async fn provision(
         return Err(conflict.next("choose another name").into());
     }
     let own = name.clone();
-    scheduler.run_procedure(&caller, Kind::Vm, &name, async move |remote| {
-        create(remote, own, request).await
-    })
+    scheduler.run_procedure(&caller, Kind::Vm, &name, async move |remote| create(remote, own, request).await)
 }
 
 async fn deprovision(
@@ -139,7 +135,6 @@ async fn deprovision(
     JsonBody(request): JsonBody<DeprovisionMachine>,
 ) -> Result<Response, ApiError> {
     let own = name.clone();
-    scheduler.run_procedure(&caller, Kind::Vm, &name, async move |remote| {
-        remove(remote, &own, request.disk).await
-    })
+    scheduler
+        .run_procedure(&caller, Kind::Vm, &name, async move |remote| remove(remote, &own, request.disk).await)
 }

@@ -78,9 +78,7 @@ pub(super) fn parse(element: Json, variables: bool, users: &Users) -> Result<Vec
             return Err(fault(format!("Invalid policy syntax: {name} is not an object.")));
         };
         if keys.is_empty() {
-            return Err(fault(format!(
-                "Invalid policy syntax: {name} has no condition key."
-            )));
+            return Err(fault(format!("Invalid policy syntax: {name} has no condition key.")));
         }
         for (key, wanted) in keys {
             let known = Key::parse(&key)
@@ -92,13 +90,7 @@ pub(super) fn parse(element: Json, variables: bool, users: &Users) -> Result<Vec
                 .iter()
                 .map(|text| operator.operand(&known.plain(text, users), variables))
                 .collect::<Result<Vec<_>, _>>()?;
-            conditions.push(Condition {
-                quantifier,
-                operator,
-                if_exists,
-                key: known,
-                operands,
-            });
+            conditions.push(Condition { quantifier, operator, if_exists, key: known, operands });
         }
     }
     Ok(conditions)

@@ -23,21 +23,10 @@ mod tests {
     fn moments_are_written_in_four_ways() {
         let at = moment("2026-11-20T00:00:00Z");
         assert!(at.is_some());
-        for same in [
-            "2026-11-20",
-            "2026-11-20T00:00Z",
-            "2026-11-20T01:00:00+01:00",
-            "1795132800",
-        ] {
+        for same in ["2026-11-20", "2026-11-20T00:00Z", "2026-11-20T01:00:00+01:00", "1795132800"] {
             assert_eq!(moment(same), at, "{same}");
         }
-        for bad in [
-            "",
-            "tomorrow",
-            "2026-13-01",
-            "2026-11-20T00:00",
-            "99999999999999999999",
-        ] {
+        for bad in ["", "tomorrow", "2026-13-01", "2026-11-20T00:00", "99999999999999999999"] {
             assert_eq!(moment(bad), None, "{bad}");
         }
     }

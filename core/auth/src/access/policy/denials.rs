@@ -17,10 +17,7 @@ impl Policy {
         self.statements.iter().any(|statement| {
             let resources = &statement.resources;
             statement.names(action)
-                && resources
-                    .list
-                    .iter()
-                    .any(|pattern| pattern.splits(prefix, values))
+                && resources.list.iter().any(|pattern| pattern.splits(prefix, values))
                 && (!statement.allows || resources.includes(|pattern| pattern.matches(prefix, values, false)))
         })
     }
@@ -44,9 +41,7 @@ impl Policy {
             let mut conditions = statement.conditions.iter();
             !statement.allows
                 && statement.names(action)
-                && statement
-                    .principals
-                    .includes(|principal| *principal == Principal::Everyone)
+                && statement.principals.includes(|principal| *principal == Principal::Everyone)
                 && covered()
                 && conditions.all(|condition| unknown(&condition.key) || condition.holds(values))
         })

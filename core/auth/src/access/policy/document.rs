@@ -28,9 +28,7 @@ pub(super) fn character_hint(text: &str, is_valid: impl Fn(&str) -> bool) -> Opt
     let mut candidates = text.match_indices(invisible).take(MAX_CANDIDATES).peekable();
     let valid_if_cleaned_from =
         |at: usize| is_valid(&(text[..at].to_owned() + &text[at..].replace(invisible, "")));
-    candidates
-        .peek()
-        .filter(|(first, _)| valid_if_cleaned_from(*first))?;
+    candidates.peek().filter(|(first, _)| valid_if_cleaned_from(*first))?;
     let (offset, _) = candidates.find(|(at, found)| !valid_if_cleaned_from(at + found.len()))?;
     characters::hint_at(text, offset)
 }
@@ -54,15 +52,9 @@ impl Policy {
 
     fn parse_json(text: &str, bucket: &str, users: &Users) -> Result<Self, PolicyError> {
         let (list, variables) = statements(text)?;
-        let reader = Reader {
-            bucket,
-            users,
-            variables,
-        };
+        let reader = Reader { bucket, users, variables };
         let statements = list.into_iter().map(|json| reader.statement(json));
-        Ok(Self {
-            statements: statements.collect::<Result<_, _>>()?,
-        })
+        Ok(Self { statements: statements.collect::<Result<_, _>>()? })
     }
 
     /// Rejects a condition key that applies to none of its statement's actions. This is separate from [`Self::parse`]
@@ -86,9 +78,7 @@ pub(super) fn statements(text: &str) -> Result<(Vec<Json>, bool), PolicyError> {
     let json: Json = match serde_json::from_str(text) {
         Ok(json @ Json::Map(_)) => json,
         Ok(_) => {
-            return Err(fault(
-                "Policies must be valid JSON and the first byte must be '{'",
-            ));
+            return Err(fault("Policies must be valid JSON and the first byte must be '{'"));
         }
         Err(error) => {
             return Err(fault(format!(
@@ -172,9 +162,7 @@ impl Found {
 fn once<T>(place: &mut Option<T>, value: T, name: &str) -> Result<(), PolicyError> {
     match place.replace(value) {
         None => Ok(()),
-        Some(_) => Err(fault(format!(
-            "Invalid policy syntax: {name} cannot be combined with its negation."
-        ))),
+        Some(_) => Err(fault(format!("Invalid policy syntax: {name} cannot be combined with its negation."))),
     }
 }
 
@@ -195,41 +183,24 @@ impl Reader<'_> {
         let (principals, not) = found.principals.ok_or_else(|| missing("Principal"))?;
         let principals = principal::parse(principals, not, self.users)?;
         if allows && not {
-            return Err(fault(
-                "Invalid policy syntax: Allow with NotPrincipal is not supported.",
-            ));
+            return Err(fault("Invalid policy syntax: Allow with NotPrincipal is not supported."));
         }
         let (actions, not) = found.actions.ok_or_else(|| missing("Action"))?;
-        let actions = Negatable {
-            not,
-            list: actions_of(actions)?,
-        };
+        let actions = Negatable { not, list: actions_of(actions)? };
         let (resources, not) = found.resources.ok_or_else(|| missing("Resource"))?;
-        let resources = Negatable {
-            not,
-            list: self.resources(resources)?,
-        };
+        let resources = Negatable { not, list: self.resources(resources)? };
         let conditions = match found.conditions {
             Some(conditions) => condition::parse(conditions, self.variables, self.users)?,
             None => Vec::new(),
         };
-        let statement = Statement {
-            allows,
-            principals,
-            actions,
-            resources,
-            conditions,
-        };
+        let statement = Statement { allows, principals, actions, resources, conditions };
         self.fits(&statement)?;
         Ok(statement)
     }
 
     fn resources(&self, json: Json) -> Result<Vec<Pattern>, PolicyError> {
         let invalid = || fault("Policy has invalid resource");
-        let syntax = Syntax {
-            wildcards: true,
-            variables: self.variables,
-        };
+        let syntax = Syntax { wildcards: true, variables: self.variables };
         let mut list = Vec::new();
         for text in json.texts().ok_or_else(invalid)? {
             let pattern = Pattern::parse(resource(&text).ok_or_else(invalid)?, syntax)?;
@@ -254,20 +225,11 @@ impl Reader<'_> {
         if statement.actions.not || statement.resources.not {
             return Ok(());
         }
-        let bucket = statement
-            .resources
-            .list
-            .iter()
-            .any(|pattern| self.is_bucket(pattern));
-        let object = statement
-            .resources
-            .list
-            .iter()
-            .any(|pattern| self.is_object(pattern));
+        let bucket = statement.resources.list.iter().any(|pattern| self.is_bucket(pattern));
+        let object = statement.resources.list.iter().any(|pattern| self.is_object(pattern));
         for pattern in &statement.actions.list {
-            let mut named = Action::ALL
-                .iter()
-                .filter(|action| pattern.matches(action.name(), &super::Nothing, true));
+            let mut named =
+                Action::ALL.iter().filter(|action| pattern.matches(action.name(), &super::Nothing, true));
             let applies = named.any(|action| match action.resource_type() {
                 ResourceType::Bucket => bucket,
                 ResourceType::Object => object,
@@ -283,19 +245,12 @@ impl Reader<'_> {
 
 fn actions_of(json: Json) -> Result<Vec<Pattern>, PolicyError> {
     let invalid = || fault("Policy has invalid action");
-    let syntax = Syntax {
-        wildcards: true,
-        variables: false,
-    };
+    let syntax = Syntax { wildcards: true, variables: false };
     let mut list = Vec::new();
     for text in json.texts().ok_or_else(invalid)? {
         let pattern = Pattern::parse(&text, syntax)?;
-        let service = text
-            .split_once(':')
-            .is_some_and(|(service, _)| service.eq_ignore_ascii_case("s3"));
-        let known = Action::ALL
-            .iter()
-            .any(|action| pattern.matches(action.name(), &super::Nothing, true));
+        let service = text.split_once(':').is_some_and(|(service, _)| service.eq_ignore_ascii_case("s3"));
+        let known = Action::ALL.iter().any(|action| pattern.matches(action.name(), &super::Nothing, true));
         if !known || !(service || text == "*") {
             return Err(invalid());
         }

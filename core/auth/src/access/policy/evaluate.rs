@@ -55,9 +55,7 @@ impl Policy {
         resource: &str,
         values: &dyn Values,
     ) -> bool {
-        let said: Vec<_> = Key::acl_headers()
-            .filter(|key| values.get(key).is_some())
-            .collect();
+        let said: Vec<_> = Key::acl_headers().filter(|key| values.get(key).is_some()).collect();
         let speaks_of = |statement: &Statement, key: &Key| {
             let mut conditions = statement.conditions.iter();
             conditions.any(|condition| condition.key == *key)
@@ -79,15 +77,10 @@ impl Statement {
                 Principal::User(id) => who.id == Some(id),
                 Principal::Service => false,
             })
-            && self
-                .resources
-                .includes(|pattern| pattern.matches(resource, values, false))
-            && self
-                .conditions
-                .iter()
-                .all(|condition| match values.is_already_evaluated(&condition.key) {
-                    true => self.allows,
-                    false => condition.holds(values),
-                })
+            && self.resources.includes(|pattern| pattern.matches(resource, values, false))
+            && self.conditions.iter().all(|condition| match values.is_already_evaluated(&condition.key) {
+                true => self.allows,
+                false => condition.holds(values),
+            })
     }
 }

@@ -170,12 +170,7 @@ impl Key {
                 puts || matches!(action, A::PutObjectTagging | A::PutObjectVersionTagging)
             }
             _ if self.is_acl_header() => {
-                let lists = [
-                    A::PutObjectAcl,
-                    A::PutObjectVersionAcl,
-                    A::PutBucketAcl,
-                    A::CreateBucket,
-                ];
+                let lists = [A::PutObjectAcl, A::PutObjectVersionAcl, A::PutBucketAcl, A::CreateBucket];
                 puts || lists.contains(&action)
             }
             "s3:x-amz-storage-class" => puts || matches!(action, A::PutObjectAcl | A::PutObjectVersionAcl),
@@ -206,10 +201,7 @@ mod tests {
         let key = Key::parse("AWS:sourceip").unwrap();
         assert_eq!((key.name, key.tag), ("aws:SourceIp", None));
         let key = Key::parse("s3:existingobjecttag/Team/A").unwrap();
-        assert_eq!(
-            (key.name, key.tag.as_deref()),
-            ("s3:ExistingObjectTag/", Some("Team/A"))
-        );
+        assert_eq!((key.name, key.tag.as_deref()), ("s3:ExistingObjectTag/", Some("Team/A")));
         for unknown in [
             "",
             "s3:",
@@ -230,31 +222,11 @@ mod tests {
             ("s3:x-amz-copy-source", "/photos/a", "photos/a"),
             ("s3:x-amz-copy-source", "photos/a", "photos/a"),
             ("s3:prefix", "/a", "/a"),
-            (
-                "aws:PrincipalArn",
-                "arn:aws:iam::123456789012:user/ana",
-                "arn:aws:iam:::user/ana",
-            ),
-            (
-                "aws:PrincipalArn",
-                "arn:aws:iam::a1:root",
-                "arn:aws:iam:::user/ana",
-            ),
-            (
-                "aws:PrincipalArn",
-                "arn:aws:iam::123456789012:user/a*",
-                "arn:aws:iam:::user/a*",
-            ),
-            (
-                "aws:PrincipalArn",
-                "arn:aws:iam::*:user/ana",
-                "arn:aws:iam::*:user/ana",
-            ),
-            (
-                "aws:PrincipalArn",
-                "arn:aws:iam:::user/${aws:username}",
-                "arn:aws:iam:::user/${aws:username}",
-            ),
+            ("aws:PrincipalArn", "arn:aws:iam::123456789012:user/ana", "arn:aws:iam:::user/ana"),
+            ("aws:PrincipalArn", "arn:aws:iam::a1:root", "arn:aws:iam:::user/ana"),
+            ("aws:PrincipalArn", "arn:aws:iam::123456789012:user/a*", "arn:aws:iam:::user/a*"),
+            ("aws:PrincipalArn", "arn:aws:iam::*:user/ana", "arn:aws:iam::*:user/ana"),
+            ("aws:PrincipalArn", "arn:aws:iam:::user/${aws:username}", "arn:aws:iam:::user/${aws:username}"),
             ("aws:PrincipalArn", "ana", "ana"),
         ] {
             assert_eq!(Key::parse(key).unwrap().plain(operand, &users), plain, "{key}");
@@ -267,19 +239,11 @@ mod tests {
         for (key, has, lacks) in [
             ("s3:prefix", A::ListBucketVersions, A::ListBucketMultipartUploads),
             ("s3:VersionId", A::GetObjectVersionAcl, A::GetObjectAcl),
-            (
-                "s3:ExistingObjectTag/a",
-                A::DeleteObjectVersionTagging,
-                A::DeleteObject,
-            ),
+            ("s3:ExistingObjectTag/a", A::DeleteObjectVersionTagging, A::DeleteObject),
             ("s3:RequestObjectTag/a", A::PutObjectTagging, A::GetObject),
             ("s3:x-amz-acl", A::PutBucketAcl, A::GetObject),
             ("s3:x-amz-server-side-encryption", A::PutObject, A::DeleteObject),
-            (
-                "s3:object-lock-mode",
-                A::PutObjectRetention,
-                A::PutObjectLegalHold,
-            ),
+            ("s3:object-lock-mode", A::PutObjectRetention, A::PutObjectLegalHold),
             ("s3:if-match", A::DeleteObject, A::DeleteObjectVersion),
             ("s3:if-none-match", A::PutObject, A::DeleteObject),
         ] {

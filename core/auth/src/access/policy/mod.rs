@@ -82,8 +82,7 @@ impl<T> Negatable<T> {
 
 impl Statement {
     fn names(&self, action: Action) -> bool {
-        self.actions
-            .includes(|pattern| pattern.matches(action.name(), &Nothing, true))
+        self.actions.includes(|pattern| pattern.matches(action.name(), &Nothing, true))
     }
 }
 
@@ -109,11 +108,7 @@ pub(crate) mod testing {
         pub(crate) fn of(pairs: &[(&str, &str)]) -> Self {
             let mut table = Self::default();
             for (key, value) in pairs {
-                table
-                    .0
-                    .entry((*key).to_owned())
-                    .or_default()
-                    .push((*value).to_owned());
+                table.0.entry((*key).to_owned()).or_default().push((*value).to_owned());
             }
             table
         }

@@ -66,13 +66,7 @@ pub(super) enum Operand {
 
 /// The prefixes of operator names, such as `String` in `StringEquals`.
 const KINDS: &[(&str, Kind)] = &[
-    (
-        "String",
-        Kind::Text {
-            ignore_case: false,
-            like: false,
-        },
-    ),
+    ("String", Kind::Text { ignore_case: false, like: false }),
     ("Numeric", Kind::Number),
     ("Date", Kind::Date),
     ("Arn", Kind::Arn),
@@ -81,13 +75,7 @@ const KINDS: &[(&str, Kind)] = &[
 impl Operator {
     /// Parses the name that S3 uses.
     pub(super) fn parse(name: &str) -> Option<Self> {
-        let plain = |kind, negated| {
-            Some(Self {
-                kind,
-                order: Order::Equal,
-                negated,
-            })
-        };
+        let plain = |kind, negated| Some(Self { kind, order: Order::Equal, negated });
         match name {
             "Bool" => return plain(Kind::Bool, false),
             "Null" => return plain(Kind::Null, false),
@@ -120,11 +108,7 @@ impl Operator {
             "Like" => (false, true),
             _ => return None,
         };
-        Some(Self {
-            kind: Kind::Text { ignore_case, like },
-            order: Order::Equal,
-            negated,
-        })
+        Some(Self { kind: Kind::Text { ignore_case, like }, order: Order::Equal, negated })
     }
 
     fn ordered(kind: Kind, rest: &str) -> Option<Self> {
@@ -136,11 +120,7 @@ impl Operator {
             "GreaterThanEquals" => Order::GreaterOrEqual,
             _ => return None,
         };
-        Some(Self {
-            kind,
-            order,
-            negated: rest == "NotEquals",
-        })
+        Some(Self { kind, order, negated: rest == "NotEquals" })
     }
 
     /// Whether it only tests that the key exists.
@@ -150,29 +130,17 @@ impl Operator {
 
     /// A value that it can compare with.
     pub(super) fn operand(self, text: &str, variables: bool) -> Result<Operand, PolicyError> {
-        let wrong = || {
-            fault(format!(
-                "The condition value {text:?} is invalid for its operator."
-            ))
-        };
+        let wrong = || fault(format!("The condition value {text:?} is invalid for its operator."));
         let pattern = |text: &str, wildcards| Pattern::parse(text, Syntax { wildcards, variables });
         Ok(match self.kind {
             Kind::Text { like, .. } => Operand::Text(pattern(text, like)?),
             Kind::Arn => {
                 let parts = arn(text).ok_or_else(wrong)?;
-                Operand::Arn(
-                    parts
-                        .iter()
-                        .map(|part| pattern(part, true))
-                        .collect::<Result<_, _>>()?,
-                )
+                Operand::Arn(parts.iter().map(|part| pattern(part, true)).collect::<Result<_, _>>()?)
             }
-            Kind::Number => Operand::Number(
-                text.parse()
-                    .ok()
-                    .filter(|n: &f64| n.is_finite())
-                    .ok_or_else(wrong)?,
-            ),
+            Kind::Number => {
+                Operand::Number(text.parse().ok().filter(|n: &f64| n.is_finite()).ok_or_else(wrong)?)
+            }
             Kind::Date => Operand::Date(moment(text).ok_or_else(wrong)?),
             Kind::Bool | Kind::Null => Operand::Bool(truth(text).ok_or_else(wrong)?),
             Kind::Binary => Operand::Binary(BASE64.decode(text).map_err(|_| wrong())?),
@@ -183,13 +151,7 @@ impl Operator {
     /// Whether a value of the request compares so with a value of the policy, before negation. A value that
     /// is not of the operator's kind does not.
     pub(super) fn compares(self, found: &str, operand: &Operand, values: &dyn Values) -> bool {
-        let ignore_case = matches!(
-            self.kind,
-            Kind::Text {
-                ignore_case: true,
-                ..
-            }
-        );
+        let ignore_case = matches!(self.kind, Kind::Text { ignore_case: true, .. });
         match operand {
             Operand::Text(pattern) => pattern.matches(found, values, ignore_case),
             Operand::Arn(patterns) => arn(found).is_some_and(|parts| {

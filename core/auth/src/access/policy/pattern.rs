@@ -143,13 +143,9 @@ fn variable(text: &str) -> Result<Piece, PolicyError> {
     let (name, default) = match text.split_once(',') {
         Some((name, default)) => {
             let default = default.trim();
-            let quoted = default
-                .strip_prefix('\'')
-                .and_then(|default| default.strip_suffix('\''));
+            let quoted = default.strip_prefix('\'').and_then(|default| default.strip_suffix('\''));
             let Some(default) = quoted else {
-                return Err(fault(format!(
-                    "The default of the policy variable {text:?} is not quoted."
-                )));
+                return Err(fault(format!("The default of the policy variable {text:?} is not quoted.")));
             };
             (name.trim(), Some(default.to_owned()))
         }
@@ -193,16 +189,11 @@ mod tests {
     use super::*;
     use crate::access::policy::testing::Table;
 
-    const ALL: Syntax = Syntax {
-        wildcards: true,
-        variables: true,
-    };
+    const ALL: Syntax = Syntax { wildcards: true, variables: true };
 
     fn matches(pattern: &str, text: &str) -> bool {
         let values = Table::of(&[("aws:username", "an*a"), ("s3:prefix", "home")]);
-        Pattern::parse(pattern, ALL)
-            .unwrap()
-            .matches(text, &values, false)
+        Pattern::parse(pattern, ALL).unwrap().matches(text, &values, false)
     }
 
     #[test]
@@ -236,10 +227,7 @@ mod tests {
         let hard = "*a".repeat(200);
         assert!(!matches(&hard, &"b".repeat(1000)));
         assert!(Pattern::parse("${a", ALL).is_err() && Pattern::parse("${made:up}", ALL).is_err());
-        let old = Syntax {
-            variables: false,
-            ..ALL
-        };
+        let old = Syntax { variables: false, ..ALL };
         assert!(Pattern::parse("${a", old).is_ok());
     }
 

@@ -39,9 +39,7 @@ pub(super) fn parse(element: Json, not: bool, users: &Users) -> Result<Negatable
         _ => return Err(invalid()),
     }
     if not && list.contains(&Principal::Everyone) {
-        return Err(fault(
-            "Invalid principal in policy: NotPrincipal cannot be a wildcard",
-        ));
+        return Err(fault("Invalid principal in policy: NotPrincipal cannot be a wildcard"));
     }
     Ok(Negatable { not, list })
 }

@@ -11,11 +11,7 @@ use std::sync::{Arc, LazyLock};
 
 /// The name, description and allowed actions of each built-in role.
 pub const BUILT_IN_ROLES: [(&str, &str, &[&str]); 4] = [
-    (
-        "admin",
-        "Everything in the tenant; in main, also the cluster",
-        &["*"],
-    ),
+    ("admin", "Everything in the tenant; in main, also the cluster", &["*"]),
     (
         "operator",
         "Monitors and maintains the cluster, without access to data or credentials",
@@ -107,10 +103,7 @@ impl RolePolicy {
     fn parse_json(text: &str) -> Result<Self, PolicyError> {
         let (list, variables) = statements(text)?;
         let statements = list.into_iter().map(|json| Statement::parse(json, variables));
-        Ok(Self {
-            text: text.to_owned(),
-            statements: statements.collect::<Result<_, _>>()?,
-        })
+        Ok(Self { text: text.to_owned(), statements: statements.collect::<Result<_, _>>()? })
     }
 
     /// A policy from the log. If this release cannot parse it, it denies everything.
@@ -126,10 +119,7 @@ impl RolePolicy {
         static POLICIES: LazyLock<[Arc<RolePolicy>; 4]> = LazyLock::new(|| {
             BUILT_IN_ROLES.map(|(_, _, actions)| Arc::new(RolePolicy::of_actions("Allow", actions)))
         });
-        BUILT_IN_ROLES
-            .iter()
-            .position(|(role, ..)| *role == name)
-            .map(|index| POLICIES[index].clone())
+        BUILT_IN_ROLES.iter().position(|(role, ..)| *role == name).map(|index| POLICIES[index].clone())
     }
 
     fn of_actions(effect: &str, actions: &[&str]) -> Self {
@@ -151,26 +141,17 @@ impl RolePolicy {
     /// The first action that matches neither an action of S3 nor one of `known`.
     pub fn unknown_action(&self, known: &[String]) -> Option<&str> {
         let is_known = |(_, pattern): &&(String, Pattern)| {
-            let mut names = Action::ALL
-                .iter()
-                .map(|action| action.name())
-                .chain(known.iter().map(String::as_str));
+            let mut names =
+                Action::ALL.iter().map(|action| action.name()).chain(known.iter().map(String::as_str));
             names.any(|name| pattern.matches(name, &Nothing, true))
         };
-        let mut actions = self
-            .statements
-            .iter()
-            .flat_map(|statement| &statement.actions.list);
-        actions
-            .find(|action| !is_known(action))
-            .map(|(text, _)| text.as_str())
+        let mut actions = self.statements.iter().flat_map(|statement| &statement.actions.list);
+        actions.find(|action| !is_known(action)).map(|(text, _)| text.as_str())
     }
 
     /// Whether any statement allows an action of a module, on whichever resource.
     pub(crate) fn mentions(&self, action: &str) -> bool {
-        self.statements
-            .iter()
-            .any(|statement| statement.allows && names(&statement.actions, action))
+        self.statements.iter().any(|statement| statement.allows && names(&statement.actions, action))
     }
 
     pub(crate) fn has_denials(&self) -> bool {
@@ -181,9 +162,7 @@ impl RolePolicy {
     pub(crate) fn splits(&self, action: Action, prefix: &str, values: &dyn Values) -> bool {
         self.statements.iter().any(|statement| {
             let mut patterns = statement.resources.list.iter().flatten();
-            statement
-                .actions
-                .includes(|(_, pattern)| pattern.matches(action.name(), values, true))
+            statement.actions.includes(|(_, pattern)| pattern.matches(action.name(), values, true))
                 && patterns.any(|pattern| pattern.splits(prefix, values))
                 && (!statement.allows || statement.applies(Ok(action), prefix, (values, true)))
         })
@@ -199,14 +178,10 @@ impl RolePolicy {
     ) -> (Decision, usize) {
         let applies = |statement: &Statement| statement.applies(action, arn, values);
         let first = |allows| {
-            self.statements
-                .iter()
-                .position(|statement| statement.allows == allows && applies(statement))
+            self.statements.iter().position(|statement| statement.allows == allows && applies(statement))
         };
         let denied = first(false).map(|index| (Decision::Deny, index));
-        denied
-            .or_else(|| Some((Decision::Allow, first(true)?)))
-            .unwrap_or((Decision::NotApplicable, 0))
+        denied.or_else(|| Some((Decision::Allow, first(true)?))).unwrap_or((Decision::NotApplicable, 0))
     }
 }
 
@@ -214,51 +189,32 @@ impl Statement {
     fn parse(json: Json, variables: bool) -> Result<Self, PolicyError> {
         let found = Found::of(json)?;
         if found.principals.is_some() {
-            return Err(fault(
-                "A role's policy has no Principal: it applies to the users who have the role",
-            ));
+            return Err(fault("A role's policy has no Principal: it applies to the users who have the role"));
         }
         let missing = |name: &str| fault(format!("Missing required field {name}"));
         let texts = |name, field: Option<(Json, bool)>| {
             let (json, not) = field.ok_or_else(|| missing(name))?;
-            let list = json
-                .texts()
-                .ok_or_else(|| fault(format!("{name} must be a string or a list of strings")))?;
+            let list =
+                json.texts().ok_or_else(|| fault(format!("{name} must be a string or a list of strings")))?;
             Ok::<_, PolicyError>((list.into_iter(), not))
         };
         let (list, not) = texts("Action", found.actions)?;
         let action = |text: String| {
-            Ok((
-                text.clone(),
-                Pattern::parse(
-                    &text,
-                    Syntax {
-                        wildcards: true,
-                        variables: false,
-                    },
-                )?,
-            ))
+            Ok((text.clone(), Pattern::parse(&text, Syntax { wildcards: true, variables: false })?))
         };
-        let actions = Negatable {
-            not,
-            list: list.map(action).collect::<Result<_, PolicyError>>()?,
-        };
+        let actions = Negatable { not, list: list.map(action).collect::<Result<_, PolicyError>>()? };
         let (list, not) = texts("Resource", found.resources)?;
-        let resources = Negatable {
-            not,
-            list: list
-                .map(|text| resource(&text, variables))
-                .collect::<Result<_, _>>()?,
-        };
+        let resources =
+            Negatable { not, list: list.map(|text| resource(&text, variables)).collect::<Result<_, _>>()? };
         let included = Action::ALL.iter().filter(|action| names(&actions, action.name()));
         Ok(Self {
             allows: found.allows.ok_or_else(|| missing("Effect"))?,
             s3_actions: included.fold(0, |bits, action| bits | 1 << *action as u32),
             actions,
             resources,
-            conditions: found.conditions.map_or(Ok(Vec::new()), |json| {
-                condition::parse(json, variables, &Users::default())
-            })?,
+            conditions: found
+                .conditions
+                .map_or(Ok(Vec::new()), |json| condition::parse(json, variables, &Users::default()))?,
         })
     }
 
@@ -279,9 +235,7 @@ impl Statement {
         };
         named
             && self.resources.includes(|pattern| {
-                pattern
-                    .as_ref()
-                    .is_none_or(|pattern| pattern.matches(arn, values, false))
+                pattern.as_ref().is_none_or(|pattern| pattern.matches(arn, values, false))
             })
             && self.conditions.iter().all(holds)
     }
@@ -292,19 +246,12 @@ fn names(actions: &Negatable<(String, Pattern)>, name: &str) -> bool {
 }
 
 fn resource(text: &str, variables: bool) -> Result<Option<Pattern>, PolicyError> {
-    let of_module = text
-        .strip_prefix("arn:stead:")
-        .is_some_and(|rest| rest.contains(":::"));
+    let of_module = text.strip_prefix("arn:stead:").is_some_and(|rest| rest.contains(":::"));
     match text {
         "*" => Ok(None),
-        _ if of_module || text.starts_with("arn:aws:s3:::") => Pattern::parse(
-            text,
-            Syntax {
-                wildcards: true,
-                variables,
-            },
-        )
-        .map(Some),
+        _ if of_module || text.starts_with("arn:aws:s3:::") => {
+            Pattern::parse(text, Syntax { wildcards: true, variables }).map(Some)
+        }
         _ => Err(fault(format!(
             "Invalid resource {text:?}: use *, arn:aws:s3:::BUCKET[/KEY] or arn:stead:SERVICE:::NAME"
         ))),
@@ -317,9 +264,7 @@ mod tests {
     use crate::access::policy::testing::Table;
 
     fn policy(statement: &str) -> Result<RolePolicy, PolicyError> {
-        RolePolicy::parse(&format!(
-            r#"{{"Version": "2012-10-17", "Statement": [{statement}]}}"#
-        ))
+        RolePolicy::parse(&format!(r#"{{"Version": "2012-10-17", "Statement": [{statement}]}}"#))
     }
 
     #[test]
@@ -330,37 +275,13 @@ mod tests {
         );
         let (policy, values) = (policy.unwrap(), Table::of(&[("aws:username", "ana")]));
         for (action, arn, expected) in [
-            (
-                Ok(Action::GetObject),
-                "arn:aws:s3:::home/ana/a",
-                (Decision::Allow, 0),
-            ),
-            (
-                Ok(Action::GetObject),
-                "arn:aws:s3:::home/ben/a",
-                (Decision::NotApplicable, 0),
-            ),
-            (
-                Ok(Action::DeleteObject),
-                "arn:aws:s3:::home/ana/a",
-                (Decision::Deny, 1),
-            ),
-            (
-                Err("databases:Read"),
-                "arn:stead:databases:::app-1",
-                (Decision::Allow, 0),
-            ),
-            (
-                Err("databases:Write"),
-                "arn:stead:databases:::app-1",
-                (Decision::NotApplicable, 0),
-            ),
+            (Ok(Action::GetObject), "arn:aws:s3:::home/ana/a", (Decision::Allow, 0)),
+            (Ok(Action::GetObject), "arn:aws:s3:::home/ben/a", (Decision::NotApplicable, 0)),
+            (Ok(Action::DeleteObject), "arn:aws:s3:::home/ana/a", (Decision::Deny, 1)),
+            (Err("databases:Read"), "arn:stead:databases:::app-1", (Decision::Allow, 0)),
+            (Err("databases:Write"), "arn:stead:databases:::app-1", (Decision::NotApplicable, 0)),
         ] {
-            assert_eq!(
-                policy.evaluate(action, arn, (&values, true)),
-                expected,
-                "{action:?} {arn}"
-            );
+            assert_eq!(policy.evaluate(action, arn, (&values, true)), expected, "{action:?} {arn}");
         }
     }
 
@@ -375,9 +296,6 @@ mod tests {
         let typo =
             policy(r#"{"Effect": "Deny", "Action": ["kv:Get", "locks:*", "locks:Wirte"], "Resource": "*"}"#)
                 .unwrap();
-        assert_eq!(
-            typo.unknown_action(&["locks:Write".into(), "kv:Get".into()]),
-            Some("locks:Wirte")
-        );
+        assert_eq!(typo.unknown_action(&["locks:Write".into(), "kv:Get".into()]), Some("locks:Wirte"));
     }
 }

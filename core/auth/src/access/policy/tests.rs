@@ -65,27 +65,12 @@ fn what_a_statement_must_not_say_is_refused() {
         (r#""Principal":"*""#, r#""Principal":"ana""#),
         (r#""Principal":"*""#, r#""Principal":{}"#),
         (r#""Principal":"*""#, r#""Principal":{"AWS":[]}"#),
-        (
-            r#""Principal":"*""#,
-            r#""Principal":{"AWS":"arn:aws:iam:::user/eve"}"#,
-        ),
-        (
-            r#""Principal":"*""#,
-            r#""Principal":{"AWS":"arn:aws:iam::123456789012:root"}"#,
-        ),
-        (
-            r#""Principal":"*""#,
-            r#""Principal":{"AWS":"arn:aws:iam:::role/ana"}"#,
-        ),
-        (
-            r#""Principal":"*""#,
-            r#""Principal":{"Service":"logging.example.org"}"#,
-        ),
+        (r#""Principal":"*""#, r#""Principal":{"AWS":"arn:aws:iam:::user/eve"}"#),
+        (r#""Principal":"*""#, r#""Principal":{"AWS":"arn:aws:iam::123456789012:root"}"#),
+        (r#""Principal":"*""#, r#""Principal":{"AWS":"arn:aws:iam:::role/ana"}"#),
+        (r#""Principal":"*""#, r#""Principal":{"Service":"logging.example.org"}"#),
         (r#""Principal":"*""#, r#""Principal":{"CanonicalUser":"ana"}"#),
-        (
-            r#""Principal":"*""#,
-            r#""Principal":"*","NotPrincipal":{"AWS":"ana"}"#,
-        ),
+        (r#""Principal":"*""#, r#""Principal":"*","NotPrincipal":{"AWS":"ana"}"#),
         (r#""Principal":"*""#, r#""NotPrincipal":{"AWS":"ana"}"#),
         ("s3:GetObject", "s3:GetObjekt"),
         ("s3:GetObject", "s3:Novel*"),
@@ -105,50 +90,17 @@ fn what_a_statement_must_not_say_is_refused() {
         (r#"photos/*""#, r#"photos/*","Extra":1"#),
         (r#"photos/*""#, r#"photos/*","Condition":[]"#),
         (r#"photos/*""#, r#"photos/*","Condition":{"StringEquals":{}}"#),
-        (
-            r#"photos/*""#,
-            r#"photos/*","Condition":{"StringMatches":{"s3:prefix":"a"}}"#,
-        ),
-        (
-            r#"photos/*""#,
-            r#"photos/*","Condition":{"ForSomeValue:StringEquals":{"s3:prefix":"a"}}"#,
-        ),
-        (
-            r#"photos/*""#,
-            r#"photos/*","Condition":{"NullIfExists":{"s3:prefix":"true"}}"#,
-        ),
-        (
-            r#"photos/*""#,
-            r#"photos/*","Condition":{"StringEquals":{"s3:made-up":"a"}}"#,
-        ),
-        (
-            r#"photos/*""#,
-            r#"photos/*","Condition":{"StringEquals":{"s3:prefix":{}}}"#,
-        ),
-        (
-            r#"photos/*""#,
-            r#"photos/*","Condition":{"NumericEquals":{"s3:max-keys":"ten"}}"#,
-        ),
-        (
-            r#"photos/*""#,
-            r#"photos/*","Condition":{"IpAddress":{"aws:SourceIp":"1.2.3.4/64"}}"#,
-        ),
-        (
-            r#"photos/*""#,
-            r#"photos/*","Condition":{"Bool":{"aws:SecureTransport":"perhaps"}}"#,
-        ),
-        (
-            r#"photos/*""#,
-            r#"photos/*","Condition":{"DateLessThan":{"aws:CurrentTime":"soon"}}"#,
-        ),
-        (
-            r#"photos/*""#,
-            r#"photos/*","Condition":{"ArnLike":{"aws:PrincipalArn":"ana"}}"#,
-        ),
-        (
-            r#"photos/*""#,
-            r#"photos/*","Condition":{"BinaryEquals":{"s3:prefix":"%"}}"#,
-        ),
+        (r#"photos/*""#, r#"photos/*","Condition":{"StringMatches":{"s3:prefix":"a"}}"#),
+        (r#"photos/*""#, r#"photos/*","Condition":{"ForSomeValue:StringEquals":{"s3:prefix":"a"}}"#),
+        (r#"photos/*""#, r#"photos/*","Condition":{"NullIfExists":{"s3:prefix":"true"}}"#),
+        (r#"photos/*""#, r#"photos/*","Condition":{"StringEquals":{"s3:made-up":"a"}}"#),
+        (r#"photos/*""#, r#"photos/*","Condition":{"StringEquals":{"s3:prefix":{}}}"#),
+        (r#"photos/*""#, r#"photos/*","Condition":{"NumericEquals":{"s3:max-keys":"ten"}}"#),
+        (r#"photos/*""#, r#"photos/*","Condition":{"IpAddress":{"aws:SourceIp":"1.2.3.4/64"}}"#),
+        (r#"photos/*""#, r#"photos/*","Condition":{"Bool":{"aws:SecureTransport":"perhaps"}}"#),
+        (r#"photos/*""#, r#"photos/*","Condition":{"DateLessThan":{"aws:CurrentTime":"soon"}}"#),
+        (r#"photos/*""#, r#"photos/*","Condition":{"ArnLike":{"aws:PrincipalArn":"ana"}}"#),
+        (r#"photos/*""#, r#"photos/*","Condition":{"BinaryEquals":{"s3:prefix":"%"}}"#),
     ] {
         assert!(READ.contains(from), "{from}");
         let document = one(&READ.replacen(from, to, 1));
@@ -162,16 +114,8 @@ fn principals() {
     for (principal, ana, nobody) in [
         (r#""Principal":"*""#, true, true),
         (r#""Principal":{"AWS":"*"}"#, true, true),
-        (
-            r#""Principal":{"AWS":["arn:aws:iam:::user/ben","arn:aws:iam:::user/ana"]}"#,
-            true,
-            false,
-        ),
-        (
-            r#""Principal":{"AWS":"arn:aws:iam::123456789012:user/division/ana"}"#,
-            true,
-            false,
-        ),
+        (r#""Principal":{"AWS":["arn:aws:iam:::user/ben","arn:aws:iam:::user/ana"]}"#, true, false),
+        (r#""Principal":{"AWS":"arn:aws:iam::123456789012:user/division/ana"}"#, true, false),
         (r#""Principal":{"AWS":"arn:aws:iam::a1:root"}"#, true, false),
         (r#""Principal":{"AWS":"arn:aws:iam::ana:root"}"#, true, false),
         (r#""Principal":{"AWS":"a1"}"#, true, false),
@@ -193,9 +137,7 @@ fn principals() {
 #[test]
 fn actions_and_resources() {
     let statement = |action: &str, resource: &str| {
-        one(&format!(
-            r#"{{"Effect":"Allow","Principal":"*",{action},{resource}}}"#
-        ))
+        one(&format!(r#"{{"Effect":"Allow","Principal":"*",{action},{resource}}}"#))
     };
     let get = r#""Action":"S3:getobject""#;
     let all = r#""Action":["s3:ListBucket","s3:Get*"]"#;
@@ -227,45 +169,25 @@ fn actions_and_resources() {
         (get, other, Action::GetObject, "photos/private/x", false),
     ] {
         let verdict = evaluate(&statement(action, resource), Some(ANA), asked, on, &ana);
-        assert_eq!(
-            verdict == Decision::Allow,
-            allowed,
-            "{action} {resource} {asked:?} {on}"
-        );
+        assert_eq!(verdict == Decision::Allow, allowed, "{action} {resource} {asked:?} {on}");
     }
     let nobody = evaluate(&statement(get, own), None, Action::GetObject, "photos//x", &[]);
-    assert_eq!(
-        nobody,
-        Decision::NotApplicable,
-        "a variable without a value is nothing"
-    );
+    assert_eq!(nobody, Decision::NotApplicable, "a variable without a value is nothing");
 }
 
 #[test]
 fn an_explicit_deny_wins() {
     let deny = r#"{"Sid":"no","Effect":"Deny","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::photos/x"}"#;
     for document in [one(&format!("{READ},{deny}")), one(&format!("{deny},{READ}"))] {
-        assert_eq!(
-            evaluate(&document, None, Action::GetObject, "photos/x", &[]),
-            Decision::Deny
-        );
-        assert_eq!(
-            evaluate(&document, None, Action::GetObject, "photos/y", &[]),
-            Decision::Allow
-        );
-        assert_eq!(
-            evaluate(&document, None, Action::PutObject, "photos/y", &[]),
-            Decision::NotApplicable
-        );
+        assert_eq!(evaluate(&document, None, Action::GetObject, "photos/x", &[]), Decision::Deny);
+        assert_eq!(evaluate(&document, None, Action::GetObject, "photos/y", &[]), Decision::Allow);
+        assert_eq!(evaluate(&document, None, Action::PutObject, "photos/y", &[]), Decision::NotApplicable);
     }
 }
 
 /// Whether a condition holds for these values.
 fn holds(condition: &str, values: &[(&str, &str)]) -> bool {
-    let document = one(&READ.replace(
-        r#"photos/*""#,
-        &format!(r#"photos/*","Condition":{{{condition}}}"#),
-    ));
+    let document = one(&READ.replace(r#"photos/*""#, &format!(r#"photos/*","Condition":{{{condition}}}"#)));
     evaluate(&document, None, Action::GetObject, "photos/a", values) == Decision::Allow
 }
 
@@ -288,35 +210,15 @@ fn conditions_on_one_value() {
         (r#""NumericGreaterThan":{"s3:prefix":"9.5"}"#, "10", true),
         (r#""NumericEquals":{"s3:prefix":"10"}"#, "ten", false),
         (r#""NumericNotEquals":{"s3:prefix":"10"}"#, "11", true),
-        (
-            r#""DateGreaterThan":{"s3:prefix":"2026-01-01T00:00:00Z"}"#,
-            "2026-01-02",
-            true,
-        ),
-        (
-            r#""DateLessThanEquals":{"s3:prefix":"2026-01-01"}"#,
-            "2026-01-02",
-            false,
-        ),
+        (r#""DateGreaterThan":{"s3:prefix":"2026-01-01T00:00:00Z"}"#, "2026-01-02", true),
+        (r#""DateLessThanEquals":{"s3:prefix":"2026-01-01"}"#, "2026-01-02", false),
         (r#""Bool":{"s3:prefix":false}"#, "false", true),
         (r#""Bool":{"s3:prefix":"true"}"#, "false", false),
         (r#""IpAddress":{"s3:prefix":"10.0.0.0/8"}"#, "10.1.2.3", true),
         (r#""NotIpAddress":{"s3:prefix":"10.0.0.0/8"}"#, "10.1.2.3", false),
-        (
-            r#""ArnLike":{"s3:prefix":"arn:aws:iam::*:user/a*"}"#,
-            "arn:aws:iam:::user/ana",
-            true,
-        ),
-        (
-            r#""ArnEquals":{"s3:prefix":"arn:aws:iam::*:user/a*"}"#,
-            "arn:aws:iam:::user/ben",
-            false,
-        ),
-        (
-            r#""ArnLike":{"s3:prefix":"arn:*:iam::x:user/a"}"#,
-            "arn:aws:s3:::iam::x:user/a",
-            false,
-        ),
+        (r#""ArnLike":{"s3:prefix":"arn:aws:iam::*:user/a*"}"#, "arn:aws:iam:::user/ana", true),
+        (r#""ArnEquals":{"s3:prefix":"arn:aws:iam::*:user/a*"}"#, "arn:aws:iam:::user/ben", false),
+        (r#""ArnLike":{"s3:prefix":"arn:*:iam::x:user/a"}"#, "arn:aws:s3:::iam::x:user/a", false),
         (r#""BinaryEquals":{"s3:prefix":"QQ=="}"#, "QQ==", true),
         (r#""Null":{"s3:prefix":"false"}"#, "a", true),
         (r#""Null":{"s3:prefix":"true"}"#, "a", false),
@@ -337,18 +239,9 @@ fn conditions_on_no_value() {
         (r#""StringEqualsIfExists":{"s3:prefix":"a"}"#, true),
         (r#""Null":{"s3:prefix":true}"#, true),
         (r#""Null":{"s3:prefix":"false"}"#, false),
-        (
-            r#""ForAllValues:StringEquals":{"s3:RequestObjectTagKeys":["a"]}"#,
-            true,
-        ),
-        (
-            r#""ForAnyValue:StringEquals":{"s3:RequestObjectTagKeys":["a"]}"#,
-            false,
-        ),
-        (
-            r#""ForAnyValue:StringNotEquals":{"s3:RequestObjectTagKeys":["a"]}"#,
-            false,
-        ),
+        (r#""ForAllValues:StringEquals":{"s3:RequestObjectTagKeys":["a"]}"#, true),
+        (r#""ForAnyValue:StringEquals":{"s3:RequestObjectTagKeys":["a"]}"#, false),
+        (r#""ForAnyValue:StringNotEquals":{"s3:RequestObjectTagKeys":["a"]}"#, false),
     ] {
         assert_eq!(holds(condition, &[]), expected, "{condition}");
     }
@@ -359,50 +252,25 @@ fn conditions_on_several_values_and_several_keys() {
     const KEYS: &str = "s3:RequestObjectTagKeys";
     let two = [(KEYS, "a"), (KEYS, "b")];
     for (condition, expected) in [
-        (
-            r#""ForAllValues:StringEquals":{"s3:RequestObjectTagKeys":["a"]}"#,
-            false,
-        ),
-        (
-            r#""ForAllValues:StringEquals":{"s3:RequestObjectTagKeys":["a","b","c"]}"#,
-            true,
-        ),
-        (
-            r#""ForAnyValue:StringEquals":{"s3:RequestObjectTagKeys":["b","c"]}"#,
-            true,
-        ),
-        (
-            r#""ForAnyValue:StringEquals":{"s3:RequestObjectTagKeys":["c"]}"#,
-            false,
-        ),
-        (
-            r#""ForAllValues:StringNotEquals":{"s3:RequestObjectTagKeys":["a"]}"#,
-            false,
-        ),
-        (
-            r#""ForAnyValue:StringNotEquals":{"s3:RequestObjectTagKeys":["a"]}"#,
-            true,
-        ),
+        (r#""ForAllValues:StringEquals":{"s3:RequestObjectTagKeys":["a"]}"#, false),
+        (r#""ForAllValues:StringEquals":{"s3:RequestObjectTagKeys":["a","b","c"]}"#, true),
+        (r#""ForAnyValue:StringEquals":{"s3:RequestObjectTagKeys":["b","c"]}"#, true),
+        (r#""ForAnyValue:StringEquals":{"s3:RequestObjectTagKeys":["c"]}"#, false),
+        (r#""ForAllValues:StringNotEquals":{"s3:RequestObjectTagKeys":["a"]}"#, false),
+        (r#""ForAnyValue:StringNotEquals":{"s3:RequestObjectTagKeys":["a"]}"#, true),
         (r#""StringNotEquals":{"s3:RequestObjectTagKeys":["a"]}"#, false),
     ] {
         assert_eq!(holds(condition, &two), expected, "{condition}");
     }
     let both = r#""StringEquals":{"s3:prefix":"a","s3:delimiter":"/"},"Bool":{"aws:SecureTransport":"true"}"#;
-    let all = [
-        ("s3:prefix", "a"),
-        ("s3:delimiter", "/"),
-        ("aws:SecureTransport", "true"),
-    ];
+    let all = [("s3:prefix", "a"), ("s3:delimiter", "/"), ("aws:SecureTransport", "true")];
     assert!(holds(both, &all) && !holds(both, &all[..2]) && !holds(both, &all[1..]));
     let own = r#""StringEquals":{"s3:prefix":"home/${aws:username}"}"#;
     assert!(holds(own, &[("s3:prefix", "home/ana"), ("aws:username", "ana")]));
     assert!(!holds(own, &[("s3:prefix", "home/${aws:username}")]));
     let tags = r#""StringEquals":{"s3:ExistingObjectTag/Team":"red"}"#;
     assert!(holds(tags, &[("s3:ExistingObjectTag/Team", "red")]));
-    assert!(
-        !holds(tags, &[("s3:ExistingObjectTag/team", "red")]),
-        "tags have their case"
-    );
+    assert!(!holds(tags, &[("s3:ExistingObjectTag/team", "red")]), "tags have their case");
 }
 
 #[test]
@@ -410,13 +278,7 @@ fn without_the_newer_version_there_are_no_variables() {
     let document = READ.replace("photos/*", "photos/${aws:username}");
     let judged = |version: &str| {
         let document = format!(r#"{{{version}"Statement":{document}}}"#);
-        evaluate(
-            &document,
-            None,
-            Action::GetObject,
-            "photos/${aws:username}",
-            &[("aws:username", "ana")],
-        )
+        evaluate(&document, None, Action::GetObject, "photos/${aws:username}", &[("aws:username", "ana")])
     };
     assert_eq!(judged(""), Decision::Allow);
     assert_eq!(judged(r#""Version":"2008-10-17","#), Decision::Allow);
@@ -426,10 +288,7 @@ fn without_the_newer_version_there_are_no_variables() {
 #[test]
 fn what_is_public() {
     let with = |condition: &str| {
-        one(&READ.replace(
-            r#"photos/*""#,
-            &format!(r#"photos/*","Condition":{{{condition}}}"#),
-        ))
+        one(&READ.replace(r#"photos/*""#, &format!(r#"photos/*","Condition":{{{condition}}}"#)))
     };
     let ana = READ.replace(r#""*""#, r#"{"AWS":"ana"}"#);
     for (document, public) in [
@@ -439,15 +298,9 @@ fn what_is_public() {
         (one(&ana), false),
         (one(&format!("{ana},{READ}")), true),
         (with(r#""IpAddress":{"aws:SourceIp":"192.0.2.0/24"}"#), false),
-        (
-            with(r#""IpAddress":{"aws:SourceIp":["192.0.2.0/24","0.0.0.0/1"]}"#),
-            true,
-        ),
+        (with(r#""IpAddress":{"aws:SourceIp":["192.0.2.0/24","0.0.0.0/1"]}"#), true),
         (with(r#""NotIpAddress":{"aws:SourceIp":"192.0.2.0/24"}"#), true),
-        (
-            with(r#""IpAddressIfExists":{"aws:SourceIp":"192.0.2.0/24"}"#),
-            true,
-        ),
+        (with(r#""IpAddressIfExists":{"aws:SourceIp":"192.0.2.0/24"}"#), true),
         (with(r#""StringEquals":{"aws:userid":"a1"}"#), false),
         (with(r#""StringLike":{"aws:userid":"a*"}"#), true),
         (with(r#""StringEquals":{"aws:userid":["a1","anonymous"]}"#), true),
@@ -465,9 +318,8 @@ fn what_is_public() {
 fn a_condition_is_about_one_of_the_actions() {
     let checked = |actions: &str, key: &str| {
         let condition = format!(r#"*","Condition":{{"StringEquals":{{"{key}":"a"}}}}"#);
-        let statement = READ
-            .replace(r#""s3:GetObject""#, actions)
-            .replace(r#"arn:aws:s3:::photos/*""#, &condition);
+        let statement =
+            READ.replace(r#""s3:GetObject""#, actions).replace(r#"arn:aws:s3:::photos/*""#, &condition);
         parse(&one(&statement)).unwrap().check_keys().is_ok()
     };
     let both = r#"["s3:GetObject","s3:ListBucket"]"#;
@@ -500,9 +352,7 @@ fn what_was_judged_before_neither_forbids_nor_withholds() {
             .replace("GetObject", "PutObject")
             .replace(r#"photos/*""#, &condition);
         let who = Subject { id: Some(ANA) };
-        parse(&one(&policy))
-            .unwrap()
-            .evaluate(who, Action::PutObject, "photos/x", &Later(later))
+        parse(&one(&policy)).unwrap().evaluate(who, Action::PutObject, "photos/x", &Later(later))
     };
     let list = r#""StringEquals":{"s3:x-amz-acl":"private"}"#;
     let none = r#""Null":{"s3:x-amz-acl":"true"}"#;

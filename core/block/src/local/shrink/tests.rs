@@ -11,10 +11,7 @@ const BLOCK_BYTES: usize = 20_000;
 const RECORD: u64 = (BLOCK_BYTES + RECORD_HEADER_BYTES) as u64;
 
 fn open(root: &Path) -> BlockStore {
-    let options = LocalOptions {
-        pack_bytes: 1 << 20,
-        ..LocalOptions::default()
-    };
+    let options = LocalOptions { pack_bytes: 1 << 20, ..LocalOptions::default() };
     let space = Space::new(root, u64::MAX);
     BlockStore::open(&root.join("blocks"), &root.join("state"), options, space).unwrap()
 }
@@ -26,11 +23,7 @@ fn rebuild(root: &Path) -> BlockStore {
 
 fn put(store: &BlockStore, blocks: &[Block]) {
     for block in blocks {
-        drop(
-            store
-                .append_unsynced(&[(block.cid, block.bytes.clone())])
-                .unwrap(),
-        );
+        drop(store.append_unsynced(&[(block.cid, block.bytes.clone())]).unwrap());
     }
     store.close().unwrap();
 }
@@ -50,36 +43,22 @@ fn even(blocks: &[Block]) -> Vec<Block> {
 }
 
 fn collect(store: &BlockStore, keep: &[Block]) -> CollectReport {
-    let options = CollectOptions {
-        grace: Duration::ZERO,
-        ..CollectOptions::default()
-    };
-    store
-        .collect(|| keep.iter().map(|block| Ok(block.cid)), options)
-        .unwrap()
+    let options = CollectOptions { grace: Duration::ZERO, ..CollectOptions::default() };
+    store.collect(|| keep.iter().map(|block| Ok(block.cid)), options).unwrap()
 }
 
 fn assert_intact(store: &BlockStore, blocks: &[Block]) {
     for block in blocks {
         assert_eq!(store.read(&block.cid).unwrap(), block.bytes);
     }
-    assert_eq!(
-        store
-            .scrub_blocking(ScrubOptions::default(), drop)
-            .unwrap()
-            .damaged,
-        []
-    );
+    assert_eq!(store.scrub_blocking(ScrubOptions::default(), drop).unwrap().damaged, []);
 }
 
 #[test]
 fn a_little_garbage_is_reclaimed_and_counted_exactly() {
     let (root, store, blocks) = filled();
     let report = collect(&store, &blocks[3..]);
-    assert_eq!(
-        (report.reachable, report.deleted, report.packs_removed),
-        (37, 3, 1)
-    );
+    assert_eq!((report.reachable, report.deleted, report.packs_removed), (37, 3, 1));
     assert_eq!(report.freed_bytes, 3 * RECORD + PACK_HEADER_BYTES);
     drop(store);
     assert_intact(&rebuild(root.path()), &blocks[3..]);
@@ -133,16 +112,10 @@ fn a_block_stored_again_at_its_old_offset_survives_an_index_rebuild() {
 fn a_damaged_live_record_is_never_truncated() {
     for byte in [8, 1000] {
         let (_root, store, blocks) = filled();
-        let (pack, offset) = (
-            store.packs().unwrap().0.pack(1).unwrap(),
-            PACK_HEADER_BYTES + 4 * RECORD,
-        );
+        let (pack, offset) = (store.packs().unwrap().0.pack(1).unwrap(), PACK_HEADER_BYTES + 4 * RECORD);
         pack.overwrite(offset + byte, b"damage").unwrap();
         assert!(collect(&store, &even(&blocks)).freed_bytes > 0);
-        let damaged = store
-            .scrub_blocking(ScrubOptions::default(), drop)
-            .unwrap()
-            .damaged;
+        let damaged = store.scrub_blocking(ScrubOptions::default(), drop).unwrap().damaged;
         assert_eq!((damaged.len(), damaged[0].cid), (1, Some(blocks[4].cid)));
         assert!(pack.len().unwrap() >= offset + RECORD);
     }

@@ -16,11 +16,7 @@ pub struct Dirs {
 impl Dirs {
     pub fn new(pack_bytes: u64) -> Self {
         let root = tempfile::tempdir().unwrap();
-        Self {
-            root,
-            time: ManualTime::new(1_800_000_000_000_000),
-            pack_bytes,
-        }
+        Self { root, time: ManualTime::new(1_800_000_000_000_000), pack_bytes }
     }
 
     pub fn packs(&self) -> PathBuf {
@@ -55,12 +51,7 @@ impl Dirs {
             rng: Rng::seeded(seed),
             ..LocalOptions::default()
         };
-        BlockStore::open(
-            &root.join("blocks"),
-            &root.join("state"),
-            options,
-            Space::new(root, 0),
-        )
+        BlockStore::open(&root.join("blocks"), &root.join("state"), options, Space::new(root, 0))
     }
 
     pub fn remove_index(&self) {
@@ -86,12 +77,8 @@ impl Dirs {
 }
 
 pub fn pack_files(root: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(root.join("blocks"))
-        .unwrap()
-        .map(|e| e.unwrap().path());
-    let mut files: Vec<PathBuf> = entries
-        .filter(|p| p.extension().is_some_and(|e| e == "pack"))
-        .collect();
+    let entries = std::fs::read_dir(root.join("blocks")).unwrap().map(|e| e.unwrap().path());
+    let mut files: Vec<PathBuf> = entries.filter(|p| p.extension().is_some_and(|e| e == "pack")).collect();
     files.sort();
     files
 }

@@ -25,13 +25,8 @@ async fn wait_until(what: &str, is: impl Fn() -> bool) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_of_voters_that_was_interrupted_is_finished() {
     let dir = tempfile::tempdir().expect("a directory");
-    let log = start(
-        options_of_several(dir.path(), false),
-        Box::new(Fake::default()),
-        None,
-    )
-    .await
-    .expect("starts");
+    let log =
+        start(options_of_several(dir.path(), false), Box::new(Fake::default()), None).await.expect("starts");
     log.open_mesh().await.expect("has a port");
     // Any change finishes the one before: only the one that says where this node is comes by itself.
     let is_described = || {
@@ -44,29 +39,17 @@ async fn a_change_of_voters_that_was_interrupted_is_finished() {
     let nodes: BTreeMap<_, _> = log.consensus.members().into_iter().collect();
     let both = vec![BTreeSet::from([log.consensus.number]); 2];
     let first_step = Membership::new(both, nodes).expect("is one");
-    let appended = log
-        .consensus
-        .raft
-        .append_membership(first_step, Payload::Blank, [])
-        .await;
+    let appended = log.consensus.raft.append_membership(first_step, Payload::Blank, []).await;
     appended.expect("is decided");
-    wait_until("one set of voters is left", || {
-        log.consensus.voter_sets().len() == 1
-    })
-    .await;
+    wait_until("one set of voters is left", || log.consensus.voter_sets().len() == 1).await;
     log.stop().await.expect("stops");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn who_takes_a_log_over_is_not_proposed_to_lead() {
     let dir = tempfile::tempdir().expect("a directory");
-    let log = start(
-        options_of_several(dir.path(), false),
-        Box::new(Fake::default()),
-        None,
-    )
-    .await
-    .expect("starts");
+    let log =
+        start(options_of_several(dir.path(), false), Box::new(Fake::default()), None).await.expect("starts");
     let answers = RpcHandler::new(Arc::downgrade(&log.membership));
     let before = answers.answer(log.consensus.node.clone(), Request::HasRoom).await;
     assert!(matches!(before, Reply::Done), "{before:?}");
@@ -84,11 +67,7 @@ fn the_lead_goes_rather_to_one_that_has_the_log_and_stays() {
         drains,
         number,
     };
-    let all = [
-        successor(true, false, 1),
-        successor(false, true, 2),
-        successor(false, false, 3),
-    ];
+    let all = [successor(true, false, 1), successor(false, true, 2), successor(false, false, 3)];
     assert_eq!(all.iter().min(), Some(&successor(false, false, 3)));
     assert_eq!(all[..2].iter().min(), Some(&successor(false, true, 2)));
 }

@@ -57,8 +57,7 @@ impl State {
 
     fn path_of(&self, link: &Arc<Link>) -> Option<usize> {
         let mut all = self.connections.iter();
-        all.find(|(_, (known, _))| Arc::ptr_eq(known, link))
-            .map(|(path, _)| *path)
+        all.find(|(_, (known, _))| Arc::ptr_eq(known, link)).map(|(path, _)| *path)
     }
 }
 
@@ -71,9 +70,7 @@ impl Drop for Pending<'_> {
         state.scheduler.cancel(self.1);
         // Otherwise the unwanted replies to hedged reads would pile up at a slow peer.
         if state.waiting.remove(&self.1).is_some() {
-            state
-                .scheduler
-                .push(Vec::new(), Kind::Cancel(self.1), Class::Other);
+            state.scheduler.push(Vec::new(), Kind::Cancel(self.1), Class::Other);
             self.0.wake.notify_one();
         }
     }
@@ -161,11 +158,7 @@ impl Bond {
         let path = state.scheduler.paths.get(&id)?;
         Some(match path.stalled_since {
             Some(since) if since.elapsed() > DOWN_AFTER => (LinkState::Down, None, None),
-            _ => (
-                LinkState::Up,
-                path.measured_speed(),
-                round_trip(&state.connections[&id].1),
-            ),
+            _ => (LinkState::Up, path.measured_speed(), round_trip(&state.connections[&id].1)),
         })
     }
 
@@ -210,9 +203,7 @@ impl Bond {
             Some(Reply::Blocks(_)) => Class::BlockRead,
             _ => Class::Other,
         };
-        let pieces = reply
-            .and_then(|reply| frame::encode(reply).ok())
-            .unwrap_or_default();
+        let pieces = reply.and_then(|reply| frame::encode(reply).ok()).unwrap_or_default();
         let mut state = self.state.lock();
         if state.handling.remove(&request) {
             state.scheduler.push(pieces, Kind::Reply(request), class);
@@ -246,8 +237,7 @@ impl Bond {
         let Transmit { path, id, segment } = transmit;
         let acknowledged = async {
             let (mut send, mut receive) = connection.open_bi().await.ok()?;
-            send.set_priority((segment.total <= SEGMENT_BYTES.0).into())
-                .ok()?;
+            send.set_priority((segment.total <= SEGMENT_BYTES.0).into()).ok()?;
             frame::write(&mut send, &segment).await.ok()?;
             // This fails if the peer has already read the segment and closed the stream.
             let _ = send.finish();
@@ -257,14 +247,10 @@ impl Bond {
             return self.detach(&connection);
         }
         if segment.message != PROBE {
-            link.sent_bytes
-                .fetch_add(segment.size() as u64, Ordering::Relaxed);
+            link.sent_bytes.fetch_add(segment.size() as u64, Ordering::Relaxed);
         }
         let rtt = round_trip(&connection).unwrap_or_default();
-        self.state
-            .lock()
-            .scheduler
-            .acknowledge(path, id, rtt, Instant::now());
+        self.state.lock().scheduler.acknowledge(path, id, rtt, Instant::now());
     }
 
     /// Receives segments until the connection or the bond closes. Calls `handle` with each request and its id.
@@ -296,8 +282,7 @@ impl Bond {
         let segment = segment.map_err(|error| error.to_string())?;
         let id = segment.message;
         if id != PROBE {
-            link.received_bytes
-                .fetch_add(segment.size() as u64, Ordering::Relaxed);
+            link.received_bytes.fetch_add(segment.size() as u64, Ordering::Relaxed);
         }
         if let Some(request) = self.deliver(segment)? {
             handle(id, request);
@@ -313,11 +298,7 @@ impl Bond {
             return Err(CLOSED.into());
         }
         let (id, kind) = (segment.message, segment.kind);
-        let Some(pieces) = state
-            .assembler
-            .insert(segment)
-            .map_err(|error| error.to_string())?
-        else {
+        let Some(pieces) = state.assembler.insert(segment).map_err(|error| error.to_string())? else {
             return Ok(None);
         };
         match kind {

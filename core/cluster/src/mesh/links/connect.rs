@@ -78,11 +78,7 @@ impl Mesh {
             address,
             endpoint: Opaque::new(endpoint),
         });
-        self.tasks.spawn(
-            TaskKind::Core,
-            "link-listener",
-            self.clone().accept_links(listener.clone()),
-        );
+        self.tasks.spawn(TaskKind::Core, "link-listener", self.clone().accept_links(listener.clone()));
         Ok(listener)
     }
 
@@ -119,25 +115,11 @@ impl Mesh {
             if peer.process != process || peer.epoch != epoch || peer.bond.is_closed() {
                 return None;
             }
-            (
-                peer.bond.clone(),
-                peer.links.iter().find(|link| link.local == *local)?.clone(),
-            )
+            (peer.bond.clone(), peer.links.iter().find(|link| link.local == *local)?.clone())
         };
-        let own = Hello {
-            process: self.incarnation,
-            epoch,
-        };
+        let own = Hello { process: self.incarnation, epoch };
         frame::write(&mut send, &own).await.ok()?;
-        Some((
-            Route {
-                node,
-                process,
-                bond,
-                link,
-            },
-            connection,
-        ))
+        Some((Route { node, process, bond, link }, connection))
     }
 
     /// Connects a link in the background, unless an attempt is running.
@@ -145,12 +127,7 @@ impl Mesh {
         if link.dialing.swap(true, Ordering::AcqRel) {
             return;
         }
-        let route = Route {
-            node: node.clone(),
-            process: peer.process,
-            bond: peer.bond.clone(),
-            link,
-        };
+        let route = Route { node: node.clone(), process: peer.process, bond: peer.bond.clone(), link };
         let (mesh, epoch) = (self.clone(), peer.epoch);
         self.tasks.spawn(TaskKind::Core, "link", async move {
             let connection = mesh.connect_link(&route, epoch).await;
@@ -163,35 +140,20 @@ impl Mesh {
 
     async fn connect_link(&self, route: &Route, epoch: u64) -> Option<Connection> {
         let listeners = self.links.listeners.lock().clone();
-        let listener = listeners
-            .iter()
-            .find(|listener| listener.address == route.link.local)?;
+        let listener = listeners.iter().find(|listener| listener.address == route.link.local)?;
         let key = find::public_key(&route.node).ok()?;
         let address = EndpointAddr::from_parts(key, [TransportAddr::Ip(route.link.remote.address)]);
         let connecting = tokio::time::timeout(CONNECT, listener.endpoint.connect(address, ALPN));
         let connection = connecting.await.ok()?.ok()?;
         // Only the idle timeout applies, because the peer may already be sending on this connection.
-        let remote = exchange_hello(
-            &connection,
-            Hello {
-                process: self.incarnation,
-                epoch,
-            },
-        )
-        .await?;
-        (remote
-            == Hello {
-                process: route.process,
-                epoch,
-            })
-        .then_some(connection)
+        let remote = exchange_hello(&connection, Hello { process: self.incarnation, epoch }).await?;
+        (remote == Hello { process: route.process, epoch }).then_some(connection)
     }
 
     async fn serve_link(self: Arc<Self>, route: Route, connection: Connection) {
         self.renew_session(&route.node);
         if route.bond.attach(&route.link, &connection) {
-            self.tasks
-                .spawn(TaskKind::Core, "link-sender", route.bond.clone().send_all());
+            self.tasks.spawn(TaskKind::Core, "link-sender", route.bond.clone().send_all());
             self.note_here(&route.node);
         }
         let handle = |id, pieces| {

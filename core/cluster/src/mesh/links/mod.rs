@@ -47,12 +47,7 @@ pub struct Adapter {
 impl Adapter {
     /// Describes an interface by its name, its index, and one address with its prefix length.
     pub fn new(name: String, index: u32, address: IpAddr, prefix: u8) -> Self {
-        Self {
-            name,
-            index,
-            address,
-            prefix,
-        }
+        Self { name, index, address, prefix }
     }
 }
 
@@ -182,11 +177,7 @@ impl Peer {
 
 impl Links {
     fn addresses(&self) -> Vec<LinkAddress> {
-        self.listeners
-            .lock()
-            .iter()
-            .map(|listener| listener.address.clone())
-            .collect()
+        self.listeners.lock().iter().map(|listener| listener.address.clone()).collect()
     }
 
     /// Runs `action` on the state for `process`, after replacing that of another process or a closed bond.
@@ -229,10 +220,7 @@ impl Links {
         let Some(reply) = self.request(node, &handshake) else {
             return false;
         };
-        matches!(
-            tokio::time::timeout(PROBE_TIMEOUT, reply).await,
-            Ok(Ok(Reply::Handshake(_)))
-        )
+        matches!(tokio::time::timeout(PROBE_TIMEOUT, reply).await, Ok(Ok(Reply::Handshake(_))))
     }
 
     pub fn traffic(&self, node: &NodeId) -> Option<Traffic> {
@@ -249,9 +237,7 @@ impl Links {
     pub async fn close(&self) {
         self.peers.lock().clear();
         let listeners = std::mem::take(&mut *self.listeners.lock());
-        let closing = listeners
-            .iter()
-            .map(|listener| close_endpoint(&listener.endpoint));
+        let closing = listeners.iter().map(|listener| close_endpoint(&listener.endpoint));
         futures::future::join_all(closing).await;
     }
 }

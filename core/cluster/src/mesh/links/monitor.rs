@@ -24,10 +24,7 @@ pub(super) fn select(in_use: &[Adapter], found: &[Adapter]) -> Vec<Adapter> {
     let current = in_use.iter().filter(|adapter| found.contains(adapter));
     let mut selected: Vec<Adapter> = Vec::new();
     for adapter in current.chain(found).chain(in_use) {
-        if selected
-            .iter()
-            .all(|other| other.name != adapter.name && other.address != adapter.address)
-        {
+        if selected.iter().all(|other| other.name != adapter.name && other.address != adapter.address) {
             selected.push(adapter.clone());
         }
     }
@@ -64,11 +61,8 @@ impl Mesh {
         failed.retain(|adapter| adapters.contains(adapter));
         for adapter in &adapters {
             let network = |adapter: &Adapter| subnet(adapter.address, adapter.prefix);
-            let shares_subnet = adapters
-                .iter()
-                .filter(|other| network(other) == network(adapter))
-                .count()
-                > 1;
+            let shares_subnet =
+                adapters.iter().filter(|other| network(other) == network(adapter)).count() > 1;
             let is_current =
                 |old: &Arc<Listener>| old.adapter == *adapter && old.shares_subnet == shares_subnet;
             if let Some(index) = old.iter().position(is_current) {
@@ -109,10 +103,7 @@ impl Mesh {
                 log_changes(peer, &name);
                 let disconnected = peer.links.iter().filter(|link| peer.bond.status(link).is_none());
                 let disconnected = Vec::from_iter(disconnected.cloned());
-                let offer = LinkOffer {
-                    epoch: peer.epoch,
-                    addresses: addresses.clone(),
-                };
+                let offer = LinkOffer { epoch: peer.epoch, addresses: addresses.clone() };
                 let is_outdated = peer.offered.take_if(|offered| *offered != offer).is_some();
                 let needs_retry = peer.offered.is_none() || !disconnected.is_empty();
                 if is_outdated || (needs_retry && Instant::now() >= peer.next_offer) {
@@ -133,8 +124,7 @@ impl Mesh {
             && self.is_current(&node, process)
         {
             self.accept_offer(&node, process, remote);
-            self.links
-                .with_peer(&node, process, |peer| peer.offered = Some(offer));
+            self.links.with_peer(&node, process, |peer| peer.offered = Some(offer));
         }
     }
 
@@ -147,15 +137,9 @@ impl Mesh {
     ) -> LinkOffer {
         let addresses = self.links.addresses();
         if addresses.is_empty() {
-            return LinkOffer {
-                epoch: offer.epoch,
-                addresses,
-            };
+            return LinkOffer { epoch: offer.epoch, addresses };
         }
-        let pairs = pair(
-            &addresses,
-            &offer.addresses[..offer.addresses.len().min(MAX_ADAPTERS)],
-        );
+        let pairs = pair(&addresses, &offer.addresses[..offer.addresses.len().min(MAX_ADAPTERS)]);
         self.links.with_peer(node, process, |peer| {
             if offer.epoch > peer.epoch {
                 peer.begin_epoch(offer.epoch);
@@ -165,9 +149,7 @@ impl Mesh {
             // One link is no better than the main connection, unless it is the survivor of several.
             if pairs.len() >= 2 || !old.is_empty() {
                 for (local, remote) in pairs {
-                    let known = old
-                        .iter()
-                        .position(|link| link.local == local && link.remote == remote);
+                    let known = old.iter().position(|link| link.local == local && link.remote == remote);
                     peer.links.push(match known {
                         Some(index) => old.swap_remove(index),
                         None => Arc::new(Link {
@@ -183,10 +165,7 @@ impl Mesh {
                 }
             }
             old.iter().for_each(|link| peer.bond.remove(link));
-            LinkOffer {
-                epoch: peer.epoch,
-                addresses,
-            }
+            LinkOffer { epoch: peer.epoch, addresses }
         })
     }
 }

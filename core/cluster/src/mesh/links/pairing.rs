@@ -60,37 +60,16 @@ mod tests {
     #[test]
     fn both_members_choose_the_same_pairs() {
         for (local, remote, expected) in [
-            (
-                "10.0.1.1/24 10.0.2.1/24",
-                "10.0.2.2/24 10.0.1.2/24",
-                "10.0.1.2/24 10.0.2.2/24",
-            ),
-            (
-                "10.0.1.9/24 10.0.1.1/24",
-                "10.0.1.2/24 10.0.1.3/24",
-                "10.0.1.2/24 10.0.1.3/24",
-            ),
-            (
-                "10.0.1.1/24 10.0.1.9/24",
-                "10.0.1.2/24 10.0.3.2/24",
-                "10.0.1.2/24",
-            ),
-            (
-                "172.17.0.1/16 fd00::1/64",
-                "172.17.0.1/16 fd00::2/64",
-                "fd00::2/64",
-            ),
+            ("10.0.1.1/24 10.0.2.1/24", "10.0.2.2/24 10.0.1.2/24", "10.0.1.2/24 10.0.2.2/24"),
+            ("10.0.1.9/24 10.0.1.1/24", "10.0.1.2/24 10.0.1.3/24", "10.0.1.2/24 10.0.1.3/24"),
+            ("10.0.1.1/24 10.0.1.9/24", "10.0.1.2/24 10.0.3.2/24", "10.0.1.2/24"),
+            ("172.17.0.1/16 fd00::1/64", "172.17.0.1/16 fd00::2/64", "fd00::2/64"),
             ("10.0.1.1/24 ::1/0", "10.0.1.2/16 10.0.1.3/0 10.0.1.4/200", ""),
         ] {
             let (local, remote) = (ends(local), ends(remote));
             let pairs = pair(&local, &remote);
-            assert_eq!(
-                Vec::from_iter(pairs.iter().map(|pair| pair.1.clone())),
-                ends(expected)
-            );
-            let mirrored = pair(&remote, &local)
-                .into_iter()
-                .map(|(remote, local)| (local, remote));
+            assert_eq!(Vec::from_iter(pairs.iter().map(|pair| pair.1.clone())), ends(expected));
+            let mirrored = pair(&remote, &local).into_iter().map(|(remote, local)| (local, remote));
             assert_eq!(Vec::from_iter(mirrored), pairs);
         }
     }

@@ -93,10 +93,7 @@ impl Path {
 
     /// Orders links for small messages, best first.
     pub fn latency_rank(&self, now: Instant) -> (bool, Duration) {
-        (
-            self.last_stall.is_some_and(|stall| now - stall < HOLD_DOWN),
-            self.rtt,
-        )
+        (self.last_stall.is_some_and(|stall| now - stall < HOLD_DOWN), self.rtt)
     }
 
     pub fn has_room(&self) -> bool {
@@ -118,9 +115,7 @@ impl Path {
         (self.progress, self.stalled_since) = (now, None);
         (self.rtt, self.min_rtt) = (rtt, self.min_rtt.min(rtt));
         if segment.is_sample {
-            let start = self
-                .last_sample
-                .map_or(segment.sent, |last| last.max(segment.sent));
+            let start = self.last_sample.map_or(segment.sent, |last| last.max(segment.sent));
             self.samples.0 = self.samples.0 * DECAY + segment.range.size as f64;
             self.samples.1 = self.samples.1 * DECAY + (now - start).min(MAX_SAMPLE).as_secs_f64();
             self.last_sample = Some(now);

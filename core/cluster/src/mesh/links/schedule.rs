@@ -36,11 +36,7 @@ impl Message {
         let (offset, size) = (self.assigned, limit.min(self.total - self.assigned));
         self.assigned += size;
         self.unacknowledged.insert(offset);
-        Range {
-            message,
-            offset,
-            size,
-        }
+        Range { message, offset, size }
     }
 
     fn slice(&self, range: Range) -> Vec<Bytes> {
@@ -79,13 +75,7 @@ impl Scheduler {
     pub fn push(&mut self, pieces: Vec<Bytes>, kind: Kind, class: Class) -> u64 {
         self.last_message += 1;
         let (id, total) = (self.last_message, pieces.iter().map(Bytes::len).sum());
-        let mut message = Message {
-            kind,
-            pieces,
-            total,
-            assigned: 0,
-            unacknowledged: BTreeSet::new(),
-        };
+        let mut message = Message { kind, pieces, total, assigned: 0, unacknowledged: BTreeSet::new() };
         match total <= SEGMENT_BYTES.0 {
             true => self.small.push_back(message.split_off(id, total)),
             false => self.queues[class as usize].push_back(id),
@@ -100,8 +90,7 @@ impl Scheduler {
     }
 
     pub fn cancel_reply(&mut self, request: u64) {
-        self.messages
-            .retain(|_, message| message.kind != Kind::Reply(request));
+        self.messages.retain(|_, message| message.kind != Kind::Reply(request));
     }
 
     pub fn remove_path(&mut self, path: usize) {
@@ -111,10 +100,7 @@ impl Scheduler {
     }
 
     pub fn acknowledge(&mut self, path: usize, id: u64, rtt: Duration, now: Instant) {
-        let range = self
-            .paths
-            .get_mut(&path)
-            .and_then(|path| path.acknowledge(id, rtt, now));
+        let range = self.paths.get_mut(&path).and_then(|path| path.acknowledge(id, rtt, now));
         if let Some(range) = range
             && let Some(message) = self.messages.get_mut(&range.message)
         {
@@ -146,9 +132,7 @@ impl Scheduler {
             }
         }
         let mut sample = None;
-        while let Some(path) = self
-            .best(Path::finish_time)
-            .filter(|path| self.paths[path].has_room())
+        while let Some(path) = self.best(Path::finish_time).filter(|path| self.paths[path].has_room())
             && let Some(range) = self.next_range(self.paths[&path].segment_size())
         {
             if let Some(transmit) = self.transmit(path, range, false, now) {
@@ -160,16 +144,7 @@ impl Scheduler {
         if let Some(message) = sample {
             let idle = self.usable().filter(|(_, path)| path.in_flight.is_empty());
             for (path, size) in Vec::from_iter(idle.map(|(id, path)| (id, path.segment_size()))) {
-                transmits.extend(self.transmit(
-                    path,
-                    Range {
-                        message,
-                        offset: 0,
-                        size,
-                    },
-                    true,
-                    now,
-                ));
+                transmits.extend(self.transmit(path, Range { message, offset: 0, size }, true, now));
             }
         }
         transmits
@@ -231,14 +206,7 @@ impl Scheduler {
         };
         self.last_transmit += 1;
         let (id, is_sample) = (self.last_transmit, message.total >= SAMPLE_BYTES);
-        self.paths.get_mut(&path)?.send(
-            id,
-            InFlight {
-                range,
-                sent: now,
-                is_sample,
-            },
-        );
+        self.paths.get_mut(&path)?.send(id, InFlight { range, sent: now, is_sample });
         Some(Transmit { path, id, segment })
     }
 }

@@ -74,16 +74,8 @@ impl Assembler {
             return Err(InvalidSegment);
         }
         let entry = self.messages.entry(segment.message);
-        let slot = entry.or_insert_with(|| {
-            Some(Partial {
-                total,
-                ..Partial::default()
-            })
-        });
-        let Some(partial) = slot
-            .as_mut()
-            .filter(|partial| !partial.ranges.contains_key(&offset))
-        else {
+        let slot = entry.or_insert_with(|| Some(Partial { total, ..Partial::default() }));
+        let Some(partial) = slot.as_mut().filter(|partial| !partial.ranges.contains_key(&offset)) else {
             return Ok(None);
         };
         let previous = partial.ranges.range(..end).next_back();
@@ -104,14 +96,7 @@ mod tests {
 
     fn segment(message: u64, floor: u64, offset: usize, data: &[u8]) -> Segment {
         let data = vec![Bytes::copy_from_slice(data)];
-        Segment {
-            message,
-            floor,
-            kind: Kind::Request,
-            total: 8,
-            offset,
-            data,
-        }
+        Segment { message, floor, kind: Kind::Request, total: 8, offset, data }
     }
 
     proptest! {
@@ -143,15 +128,9 @@ mod tests {
         let mut assembler = Assembler::default();
         assert_eq!(assembler.insert(segment(1, 1, 2, b"cdef")), Ok(None));
         for offset in [1, 4, 7, usize::MAX] {
-            assert_eq!(
-                assembler.insert(segment(1, 1, offset, b"xx")),
-                Err(InvalidSegment)
-            );
+            assert_eq!(assembler.insert(segment(1, 1, offset, b"xx")), Err(InvalidSegment));
         }
-        let huge = Segment {
-            total: frame::MAX + 1,
-            ..segment(2, 1, 0, b"ab")
-        };
+        let huge = Segment { total: frame::MAX + 1, ..segment(2, 1, 0, b"ab") };
         assert_eq!(assembler.insert(huge), Err(InvalidSegment));
     }
 }

@@ -19,9 +19,7 @@ const MIB: usize = 1 << 20;
 fn simulate(rates: &[usize], messages: usize, outage: std::ops::Range<u64>) -> Vec<u64> {
     let (start, rtt) = (Instant::now(), Duration::from_millis(1));
     let (mut scheduler, mut assembler) = (Scheduler::default(), Assembler::default());
-    scheduler
-        .paths
-        .extend((0..rates.len()).map(|id| (id, Path::new(rtt, start))));
+    scheduler.paths.extend((0..rates.len()).map(|id| (id, Path::new(rtt, start))));
     let mut wires = Vec::from_iter(rates.iter().map(|_| (0, VecDeque::new())));
     let data = Bytes::from_iter((0..MIB).map(|index| (index % 251) as u8));
     let (mut delivered, mut pushed) = (Vec::new(), 0);
@@ -30,11 +28,7 @@ fn simulate(rates: &[usize], messages: usize, outage: std::ops::Range<u64>) -> V
             return delivered;
         }
         if pushed == delivered.len() {
-            scheduler.push(
-                vec![data.slice(..7), data.slice(7..)],
-                Kind::Request,
-                Class::BlockRead,
-            );
+            scheduler.push(vec![data.slice(..7), data.slice(7..)], Kind::Request, Class::BlockRead);
             pushed += 1;
         }
         let now = start + Duration::from_millis(millisecond);
@@ -60,21 +54,14 @@ fn simulate(rates: &[usize], messages: usize, outage: std::ops::Range<u64>) -> V
 
 #[test]
 fn throughput_approaches_the_sum_of_the_links() {
-    for rates in [
-        &[2500, 2500][..],
-        &[250, 2500],
-        &[25_000, 25],
-        &[12_500, 12_500, 12_500],
-        &[12_500, 125_000],
-    ] {
+    for rates in
+        [&[2500, 2500][..], &[250, 2500], &[25_000, 25], &[12_500, 12_500, 12_500], &[12_500, 125_000]]
+    {
         let elapsed = simulate(rates, 100, 0..0)[99];
         let share = (100 * MIB) as f64 / elapsed as f64 / rates.iter().sum::<usize>() as f64;
         assert!(share > 0.85, "{rates:?}: {share}");
         let fastest = simulate(&[*rates.iter().max().unwrap()], 100, 0..0)[99];
-        assert!(
-            fastest as f64 / elapsed as f64 > 0.95,
-            "{rates:?}: {elapsed} ms, alone {fastest} ms"
-        );
+        assert!(fastest as f64 / elapsed as f64 > 0.95, "{rates:?}: {elapsed} ms, alone {fastest} ms");
     }
 }
 
@@ -83,10 +70,7 @@ fn a_stalled_link_delays_one_message_and_is_used_again() {
     let times = simulate(&[12_500, 12_500], 100, 500..3000);
     let gaps = Vec::from_iter(times.windows(2).map(|pair| pair[1] - pair[0]));
     assert!(gaps.iter().all(|gap| *gap < 400), "{gaps:?}");
-    assert!(
-        gaps.iter().filter(|gap| **gap > 100).count() == 1 && gaps[98] < 50,
-        "{gaps:?}"
-    );
+    assert!(gaps.iter().filter(|gap| **gap > 100).count() == 1 && gaps[98] < 50, "{gaps:?}");
 }
 
 #[test]
@@ -120,16 +104,11 @@ async fn until(condition: impl Fn() -> bool) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(LIMIT * 6, waiting)
-        .await
-        .expect("the condition holds");
+    tokio::time::timeout(LIMIT * 6, waiting).await.expect("the condition holds");
 }
 
 fn links_up(mesh: &Mesh) -> usize {
-    mesh.link_status()
-        .iter()
-        .filter(|link| link.state == LinkState::Up)
-        .count()
+    mesh.link_status().iter().filter(|link| link.state == LinkState::Up).count()
 }
 
 /// A client and a server with two links, and the server's handler.
@@ -138,9 +117,7 @@ async fn bonded() -> (Arc<Mesh>, Arc<Mesh>, Arc<RpcHandler>) {
     client.serve(Arc::new(RpcHandler(true.into())));
     server.serve(handler.clone());
     for (mesh, host) in [(&client, 1), (&server, 2)] {
-        mesh.start_links(Arc::new(move || {
-            vec![adapter("a", 1, host), adapter("b", 2, host)]
-        }));
+        mesh.start_links(Arc::new(move || vec![adapter("a", 1, host), adapter("b", 2, host)]));
     }
     client.learn(server.own(), server.addresses());
     client.reach(server.own()).await.expect("connects");
@@ -153,14 +130,8 @@ async fn links_carry_requests_without_the_main_connection_and_reconnect() {
     let (client, server, _) = bonded().await;
     let block = Bytes::from(vec![7; 4 * MIB]);
     let put = Request::Put(vec![(stead_event::cids::raw(&block), block)]);
-    client
-        .open(server.own())
-        .expect("is open")
-        .close(0_u32.into(), b"");
-    assert!(matches!(
-        client.request(server.own(), &put, LIMIT).await,
-        Ok(Reply::Done)
-    ));
+    client.open(server.own()).expect("is open").close(0_u32.into(), b"");
+    assert!(matches!(client.request(server.own(), &put, LIMIT).await, Ok(Reply::Done)));
     let received = server.link_status().into_iter().map(|link| link.received_bytes);
     assert!(received.sum::<u64>() >= 4 * MIB as u64);
     assert!(client.process(server.own()).is_some() && client.traffic(server.own()).is_some());
@@ -169,15 +140,8 @@ async fn links_carry_requests_without_the_main_connection_and_reconnect() {
     client.links.disconnect(server.own());
     client.reach(server.own()).await.expect("connects");
     until(|| links_up(&client) == 2 && links_up(&server) == 2).await;
-    assert!(matches!(
-        client.request(server.own(), &put, LIMIT).await,
-        Ok(Reply::Done)
-    ));
-    assert_ne!(
-        server.session(client.own()),
-        session,
-        "the peer is verified again"
-    );
+    assert!(matches!(client.request(server.own(), &put, LIMIT).await, Ok(Reply::Done)));
+    assert_ne!(server.session(client.own()), session, "the peer is verified again");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -200,36 +164,15 @@ async fn a_link_requires_the_known_key_process_and_epoch() {
     let (client, server, _) = bonded().await;
     let address = TransportAddr::Ip(server.links.addresses()[0].address);
     let address = EndpointAddr::from_parts(find::public_key(server.own()).unwrap(), [address]);
-    let (process, epoch) = (
-        client.incarnation(),
-        server.links.peers.lock()[client.own()].epoch,
-    );
+    let (process, epoch) = (client.incarnation(), server.links.peers.lock()[client.own()].epoch);
     for (key, hello, accepted) in [
         (3, Hello { process, epoch }, false),
-        (
-            1,
-            Hello {
-                process: Incarnation::new(9),
-                epoch,
-            },
-            false,
-        ),
-        (
-            1,
-            Hello {
-                process,
-                epoch: epoch + 1,
-            },
-            false,
-        ),
+        (1, Hello { process: Incarnation::new(9), epoch }, false),
+        (1, Hello { process, epoch: epoch + 1 }, false),
         (1, Hello { process, epoch }, true),
     ] {
         let builder = find::endpoint_builder(([127, 0, 0, 1], 0).into(), crate::mesh::transport()).unwrap();
-        let endpoint = builder
-            .secret_key(iroh::SecretKey::from_bytes(&[key; 32]))
-            .bind()
-            .await
-            .unwrap();
+        let endpoint = builder.secret_key(iroh::SecretKey::from_bytes(&[key; 32])).bind().await.unwrap();
         let reply = match endpoint.connect(address.clone(), ALPN).await {
             Ok(connection) => exchange_hello(&connection, hello).await,
             Err(_) => None,

@@ -13,11 +13,7 @@ async fn outdated_mesh(key: u8) -> Arc<Mesh> {
         listen: ([127, 0, 0, 1], 0).into(),
         relay: None,
         tasks: Tasks::new(),
-        incarnation: Incarnation {
-            start: 3,
-            run_id: 99,
-            version: 3,
-        },
+        incarnation: Incarnation { start: 3, run_id: 99, version: 3 },
     };
     Mesh::start(options).await.expect("has a port")
 }
@@ -37,10 +33,7 @@ async fn an_outdated_member_is_refused_in_both_directions_until_it_is_upgraded()
         assert!(format!("{reply:?}").contains(UPGRADE_STEP), "{reply:?}");
     }
     assert!(new.outdated(old.own()).is_some());
-    assert!(
-        old_service.0.load(Ordering::SeqCst),
-        "the old member must not be told to stop"
-    );
+    assert!(old_service.0.load(Ordering::SeqCst), "the old member must not be told to stop");
 
     old.close().await;
     let upgraded = mesh(2).await;

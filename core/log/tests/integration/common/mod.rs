@@ -15,25 +15,11 @@ pub fn node() -> NodeId {
 }
 
 pub fn draft(number: u64, name: &str) -> Draft {
-    let via = Via {
-        protocol: "test".into(),
-        ..Via::default()
-    };
-    let body: Body = BucketCreated {
-        owner: None,
-        bucket: name.into(),
-        via,
-    }
-    .into();
+    let via = Via { protocol: "test".into(), ..Via::default() };
+    let body: Body = BucketCreated { owner: None, bucket: name.into(), via }.into();
     let id = EventId::new(number, [number as u8; 10]);
     let at = Timestamp::from_micros(1_700_000_000_000_000 + number as i64);
-    Draft {
-        actor: Principal("ana".into()),
-        at,
-        body,
-        cause: None,
-        id,
-    }
+    Draft { actor: Principal("ana".into()), at, body, cause: None, id }
 }
 
 pub fn options(rotate_bytes: u64) -> SegmentOptions {
@@ -49,13 +35,8 @@ pub fn write(dir: &Path, count: u64, rotate_bytes: u64) -> Vec<LogPoint> {
     let mut writer = writer(dir, LogPoint::default(), rotate_bytes);
     let mut points = vec![writer.point()];
     for number in 1..=count {
-        let event = writer
-            .push(draft(number, &format!("bucket-{number}")), &node())
-            .unwrap();
-        assert_eq!(
-            (event.seq, event.cause, event.correlation),
-            (number, event.id, event.id)
-        );
+        let event = writer.push(draft(number, &format!("bucket-{number}")), &node()).unwrap();
+        assert_eq!((event.seq, event.cause, event.correlation), (number, event.id, event.id));
         points.push(writer.point());
     }
     writer.sync().unwrap();
@@ -98,9 +79,5 @@ pub fn tail(dir: &Path, head: ChainHead) -> Tail {
 }
 
 pub fn seqs(tail: &Tail, from: Position, max: usize) -> Vec<Position> {
-    tail.read(&Tenant::main(), from, max)
-        .unwrap()
-        .iter()
-        .map(|line| line.seq)
-        .collect()
+    tail.read(&Tenant::main(), from, max).unwrap().iter().map(|line| line.seq).collect()
 }

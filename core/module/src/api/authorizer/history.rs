@@ -59,11 +59,7 @@ impl Authorizer {
             return Ok(true);
         }
         Ok(!self.identity.is_local()
-            && self
-                .context
-                .access()
-                .bucket(bucket)?
-                .is_some_and(|access| access.denies_reads()))
+            && self.context.access().bucket(bucket)?.is_some_and(|access| access.denies_reads()))
     }
 
     fn is_denied(
@@ -73,9 +69,7 @@ impl Authorizer {
         version: Option<&str>,
         tags: &TextMap,
     ) -> Result<bool, ApiError> {
-        let request = self
-            .access_request(Action::GetObject, bucket, Some(key))
-            .version(version);
+        let request = self.access_request(Action::GetObject, bucket, Some(key)).version(version);
         Ok(self.context.access().denies_state(&request, tags)?)
     }
 
@@ -111,11 +105,7 @@ impl Authorizer {
             return Ok(true);
         }
         // The rename of a folder does not publish its past.
-        let original = self
-            .context
-            .views
-            .names()?
-            .original_key(bucket, key, record.seq)?;
+        let original = self.context.views.names()?.original_key(bucket, key, record.seq)?;
         Ok(original == key || !is_denied(&original)?)
     }
 

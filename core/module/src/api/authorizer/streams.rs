@@ -57,9 +57,8 @@ impl Authorizer {
         check: impl Fn(&Self) -> Result<(), ApiError> + Send + Unpin + 'static,
     ) -> Response {
         let context = self.context.clone();
-        let guarded = Guarded::new(&context, events, move || {
-            self.check_credentials().and_then(|()| check(&self))
-        });
+        let guarded =
+            Guarded::new(&context, events, move || self.check_credentials().and_then(|()| check(&self)));
         let mut response = Response::new(Body::from_stream(guarded.into_data_stream().map(explain_closure)));
         response.extensions_mut().insert(SelfGuarded);
         response

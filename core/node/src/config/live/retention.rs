@@ -31,17 +31,13 @@ impl Live {
     /// The periods as of the log that this node has applied. Catch up before destroying data.
     pub(crate) fn retention(&self, context: &ReadContext) -> Result<Periods, Failure> {
         let mut revisions = self.revisions.lock();
-        self.read_revisions(&mut revisions, context)
-            .map_err(ApiError::from)?;
+        self.read_revisions(&mut revisions, context).map_err(ApiError::from)?;
         let initial = |name: &str| Period {
             configured_secs: self.period_secs(name, &self.own),
             is_local: self.own.0.contains_key(name),
             ..Period::default()
         };
-        let mut periods = Periods {
-            history: initial(HISTORY),
-            trash: initial(TRASH),
-        };
+        let mut periods = Periods { history: initial(HISTORY), trash: initial(TRASH) };
         for change in &revisions.changes {
             periods.change(change.history_secs, change.trash_secs, change.since, context);
         }
@@ -75,10 +71,7 @@ impl Live {
 
     /// Zero if the program lacks the setting, as one without a trash does.
     fn period_secs(&self, name: &str, values: &Values) -> u64 {
-        let days = self
-            .schema
-            .get(name)
-            .and_then(|setting| values.of(setting).as_u64());
+        let days = self.schema.get(name).and_then(|setting| values.of(setting).as_u64());
         days.unwrap_or(0) * 86_400
     }
 }

@@ -61,9 +61,7 @@ impl Version {
     /// The caller must be authorized to read it. A precondition must also keep it referenced until the batch commits.
     pub fn of(record: &ObjectRecord) -> Result<Self, ObjectError> {
         let content = Content {
-            cid: record
-                .cid
-                .ok_or_else(|| ObjectError::Damaged("an object without a CID".into()))?,
+            cid: record.cid.ok_or_else(|| ObjectError::Damaged("an object without a CID".into()))?,
             size: record.size,
             etag: record.etag.clone(),
             checksum: record.checksum.clone(),

@@ -15,11 +15,7 @@ impl Batch {
         rules::path(to)?;
         let (context, who, bucket) = (self.objects.context(), &*self.caller.identity, &self.bucket);
         let (names, access) = (context.views.names()?, context.access());
-        let query = ListQuery {
-            prefix: from.to_owned(),
-            max: 1,
-            ..ListQuery::default()
-        };
+        let query = ListQuery { prefix: from.to_owned(), max: 1, ..ListQuery::default() };
         let (Some(record), Some((_, first))) =
             (names.bucket(bucket)?, names.list(bucket, &query)?.objects.pop())
         else {
@@ -36,21 +32,14 @@ impl Batch {
             return Ok(false);
         }
         // The object that is hardest to read: private, and another user's unless the caller controls the bucket.
-        let private = ObjectRecord {
-            owner: (!is_owner).then(|| "another user".to_owned()),
-            acl: Vec::new(),
-            ..first
-        };
+        let private =
+            ObjectRecord { owner: (!is_owner).then(|| "another user".to_owned()), acl: Vec::new(), ..first };
         let read = AccessRequest {
             object: ObjectState::Present(&private),
             ..AccessRequest::object(who, Action::GetObject, bucket, from)
         };
         let delete = AccessRequest::object(who, Action::DeleteObject, bucket, from);
-        for request in [
-            read,
-            delete,
-            AccessRequest::object(who, Action::PutObject, bucket, to),
-        ] {
+        for request in [read, delete, AccessRequest::object(who, Action::PutObject, bucket, to)] {
             if context.authorize_action(&request).is_err() || !access.applies_to_subtree(&request)? {
                 return Ok(false);
             }
@@ -86,9 +75,7 @@ impl Batch {
     ) -> Result<(), ObjectError> {
         let mut rename = DirectoryRename::new(&self.bucket, from, to, self.caller.via.clone());
         (rename.replaced, rename.keys) = (replaced, keys);
-        let body = rename
-            .into_body()
-            .map_err(|error| ObjectError::Internal(error.to_string()))?;
+        let body = rename.into_body().map_err(|error| ObjectError::Internal(error.to_string()))?;
         self.events.push(self.objects.draft(&self.caller.identity, body));
         Ok(())
     }

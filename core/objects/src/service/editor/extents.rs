@@ -96,10 +96,7 @@ impl ExtentEditor {
     }
 
     pub async fn read(&self, offset: u64, len: usize) -> Result<Vec<u8>, ObjectError> {
-        let (range, mut bytes) = (
-            offset..offset.saturating_add(len as u64).min(self.size()),
-            Vec::new(),
-        );
+        let (range, mut bytes) = (offset..offset.saturating_add(len as u64).min(self.size()), Vec::new());
         for index in indexes(&range) {
             let (span, window) = (self.span(index), self.windows.get(&index));
             let (part, filled) = (relative(range.clone(), &span), bytes.len());
@@ -150,8 +147,7 @@ impl ExtentEditor {
         for edge in [range.start..start, end..range.end] {
             self.expand(edge.clone()).await?;
             if !edge.is_empty() && (self.is_dirty(edge.start) || !self.within(&edge).all(Extent::is_hole)) {
-                self.write(edge.start, &[0; PAGE][..(edge.end - edge.start) as usize])
-                    .await?;
+                self.write(edge.start, &[0; PAGE][..(edge.end - edge.start) as usize]).await?;
             }
         }
         if start == end {
@@ -176,12 +172,7 @@ impl ExtentEditor {
         self.expand(kept.saturating_sub(1)..kept).await?;
         if size > old {
             let hole = Extent::hole(old..size);
-            if !self
-                .extents
-                .values_mut()
-                .next_back()
-                .is_some_and(|last| last.merge(&hole))
-            {
+            if !self.extents.values_mut().next_back().is_some_and(|last| last.merge(&hole)) {
                 self.extents.insert(old, hole);
             }
         } else if size < old {
@@ -202,10 +193,8 @@ impl ExtentEditor {
     /// Stores full windows first, because later writes cannot make them cheaper.
     pub async fn spill(&mut self, keep: usize) -> Result<(), ObjectError> {
         while self.windows.len() > keep
-            && let Some((&index, _)) = self
-                .windows
-                .iter()
-                .min_by_key(|(_, window)| (!window.is_full(), window.used))
+            && let Some((&index, _)) =
+                self.windows.iter().min_by_key(|(_, window)| (!window.is_full(), window.used))
         {
             self.store_window(index).await?;
         }
@@ -232,21 +221,13 @@ impl ExtentEditor {
     /// The extents that overlap a range.
     fn within(&self, range: &Range<u64>) -> impl Iterator<Item = &Extent> {
         let first = self.extents.range(..=range.start).next_back();
-        let candidates = self
-            .extents
-            .range(first.map_or(0, |(start, _)| *start)..range.end);
-        candidates
-            .map(|(_, extent)| extent)
-            .filter(|extent| extent.overlaps(range))
+        let candidates = self.extents.range(first.map_or(0, |(start, _)| *start)..range.end);
+        candidates.map(|(_, extent)| extent).filter(|extent| extent.overlaps(range))
     }
 
     /// Opens the subtrees that overlap a range.
     async fn expand(&mut self, range: Range<u64>) -> Result<(), ObjectError> {
-        let closed: Vec<_> = self
-            .within(&range)
-            .filter(|extent| extent.node().is_some())
-            .copied()
-            .collect();
+        let closed: Vec<_> = self.within(&range).filter(|extent| extent.node().is_some()).copied().collect();
         if closed.is_empty() {
             return Ok(());
         }
@@ -261,8 +242,7 @@ impl ExtentEditor {
         })
         .await;
         // The first entry of a subtree replaces it, because both have the same offset.
-        self.extents
-            .extend(opened?.into_iter().map(|extent| (extent.start, extent)));
+        self.extents.extend(opened?.into_iter().map(|extent| (extent.start, extent)));
         self.storage.known.extend(nodes);
         Ok(())
     }
@@ -290,23 +270,14 @@ impl ExtentEditor {
     async fn read_stored(&self, range: Range<u64>) -> Result<Bytes, ObjectError> {
         let extents: Vec<_> = self.within(&range).copied().collect();
         let (store, inline) = (self.storage.store().clone(), self.storage.inline.clone());
-        let find = move |cid: &Cid| {
-            inline
-                .iter()
-                .find(|(own, _)| own == cid)
-                .map(|(_, bytes)| bytes.clone())
-        };
+        let find = move |cid: &Cid| inline.iter().find(|(own, _)| own == cid).map(|(_, bytes)| bytes.clone());
         let is_inline = |extent: &Extent| extent.slice().is_some_and(|slice| find(&slice.cid()).is_some());
         let is_in_memory = extents.iter().all(|extent| extent.is_hole() || is_inline(extent));
         let load = move || {
             let extents = Extents::below(|cid: &Cid| store.read(cid), extents, range);
             Loaded::new(extents, |cid| find(cid).map_or_else(|| store.read_local(cid), Ok))
         };
-        let mut loaded = if is_in_memory {
-            load()
-        } else {
-            blocking(load).await
-        }?;
+        let mut loaded = if is_in_memory { load() } else { blocking(load).await }?;
         loaded.fetch(self.storage.store()).await?;
         loaded.assemble(self.secret.as_ref())
     }

@@ -72,14 +72,8 @@ impl LeafEditor {
         secret: Option<Secret>,
         base: Option<(&ObjectRecord, Cid)>,
     ) -> Result<Self, ObjectError> {
-        let mut editor = Self {
-            storage,
-            leaves: Vec::new(),
-            dirty: BTreeMap::new(),
-            changes: 0,
-            secret,
-            open_run: None,
-        };
+        let mut editor =
+            Self { storage, leaves: Vec::new(), dirty: BTreeMap::new(), changes: 0, secret, open_run: None };
         let Some((base, root)) = base else {
             return Ok(editor);
         };
@@ -99,11 +93,7 @@ impl LeafEditor {
                     cids::digest(&leaf.cid).ok_or_else(unsupported)?,
                     runs[..index].last().cloned(),
                 );
-                editor.leaves.push(Leaf {
-                    start: leaf.offset,
-                    len: leaf.size as usize,
-                    data,
-                });
+                editor.leaves.push(Leaf { start: leaf.offset, len: leaf.size as usize, data });
             }
             Ok(editor)
         })
@@ -115,11 +105,8 @@ pub fn runs(record: &ObjectRecord, secret: Option<&Secret>) -> Result<Vec<Arc<Ru
     let Some((encryption, secret)) = record.encryption.as_ref().zip(secret) else {
         return Ok(Vec::new());
     };
-    let mut salts: Vec<_> = record
-        .parts
-        .iter()
-        .filter_map(|part| Some((part.salt.as_ref()?, part.size)))
-        .collect();
+    let mut salts: Vec<_> =
+        record.parts.iter().filter_map(|part| Some((part.salt.as_ref()?, part.size))).collect();
     if salts.is_empty() {
         salts.push((&encryption.salt, record.size));
     }
@@ -127,11 +114,7 @@ pub fn runs(record: &ObjectRecord, secret: Option<&Secret>) -> Result<Vec<Arc<Ru
     let run = |(salt, size): (&String, u64)| {
         let bytes = hex::decode(salt).map_err(|_| ObjectError::Damaged("an object's salt".into()))?;
         end += size;
-        Ok(Arc::new(Run {
-            start: end - size,
-            salt: salt.clone(),
-            cipher: secret.cipher(&bytes),
-        }))
+        Ok(Arc::new(Run { start: end - size, salt: salt.clone(), cipher: secret.cipher(&bytes) }))
     };
     salts.into_iter().map(run).collect()
 }
@@ -161,8 +144,7 @@ impl LeafEditor {
         if bytes.is_empty() {
             return Ok(());
         }
-        self.resize(self.size().max(offset.saturating_add(bytes.len() as u64)))
-            .await?;
+        self.resize(self.size().max(offset.saturating_add(bytes.len() as u64))).await?;
         for (index, range) in self.overlap(offset, bytes.len()) {
             let part;
             (part, bytes) = bytes.split_at(range.len());
@@ -170,8 +152,7 @@ impl LeafEditor {
                 self.leaves[index].data = Data::Dirty(part.to_vec());
                 self.mark_dirty(index);
             } else {
-                self.change(index, |data| data[range].copy_from_slice(part))
-                    .await?;
+                self.change(index, |data| data[range].copy_from_slice(part)).await?;
             }
         }
         Ok(())
@@ -205,11 +186,7 @@ impl LeafEditor {
         while self.size() < size {
             let start = self.size();
             let len = (size - start).min(LEAF_BYTES as u64) as usize;
-            self.leaves.push(Leaf {
-                start,
-                len,
-                data: Data::Zero,
-            });
+            self.leaves.push(Leaf { start, len, data: Data::Zero });
         }
         Ok(())
     }
@@ -267,20 +244,11 @@ impl LeafEditor {
         // The MD5 would require reading everything. The suffix tells S3 clients that this ETag is not one.
         let etag = md5.unwrap_or_else(|| format!("{}{}", etag_prefix(&root), parts.len().max(1)));
         let salt = parts.first().and_then(|part| part.salt.clone());
-        let encryption = self
-            .secret
-            .as_ref()
-            .zip(salt)
-            .map(|(secret, salt)| secret.describe(salt));
+        let encryption = self.secret.as_ref().zip(salt).map(|(secret, salt)| secret.describe(salt));
         if parts.len() == 1 {
             parts.clear();
         }
-        Ok(Content {
-            parts,
-            encryption,
-            stripes,
-            ..content(root, etag)
-        })
+        Ok(Content { parts, encryption, stripes, ..content(root, etag) })
     }
 
     async fn store_tree(&mut self) -> Result<Cid, ObjectError> {
@@ -379,11 +347,8 @@ impl LeafEditor {
     }
 
     async fn store(&mut self, index: usize) -> Result<Cid, ObjectError> {
-        let (mut bytes, run, start) = (
-            self.take(index).await?,
-            self.run_for(index),
-            self.leaves[index].start,
-        );
+        let (mut bytes, run, start) =
+            (self.take(index).await?, self.run_for(index), self.leaves[index].start);
         let (block, run) = blocking(move || {
             if let Some(run) = &run {
                 run.cipher.apply(start - run.start, &mut bytes);

@@ -80,11 +80,8 @@ impl Storage {
             }
             None => {
                 let mut durability = self.objects.durability_for(&self.bucket, None)?;
-                durability.redundancy = durability
-                    .redundancy
-                    .map(|keep| Redundancy::Replicas(keep.copies()));
-                self.writer
-                    .insert(self.objects.context().store.writer_for(durability))
+                durability.redundancy = durability.redundancy.map(|keep| Redundancy::Replicas(keep.copies()));
+                self.writer.insert(self.objects.context().store.writer_for(durability))
             }
         };
         for (cid, bytes) in std::mem::take(&mut self.inline) {

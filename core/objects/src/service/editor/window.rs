@@ -47,12 +47,7 @@ pub fn relative(range: Range<u64>, window: &Range<u64>) -> Range<usize> {
 
 impl Window {
     pub fn new() -> Self {
-        Self {
-            buffer: Vec::new(),
-            dirty: [false; _],
-            must_rewrite: false,
-            used: 0,
-        }
+        Self { buffer: Vec::new(), dirty: [false; _], must_rewrite: false, used: 0 }
     }
 
     pub fn is_full(&self) -> bool {
@@ -62,8 +57,7 @@ impl Window {
     /// The caller must first load the pages that this covers only in part.
     pub fn write(&mut self, offset: usize, bytes: &[u8]) {
         let end = offset + bytes.len();
-        self.buffer
-            .reserve_exact(end.next_power_of_two().saturating_sub(self.buffer.len()));
+        self.buffer.reserve_exact(end.next_power_of_two().saturating_sub(self.buffer.len()));
         self.buffer.resize(self.buffer.len().max(offset), 0);
         let (inside, beyond) = bytes.split_at(bytes.len().min(self.buffer.len() - offset));
         self.buffer[offset..offset + inside.len()].copy_from_slice(inside);
@@ -76,10 +70,7 @@ impl Window {
         for run in runs(&self.dirty, offset + bytes.len()) {
             let start = run.start.max(offset);
             if start < run.end {
-                let source = self
-                    .buffer
-                    .get(start..run.end.min(self.buffer.len()))
-                    .unwrap_or_default();
+                let source = self.buffer.get(start..run.end.min(self.buffer.len())).unwrap_or_default();
                 let (filled, zeros) = bytes[start - offset..run.end - offset].split_at_mut(source.len());
                 filled.copy_from_slice(source);
                 zeros.fill(0);
@@ -97,10 +88,7 @@ impl Window {
             let pages = pages(&relative(extent.start..extent.end(), window));
             if self.dirty[pages.clone()].contains(&false) {
                 let origin = extent.start.saturating_sub(slice.skip.into());
-                blocks.insert((
-                    slice.cid(),
-                    relative(origin..origin + u64::from(slice.size), window),
-                ));
+                blocks.insert((slice.cid(), relative(origin..origin + u64::from(slice.size), window)));
             }
             data[pages].fill(true);
         }

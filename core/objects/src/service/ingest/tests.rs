@@ -27,10 +27,7 @@ async fn receive(budget: &Budget, mut body: BoxStream<'_, Result<Bytes, BodyErro
         body: body.as_mut(),
         frame: Bytes::new(),
         size: 0,
-        limit: Limit {
-            announced: None,
-            max: u64::MAX,
-        },
+        limit: Limit { announced: None, max: u64::MAX },
         budget,
         cipher: None,
     };

@@ -62,11 +62,7 @@ impl Loaded {
             let store = store.clone();
             async move { store.or_fetch(&cid, Err(error)).await.map(|bytes| (cid, bytes)) }
         });
-        let fetched: Vec<_> = fetches
-            .buffer_unordered(MAX_FETCHES)
-            .boxed()
-            .try_collect()
-            .await?;
+        let fetched: Vec<_> = fetches.buffer_unordered(MAX_FETCHES).boxed().try_collect().await?;
         self.blocks.extend(fetched);
         Ok(())
     }
@@ -112,9 +108,7 @@ impl Source {
         if self.range.is_empty() {
             return Ok(None);
         }
-        let end = (self.range.start + 1)
-            .next_multiple_of(BLOCK_BYTES as u64)
-            .min(self.range.end);
+        let end = (self.range.start + 1).next_multiple_of(BLOCK_BYTES as u64).min(self.range.end);
         let range = std::mem::replace(&mut self.range.start, end)..end;
         let (context, root, size) = (self.context.clone(), self.root, self.size);
         let (budget, store) = (context.transfers(), context.store.clone());
@@ -144,13 +138,7 @@ impl Reader {
         secret: Option<Secret>,
     ) -> Result<Download, ObjectError> {
         let (context, length) = (&self.context, range.end - range.start);
-        let source = Source {
-            context: context.clone(),
-            root,
-            size,
-            range,
-            secret,
-        };
+        let source = Source { context: context.clone(), root, size, range, secret };
         let batches = stream::try_unfold(source, Source::next).boxed();
         Download::start(batches, Some(length), context.transfers(), &context.tasks).await
     }
@@ -204,7 +192,5 @@ impl Reader {
 }
 
 pub(super) fn root_of(record: &ObjectRecord) -> Result<Cid, ObjectError> {
-    record
-        .cid
-        .ok_or_else(|| ObjectError::Damaged("an object without a CID".into()))
+    record.cid.ok_or_else(|| ObjectError::Damaged("an object without a CID".into()))
 }

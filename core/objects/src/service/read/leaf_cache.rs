@@ -52,9 +52,6 @@ impl LeafCache {
         // Only local nodes are read, so that a missing one further on cannot delay this range.
         let following = Extents::new(|cid: &Cid| store.read_local(cid), root, size, range.start..size);
         let extents = following.take(MAX_LEAVES).map_while(Result::ok).collect();
-        self.0
-            .lock()
-            .insert(Leaves { root, extents })
-            .covering(root, &range)
+        self.0.lock().insert(Leaves { root, extents }).covering(root, &range)
     }
 }

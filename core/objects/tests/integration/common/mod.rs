@@ -40,10 +40,7 @@ impl Node {
         let dir = tempfile::tempdir().unwrap();
         let (space, tasks) = (Space::new(dir.path(), 0), Tasks::new());
         let state = dir.path().join("state");
-        let options = LocalOptions {
-            tasks: tasks.clone(),
-            ..LocalOptions::default()
-        };
+        let options = LocalOptions { tasks: tasks.clone(), ..LocalOptions::default() };
         let store = BlockStore::open(&dir.path().join("blocks"), &state, options, space.clone()).unwrap();
         let node = NodeId("0".repeat(64));
         let options = EngineOptions {
@@ -72,45 +69,25 @@ impl Node {
             limits,
         });
         let context = WriteContext::new(read, log(MemoryLog::new(engine)));
-        Self {
-            objects: Objects::new(context),
-            who: Identity::local("ana"),
-            _dir: dir,
-        }
+        Self { objects: Objects::new(context), who: Identity::local("ana"), _dir: dir }
     }
 
     pub async fn with_bucket(bucket: &str) -> Self {
         let node = Self::new();
-        node.objects
-            .create_bucket(bucket, Default::default(), node.caller())
-            .await
-            .unwrap();
+        node.objects.create_bucket(bucket, Default::default(), node.caller()).await.unwrap();
         node
     }
 
     pub fn caller(&self) -> Caller {
-        Caller::new(
-            self.who.clone(),
-            Via {
-                protocol: "test".into(),
-                ..Via::default()
-            },
-        )
+        Caller::new(self.who.clone(), Via { protocol: "test".into(), ..Via::default() })
     }
 
     /// Creates an access key and authenticates with it.
     pub async fn user(&self, name: &str, read_only: bool, buckets: &[&str]) -> Caller {
         let buckets = buckets.iter().map(ToString::to_string).collect();
-        let request = KeyRequest {
-            name: name.into(),
-            scope: Scope { read_only, buckets },
-            given: None,
-        };
+        let request = KeyRequest { name: name.into(), scope: Scope { read_only, buckets }, given: None };
         let key = self.objects.create_key(request, self.caller()).await.unwrap();
-        self.objects
-            .context()
-            .authenticate(&key.access_key, &key.secret_key, Via::default())
-            .unwrap()
+        self.objects.context().authenticate(&key.access_key, &key.secret_key, Via::default()).unwrap()
     }
 
     /// Callers without any access: anonymous, out of scope, revoked, and of another tenant.
@@ -118,10 +95,7 @@ impl Node {
         let context = self.objects.context();
         let revoked = self.user(ADMINISTRATOR, false, &[]).await;
         let valid = self.user(ADMINISTRATOR, false, &[]).await;
-        self.objects
-            .revoke_key(&revoked.identity.access_key, self.caller())
-            .await
-            .unwrap();
+        self.objects.revoke_key(&revoked.identity.access_key, self.caller()).await.unwrap();
         let foreign = Credentials::new(context.views.clone(), context.secrets.clone())
             .for_tenant("other".parse().unwrap())
             .find(&valid.identity.access_key)
@@ -154,25 +128,12 @@ impl Node {
     }
 
     pub async fn put(&self, bucket: &str, key: &str, bytes: &[u8]) -> PutOutput {
-        let verify = Verify {
-            content_length: Some(bytes.len() as u64),
-            ..Verify::default()
-        };
-        self.objects
-            .put(self.put_request(bucket, key), frames(bytes, 60_000), verify)
-            .await
-            .unwrap()
+        let verify = Verify { content_length: Some(bytes.len() as u64), ..Verify::default() };
+        self.objects.put(self.put_request(bucket, key), frames(bytes, 60_000), verify).await.unwrap()
     }
 
     pub fn request<'a>(&'a self, bucket: &'a str, key: &'a str) -> GetRequest<'a> {
-        GetRequest {
-            who: &self.who,
-            bucket,
-            key,
-            version: None,
-            at: None,
-            range: None,
-        }
+        GetRequest { who: &self.who, bucket, key, version: None, at: None, range: None }
     }
 
     pub async fn get(
@@ -181,13 +142,7 @@ impl Node {
         key: &str,
         range: Option<ByteRange>,
     ) -> Result<Vec<u8>, ObjectError> {
-        let (_, opened) = self
-            .objects
-            .get(&GetRequest {
-                range,
-                ..self.request(bucket, key)
-            })
-            .await?;
+        let (_, opened) = self.objects.get(&GetRequest { range, ..self.request(bucket, key) }).await?;
         let expected = opened.range.end - opened.range.start;
         assert_eq!(opened.body.remaining(), expected);
         let mut body = opened.body;
@@ -208,10 +163,7 @@ pub fn assert_denied<T>(result: Result<T, ObjectError>) {
 
 /// A body in frames of `size` bytes.
 pub fn frames(bytes: &[u8], size: usize) -> impl Stream<Item = Result<Bytes, BodyError>> + Send + 'static {
-    let frames: Vec<_> = bytes
-        .chunks(size)
-        .map(|frame| Ok(Bytes::copy_from_slice(frame)))
-        .collect();
+    let frames: Vec<_> = bytes.chunks(size).map(|frame| Ok(Bytes::copy_from_slice(frame))).collect();
     futures::stream::iter(frames)
 }
 

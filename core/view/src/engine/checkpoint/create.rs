@@ -62,22 +62,11 @@ fn replay(
     progress: OnProgress<'_>,
 ) -> Result<Replayed, ViewError> {
     let modules = &views.shared.modules;
-    let (
-        running,
-        Replacement {
-            paths,
-            options,
-            points,
-            ..
-        },
-    ) = complete_views(views)?;
+    let (running, Replacement { paths, options, points, .. }) = complete_views(views)?;
     let needed = 2 * running.used_bytes()? + SPARE_BYTES;
     if !options.space.has(needed) {
         return Err(ViewError::Io {
-            what: format!(
-                "a replay of the log needs {} MiB of temporary space",
-                needed >> 20
-            ),
+            what: format!("a replay of the log needs {} MiB of temporary space", needed >> 20),
             source: io::ErrorKind::StorageFull.into(),
         });
     }
@@ -104,11 +93,7 @@ fn replay(
             "table {table} differs between the views and a replay of the log; run `stead view rebuild`"
         )));
     }
-    Ok(Replayed {
-        snapshot,
-        points,
-        _file: Some(file),
-    })
+    Ok(Replayed { snapshot, points, _file: Some(file) })
 }
 
 /// Folds the archived part of every log, and returns where it ends.
@@ -166,18 +151,10 @@ pub fn create_checkpoint(
         None => replay(views, None, progress)?,
         Some(_) => {
             let (snapshot, Replacement { points, .. }) = complete_views(views)?;
-            Replayed {
-                snapshot,
-                points,
-                _file: None,
-            }
+            Replayed { snapshot, points, _file: None }
         }
     };
-    let previous = views
-        .shared
-        .tail
-        .checkpoint()
-        .filter(|file| file.verify().is_ok());
+    let previous = views.shared.tail.checkpoint().filter(|file| file.verify().is_ok());
     let source = match (&previous, salvage) {
         (Some(_), _) => Source::Checkpoint,
         (None, Some(archive)) => Source::Archive(archive),
@@ -188,37 +165,19 @@ pub fn create_checkpoint(
     if let Some(previous) = &previous {
         for module in previous.manifest().partial.keys() {
             let version = views.shared.modules.version(module);
-            writer
-                .manifest
-                .partial
-                .extend(version.map(|version| (module.clone(), version)));
+            writer.manifest.partial.extend(version.map(|version| (module.clone(), version)));
         }
     }
 
     for (tenant, point) in replayed.points.iter().filter(|(_, point)| point.head.seq > 0) {
-        let before = previous
-            .as_ref()
-            .map(|file| file.span(tenant))
-            .unwrap_or_default();
+        let before = previous.as_ref().map(|file| file.span(tenant)).unwrap_or_default();
         let further = archived.get(tenant).filter(|head| head.seq > before.archived.seq);
-        let span = Span {
-            archived: further.copied().unwrap_or(before.archived),
-            head: point.head,
-        };
+        let span = Span { archived: further.copied().unwrap_or(before.archived), head: point.head };
         if span.archived.seq >= span.head.seq {
-            return Err(ViewError::Diverged(format!(
-                "the open segment of {tenant} cannot be archived"
-            )));
+            return Err(ViewError::Diverged(format!("the open segment of {tenant} cannot be archived")));
         }
         writer.manifest.logs.insert(tenant.clone(), span);
-        copy_lines(
-            views,
-            &replayed.snapshot.of(tenant),
-            rules,
-            tenant,
-            source,
-            &mut writer,
-        )?;
+        copy_lines(views, &replayed.snapshot.of(tenant), rules, tenant, source, &mut writer)?;
     }
 
     let mut export = Export::projected(replayed.snapshot);

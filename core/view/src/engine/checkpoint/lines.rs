@@ -47,10 +47,7 @@ enum Class {
 
 impl LineRules {
     fn classify(&self, kind: &str, line: &Line) -> Result<Class, stead_event::EventError> {
-        if ["object.", "upload.", "lock.", "ipfs.rooted"]
-            .iter()
-            .any(|prefix| kind.starts_with(prefix))
-        {
+        if ["object.", "upload.", "lock.", "ipfs.rooted"].iter().any(|prefix| kind.starts_with(prefix)) {
             return Ok(Class::Routine);
         }
         Ok(match line.event()?.body {
@@ -111,10 +108,7 @@ pub(super) fn copy_lines(
             false => Ok(()),
         }
     };
-    let failed = |source| ViewError::Io {
-        what: "copy lines into the checkpoint".into(),
-        source,
-    };
+    let failed = |source| ViewError::Io { what: "copy lines into the checkpoint".into(), source };
 
     let mut next = 1;
     let mut has_lost_lines = false;
@@ -136,16 +130,10 @@ pub(super) fn copy_lines(
         };
         let lines = lines.map_err(ViewError::log(tenant))?;
         let Some(last) = lines.last() else {
-            return Err(ViewError::Diverged(format!(
-                "the log of {tenant} has no position {next}"
-            )));
+            return Err(ViewError::Diverged(format!("the log of {tenant} has no position {next}")));
         };
         next = last.seq + 1;
-        lines
-            .iter()
-            .take_while(|line| line.seq <= head.seq)
-            .try_for_each(&mut add)
-            .map_err(failed)?;
+        lines.iter().take_while(|line| line.seq <= head.seq).try_for_each(&mut add).map_err(failed)?;
     }
 
     for status in modules.status(state)? {

@@ -18,33 +18,18 @@ fn tenant() -> Tenant {
 
 fn append(log: Tenant, bodies: impl IntoIterator<Item = Body>) -> Append {
     let template = create(1).appends.remove(0);
-    let draft = |body| Draft {
-        body,
-        ..template.events[0].clone()
-    };
-    Append {
-        tenant: log,
-        events: bodies.into_iter().map(draft).collect(),
-        ..template.clone()
-    }
+    let draft = |body| Draft { body, ..template.events[0].clone() };
+    Append { tenant: log, events: bodies.into_iter().map(draft).collect(), ..template.clone() }
 }
 
 /// Returns whether all appends were accepted.
 fn apply(engine: &mut Engine, appends: Vec<Append>) -> bool {
-    let entry = Committed {
-        term: 0,
-        marker: marker(engine.applied().index + 1),
-        appends,
-    };
+    let entry = Committed { term: 0, marker: marker(engine.applied().index + 1), appends };
     engine.apply(vec![entry]).unwrap()[0].iter().all(Result::is_ok)
 }
 
 fn bucket() -> Body {
-    Body::from(BucketCreated {
-        owner: None,
-        bucket: "box".into(),
-        via: Via::default(),
-    })
+    Body::from(BucketCreated { owner: None, bucket: "box".into(), via: Via::default() })
 }
 
 fn document(number: usize, bytes: usize) -> Body {
@@ -104,10 +89,7 @@ fn purge(engine: &mut Engine, views: &Views) -> usize {
     assert!(apply(engine, vec![close()]));
     let mut events = 0;
     while let Some(purge) = pending_purges(views).unwrap().pop() {
-        assert!(apply(
-            engine,
-            vec![append(Tenant::system(), [purge.body().unwrap()])]
-        ));
+        assert!(apply(engine, vec![append(Tenant::system(), [purge.body().unwrap()])]));
         events += 1;
     }
     events
@@ -196,23 +178,14 @@ fn files_that_outlive_the_checkpoint_are_ignored() {
     purge(&mut engine, &views);
     engine.checkpoint().unwrap();
     let count = event_count(&engine);
-    for lost in [
-        &[][..],
-        &["state/views.redb"],
-        &["log/applied"],
-        &["state/views.redb", "log/applied"],
-    ] {
+    for lost in [&[][..], &["state/views.redb"], &["log/applied"], &["state/views.redb", "log/applied"]] {
         let crashed = crash_copy(data.path());
         for file in lost {
             std::fs::remove_file(crashed.path().join(file)).unwrap();
         }
         assert!(PendingReplay::read(crashed.path()).unwrap().is_none(), "{lost:?}");
         let (offline, _) = Views::offline(crashed.path(), 1 << 20, Default::default()).unwrap();
-        assert_eq!(
-            offline.dump_hash().unwrap(),
-            views.dump_hash().unwrap(),
-            "{lost:?}"
-        );
+        assert_eq!(offline.dump_hash().unwrap(), views.dump_hash().unwrap(), "{lost:?}");
         let (mut engine, views, tail) = open(crashed.path(), "aa");
         assert_eq!(event_count(&engine), count, "{lost:?}");
         assert_purged(&mut engine, &views, &tail);
@@ -245,17 +218,11 @@ fn members_that_missed_the_purge_reach_the_same_state() {
                 let lines = leader_tail.read(&log, tail.head(&log).seq + 1, 100).unwrap();
                 missing.push((log, Vec::from_iter(lines.into_iter().map(|line| line.bytes))));
             }
-            member
-                .install_snapshot(&mut || Ok(missing.pop()), leader.applied())
-                .unwrap();
+            member.install_snapshot(&mut || Ok(missing.pop()), leader.applied()).unwrap();
         }
         assert_eq!(member.heads(), leader.heads(), "{way}");
         assert_eq!(event_count(&member), event_count(&leader), "{way}");
-        assert_eq!(
-            views.dump_hash().unwrap(),
-            leader_views.dump_hash().unwrap(),
-            "{way}"
-        );
+        assert_eq!(views.dump_hash().unwrap(), leader_views.dump_hash().unwrap(), "{way}");
         assert_purged(&mut member, &views, &tail);
     }
 }
@@ -268,10 +235,7 @@ fn a_large_tenant_is_purged_in_steps_and_its_pages_are_returned() {
     engine.core.lock().options.rotate_bytes = 1 << 30;
     fill(&mut engine, ROWS_PER_EVENT + 1, 1000);
     // Pages at the end of the file keep it from shrinking by itself.
-    assert!(apply(
-        &mut engine,
-        vec![append(Tenant::main(), [document(0, 100_000)])]
-    ));
+    assert!(apply(&mut engine, vec![append(Tenant::main(), [document(0, 100_000)])]));
     engine.checkpoint().unwrap();
     assert!(compact(&views, false).unwrap().is_none());
     assert_eq!(purge(&mut engine, &views), 2);
@@ -292,12 +256,7 @@ fn a_large_tenant_is_purged_in_steps_and_its_pages_are_returned() {
     assert!(!engine.core.lock().compact_in_place().unwrap());
     drop(reader);
     assert!(engine.core.lock().compact_in_place().unwrap());
-    let length = full_disk
-        .path()
-        .join("state/views.redb")
-        .metadata()
-        .unwrap()
-        .len();
+    let length = full_disk.path().join("state/views.redb").metadata().unwrap().len();
     assert!(length * 4 < sizes.before_bytes, "{length}");
     assert_eq!(views.dump_hash().unwrap(), hashes);
     let crashed = crash_copy(full_disk.path());

@@ -35,20 +35,12 @@ impl Erase {
         for key in keys {
             locations.extend(layout.layers(key)?);
         }
-        Ok(Some(Self {
-            erase_bucket: bucket.id,
-            locations,
-            through: names.position()?,
-        }))
+        Ok(Some(Self { erase_bucket: bucket.id, locations, through: names.position()? }))
     }
 
     /// The event's body.
     pub fn into_body(self) -> Result<Body, ipld_core::serde::SerdeError> {
-        let ext = Ext {
-            body: ipld_core::serde::to_ipld(self)?,
-            owner: OWNER.to_owned(),
-            version: 1,
-        };
+        let ext = Ext { body: ipld_core::serde::to_ipld(self)?, owner: OWNER.to_owned(), version: 1 };
         Ok(ext.into())
     }
 

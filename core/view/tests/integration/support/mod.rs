@@ -26,48 +26,24 @@ pub fn id(number: u64) -> EventId {
 }
 
 pub fn via() -> Via {
-    Via {
-        protocol: "test".into(),
-        remote: Some("127.0.0.1:9".into()),
-        ..Via::default()
-    }
+    Via { protocol: "test".into(), remote: Some("127.0.0.1:9".into()), ..Via::default() }
 }
 
 pub fn create(bucket: &str) -> Body {
-    BucketCreated {
-        owner: None,
-        bucket: bucket.into(),
-        via: via(),
-    }
-    .into()
+    BucketCreated { owner: None, bucket: bucket.into(), via: via() }.into()
 }
 
 pub fn drop_bucket(bucket: &str) -> Body {
-    BucketDeleted {
-        bucket: bucket.into(),
-        via: via(),
-    }
-    .into()
+    BucketDeleted { bucket: bucket.into(), via: via() }.into()
 }
 
 pub fn versioned(bucket: &str, state: Versioning) -> Body {
-    BucketVersioned {
-        bucket: bucket.into(),
-        state,
-        via: via(),
-    }
-    .into()
+    BucketVersioned { bucket: bucket.into(), state, via: via() }.into()
 }
 
 pub fn configured(bucket: &str, name: &str, document: Option<&str>) -> Body {
     let document = document.map(str::to_owned);
-    BucketConfigured {
-        bucket: bucket.into(),
-        name: name.into(),
-        document,
-        via: via(),
-    }
-    .into()
+    BucketConfigured { bucket: bucket.into(), name: name.into(), document, via: via() }.into()
 }
 
 pub fn object(bucket: &str, key: &str, content: &str) -> ObjectPut {
@@ -100,27 +76,13 @@ pub fn put(bucket: &str, key: &str, content: &str) -> Body {
 
 pub fn delete(bucket: &str, key: &str, version: Option<&str>) -> Body {
     let version = version.map(str::to_owned);
-    ObjectDeleted {
-        bypass: false,
-        bucket: bucket.into(),
-        key: key.into(),
-        version,
-        via: via(),
-    }
-    .into()
+    ObjectDeleted { bypass: false, bucket: bucket.into(), key: key.into(), version, via: via() }.into()
 }
 
 pub fn tag(bucket: &str, key: &str, version: Option<&str>, value: &str) -> Body {
     let tags = [("colour".to_owned(), value.to_owned())].into();
     let version = version.map(str::to_owned);
-    ObjectTagged {
-        bucket: bucket.into(),
-        key: key.into(),
-        tags,
-        version,
-        via: via(),
-    }
-    .into()
+    ObjectTagged { bucket: bucket.into(), key: key.into(), tags, version, via: via() }.into()
 }
 
 pub fn start_upload(bucket: &str, key: &str) -> Body {
@@ -160,13 +122,7 @@ pub fn part(bucket: &str, key: &str, upload: &EventId, number: u32, content: &st
 }
 
 pub fn abort(bucket: &str, key: &str, upload: &EventId) -> Body {
-    UploadAborted {
-        bucket: bucket.into(),
-        key: key.into(),
-        upload: upload.to_string(),
-        via: via(),
-    }
-    .into()
+    UploadAborted { bucket: bucket.into(), key: key.into(), upload: upload.to_string(), via: via() }.into()
 }
 
 /// A node without consensus.
@@ -182,18 +138,8 @@ pub struct Node {
 }
 
 pub fn store(data: &Path) -> BlockStore {
-    let options = LocalOptions {
-        pack_bytes: 1 << 20,
-        cache_bytes: 1 << 20,
-        ..LocalOptions::default()
-    };
-    BlockStore::open(
-        &data.join("blocks"),
-        &data.join("state"),
-        options,
-        Space::new(data, 0),
-    )
-    .unwrap()
+    let options = LocalOptions { pack_bytes: 1 << 20, cache_bytes: 1 << 20, ..LocalOptions::default() };
+    BlockStore::open(&data.join("blocks"), &data.join("state"), options, Space::new(data, 0)).unwrap()
 }
 
 pub fn options(data: &Path) -> EngineOptions {
@@ -222,15 +168,7 @@ impl Node {
         let data = options.data.clone();
         let store = store(&data);
         let (engine, views, tail) = Engine::open(options, store.clone(), modules).unwrap();
-        Self {
-            engine,
-            views,
-            tail,
-            store,
-            data,
-            entries: Vec::new(),
-            next_id: 1,
-        }
+        Self { engine, views, tail, store, data, entries: Vec::new(), next_id: 1 }
     }
 
     /// Opens and replays what `entries` hold behind the durable marker.
@@ -250,39 +188,20 @@ impl Node {
         let number = self.next_id;
         self.next_id += 1;
         let at = moment(number as i64);
-        Draft {
-            actor: Principal("ana".into()),
-            at,
-            body,
-            cause: None,
-            id: id(number),
-        }
+        Draft { actor: Principal("ana".into()), at, body, cause: None, id: id(number) }
     }
 
     pub fn batch(&mut self, appends: Vec<Append>) -> Vec<Outcome> {
         let index = self.entries.len() as u64 + 1;
-        let marker = Marker {
-            index,
-            driver: Bytes::from(index.to_string()),
-        };
-        let entry = Committed {
-            marker,
-            term: 0,
-            appends,
-        };
+        let marker = Marker { index, driver: Bytes::from(index.to_string()) };
+        let entry = Committed { marker, term: 0, appends };
         self.entries.push(entry.clone());
         self.engine.apply(vec![entry]).unwrap().remove(0)
     }
 
     pub fn compose(&mut self, require: Vec<Precondition>, bodies: Vec<Body>) -> Append {
         let events = bodies.into_iter().map(|body| self.draft(body)).collect();
-        Append {
-            node: None,
-            tenant: Tenant::main(),
-            require,
-            events,
-            blocks: Vec::new(),
-        }
+        Append { node: None, tenant: Tenant::main(), require, events, blocks: Vec::new() }
     }
 
     pub fn try_append(&mut self, require: Vec<Precondition>, bodies: Vec<Body>) -> Outcome {
@@ -314,16 +233,11 @@ impl Node {
 
 pub fn lines(data: &Path) -> Vec<u8> {
     let directory = data.join("log/main");
-    let mut files: Vec<PathBuf> = std::fs::read_dir(directory)
-        .unwrap()
-        .map(|entry| entry.unwrap().path())
-        .collect();
+    let mut files: Vec<PathBuf> =
+        std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.retain(|file| file.extension().is_some_and(|extension| extension == "jsonl"));
     files.sort();
-    files
-        .iter()
-        .flat_map(|file| std::fs::read(file).unwrap())
-        .collect()
+    files.iter().flat_map(|file| std::fs::read(file).unwrap()).collect()
 }
 
 pub fn copy_tree(from: &Path, to: &Path) {

@@ -38,10 +38,7 @@ static OPERATORS: Words = LazyLock::new(|| listed("operator"));
 static LITERALS: Words = LazyLock::new(|| listed("literal"));
 static UNLISTED_KEYWORDS: Words = LazyLock::new(|| {
     let keywords = listed("keyword");
-    RESERVED
-        .split(' ')
-        .filter(|word| !keywords.contains(word))
-        .collect()
+    RESERVED.split(' ').filter(|word| !keywords.contains(word)).collect()
 });
 
 fn listed(category: &str) -> Vec<&'static str> {
@@ -93,24 +90,21 @@ fn ambiguity(tokens: &Tokens<'_>) -> Option<String> {
     }
     let mut last_open = 0;
     let result = LazyCell::new(|| result_start(tokens));
-    tokens
-        .iter()
-        .enumerate()
-        .find_map(|(at, token)| match token.kind {
-            Kind::Symbol if token.is("(") => {
-                last_open = at;
-                None
-            }
-            Kind::Symbol if token.is("::") => cast(tokens, at),
-            Kind::Symbol => operator(tokens, at),
-            Kind::QuotedName if token.text.starts_with('[') => subscript(tokens, at),
-            Kind::Word | Kind::QuotedName if token.text.len() > MAX_NAME_BYTES => long_name(tokens, at),
-            Kind::Word if token.is("current_time") && at > *result => current_time(tokens, at),
-            Kind::Word => word(tokens, at),
-            Kind::String => string(tokens, at),
-            Kind::Blob => blob(tokens, at, last_open),
-            _ => None,
-        })
+    tokens.iter().enumerate().find_map(|(at, token)| match token.kind {
+        Kind::Symbol if token.is("(") => {
+            last_open = at;
+            None
+        }
+        Kind::Symbol if token.is("::") => cast(tokens, at),
+        Kind::Symbol => operator(tokens, at),
+        Kind::QuotedName if token.text.starts_with('[') => subscript(tokens, at),
+        Kind::Word | Kind::QuotedName if token.text.len() > MAX_NAME_BYTES => long_name(tokens, at),
+        Kind::Word if token.is("current_time") && at > *result => current_time(tokens, at),
+        Kind::Word => word(tokens, at),
+        Kind::String => string(tokens, at),
+        Kind::Blob => blob(tokens, at, last_open),
+        _ => None,
+    })
 }
 
 fn word(tokens: &Tokens<'_>, at: usize) -> Option<String> {
@@ -128,9 +122,7 @@ fn word(tokens: &Tokens<'_>, at: usize) -> Option<String> {
     if token.is("distinct")
         && follows_is(tokens, at)
         && tokens.at(at + 2).is_any("true false null")
-        && tokens
-            .at(at + 3)
-            .is_any("= <> != < <= > >= not in like ilike between")
+        && tokens.at(at + 3).is_any("= <> != < <= > >= not in like ilike between")
     {
         return Some("IS DISTINCT FROM before a comparison without parentheses".into());
     }
@@ -149,9 +141,7 @@ fn result_start(tokens: &Tokens<'_>) -> usize {
         return 0;
     }
     let keyword = if first.is("create") { "as" } else { "returning" };
-    let found = tokens
-        .top_level(0..tokens.len())
-        .find(|&at| tokens.at(at).is(keyword));
+    let found = tokens.top_level(0..tokens.len()).find(|&at| tokens.at(at).is(keyword));
     found.unwrap_or(tokens.len())
 }
 

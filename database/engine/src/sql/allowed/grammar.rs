@@ -31,10 +31,7 @@ pub fn classify_syntax_error(error: Error, sql: &str) -> Error {
     if !is_syntax || accepts(sql) != Some(true) {
         return error;
     }
-    Error::new(
-        "0A000",
-        format!("this PostgreSQL syntax is not supported ({error})"),
-    )
+    Error::new("0A000", format!("this PostgreSQL syntax is not supported ({error})"))
 }
 
 /// `None` means that the statement is too large to decide, or that the parser failed.

@@ -40,10 +40,7 @@ impl Analyzer<'_> {
     pub fn cast(&mut self, value: Typed, to: Declared, name: &str) -> Result<Typed> {
         self.infer(&value, to.kind);
         if self.postgres && !self.in_unchecked_view && to.kind == Kind::Text && value.is_current_time() {
-            return Err(Error::new(
-                "0A000",
-                "CURRENT_TIME as text is not supported; cast it to time first",
-            ));
+            return Err(Error::new("0A000", "CURRENT_TIME as text is not supported; cast it to time first"));
         }
         let value = self.convertible(value, to);
         let to = self.target(value.kind, to);
@@ -62,20 +59,14 @@ impl Analyzer<'_> {
 
     fn convert_explicitly(&mut self, value: Typed, to: Declared, name: &str) -> Result<Typed> {
         // SQLite's `->>` is right for a scalar in `jsonb`, but `json` may repeat a key.
-        let reads_source = value
-            .json
-            .as_ref()
-            .is_some_and(|member| member.starts_with("stead_json_source("));
+        let reads_source = value.json.as_ref().is_some_and(|member| member.starts_with("stead_json_source("));
         let value = if reads_source || to.kind == Kind::Text || to.kind.is_json() || to.kind.is_numeric() {
             self.json_text(value)
         } else {
             value
         };
         if !converts(value.kind, to.kind) {
-            return Err(Error::new(
-                "42846",
-                format!("cannot cast type {} to {to}", value.kind.name()),
-            ));
+            return Err(Error::new("42846", format!("cannot cast type {} to {to}", value.kind.name())));
         }
         let value = self.zoned(value, to.kind)?;
         self.edits += 1;
@@ -84,21 +75,12 @@ impl Analyzer<'_> {
         }
         let is_exact = value.kind.same(to.kind) && to == Declared::from(to.kind) && to.kind != Kind::Int4;
         if is_exact && (!value.is_column || to.kind.is_temporal()) && !self.is_irregular(&value)? {
-            return Ok(Typed {
-                sql: format!("({})", value.sql),
-                declared: true,
-                is_column: false,
-                ..value
-            });
+            return Ok(Typed { sql: format!("({})", value.sql), declared: true, is_column: false, ..value });
         }
         let (sql, name) = (&value.sql, literal(name));
         Ok(match to.kind {
             Kind::Numeric(_) => {
-                let kind = if to.size.is_some() {
-                    to.kind
-                } else {
-                    Kind::Numeric(value.kind.scale())
-                };
+                let kind = if to.size.is_some() { to.kind } else { Kind::Numeric(value.kind.scale()) };
                 let sql = format!("pg_cast({sql}, {name}, {})", value.type_literal());
                 Typed::new(sql, kind, true).with_form(Form::Digits)
             }
@@ -106,11 +88,7 @@ impl Analyzer<'_> {
             _ if value.kind.is_open() || value.kind == Kind::Text => {
                 Typed::new(format!("pg_cast({sql}, {name})"), to.kind, true)
             }
-            _ => Typed::new(
-                format!("pg_cast({sql}, {name}, {})", value.type_literal()),
-                to.kind,
-                true,
-            ),
+            _ => Typed::new(format!("pg_cast({sql}, {name}, {})", value.type_literal()), to.kind, true),
         })
     }
 
@@ -139,19 +117,12 @@ impl Analyzer<'_> {
     /// of an equal key from the other dialect or from an earlier release.
     fn stored_spelling(&mut self, value: Typed, table: &Table) -> Result<Typed> {
         let mut queries = Vec::new();
-        for column in table
-            .columns
-            .iter()
-            .filter(|column| column.declared.kind == Kind::Jsonb)
-        {
+        for column in table.columns.iter().filter(|column| column.declared.kind == Kind::Jsonb) {
             if table.key_table(column)?.is_some()
                 && !(self.postgres && self.catalog.is_canonical(table, column)?)
             {
                 let name = quote(&column.name);
-                queries.push(format!(
-                    "SELECT {name} AS stead_stored FROM {}",
-                    quote(&table.name)
-                ));
+                queries.push(format!("SELECT {name} AS stead_stored FROM {}", quote(&table.name)));
             }
         }
         if queries.is_empty() {
@@ -225,10 +196,8 @@ impl Analyzer<'_> {
                 return Ok(value);
             }
         } else if !converts(value.kind, to.kind) {
-            let message = format!(
-                "column {label} has type {to}, but the value has type {}",
-                value.kind.name()
-            );
+            let message =
+                format!("column {label} has type {to}, but the value has type {}", value.kind.name());
             return Err(Error::new("42804", message));
         }
         value = self.zoned(value, to.kind)?;
@@ -241,24 +210,16 @@ impl Analyzer<'_> {
         let keeps_spelling = self.keeps_spelling(&value, table, column)?;
         to.kind = self.reading(to.kind);
         if keeps_spelling {
-            let sql = format!(
-                "stead_keep({}, '{to}', {}, {})",
-                value.sql,
-                value.type_literal(),
-                literal(&label)
-            );
+            let sql =
+                format!("stead_keep({}, '{to}', {}, {})", value.sql, value.type_literal(), literal(&label));
             return Ok(Typed::new(self.edit(sql), to.kind, true).with_form(Form::Loose));
         }
         let is_binary_uuid = to.kind == Kind::Uuid && matches!(value.constant, Some(Value::Blob(_)));
         if !is_binary_uuid && let Some(folded) = self.fold(&value, to, Purpose::Assign) {
             return folded.map_err(|error| in_column(error, &label));
         }
-        let sql = format!(
-            "stead_assign({}, '{to}', {}, {})",
-            value.sql,
-            value.type_literal(),
-            literal(&label)
-        );
+        let sql =
+            format!("stead_assign({}, '{to}', {}, {})", value.sql, value.type_literal(), literal(&label));
         Ok(Typed::new(self.edit(sql), to.kind, true))
     }
 

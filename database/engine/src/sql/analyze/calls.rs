@@ -11,18 +11,9 @@ use sqlite3_parser::ast::{Distinctness, Expr, FunctionCallOrder, FunctionTail, O
 
 /// The result types of the functions that need no translation.
 const RESULTS: [(Kind, &str); 10] = [
-    (
-        Kind::Int4,
-        "length octet_length instr unicode ntile json_array_length",
-    ),
-    (
-        Kind::Int8,
-        "count random changes last_insert_rowid row_number rank dense_rank sign unixepoch",
-    ),
-    (
-        Kind::Float,
-        "avg total round julianday pi percent_rank cume_dist bm25",
-    ),
+    (Kind::Int4, "length octet_length instr unicode ntile json_array_length"),
+    (Kind::Int8, "count random changes last_insert_rowid row_number rank dense_rank sign unixepoch"),
+    (Kind::Float, "avg total round julianday pi percent_rank cume_dist bm25"),
     (
         Kind::Text,
         "lower upper trim ltrim rtrim replace printf format hex quote typeof char concat \
@@ -87,19 +78,9 @@ impl Call {
 impl Analyzer<'_> {
     pub fn call(&mut self, expr: &Expr<'_>) -> Result<Typed> {
         let (written, distinct, exprs, order, tail) = match expr {
-            Expr::FunctionCall {
-                name,
-                distinctness,
-                args,
-                order_by,
-                filter_over,
-            } => (
-                name.0,
-                *distinctness,
-                Some(args.unwrap_or_default()),
-                order_by.as_ref(),
-                filter_over,
-            ),
+            Expr::FunctionCall { name, distinctness, args, order_by, filter_over } => {
+                (name.0, *distinctness, Some(args.unwrap_or_default()), order_by.as_ref(), filter_over)
+            }
             Expr::FunctionCallStar { name, filter_over } => (name.0, None, None, None, filter_over),
             _ => return Err(Error::internal("expected a function call")),
         };
@@ -109,11 +90,7 @@ impl Analyzer<'_> {
             return Err(unsupported(format!("function {written} is not supported")));
         }
         let mut name = listed_name.clone();
-        let mut written = if is_any(&name, "lower upper") {
-            listed_name.as_str()
-        } else {
-            written
-        };
+        let mut written = if is_any(&name, "lower upper") { listed_name.as_str() } else { written };
         if let Some((_, synonym)) = SYNONYMS.iter().find(|entry| entry.0 == name) {
             (name, written) = (self.edit((*synonym).into()), *synonym);
         }
@@ -126,18 +103,10 @@ impl Analyzer<'_> {
         };
         let Some(exprs) = exprs else {
             self.check_call(&listed_name, &mut [])?;
-            let kind = if call.name == "count" {
-                Kind::Int8
-            } else {
-                Kind::Any
-            };
+            let kind = if call.name == "count" { Kind::Int8 } else { Kind::Any };
             return Ok(Typed {
                 not_null: kind == Kind::Int8,
-                ..Typed::new(
-                    call.print(written, "*"),
-                    kind,
-                    self.postgres && kind == Kind::Int8,
-                )
+                ..Typed::new(call.print(written, "*"), kind, self.postgres && kind == Kind::Int8)
             });
         };
         if let ("iif" | "if", [test, results @ ..]) = (call.name.as_str(), exprs)
@@ -159,12 +128,7 @@ impl Analyzer<'_> {
         if let Some(result) = self.zoned_call(&call.name, &mut values)? {
             return Ok(result);
         }
-        for special in [
-            Self::conversion,
-            Self::selection,
-            Self::aggregate,
-            Self::mathematics,
-        ] {
+        for special in [Self::conversion, Self::selection, Self::aggregate, Self::mathematics] {
             if let Some(result) = special(self, &call, &mut values)? {
                 return Ok(result);
             }
@@ -174,10 +138,7 @@ impl Analyzer<'_> {
 
     fn ordinary(&mut self, call: &Call, written: &str, mut values: Vec<Typed>) -> Result<Typed> {
         let name = call.name.as_str();
-        let takes_text = is_any(
-            name,
-            "concat concat_ws format string_agg group_concat length lower upper",
-        );
+        let takes_text = is_any(name, "concat concat_ws format string_agg group_concat length lower upper");
         let takes_integers = is_any(name, "zeroblob randomblob ntile char");
         for (index, value) in values.iter().enumerate() {
             let is_count = takes_integers || index > 0 && is_any(name, "substr substring left right round");
@@ -188,11 +149,9 @@ impl Analyzer<'_> {
         }
         self.each(&mut values, |this, value| match value.kind {
             _ if name == "count" => Ok(this.settle(value)),
-            Kind::Bool if this.postgres && is_any(name, "concat concat_ws format") => Ok(Typed::new(
-                format!("substr({}, 1, 1)", this.text(value)?.sql),
-                Kind::Text,
-                false,
-            )),
+            Kind::Bool if this.postgres && is_any(name, "concat concat_ws format") => {
+                Ok(Typed::new(format!("substr({}, 1, 1)", this.text(value)?.sql), Kind::Text, false))
+            }
             _ if is_any(name, "concat concat_ws format") && value.kind != Kind::Unknown => {
                 this.text_part(value)
             }
@@ -220,16 +179,12 @@ impl Analyzer<'_> {
             }
             _ => {
                 let kind = RESULTS.iter().find(|(_, names)| is_any(name, names));
-                (
-                    call.print(written, &list(&values)),
-                    kind.map_or(Kind::Any, |(kind, _)| *kind),
-                )
+                (call.print(written, &list(&values)), kind.map_or(Kind::Any, |(kind, _)| *kind))
             }
         };
         // This modifier adds a fraction with trailing zeros.
-        let has_fraction = values
-            .iter()
-            .any(|value| value.constant.is_some() && value.sql.contains("subsec"));
+        let has_fraction =
+            values.iter().any(|value| value.constant.is_some() && value.sql.contains("subsec"));
         Ok(match kind {
             Kind::Timestamp if has_fraction => Typed::new(sql, kind, false).with_form(Form::Loose),
             // These are a `bigint` in PostgreSQL, so their sum is a `numeric`.
@@ -302,11 +257,7 @@ impl Analyzer<'_> {
                 };
                 let arguments = format!("{}, {}", unit.sql, value.sql);
                 if call.name == "date_trunc" {
-                    let kind = if value.kind == Kind::Timestamp {
-                        value.kind
-                    } else {
-                        Kind::Timestamptz
-                    };
+                    let kind = if value.kind == Kind::Timestamp { value.kind } else { Kind::Timestamptz };
                     return match value.kind.has_date() {
                         true => Ok(Some(Typed::new(call.print("date_trunc", &arguments), kind, true))),
                         false => Err(unsupported(format!(
@@ -316,18 +267,10 @@ impl Analyzer<'_> {
                     };
                 }
                 let is_float = call.name == "date_part";
-                let of = if is_float && value.kind == Kind::Date {
-                    Kind::Timestamp
-                } else {
-                    value.kind
-                };
+                let of = if is_float && value.kind == Kind::Date { Kind::Timestamp } else { value.kind };
                 let sql = self.edit(call.print("stead_extract", &format!("{arguments}, '{}'", of.name())));
                 let number = Typed::new(sql, Kind::Numeric(0), true).with_form(Form::Digits);
-                if is_float {
-                    self.coerce(number, Kind::Float)?
-                } else {
-                    number
-                }
+                if is_float { self.coerce(number, Kind::Float)? } else { number }
             }
             _ => return Ok(None),
         }))
@@ -357,18 +300,15 @@ impl Analyzer<'_> {
                 };
                 let sql = match value.sql == pair[0].sql {
                     true => call.print(name, &list(&pair)),
-                    false => self.edit(format!(
-                        "iif(({}) = ({}), NULL, {})",
-                        pair[0].sql, pair[1].sql, value.sql
-                    )),
+                    false => {
+                        self.edit(format!("iif(({}) = ({}), NULL, {})", pair[0].sql, pair[1].sql, value.sql))
+                    }
                 };
                 return Ok(Some(value.derived(sql)));
             }
             ("coalesce", [value]) if self.postgres => {
                 let result = self.unify(std::slice::from_mut(value))?;
-                return Ok(Some(
-                    result.derived(self.edit(format!("coalesce({}, NULL)", value.sql))),
-                ));
+                return Ok(Some(result.derived(self.edit(format!("coalesce({}, NULL)", value.sql)))));
             }
             ("lag" | "lead", [value, offset, default]) => {
                 self.infer(offset, Kind::Int8);
@@ -389,24 +329,10 @@ impl Analyzer<'_> {
         } else if !orders || !result.is_wide() && result.kind != Kind::Interval {
             return Ok(Some(result.derived(call.print(name, &list(&*values)))));
         }
-        self.each(values, |this, value| {
-            Ok(this.apply(
-                "stead_rank",
-                &Typed {
-                    kind: result.kind,
-                    ..value
-                },
-            ))
-        })?;
-        let form = if result.is_wide() {
-            Form::Digits
-        } else {
-            Form::Canonical
-        };
+        self.each(values, |this, value| Ok(this.apply("stead_rank", &Typed { kind: result.kind, ..value })))?;
+        let form = if result.is_wide() { Form::Digits } else { Form::Canonical };
         Ok(Some(
-            result
-                .derived(format!("stead_unrank({})", call.print(name, &list(&*values))))
-                .with_form(form),
+            result.derived(format!("stead_unrank({})", call.print(name, &list(&*values)))).with_form(form),
         ))
     }
 
@@ -431,20 +357,13 @@ impl Analyzer<'_> {
             kind if value.declared
                 && (kind == Kind::Uuid || kind.is_temporal() && (self.postgres || !kind.is_timestamp())) =>
             {
-                return Err(Error::new(
-                    "42883",
-                    format!("function {name}({}) does not exist", kind.name()),
-                ));
+                return Err(Error::new("42883", format!("function {name}({}) does not exist", kind.name())));
             }
             _ => false,
         };
         if !is_exact {
             let value = match value.kind.is_timestamp() && value.declared {
-                true => Typed::new(
-                    self.edit(format!("stead_unix_time({})", value.sql)),
-                    Kind::Any,
-                    false,
-                ),
+                true => Typed::new(self.edit(format!("stead_unix_time({})", value.sql)), Kind::Any, false),
                 false => self.checked(value.clone())?,
             };
             let kind = match value.kind {
@@ -465,10 +384,9 @@ impl Analyzer<'_> {
                 return Err(unsupported("DISTINCT is not supported in a sum of intervals"));
             }
             (true, _) => call.print(&format!("stead_{name}"), &value.sql),
-            (false, _) => call.print(
-                &format!("stead_{name}"),
-                &format!("{}, {}", value.sql, value.type_literal()),
-            ),
+            (false, _) => {
+                call.print(&format!("stead_{name}"), &format!("{}, {}", value.sql, value.type_literal()))
+            }
         };
         Ok(Some(match value.kind {
             Kind::Interval => Typed::new(self.edit(sql), Kind::Interval, true),
@@ -492,16 +410,10 @@ impl Analyzer<'_> {
         if let ("mod", Some(second), true) = (name, &second, is_strict) {
             let [first, second] = [first, second.clone()].map(|value| match value.constant {
                 Some(_) => value,
-                None => Typed {
-                    sql: format!("({})", value.sql),
-                    ..value
-                },
+                None => Typed { sql: format!("({})", value.sql), ..value },
             });
             let remainder = self.arithmetic("%", first, second)?;
-            return Ok(Some(Typed {
-                sql: self.edit(format!("({})", remainder.sql)),
-                ..remainder
-            }));
+            return Ok(Some(Typed { sql: self.edit(format!("({})", remainder.sql)), ..remainder }));
         }
         if self.postgres
             && let Some(result) = self.decimal_power(name, values)
@@ -509,9 +421,7 @@ impl Analyzer<'_> {
             return Ok(Some(result));
         }
         self.infer(&first, Kind::Float);
-        second
-            .iter()
-            .for_each(|value| self.infer(value, if rounds { Kind::Int8 } else { Kind::Float }));
+        second.iter().for_each(|value| self.infer(value, if rounds { Kind::Int8 } else { Kind::Float }));
         let is_decimal =
             first.kind.is_numeric() || first.kind.is_integer() && rounds && second.is_some() && self.postgres;
         if is_strict && is_decimal && (rounds || is_any(name, "abs sign ceil ceiling floor")) {
@@ -537,18 +447,12 @@ impl Analyzer<'_> {
         Ok(Some(match name {
             "abs" => Typed::new(
                 call.print(name, &arguments),
-                if first.kind.is_number() {
-                    first.kind
-                } else {
-                    Kind::Any
-                },
+                if first.kind.is_number() { first.kind } else { Kind::Any },
                 declared,
             ),
-            "sign" if self.postgres => Typed::new(
-                self.edit(format!("CAST(sign({arguments}) AS REAL)")),
-                Kind::Float,
-                declared,
-            ),
+            "sign" if self.postgres => {
+                Typed::new(self.edit(format!("CAST(sign({arguments}) AS REAL)")), Kind::Float, declared)
+            }
             "sign" => Typed::new(call.print(name, &arguments), Kind::Int8, declared),
             "exp" | "pow" | "power" | "sinh" | "cosh" | "asinh" | "acosh" | "atanh"
                 if self.postgres && is_strict =>
@@ -565,11 +469,7 @@ impl Analyzer<'_> {
                 && (!rounds || self.postgres && second.is_none())
                 && !is_any(name, "ceil ceiling floor") =>
             {
-                Typed::new(
-                    self.edit(format!("stead_math('{name}', {arguments})")),
-                    Kind::Float,
-                    true,
-                )
+                Typed::new(self.edit(format!("stead_math('{name}', {arguments})")), Kind::Float, true)
             }
             _ => Typed::new(call.print(name, &arguments), Kind::Float, declared),
         }))

@@ -12,10 +12,9 @@ use std::collections::HashSet;
 /// SQLite compares the stored text of a key, so it would accept both `1 day` and `24:00:00`.
 fn check_key_column(column: &TableColumn) -> Result<()> {
     match column.declared.kind {
-        Kind::Interval => Err(unsupported(format!(
-            "a unique key cannot contain the interval column {}",
-            column.name
-        ))),
+        Kind::Interval => {
+            Err(unsupported(format!("a unique key cannot contain the interval column {}", column.name)))
+        }
         _ => Ok(()),
     }
 }
@@ -39,10 +38,7 @@ pub fn check_column(definition: &ColumnDefinition<'_>, table: &Table, column: &T
     // SQLite takes any sequence of words as the name of a type.
     for word in column.type_name.split_ascii_whitespace().skip(1) {
         if ["array", "compression", "storage"].contains(&lowercase(word).as_str()) {
-            return Err(unsupported(format!(
-                "{word} is not supported in column {}",
-                column.name
-            )));
+            return Err(unsupported(format!("{word} is not supported in column {}", column.name)));
         }
     }
     let mut follows_reference = false;
@@ -79,9 +75,7 @@ pub fn check_constraint(table: &Table, constraint: &TableConstraint<'_>) -> Resu
         TableConstraint::ForeignKey { columns, clause, .. }
             if columns.len() > 1 && clause.args.iter().any(is_ignored) =>
         {
-            Err(unsupported(
-                "a foreign key with several columns supports only MATCH SIMPLE",
-            ))
+            Err(unsupported("a foreign key with several columns supports only MATCH SIMPLE"))
         }
         TableConstraint::PrimaryKey { columns, .. } | TableConstraint::Unique { columns, .. } => {
             check_key(table, columns)
@@ -94,10 +88,7 @@ impl Analyzer<'_> {
     pub fn check_drop_not_null(&mut self, table: &QualifiedName<'_>, name: &Name<'_>) -> Result<()> {
         let table = self.table(table)?.unwrap_or_default();
         if find(&table, name).is_some_and(|column| column.primary_key) {
-            return Err(Error::new(
-                "42P16",
-                format!("column {} is in the primary key", name.0),
-            ));
+            return Err(Error::new("42P16", format!("column {} is in the primary key", name.0)));
         }
         Ok(())
     }

@@ -24,27 +24,16 @@ pub struct Side {
 }
 
 fn mismatch(values: &[Typed]) -> Error {
-    let mut names: Vec<_> = values
-        .iter()
-        .filter(|value| !value.kind.is_open())
-        .map(|value| value.kind.name())
-        .collect();
+    let mut names: Vec<_> =
+        values.iter().filter(|value| !value.kind.is_open()).map(|value| value.kind.name()).collect();
     names.dedup();
     names.truncate(2);
-    Error::new(
-        "42883",
-        format!(
-            "cannot compare values of type {}; add a cast",
-            names.join(" and ")
-        ),
-    )
+    Error::new("42883", format!("cannot compare values of type {}; add a cast", names.join(" and ")))
 }
 
 /// The common type of some values. The outer `None` means that there are no values.
 fn common<'a>(values: impl Iterator<Item = &'a Typed>) -> Option<Option<Kind>> {
-    values
-        .map(|value| Some(value.kind))
-        .reduce(|left, right| left?.common(right?))
+    values.map(|value| Some(value.kind)).reduce(|left, right| left?.common(right?))
 }
 
 /// Whether dates meet only literals such as `'2030-01'` or `''`, which SQLite compares correctly as text.
@@ -85,10 +74,7 @@ impl Analyzer<'_> {
             Expr::Subquery(select) => match self.select(select, false)? {
                 query if query.fields.len() == 1 => vec![self.scalar(query)],
                 query => {
-                    return Ok(Side {
-                        values: query.references(),
-                        query: Some(query),
-                    });
+                    return Ok(Side { values: query.references(), query: Some(query) });
                 }
             },
             _ => vec![self.expression(expr)?],
@@ -107,25 +93,16 @@ impl Analyzer<'_> {
     /// Makes sides comparable, column by column, and prints them.
     pub fn align(&mut self, mut sides: Vec<Side>, comparison: Comparison<'_>) -> Result<Vec<String>> {
         let width = sides.first().map_or(0, |side| side.values.len());
-        let comparison = if width > 1 && comparison != Comparison::Equality {
-            Comparison::Order
-        } else {
-            comparison
-        };
+        let comparison =
+            if width > 1 && comparison != Comparison::Equality { Comparison::Order } else { comparison };
         // SQLite reports sides of different widths.
-        for index in (0..width)
-            .filter(|_| sides.iter().all(|side| side.values.len() == width))
-            .collect::<Vec<_>>()
+        for index in
+            (0..width).filter(|_| sides.iter().all(|side| side.values.len() == width)).collect::<Vec<_>>()
         {
-            let mut values: Vec<_> = sides
-                .iter_mut()
-                .map(|side| std::mem::take(&mut side.values[index]))
-                .collect();
+            let mut values: Vec<_> =
+                sides.iter_mut().map(|side| std::mem::take(&mut side.values[index])).collect();
             self.comparable(&mut values, comparison)?;
-            sides
-                .iter_mut()
-                .zip(values)
-                .for_each(|(side, value)| side.values[index] = value);
+            sides.iter_mut().zip(values).for_each(|(side, value)| side.values[index] = value);
         }
         Ok(sides.into_iter().map(|side| self.print_side(side)).collect())
     }
@@ -140,18 +117,13 @@ impl Analyzer<'_> {
             && comparison != Comparison::Equality
             && tested.kind.has_date()
         {
-            for bound in [low, high]
-                .into_iter()
-                .filter(|bound| bound.kind == Kind::Unknown)
-            {
+            for bound in [low, high].into_iter().filter(|bound| bound.kind == Kind::Unknown) {
                 *bound = self.coerce(std::mem::take(bound), tested.kind)?;
             }
         }
         // Outside PostgreSQL's dialect, a number next to a time is a Unix time.
         let unix = !self.postgres
-            && values
-                .iter()
-                .any(|value| value.kind.has_date() || value.kind == Kind::Interval);
+            && values.iter().any(|value| value.kind.has_date() || value.kind == Kind::Interval);
         let decides = |value: &&Typed| {
             !(value.kind.is_open()
                 || matches!(value.kind, Kind::Text | Kind::Json)
@@ -202,20 +174,15 @@ impl Analyzer<'_> {
         let is_equality = comparison == Comparison::Equality;
         // SQLite ranks any text above any number, unless a column's affinity converts one. A text column
         // sorts as text.
-        let has_column = values
-            .iter()
-            .any(|value| value.is_column && (is_equality || value.kind != Kind::Text));
+        let has_column =
+            values.iter().any(|value| value.is_column && (is_equality || value.kind != Kind::Text));
         if self.postgres && !has_column && values.iter().any(|value| value.kind == Kind::Text) {
             return Err(mismatch(values));
         }
         if self.postgres && kind == Kind::Float {
             self.round_bigints(values)?;
         }
-        let wanted = if self.postgres || kind == Kind::Float {
-            kind
-        } else {
-            Kind::Numeric(0)
-        };
+        let wanted = if self.postgres || kind == Kind::Float { kind } else { Kind::Numeric(0) };
         self.each(values, |this, value| {
             let value = match value.kind {
                 Kind::Unknown => match this.coerce(value.clone(), wanted) {
@@ -225,11 +192,7 @@ impl Analyzer<'_> {
                 },
                 _ => this.checked(value)?,
             };
-            Ok(if kind == Kind::Float {
-                this.plain(value)
-            } else {
-                value
-            })
+            Ok(if kind == Kind::Float { this.plain(value) } else { value })
         })?;
         match comparison {
             _ if is_equality || !values.iter().any(Typed::is_wide) => {}
@@ -239,13 +202,7 @@ impl Analyzer<'_> {
                 }
             }
             _ => self.each(values, |this, value| {
-                Ok(this.apply(
-                    "stead_key",
-                    &Typed {
-                        kind: Kind::Numeric(0),
-                        ..value
-                    },
-                ))
+                Ok(this.apply("stead_key", &Typed { kind: Kind::Numeric(0), ..value }))
             })?,
         }
         Ok(())
@@ -273,29 +230,15 @@ impl Analyzer<'_> {
                 // Such a column may hold numbers.
                 _ if kind == Kind::Date && irregular => {
                     this.infer(&value, kind);
-                    let value = Typed {
-                        kind,
-                        ..this.plain(value)
-                    };
+                    let value = Typed { kind, ..this.plain(value) };
                     this.apply("stead_key", &value)
                 }
                 from if from.is_number() && kind == Kind::Date => return Err(error.clone()),
                 _ => {
                     let value = this.plain(value);
-                    let from = if value.kind.is_number() {
-                        Kind::Any
-                    } else {
-                        value.kind
-                    };
+                    let from = if value.kind.is_number() { Kind::Any } else { value.kind };
                     let constant = value.constant.clone().filter(|_| from == Kind::Unknown);
-                    this.coerce(
-                        Typed {
-                            kind: from,
-                            constant,
-                            ..value
-                        },
-                        kind,
-                    )?
+                    this.coerce(Typed { kind: from, constant, ..value }, kind)?
                 }
             };
             Ok(match value.kind {
@@ -333,17 +276,12 @@ impl Analyzer<'_> {
         }
         let declared = values.iter().any(|value| value.declared);
         let is_strict = declared || self.postgres;
-        let kind = match common(
-            values
-                .iter()
-                .filter(|value| !value.kind.is_open() && value.kind != Kind::Text),
-        ) {
-            None if values.iter().any(|value| value.visible_kind() == Kind::Text) => Some(Kind::Text),
-            other => other.flatten(),
-        };
-        values
-            .iter()
-            .for_each(|value| self.infer(value, kind.unwrap_or_default()));
+        let kind =
+            match common(values.iter().filter(|value| !value.kind.is_open() && value.kind != Kind::Text)) {
+                None if values.iter().any(|value| value.visible_kind() == Kind::Text) => Some(Kind::Text),
+                other => other.flatten(),
+            };
+        values.iter().for_each(|value| self.infer(value, kind.unwrap_or_default()));
         // Whether the type of a value is known only when the statement runs.
         let is_dynamic = |value: &Typed| match value.kind {
             Kind::Unknown => value.constant.is_none() && !self.postgres,
@@ -355,9 +293,7 @@ impl Analyzer<'_> {
             true => {
                 !has_dynamic || kind.is_numeric() && declared || kind.is_temporal() || *kind == Kind::Uuid
             }
-            false => values
-                .iter()
-                .all(|value| value.is_null() || value.visible_kind() == *kind),
+            false => values.iter().all(|value| value.is_null() || value.visible_kind() == *kind),
         };
         if let Some(kind) = kind.filter(usable) {
             let keeps_scale = kind.is_numeric() && !has_dynamic;
@@ -375,12 +311,7 @@ impl Analyzer<'_> {
                 true => Ok(value.clone()),
                 false => self.coerce(value.clone(), kind),
             };
-            match values
-                .iter()
-                .zip(&dynamic)
-                .map(convert)
-                .collect::<Result<Vec<_>>>()
-            {
+            match values.iter().zip(&dynamic).map(convert).collect::<Result<Vec<_>>>() {
                 Ok(converted) => {
                     let is_loose =
                         has_dynamic || converted.iter().any(|value| matches!(value.form, Form::Loose));

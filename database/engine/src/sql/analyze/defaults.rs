@@ -22,11 +22,7 @@ pub fn leading_columns(
 ) -> Option<Vec<Option<&TableColumn>>> {
     let columns = table.columns.get(..width)?;
     let fits = |(index, column): (usize, &TableColumn)| column.insertable || takes_default(index);
-    columns
-        .iter()
-        .enumerate()
-        .all(fits)
-        .then(|| columns.iter().map(Some).collect())
+    columns.iter().enumerate().all(fits).then(|| columns.iter().map(Some).collect())
 }
 
 /// SQLite would store NULL in the primary key of a table that an earlier release or another program created.
@@ -34,10 +30,7 @@ pub fn check_omitted(table: &Table, column: &TableColumn) -> Result<()> {
     let is_null =
         column.primary_key && !column.not_null && column.default.is_none() && !table.is_rowid(column);
     if is_null && table.is_stored() {
-        return Err(Error::new(
-            "23502",
-            format!("NOT NULL constraint failed: {}", table.label(column)),
-        ));
+        return Err(Error::new("23502", format!("NOT NULL constraint failed: {}", table.label(column))));
     }
     Ok(())
 }

@@ -13,19 +13,10 @@ use sqlite3_parser::ast::{
 };
 use std::sync::Arc;
 
-const SERIAL: [&str; 6] = [
-    "serial",
-    "bigserial",
-    "smallserial",
-    "serial2",
-    "serial4",
-    "serial8",
-];
+const SERIAL: [&str; 6] = ["serial", "bigserial", "smallserial", "serial2", "serial4", "serial8"];
 
 fn is_serial(column: &TableColumn) -> bool {
-    SERIAL
-        .iter()
-        .any(|name| column.type_name.eq_ignore_ascii_case(name))
+    SERIAL.iter().any(|name| column.type_name.eq_ignore_ascii_case(name))
 }
 
 fn serial_error() -> crate::Error {
@@ -41,15 +32,8 @@ fn column_of(definition: &ColumnDefinition<'_>) -> TableColumn {
         name: unquote(definition.col_name.0),
         declared: Declared::of_column(&type_name),
         // With its quotes, this is a one-byte type of PostgreSQL.
-        type_name: if type_name == r#""char""# {
-            type_name
-        } else {
-            unquote(&type_name)
-        },
-        not_null: definition
-            .constraints
-            .iter()
-            .any(|named| not_null(&named.constraint)),
+        type_name: if type_name == r#""char""# { type_name } else { unquote(&type_name) },
+        not_null: definition.constraints.iter().any(|named| not_null(&named.constraint)),
         primary_key: definition.flags.contains(ColFlags::PRIMKEY),
         ..TableColumn::default()
     }
@@ -83,45 +67,24 @@ impl Analyzer<'_> {
         (self.edits, self.place) = (0, Place::Definition);
         let end = tokens.len();
         let (start, text) = match statement {
-            Stmt::CreateTable {
-                tbl_name,
-                body: CreateTableBody::AsSelect(select),
-                ..
-            } => {
+            Stmt::CreateTable { tbl_name, body: CreateTableBody::AsSelect(select), .. } => {
                 return self.create_table_as(tbl_name, select, tokens);
             }
             Stmt::CreateTable { tbl_name, body, .. } => {
                 return Ok((self.create_table(tbl_name, body, tokens, true)?, None));
             }
             Stmt::CreateView { select, .. } => return Ok((self.create_view(select, tokens)?, None)),
-            Stmt::CreateIndex {
-                unique,
-                idx_name,
-                tbl_name,
-                columns,
-                where_clause,
-                ..
-            } => {
+            Stmt::CreateIndex { unique, idx_name, tbl_name, columns, where_clause, .. } => {
                 let schema = idx_name.db_name.as_ref().map(|name| lowercase(name.0));
-                let table = self
-                    .catalog
-                    .table(schema.as_deref(), &lowercase(tbl_name.0))?
-                    .unwrap_or_default();
+                let table =
+                    self.catalog.table(schema.as_deref(), &lowercase(tbl_name.0))?.unwrap_or_default();
                 if self.postgres && *unique {
                     check_key(&table, columns)?;
                 }
                 self.add_source(tbl_name.0, fields_of(&table), false)?;
-                (
-                    find(tokens, 0, "("),
-                    self.index_key(columns, where_clause.as_ref())?,
-                )
+                (find(tokens, 0, "("), self.index_key(columns, where_clause.as_ref())?)
             }
-            Stmt::CreateTrigger {
-                tbl_name,
-                when_clause,
-                commands,
-                ..
-            } => {
+            Stmt::CreateTrigger { tbl_name, when_clause, commands, .. } => {
                 let table = self.table(tbl_name)?.unwrap_or_default();
                 ["new", "old"]
                     .into_iter()
@@ -144,9 +107,7 @@ impl Analyzer<'_> {
                 name,
                 body @ (AlterTableBody::AddColumn(_) | AlterTableBody::AddConstraint(_)),
             ) => {
-                let mut columns = self
-                    .table(name)?
-                    .map_or_else(Vec::new, |table| table.columns.clone());
+                let mut columns = self.table(name)?.map_or_else(Vec::new, |table| table.columns.clone());
                 if let AlterTableBody::AddColumn(definition) = body {
                     let first = columns.len();
                     let is_strict = self.table(name)?.is_some_and(|table| table.is_strict());
@@ -159,10 +120,7 @@ impl Analyzer<'_> {
                         return Err(serial_error());
                     }
                     (AlterTableBody::AddColumn(definition), Some(column)) => {
-                        format!(
-                            "COLUMN {}",
-                            self.column_definition(definition, &table, column, true)?
-                        )
+                        format!("COLUMN {}", self.column_definition(definition, &table, column, true)?)
                     }
                     (AlterTableBody::AddConstraint(named), _) => self.table_constraint(named, false, true)?,
                     _ => String::new(),
@@ -175,10 +133,7 @@ impl Analyzer<'_> {
             }
             _ => return Ok((None, None)),
         };
-        Ok((
-            replace(tokens, start..end, &text).filter(|_| self.edits > 0),
-            None,
-        ))
+        Ok((replace(tokens, start..end, &text).filter(|_| self.edits > 0), None))
     }
 
     fn enter_definition(
@@ -187,17 +142,10 @@ impl Analyzer<'_> {
         columns: Vec<TableColumn>,
         sql: &str,
     ) -> Result<Arc<Table>> {
-        let mut table = Table {
-            name: lowercase(name.name.0),
-            columns,
-            ..Table::default()
-        };
+        let mut table = Table { name: lowercase(name.name.0), columns, ..Table::default() };
         self.add_source(
             name.name.0,
-            fields_of(&Arc::new(Table {
-                columns: table.columns.clone(),
-                ..Table::default()
-            })),
+            fields_of(&Arc::new(Table { columns: table.columns.clone(), ..Table::default() })),
             false,
         )?;
         table.sql = sql.into();
@@ -213,18 +161,11 @@ impl Analyzer<'_> {
         tokens: &Tokens<'_>,
         typed: bool,
     ) -> Result<Option<String>> {
-        let CreateTableBody::ColumnsAndConstraints {
-            columns: definitions,
-            constraints,
-            flags,
-        } = body
-        else {
+        let CreateTableBody::ColumnsAndConstraints { columns: definitions, constraints, flags } = body else {
             return Ok(None);
         };
-        let (constraints, mut columns) = (
-            constraints.unwrap_or_default(),
-            definitions.iter().map(column_of).collect::<Vec<_>>(),
-        );
+        let (constraints, mut columns) =
+            (constraints.unwrap_or_default(), definitions.iter().map(column_of).collect::<Vec<_>>());
         for named in constraints {
             if let TableConstraint::PrimaryKey { columns: terms, .. } = &named.constraint {
                 self.spend(8 * terms.len() * columns.len())?;
@@ -237,14 +178,9 @@ impl Analyzer<'_> {
                 }
             }
         }
-        let (has_serial, keys) = (
-            columns.iter().any(is_serial),
-            columns.iter().filter(|column| column.primary_key).count(),
-        );
-        if columns
-            .iter()
-            .any(|column| is_serial(column) && !(column.primary_key && keys == 1))
-        {
+        let (has_serial, keys) =
+            (columns.iter().any(is_serial), columns.iter().filter(|column| column.primary_key).count());
+        if columns.iter().any(|column| is_serial(column) && !(column.primary_key && keys == 1)) {
             return Err(serial_error());
         }
         let is_sqlite = flags.intersects(TabFlags::WithoutRowid | TabFlags::Strict);
@@ -252,11 +188,7 @@ impl Analyzer<'_> {
         let table = self.enter_definition(
             name,
             columns,
-            if flags.contains(TabFlags::Strict) {
-                "CREATE TABLE () STRICT"
-            } else {
-                ""
-            },
+            if flags.contains(TabFlags::Strict) { "CREATE TABLE () STRICT" } else { "" },
         )?;
         if self.postgres {
             self.spend(8 * constraints.len() * table.columns.len())?;
@@ -267,10 +199,7 @@ impl Analyzer<'_> {
         let inside = tokens.inside(find(tokens, 0, "("));
         let (items, mut edits) = (tokens.items(inside.clone()), Edits::default());
         for ((definition, column), item) in definitions.iter().zip(&table.columns).zip(&items) {
-            let (before, text) = (
-                self.edits,
-                self.column_definition(definition, &table, column, typed)?,
-            );
+            let (before, text) = (self.edits, self.column_definition(definition, &table, column, typed)?);
             if self.edits > before {
                 edits.replace(tokens, item.clone(), &text);
             }
@@ -281,9 +210,7 @@ impl Analyzer<'_> {
             }
         }
         let before = self.edits;
-        let texts = constraints
-            .iter()
-            .map(|named| self.table_constraint(named, has_serial, typed));
+        let texts = constraints.iter().map(|named| self.table_constraint(named, has_serial, typed));
         let text = texts.collect::<Result<Vec<_>>>()?.join(",");
         if let Some(first) = items.get(definitions.len()).filter(|_| self.edits > before) {
             edits.replace(tokens, first.start..inside.end, text.trim_start());
@@ -308,18 +235,14 @@ impl Analyzer<'_> {
             false if column.type_name != column_of(definition).type_name => {
                 Some(self.edit(column.type_name.clone()))
             }
-            false => definition
-                .col_type
-                .as_ref()
-                .map(|name| show(name).replace(" (", "(")),
+            false => definition.col_type.as_ref().map(|name| show(name).replace(" (", "(")),
         };
         let mut sql = definition.col_name.0.to_owned() + &clause("", type_name);
         for named in definition.constraints {
             let text = match &named.constraint {
-                key @ ColumnConstraint::PrimaryKey {
-                    auto_increment: false,
-                    ..
-                } if is_serial(column) => show(key) + " AUTOINCREMENT",
+                key @ ColumnConstraint::PrimaryKey { auto_increment: false, .. } if is_serial(column) => {
+                    show(key) + " AUTOINCREMENT"
+                }
                 // This is the default, and SQLite would apply it to the table's latest foreign key.
                 ColumnConstraint::Defer(timing) if self.postgres && !timing.deferrable => {
                     self.edit(String::new())
@@ -356,10 +279,7 @@ impl Analyzer<'_> {
                 ColumnConstraint::Generated { expr, typ } if typed => {
                     let value = self.operand(expr)?;
                     let value = self.assign(value, table, column)?.sql;
-                    format!(
-                        "GENERATED ALWAYS AS ({value}){}",
-                        clause("", typ.as_ref().map(show))
-                    )
+                    format!("GENERATED ALWAYS AS ({value}){}", clause("", typ.as_ref().map(show)))
                 }
                 other => show(other),
             };
@@ -376,15 +296,11 @@ impl Analyzer<'_> {
     ) -> Result<String> {
         let conflict = |action: &Option<_>| clause("ON CONFLICT ", action.as_ref().map(show));
         let text = match &named.constraint {
-            TableConstraint::PrimaryKey {
-                columns: [key],
-                auto_increment: false,
-                conflict_clause,
-            } if has_serial => self.edit(format!(
-                "PRIMARY KEY ({} AUTOINCREMENT){}",
-                show(key),
-                conflict(conflict_clause)
-            )),
+            TableConstraint::PrimaryKey { columns: [key], auto_increment: false, conflict_clause }
+                if has_serial =>
+            {
+                self.edit(format!("PRIMARY KEY ({} AUTOINCREMENT){}", show(key), conflict(conflict_clause)))
+            }
             TableConstraint::Check(test, action) if typed => {
                 format!("CHECK ({}){}", self.condition(test)?, conflict(action))
             }
@@ -403,11 +319,7 @@ impl Analyzer<'_> {
         self.place = Place::Statement;
         let mut query = self.select(select, true)?;
         let at = find(tokens, 0, "as");
-        let labels: Vec<_> = query
-            .fields
-            .iter()
-            .map(|field| field.postgres_name().to_owned())
-            .collect();
+        let labels: Vec<_> = query.fields.iter().map(|field| field.postgres_name().to_owned()).collect();
         // Only SQLite accepts a query whose labels repeat.
         if self.postgres && labels.iter().collect::<std::collections::HashSet<_>>().len() == labels.len() {
             for (field, label) in query.fields.iter_mut().zip(labels) {
@@ -416,10 +328,7 @@ impl Analyzer<'_> {
         }
         let (mut values, mut names) = (query.references(), std::collections::HashSet::new());
         // SQLite stores a quotient as a float, but a numeric column would refuse its digits.
-        for value in values
-            .iter_mut()
-            .filter(|value| value.is_wide() && value.size.is_none())
-        {
+        for value in values.iter_mut().filter(|value| value.is_wide() && value.size.is_none()) {
             if !self.postgres {
                 *value = Typed::new(self.plain(std::mem::take(value)).sql, Kind::Any, false);
             }
@@ -431,17 +340,13 @@ impl Analyzer<'_> {
                     Kind::Any | Kind::Int4 | Kind::Int8 | Kind::Float | Kind::Text | Kind::Bytea
                 )
         };
-        let has_names = query
-            .fields
-            .iter()
-            .all(|field| !field.opaque && names.insert(field.name.to_ascii_lowercase()));
+        let has_names =
+            query.fields.iter().all(|field| !field.opaque && names.insert(field.name.to_ascii_lowercase()));
         let existing = self.table(name)?;
         let is_temporary = tokens.at(1).is_any("temp temporary");
         if self.postgres
             && name.db_name.is_none()
-            && existing
-                .as_ref()
-                .is_some_and(|table| table.temporary != is_temporary)
+            && existing.as_ref().is_some_and(|table| table.temporary != is_temporary)
         {
             return Err(unsupported(
                 "CREATE TABLE AS cannot give a temporary and a permanent table the same name",
@@ -451,10 +356,7 @@ impl Analyzer<'_> {
         if !has_names || !needs_types || existing.is_some() {
             self.each(&mut values, |this, value| Ok(this.plain(value)))?;
             let sql = self.project(&query, &values);
-            return Ok((
-                replace(tokens, at + 1..tokens.len(), &sql).filter(|_| self.edits > 0),
-                None,
-            ));
+            return Ok((replace(tokens, at + 1..tokens.len(), &sql).filter(|_| self.edits > 0), None));
         }
         let column = |(field, value): (&super::Field, &Typed)| {
             let declared = value.column_type();
@@ -463,33 +365,17 @@ impl Analyzer<'_> {
                 Kind::Bytea => "blob".into(),
                 _ => declared.to_string(),
             };
-            TableColumn {
-                name: field.name.clone(),
-                declared,
-                type_name,
-                ..TableColumn::default()
-            }
+            TableColumn { name: field.name.clone(), declared, type_name, ..TableColumn::default() }
         };
         let columns = query.fields.iter().zip(&values).map(column).collect();
-        let table = Table {
-            name: lowercase(name.name.0),
-            columns,
-            ..Table::default()
-        };
-        self.assign_row(
-            &mut values,
-            &table,
-            &table.columns.iter().map(Some).collect::<Vec<_>>(),
-        )?;
+        let table = Table { name: lowercase(name.name.0), columns, ..Table::default() };
+        self.assign_row(&mut values, &table, &table.columns.iter().map(Some).collect::<Vec<_>>())?;
         let definitions: Vec<_> = table
             .columns
             .iter()
             .map(|column| format!("{} {}", quote(&column.name), column.type_name))
             .collect();
         let insert = format!("INSERT INTO {} {}", show(name), self.project(&query, &values));
-        Ok((
-            Some(insert),
-            replace(tokens, at..tokens.len(), &format!("({})", definitions.join(", "))),
-        ))
+        Ok((Some(insert), replace(tokens, at..tokens.len(), &format!("({})", definitions.join(", ")))))
     }
 }

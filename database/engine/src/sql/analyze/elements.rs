@@ -11,13 +11,7 @@ impl Analyzer<'_> {
     /// Translates `x IN (stead_elements($1))`. Returns `None` for any other list.
     pub fn in_elements(&mut self, value: &Expr<'_>, not: bool, list: &[Expr<'_>]) -> Result<Option<Typed>> {
         let element = match list {
-            [
-                Expr::FunctionCall {
-                    name,
-                    args: Some([element]),
-                    ..
-                },
-            ] if name.0 == ELEMENTS => element,
+            [Expr::FunctionCall { name, args: Some([element]), .. }] if name.0 == ELEMENTS => element,
             _ => return Ok(None),
         };
         // The parameter has the type of one element, so it is inferred and converted as in `x = $1`.

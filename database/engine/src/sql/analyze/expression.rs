@@ -43,10 +43,7 @@ impl Analyzer<'_> {
 
     /// A clause such as `WHERE`, or nothing.
     pub fn filter(&mut self, keyword: &str, expr: Option<&Expr<'_>>) -> Result<String> {
-        Ok(clause(
-            keyword,
-            expr.map(|expr| self.condition(expr)).transpose()?,
-        ))
+        Ok(clause(keyword, expr.map(|expr| self.condition(expr)).transpose()?))
     }
 
     /// Like [`Self::expression`], but a decimal may keep its scale.
@@ -78,10 +75,7 @@ impl Analyzer<'_> {
             }
             Expr::Parenthesized(row) if row.len() == 1 => {
                 let value = self.operand(&row[0])?;
-                Typed {
-                    sql: format!("({})", value.sql),
-                    ..value
-                }
+                Typed { sql: format!("({})", value.sql), ..value }
             }
             Expr::Parenthesized(row) => {
                 Typed::new(format!("({})", list(&self.expressions(row)?)), Kind::Any, false)
@@ -89,11 +83,7 @@ impl Analyzer<'_> {
             Expr::Collate(value, name) => {
                 let value = self.expression(value)?;
                 let value = self.json_text(value);
-                let kind = if value.kind == Kind::Unknown {
-                    Kind::Text
-                } else {
-                    value.kind
-                };
+                let kind = if value.kind == Kind::Unknown { Kind::Text } else { value.kind };
                 self.infer(&value, Kind::Text);
                 Typed {
                     sql: format!("{} COLLATE {}", value.sql, self.collation(name)?),
@@ -109,13 +99,7 @@ impl Analyzer<'_> {
             Expr::Between { lhs, not, start, end } => {
                 let sides = vec![self.side(lhs)?, self.side(start)?, self.side(end)?];
                 let sql = self.align(sides, Comparison::Range(&[false, true, false]))?;
-                predicate(format!(
-                    "{}{} BETWEEN {} AND {}",
-                    sql[0],
-                    negation(*not),
-                    sql[1],
-                    sql[2]
-                ))
+                predicate(format!("{}{} BETWEEN {} AND {}", sql[0], negation(*not), sql[1], sql[2]))
             }
             Expr::InList { lhs, not, rhs } => {
                 if let Some(test) = self.in_elements(lhs, *not, rhs.unwrap_or_default())? {
@@ -125,12 +109,7 @@ impl Analyzer<'_> {
                 let mut sides = exprs.map(|expr| self.side(expr)).collect::<Result<Vec<_>>>()?;
                 self.real_list(&mut sides)?;
                 let sql = self.align(sides, Comparison::Equality)?;
-                predicate(format!(
-                    "{}{} IN ({})",
-                    sql[0],
-                    negation(*not),
-                    sql[1..].join(", ")
-                ))
+                predicate(format!("{}{} IN ({})", sql[0], negation(*not), sql[1..].join(", ")))
             }
             Expr::InSelect { lhs, not, rhs } => {
                 let query = self.select(rhs, false)?;
@@ -145,18 +124,12 @@ impl Analyzer<'_> {
                 let query = self.select(select, false)?;
                 self.scalar(query)
             }
-            Expr::Like {
-                lhs,
-                not,
-                op,
-                rhs,
-                escape,
-            } => predicate(self.like(lhs, (negation(*not), *op), rhs, *escape)?),
-            Expr::Case {
-                base,
-                when_then_pairs,
-                else_expr,
-            } => self.case(*base, when_then_pairs, *else_expr)?,
+            Expr::Like { lhs, not, op, rhs, escape } => {
+                predicate(self.like(lhs, (negation(*not), *op), rhs, *escape)?)
+            }
+            Expr::Case { base, when_then_pairs, else_expr } => {
+                self.case(*base, when_then_pairs, *else_expr)?
+            }
             Expr::Cast { expr, type_name } => {
                 let value = self.operand(expr)?;
                 self.native_cast(value, &type_name.as_ref().map(show).unwrap_or_default())?
@@ -175,18 +148,14 @@ impl Analyzer<'_> {
     }
 
     fn literal(&mut self, value: &Literal<'_>) -> Result<Typed> {
-        let constant = |sql: String, kind, value| Typed {
-            constant: Some(value),
-            ..Typed::new(sql, kind, false)
-        };
+        let constant =
+            |sql: String, kind, value| Typed { constant: Some(value), ..Typed::new(sql, kind, false) };
         Ok(match value {
             Literal::Numeric(text) => self.number(text)?,
             Literal::String(text) => constant((*text).into(), Kind::Unknown, Value::Text(unquote(text))),
-            Literal::Blob(digits) => constant(
-                show(value),
-                Kind::Bytea,
-                Value::Blob(hex::decode(digits).unwrap_or_default()),
-            ),
+            Literal::Blob(digits) => {
+                constant(show(value), Kind::Bytea, Value::Blob(hex::decode(digits).unwrap_or_default()))
+            }
             Literal::Null => constant("NULL".into(), Kind::Unknown, Value::Null),
             Literal::CurrentTimestamp if self.postgres && self.place == Place::Statement => self.now(),
             Literal::CurrentTimestamp => Typed::new(show(value), Kind::Timestamptz, false),
@@ -200,11 +169,7 @@ impl Analyzer<'_> {
         let digits = text.replace('_', "");
         let value = match (digits.parse::<i64>(), || Decimal::parse(&digits)) {
             (Ok(number), _) => {
-                let kind = if i32::try_from(number).is_ok() {
-                    Kind::Int4
-                } else {
-                    Kind::Int8
-                };
+                let kind = if i32::try_from(number).is_ok() { Kind::Int4 } else { Kind::Int8 };
                 Typed::of_value(Value::Integer(number), kind)
             }
             (_, decimal) if decimal().is_some() => {
@@ -212,11 +177,7 @@ impl Analyzer<'_> {
             }
             _ => Typed::new(
                 String::new(),
-                if text.contains(['x', 'X']) {
-                    Kind::Int8
-                } else {
-                    Kind::Float
-                },
+                if text.contains(['x', 'X']) { Kind::Int8 } else { Kind::Float },
                 false,
             ),
         };
@@ -224,25 +185,14 @@ impl Analyzer<'_> {
             return Err(unsupported(format!("the number {text:.40} has too many digits")));
         }
         Ok(match value.is_wide() && self.postgres {
-            true => Typed {
-                declared: false,
-                ..value
-            },
-            false => Typed {
-                sql: text.into(),
-                form: Form::Canonical,
-                declared: false,
-                ..value
-            },
+            true => Typed { declared: false, ..value },
+            false => Typed { sql: text.into(), form: Form::Canonical, declared: false, ..value },
         })
     }
 
     fn parameter(&mut self, name: &str) -> Typed {
         let number = name.trim_start_matches('$');
-        let index = number
-            .parse::<u16>()
-            .ok()
-            .and_then(|number| usize::from(number).checked_sub(1));
+        let index = number.parse::<u16>().ok().and_then(|number| usize::from(number).checked_sub(1));
         if let Some(index) = index.filter(|index| *index >= self.parameters.len()) {
             self.parameters.resize(index + 1, Kind::Unknown.into());
         }
@@ -252,28 +202,14 @@ impl Analyzer<'_> {
             Some(of) => (of.kind, Form::Canonical),
             None => (Kind::Unknown, Form::Canonical),
         };
-        let sql = if name.starts_with(['$', '#']) {
-            name.into()
-        } else {
-            format!("?{name}")
-        };
-        Typed {
-            parameter: index,
-            form,
-            ..Typed::new(sql, kind, false)
-        }
+        let sql = if name.starts_with(['$', '#']) { name.into() } else { format!("?{name}") };
+        Typed { parameter: index, form, ..Typed::new(sql, kind, false) }
     }
 
     pub fn now(&mut self) -> Typed {
-        let sql = if self.place == Place::Statement {
-            self.edit("stead_now()".into())
-        } else {
-            "now()".into()
-        };
-        Typed {
-            not_null: true,
-            ..Typed::new(sql, Kind::Timestamptz, true)
-        }
+        let sql =
+            if self.place == Place::Statement { self.edit("stead_now()".into()) } else { "now()".into() };
+        Typed { not_null: true, ..Typed::new(sql, Kind::Timestamptz, true) }
     }
 
     pub fn scalar(&mut self, query: Query) -> Typed {
@@ -283,27 +219,15 @@ impl Analyzer<'_> {
         let sql = match self.postgres && self.place == Place::Statement && !query.is_single && !field.opaque {
             true => {
                 let name = self.new_name();
-                self.edit(format!(
-                    "(WITH {name}(c0) AS ({}) SELECT stead_single(c0) FROM {name})",
-                    query.sql
-                ))
+                self.edit(format!("(WITH {name}(c0) AS ({}) SELECT stead_single(c0) FROM {name})", query.sql))
             }
             false => format!("({})", query.sql),
         };
-        Typed {
-            kind: field.value.visible_kind(),
-            ..field.value.derived(sql)
-        }
+        Typed { kind: field.value.visible_kind(), ..field.value.derived(sql) }
     }
 
     fn member(&mut self, value: &Expr<'_>, not: bool, query: Query) -> Result<Typed> {
-        let sides = vec![
-            self.side(value)?,
-            Side {
-                values: query.references(),
-                query: Some(query),
-            },
-        ];
+        let sides = vec![self.side(value)?, Side { values: query.references(), query: Some(query) }];
         let sql = self.align(sides, Comparison::Equality)?;
         Ok(predicate(format!("{}{} IN {}", sql[0], negation(not), sql[1])))
     }
@@ -343,22 +267,15 @@ impl Analyzer<'_> {
         let tests = branches.iter().map(|(test, _)| test);
         let (base, tests) = match base {
             Some(base) => {
-                let sides = std::iter::once(base)
-                    .chain(tests)
-                    .map(|expr| self.side(expr))
-                    .collect::<Result<_>>()?;
+                let sides =
+                    std::iter::once(base).chain(tests).map(|expr| self.side(expr)).collect::<Result<_>>()?;
                 let mut sql = self.align(sides, Comparison::Equality)?;
                 (Some(sql.remove(0)), sql)
             }
-            None => (
-                None,
-                tests.map(|test| self.condition(test)).collect::<Result<_>>()?,
-            ),
+            None => (None, tests.map(|test| self.condition(test)).collect::<Result<_>>()?),
         };
         let results = branches.iter().map(|(_, result)| result).chain(otherwise);
-        let mut results = results
-            .map(|expr| self.operand(expr))
-            .collect::<Result<Vec<_>>>()?;
+        let mut results = results.map(|expr| self.operand(expr)).collect::<Result<Vec<_>>>()?;
         // PostgreSQL resolves the type of ELSE first.
         results.rotate_right(otherwise.iter().len());
         let unified = self.unify(&mut results)?;
@@ -388,17 +305,11 @@ impl Analyzer<'_> {
             // `integer` has 64 bits in SQLite, but its sum is still an integer.
             if to.kind == Kind::Int4 {
                 let wide = self.cast(value, Kind::Int8.into(), "int8")?;
-                return Ok(Typed {
-                    kind: Kind::Int4,
-                    ..wide
-                });
+                return Ok(Typed { kind: Kind::Int4, ..wide });
             }
             return self.cast(value, to, &to.to_string());
         }
-        let (value, kind) = (
-            self.plain(value),
-            if to.kind.is_numeric() { Kind::Any } else { to.kind },
-        );
+        let (value, kind) = (self.plain(value), if to.kind.is_numeric() { Kind::Any } else { to.kind });
         Ok(Typed::new(format!("CAST({} AS {name})", value.sql), kind, false))
     }
 }

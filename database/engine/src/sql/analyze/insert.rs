@@ -43,11 +43,7 @@ impl Analyzer<'_> {
         let mut targets = Targets {
             table: &table,
             columns,
-            names: listed
-                .unwrap_or_default()
-                .iter()
-                .map(|name| name.0.into())
-                .collect(),
+            names: listed.unwrap_or_default().iter().map(|name| name.0.into()).collect(),
         };
         let body = match source {
             Some((select, upsert)) => {
@@ -60,11 +56,7 @@ impl Analyzer<'_> {
             },
         };
         for key in table.columns.iter().filter(|column| column.primary_key) {
-            if targets
-                .columns
-                .iter()
-                .all(|given| given.is_some_and(|given| given.name != key.name))
-            {
+            if targets.columns.iter().all(|given| given.is_some_and(|given| given.name != key.name)) {
                 check_omitted(&table, key)?;
             }
         }
@@ -101,9 +93,8 @@ impl Analyzer<'_> {
         self.fit_targets(targets, rows.first().map_or(0, |row| row.len()), takes_default);
         // SQLite accepts no value for a generated column.
         let is_generated = |index: usize| targets.columns[index].is_some_and(|column| !column.insertable);
-        let skipped: Vec<_> = (0..targets.names.len())
-            .filter(|&index| is_generated(index) && takes_default(index))
-            .collect();
+        let skipped: Vec<_> =
+            (0..targets.names.len()).filter(|&index| is_generated(index) && takes_default(index)).collect();
         for &index in skipped.iter().rev() {
             targets.names.remove(index);
             self.edits += 1;
@@ -114,11 +105,7 @@ impl Analyzer<'_> {
             // SQLite reports a row of the wrong length.
             let fits = row.len() == targets.columns.len();
             let mut values = Vec::with_capacity(row.len());
-            for (index, expr) in row
-                .iter()
-                .enumerate()
-                .filter(|(index, _)| !skipped.contains(index))
-            {
+            for (index, expr) in row.iter().enumerate().filter(|(index, _)| !skipped.contains(index)) {
                 let column = if fits { targets.columns[index] } else { None };
                 values.push(self.stored_value(expr, targets.table, column)?);
             }
@@ -140,11 +127,7 @@ impl Analyzer<'_> {
             return;
         }
         if let Some(columns) = leading_columns(targets.table, width, takes_default) {
-            targets.names = columns
-                .iter()
-                .flatten()
-                .map(|column| quote(&column.name))
-                .collect();
+            targets.names = columns.iter().flatten().map(|column| quote(&column.name)).collect();
             targets.columns = columns;
             self.edits += 1;
         }
@@ -157,11 +140,7 @@ impl Analyzer<'_> {
             return Ok(values);
         }
         for column in &targets.table.columns {
-            let is_given = targets
-                .columns
-                .iter()
-                .flatten()
-                .any(|given| given.name == column.name);
+            let is_given = targets.columns.iter().flatten().any(|given| given.name == column.name);
             if !is_given && let Some(value) = self.zoned_default(targets.table, column)? {
                 targets.names.push(quote(&column.name));
                 values.push(value);

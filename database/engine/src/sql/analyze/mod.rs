@@ -133,9 +133,7 @@ fn parse<'a>(arena: &'a Bump, sql: &'a str) -> Result<Cmd<'a>> {
     let silent = tracing::Dispatch::none();
     let parsed = tracing::dispatcher::with_default(&silent, || Parser::new(arena, sql.as_bytes()).next());
     let error = |cause: String| Error::new("42601", format!("cannot parse the statement: {cause:.200}"));
-    parsed
-        .map_err(|cause| error(cause.to_string()))?
-        .ok_or_else(|| error("it is empty".into()))
+    parsed.map_err(|cause| error(cause.to_string()))?.ok_or_else(|| error("it is empty".into()))
 }
 
 /// Dropping a syntax tree recurses into parentheses, so their depth is checked before parsing.
@@ -151,26 +149,13 @@ fn check_nesting(tokens: &Tokens<'_>) -> Result<()> {
 }
 
 fn item_texts<'a>(tokens: &Tokens<'a>) -> Vec<&'a str> {
-    let find = |keyword| {
-        tokens
-            .top_level(0..tokens.len())
-            .find(|&at| tokens.at(at).is(keyword))
-    };
-    let items = find("returning")
-        .or_else(|| find("select"))
-        .map(|at| tokens.select_list(at, tokens.len()));
-    items
-        .into_iter()
-        .flatten()
-        .map(|item| tokens.text(item))
-        .collect()
+    let find = |keyword| tokens.top_level(0..tokens.len()).find(|&at| tokens.at(at).is(keyword));
+    let items = find("returning").or_else(|| find("select")).map(|at| tokens.select_list(at, tokens.len()));
+    items.into_iter().flatten().map(|item| tokens.text(item)).collect()
 }
 
 pub fn statement(tokens: &Tokens<'_>, dialect: &Dialect, catalog: &mut dyn Catalog) -> Result<Translation> {
-    let mut translation = Translation {
-        postgres: dialect.postgres,
-        ..Translation::default()
-    };
+    let mut translation = Translation { postgres: dialect.postgres, ..Translation::default() };
     let analyzed = "select insert update delete with values replace create alter explain";
     if !tokens.at(0).is_any(analyzed) || tokens.matches(0, "create virtual") {
         return Ok(translation);
@@ -183,11 +168,7 @@ pub fn statement(tokens: &Tokens<'_>, dialect: &Dialect, catalog: &mut dyn Catal
     let command = match parse(&arena, &numbered) {
         Ok(command) => command,
         Err(error) => {
-            return Ok(Translation {
-                sql: desugared.clone(),
-                unparsed: Some(error),
-                ..translation
-            });
+            return Ok(Translation { sql: desugared.clone(), unparsed: Some(error), ..translation });
         }
     };
     let (prefix, statement) = match &command {
@@ -202,11 +183,7 @@ pub fn statement(tokens: &Tokens<'_>, dialect: &Dialect, catalog: &mut dyn Catal
         Stmt::Select(_) | Stmt::Insert { .. } | Stmt::Update { .. } | Stmt::Delete { .. } => {
             let (sql, fields) = analyzer.query_or_write(statement)?;
             translation.sql = (analyzer.edits > 0).then(|| format!("{prefix}{sql}"));
-            translation.columns = fields
-                .into_iter()
-                .filter(|_| prefix.is_empty())
-                .map(output)
-                .collect();
+            translation.columns = fields.into_iter().filter(|_| prefix.is_empty()).map(output).collect();
         }
         _ if prefix.is_empty() => {
             let (sql, setup) = analyzer.definition(statement, current)?;
@@ -237,12 +214,7 @@ fn output(field: Field) -> Option<Output> {
         _ => field.value.visible_kind(),
     };
     let is_column = field.value.is_column;
-    (!field.opaque).then_some(Output {
-        name: field.name,
-        label: field.label,
-        kind,
-        is_column,
-    })
+    (!field.opaque).then_some(Output { name: field.name, label: field.label, kind, is_column })
 }
 
 impl<'a> Analyzer<'a> {
@@ -269,10 +241,7 @@ impl<'a> Analyzer<'a> {
     }
 
     fn spend(&mut self, cost: usize) -> Result<()> {
-        let rest = self
-            .budget
-            .checked_sub(cost)
-            .filter(|_| cost <= 4 * MAX_VALUE_BYTES);
+        let rest = self.budget.checked_sub(cost).filter(|_| cost <= 4 * MAX_VALUE_BYTES);
         self.budget = rest.ok_or_else(too_complex)?;
         Ok(())
     }

@@ -12,23 +12,18 @@ use sqlite3_parser::ast::{Expr, Literal, OneSelect, ResultColumn, Select};
 const SYSTEM_COLUMNS: [&str; 6] = ["ctid", "tableoid", "xmin", "xmax", "cmin", "cmax"];
 
 pub fn is_rowid(name: &str) -> bool {
-    ["rowid", "oid", "_rowid_"]
-        .iter()
-        .any(|rowid| name.eq_ignore_ascii_case(rowid))
+    ["rowid", "oid", "_rowid_"].iter().any(|rowid| name.eq_ignore_ascii_case(rowid))
 }
 
 /// The operand and the type name of a cast in either syntax.
 fn as_cast<'a, 'b>(expr: &'a Expr<'b>) -> Option<(&'a Expr<'b>, String)> {
     match expr {
-        Expr::FunctionCall {
-            name,
-            args: Some([value, Expr::Literal(Literal::String(to)), ..]),
-            ..
-        } if name.0 == "pg_cast" => Some((value, lowercase(to))),
-        Expr::Cast {
-            expr,
-            type_name: Some(to),
-        } => Some((*expr, lowercase(&show(to)))),
+        Expr::FunctionCall { name, args: Some([value, Expr::Literal(Literal::String(to)), ..]), .. }
+            if name.0 == "pg_cast" =>
+        {
+            Some((value, lowercase(to)))
+        }
+        Expr::Cast { expr, type_name: Some(to) } => Some((*expr, lowercase(&show(to)))),
         _ => None,
     }
 }
@@ -85,14 +80,7 @@ impl Analyzer<'_> {
         loop {
             expr = match (expr, as_cast(expr)) {
                 (_, Some((inner, _))) => inner,
-                (
-                    Expr::Collate(inner, _)
-                    | Expr::Case {
-                        else_expr: Some(inner),
-                        ..
-                    },
-                    _,
-                ) => inner,
+                (Expr::Collate(inner, _) | Expr::Case { else_expr: Some(inner), .. }, _) => inner,
                 (Expr::Parenthesized(row), _) if row.len() == 1 => &row[0],
                 _ => break,
             };
@@ -147,9 +135,8 @@ impl Analyzer<'_> {
     /// The column that PostgreSQL would choose, with the index of its scope.
     pub fn resolve(&self, table: Option<&str>, name: &str) -> Option<(usize, &Source, &Field)> {
         self.scopes.iter().enumerate().rev().find_map(|(depth, scope)| {
-            let (source, field) = scope
-                .columns(table)
-                .find(|(source, field)| !source.is_outside && field.is_named(name))?;
+            let (source, field) =
+                scope.columns(table).find(|(source, field)| !source.is_outside && field.is_named(name))?;
             Some((depth, source, field))
         })
     }
@@ -194,11 +181,7 @@ impl Analyzer<'_> {
             }
             format!("{}.{}", quote(&source.name), quote(&field.name))
         };
-        let value = Typed {
-            sql,
-            kind: field.value.visible_kind(),
-            ..field.value.clone()
-        };
+        let value = Typed { sql, kind: field.value.visible_kind(), ..field.value.clone() };
         self.edits += usize::from(!value.sql.is_empty());
         Ok(Some(value))
     }
@@ -206,20 +189,14 @@ impl Analyzer<'_> {
     /// Refuses a name that is not a column, but has a meaning in PostgreSQL.
     pub fn check_unresolved(&self, name: &str) -> Result<()> {
         let sources = || self.scopes.iter().flat_map(|scope| &scope.sources);
-        if !self.is_checked()
-            || sources()
-                .flat_map(|source| &source.fields)
-                .any(|field| field.opaque)
-        {
+        if !self.is_checked() || sources().flat_map(|source| &source.fields).any(|field| field.opaque) {
             return Ok(());
         }
         if SYSTEM_COLUMNS.contains(&name) {
             return Err(unsupported(format!("system column {name} is not supported")));
         }
         if sources().any(|source| source.name == name) {
-            return Err(unsupported(format!(
-                "the whole row of {name:.63} cannot be used as a value"
-            )));
+            return Err(unsupported(format!("the whole row of {name:.63} cannot be used as a value")));
         }
         Ok(())
     }

@@ -8,14 +8,7 @@ use crate::{Error, Value};
 use sqlite3_parser::ast::{Expr, Literal, Operator, UnaryOperator};
 
 fn missing(operator: &str, left: Kind, right: Kind) -> Error {
-    Error::new(
-        "42883",
-        format!(
-            "operator does not exist: {} {operator} {}",
-            left.name(),
-            right.name()
-        ),
-    )
+    Error::new("42883", format!("operator does not exist: {} {operator} {}", left.name(), right.name()))
 }
 
 /// Whether dividing by a value cannot fail.
@@ -37,34 +30,21 @@ impl Analyzer<'_> {
     pub fn unary(&mut self, operator: UnaryOperator, expr: &Expr<'_>) -> Result<Typed> {
         match (operator, expr) {
             (UnaryOperator::Not, _) => {
-                return Ok(Typed::new(
-                    format!("NOT {}", self.condition(expr)?),
-                    Kind::Bool,
-                    false,
-                ));
+                return Ok(Typed::new(format!("NOT {}", self.condition(expr)?), Kind::Bool, false));
             }
             (UnaryOperator::Negative, Expr::Literal(Literal::Numeric(text))) => {
                 return self.number(&format!("-{text}"));
             }
             _ => {}
         }
-        let (value, minus_one) = (
-            self.operand(expr)?,
-            Typed::of_value(Value::Integer(-1), Kind::Int4),
-        );
+        let (value, minus_one) = (self.operand(expr)?, Typed::of_value(Value::Integer(-1), Kind::Int4));
         self.check_operator(&show(&operator), &[&value])?;
         Ok(match (operator, value.kind) {
-            (UnaryOperator::Positive, _) => Typed {
-                sql: format!("+ {}", value.sql),
-                is_column: false,
-                ..value
-            },
+            (UnaryOperator::Positive, _) => {
+                Typed { sql: format!("+ {}", value.sql), is_column: false, ..value }
+            }
             (UnaryOperator::BitwiseNot, _) => {
-                let kind = if value.kind.is_integer() {
-                    value.kind
-                } else {
-                    Kind::Int8
-                };
+                let kind = if value.kind.is_integer() { value.kind } else { Kind::Int8 };
                 let declared = self.postgres && value.declared;
                 Typed::new(format!("~ {}", self.plain(value).sql), kind, declared)
             }
@@ -75,16 +55,11 @@ impl Analyzer<'_> {
             }
             (_, kind) if value.declared && kind != Kind::Text || self.postgres && !kind.is_open() => {
                 let product = self.arithmetic("*", value, minus_one)?;
-                Typed {
-                    sql: self.edit(format!("({})", product.sql)),
-                    ..product
-                }
+                Typed { sql: self.edit(format!("({})", product.sql)), ..product }
             }
-            (_, kind) => Typed::new(
-                format!("- {}", value.sql),
-                if kind.is_number() { kind } else { Kind::Any },
-                false,
-            ),
+            (_, kind) => {
+                Typed::new(format!("- {}", value.sql), if kind.is_number() { kind } else { Kind::Any }, false)
+            }
         })
     }
 
@@ -139,10 +114,7 @@ impl Analyzer<'_> {
         let is_shift = matches!(symbol, "<<" | ">>");
         let sql = if self.postgres && is_shift && is_typed(&left) && is_typed(&right) {
             let bits = if left.kind == Kind::Int8 { 64 } else { 32 };
-            self.edit(format!(
-                "stead_shift('{symbol}', {} | 0, {} | 0, {bits})",
-                left.sql, right.sql
-            ))
+            self.edit(format!("stead_shift('{symbol}', {} | 0, {} | 0, {bits})", left.sql, right.sql))
         } else {
             format!("{} {symbol} {}", left.sql, right.sql)
         };
@@ -168,15 +140,9 @@ impl Analyzer<'_> {
     fn json_member(&mut self, document: Typed, unquoted: bool, key: &Typed) -> Typed {
         self.infer(key, Kind::Text);
         let document = self.plain(document);
-        let kind = if document.kind == Kind::Jsonb {
-            Kind::Jsonb
-        } else {
-            Kind::Json
-        };
+        let kind = if document.kind == Kind::Jsonb { Kind::Jsonb } else { Kind::Json };
         // A path is SQLite's syntax, so it keeps SQLite's meaning.
-        let is_path = ["'$.", "'$[", "'$'"]
-            .iter()
-            .any(|start| key.sql.starts_with(start));
+        let is_path = ["'$.", "'$[", "'$'"].iter().any(|start| key.sql.starts_with(start));
         let is_postgres = self.postgres && document.kind.is_json() && !is_path;
         // SQLite reformats the value and takes the first of repeated keys, which is right only for `jsonb`.
         let is_native = !is_postgres || !document.declared || kind == Kind::Jsonb && is_plain_key(key);
@@ -202,10 +168,7 @@ impl Analyzer<'_> {
             true => member,
             false => format!("stead_json_source({member})"),
         };
-        Typed {
-            json: is_postgres.then_some(member),
-            ..Typed::new(sql, Kind::Any, false)
-        }
+        Typed { json: is_postgres.then_some(member), ..Typed::new(sql, Kind::Any, false) }
     }
 
     pub fn arithmetic(&mut self, operator: &str, left: Typed, right: Typed) -> Result<Typed> {
@@ -220,11 +183,7 @@ impl Analyzer<'_> {
             return self.time_arithmetic(operator, left, right);
         }
         let number = |other: &Typed| {
-            if other.kind.is_number() {
-                other.kind
-            } else {
-                Kind::Float
-            }
+            if other.kind.is_number() { other.kind } else { Kind::Float }
         };
         let (for_left, for_right) = (number(&right), number(&left));
         self.infer(&left, for_left);
@@ -236,31 +195,16 @@ impl Analyzer<'_> {
                 Some(Kind::Numeric(_) | Kind::Float) => Kind::Float,
                 _ => Kind::Any,
             };
-            return Ok(Typed::new(
-                format!("{} {operator} {}", left.sql, right.sql),
-                kind,
-                false,
-            ));
+            return Ok(Typed::new(format!("{} {operator} {}", left.sql, right.sql), kind, false));
         }
-        if [left.kind, right.kind]
-            .iter()
-            .any(|kind| matches!(kind, Kind::Uuid | Kind::Bytea))
-        {
+        if [left.kind, right.kind].iter().any(|kind| matches!(kind, Kind::Uuid | Kind::Bytea)) {
             return Err(missing(operator, left.kind, right.kind));
         }
         let mut resolve = |value: Typed, kind: Kind| match value.kind {
-            Kind::Unknown if value.constant.is_some() => self.coerce(
-                value,
-                if self.postgres || kind == Kind::Float {
-                    kind
-                } else {
-                    Kind::Numeric(0)
-                },
-            ),
-            Kind::Bool => self.checked(value).map(|value| Typed {
-                kind: Kind::Int4,
-                ..value
-            }),
+            Kind::Unknown if value.constant.is_some() => {
+                self.coerce(value, if self.postgres || kind == Kind::Float { kind } else { Kind::Numeric(0) })
+            }
+            Kind::Bool => self.checked(value).map(|value| Typed { kind: Kind::Int4, ..value }),
             _ => Ok(value),
         };
         let (left, right) = (resolve(left, for_left)?, resolve(right, for_right)?);
@@ -274,24 +218,12 @@ impl Analyzer<'_> {
             }
         } else if left.kind.is_numeric() || right.kind.is_numeric() {
             let (one, other) = (left.kind.scale(), right.kind.scale());
-            let scale = if operator == "*" {
-                one.saturating_add(other)
-            } else {
-                one.max(other)
-            };
+            let scale = if operator == "*" { one.saturating_add(other) } else { one.max(other) };
             return Ok(self.decimal(operator, &left, &right, scale));
         } else {
             let kind = left.kind.common(right.kind).filter(|kind| kind.is_integer());
-            let is_safe = if divides {
-                is_safe_divisor(&right)
-            } else {
-                self.place == Place::Definition
-            };
-            (
-                "stead_integer",
-                kind.unwrap_or_default(),
-                kind.is_some() && is_safe,
-            )
+            let is_safe = if divides { is_safe_divisor(&right) } else { self.place == Place::Definition };
+            ("stead_integer", kind.unwrap_or_default(), kind.is_some() && is_safe)
         };
         let (left, right) = (self.plain(left).sql, self.plain(right).sql);
         let sql = match is_native {
@@ -317,16 +249,8 @@ impl Analyzer<'_> {
             Some(Value::Text(digits)) => literal(digits),
             _ => value.sql.clone(),
         };
-        let (operands, scales) = (
-            [digits(left), digits(right)],
-            [left.kind.scale(), right.kind.scale()],
-        );
-        let sql = format!(
-            "{function}('{operation}', {}, {}, {})",
-            operands.join(", "),
-            scales[0],
-            scales[1]
-        );
+        let (operands, scales) = ([digits(left), digits(right)], [left.kind.scale(), right.kind.scale()]);
+        let sql = format!("{function}('{operation}', {}, {}, {})", operands.join(", "), scales[0], scales[1]);
         Typed::new(self.edit(sql), Kind::Numeric(scale), true).with_form(Form::Digits)
     }
 
@@ -345,10 +269,7 @@ impl Analyzer<'_> {
         let is_text = |value: &Typed| matches!(value.constant, Some(Value::Text(_)));
         right = match (left.kind, operator) {
             _ if !right.kind.is_open() => right,
-            (Kind::Date, _) if is_dynamic => Typed {
-                kind: Kind::Int4,
-                ..right
-            },
+            (Kind::Date, _) if is_dynamic => Typed { kind: Kind::Int4, ..right },
             (Kind::Interval, "*" | "/") => self.coerce(right, Kind::Float)?,
             _ if is_dynamic => right,
             (Kind::Date, "+") if !is_text(&right) => self.coerce(right, Kind::Int4)?,
@@ -363,9 +284,7 @@ impl Analyzer<'_> {
         let may_be_number =
             |value: &Typed| value.declared && (value.kind.is_timestamp() || value.kind == Kind::Interval);
         if self.postgres
-            || [&left, &right]
-                .iter()
-                .any(|value| value.kind.is_temporal() && !may_be_number(value))
+            || [&left, &right].iter().any(|value| value.kind.is_temporal() && !may_be_number(value))
         {
             return Err(missing(operator, left.kind, right.kind));
         }

@@ -12,16 +12,12 @@ use sqlite3_parser::ast::{Expr, Limit, Literal, OneSelect, ResultColumn, SortOrd
 /// The result column that a term names by its position or, if `by_name` is set, by its name.
 fn referenced(expr: &Expr<'_>, fields: &[Field], by_name: bool) -> Option<usize> {
     match without_parentheses(expr) {
-        Expr::Literal(Literal::Numeric(text)) => text
-            .parse::<usize>()
-            .ok()?
-            .checked_sub(1)
-            .filter(|at| *at < fields.len()),
+        Expr::Literal(Literal::Numeric(text)) => {
+            text.parse::<usize>().ok()?.checked_sub(1).filter(|at| *at < fields.len())
+        }
         Expr::Id(name) if by_name => {
             let name = unquote(name.0);
-            fields
-                .iter()
-                .position(|field| field.name.eq_ignore_ascii_case(&name))
+            fields.iter().position(|field| field.name.eq_ignore_ascii_case(&name))
         }
         _ => None,
     }
@@ -35,10 +31,7 @@ impl Analyzer<'_> {
             _ => return None,
         };
         // GROUP BY prefers the query's input columns.
-        let is_input = || {
-            self.resolve(None, &name)
-                .is_some_and(|(depth, ..)| depth + 1 == self.scopes.len())
-        };
+        let is_input = || self.resolve(None, &name).is_some_and(|(depth, ..)| depth + 1 == self.scopes.len());
         if fields.iter().any(|field| field.opaque) || !is_order && is_input() {
             return None;
         }
@@ -76,18 +69,9 @@ impl Analyzer<'_> {
             self.spend(key.sql.len())?;
             // The key would be computed from another random value than the one in the result.
             if self.is_checked() && key.sql != field.value.sql && is_volatile(&field.value) {
-                return Err(unsupported(
-                    "compute this random value in a subquery to sort or group by it",
-                ));
+                return Err(unsupported("compute this random value in a subquery to sort or group by it"));
             }
-            return Ok(if key.sql == field.value.sql {
-                Typed {
-                    sql: value.sql,
-                    ..key
-                }
-            } else {
-                key
-            });
+            return Ok(if key.sql == field.value.sql { Typed { sql: value.sql, ..key } } else { key });
         }
         // A constant that was computed here must not turn into a position. PostgreSQL also computes `+1`.
         let is_computed = match expr.is_integer() {
@@ -96,10 +80,7 @@ impl Analyzer<'_> {
         };
         if is_computed {
             self.edits += usize::from(self.postgres);
-            return Ok(Typed {
-                sql: format!("{} + 0", value.sql),
-                ..value
-            });
+            return Ok(Typed { sql: format!("{} + 0", value.sql), ..value });
         }
         key(self, value)
     }
@@ -110,10 +91,8 @@ impl Analyzer<'_> {
         terms: Option<&[Expr<'_>]>,
         fields: &[Field],
     ) -> Result<String> {
-        let keys = terms
-            .unwrap_or_default()
-            .iter()
-            .map(|expr| self.term((expr, fields), false, Self::distinct));
+        let keys =
+            terms.unwrap_or_default().iter().map(|expr| self.term((expr, fields), false, Self::distinct));
         let keys = keys.collect::<Result<Vec<_>>>()?;
         Ok(clause(keyword, terms.map(|_| list(&keys))))
     }
@@ -129,25 +108,14 @@ impl Analyzer<'_> {
 
     /// SQLite sorts NULL below every value, and PostgreSQL above.
     fn sorted(&mut self, term: &SortedColumn<'_>, key: &Typed) -> String {
-        let nulls = match &term.nulls {
-            None if self.postgres && !key.not_null && self.place != Place::Index => Some(
-                self.edit(
-                    if term.order == Some(SortOrder::Desc) {
-                        "NULLS FIRST"
-                    } else {
-                        "NULLS LAST"
-                    }
-                    .into(),
-                ),
-            ),
-            nulls => nulls.as_ref().map(show),
-        };
-        format!(
-            "{}{}{}",
-            key.sql,
-            clause("", term.order.as_ref().map(show)),
-            clause("", nulls)
-        )
+        let nulls =
+            match &term.nulls {
+                None if self.postgres && !key.not_null && self.place != Place::Index => Some(self.edit(
+                    if term.order == Some(SortOrder::Desc) { "NULLS FIRST" } else { "NULLS LAST" }.into(),
+                )),
+                nulls => nulls.as_ref().map(show),
+            };
+        format!("{}{}{}", key.sql, clause("", term.order.as_ref().map(show)), clause("", nulls))
     }
 
     /// A number of rows.
@@ -162,10 +130,7 @@ impl Analyzer<'_> {
         if !self.postgres || expr.is_integer().is_some() {
             return self.count(expr);
         }
-        self.scopes.push(Scope {
-            is_limit: true,
-            ..Scope::default()
-        });
+        self.scopes.push(Scope { is_limit: true, ..Scope::default() });
         let value = self.expression(expr);
         self.scopes.pop();
         let mut value = value?;
@@ -181,22 +146,15 @@ impl Analyzer<'_> {
             return Ok(String::new());
         };
         let (count, offset) = match (&limit.expr, &limit.offset) {
-            (
-                Expr::FunctionCall {
-                    name,
-                    args: Some([offset]),
-                    ..
-                },
-                Some(count),
-            ) if name.0 == OFFSET_FIRST => (count, Some(offset)),
+            (Expr::FunctionCall { name, args: Some([offset]), .. }, Some(count))
+                if name.0 == OFFSET_FIRST =>
+            {
+                (count, Some(offset))
+            }
             (count, offset) => (count, offset.as_ref()),
         };
         let offset = offset.map(|offset| self.bound(offset)).transpose()?;
-        Ok(format!(
-            " LIMIT {}{}",
-            self.bound(count)?,
-            clause("OFFSET ", offset)
-        ))
+        Ok(format!(" LIMIT {}{}", self.bound(count)?, clause("OFFSET ", offset)))
     }
 
     /// SQLite orders a compound query only by its columns, so any other key needs an outer query.
@@ -228,25 +186,14 @@ impl Analyzer<'_> {
             let key = self.sort_key(references[index].clone())?;
             needs_outer |= key.sql != references[index].sql;
             outer.push(self.sorted(term, &key));
-            inner.push(self.sorted(
-                term,
-                &Typed {
-                    sql: (index + 1).to_string(),
-                    ..key
-                },
-            ));
+            inner.push(self.sorted(term, &Typed { sql: (index + 1).to_string(), ..key }));
         }
         if needs_outer && outer.len() == inner.len() {
             let names: Vec<_> = query.fields.iter().map(|field| field.name.clone()).collect();
-            query.sql = format!(
-                "{} ORDER BY {}",
-                self.reselect(query, &references, &names),
-                outer.join(", ")
-            );
+            query.sql =
+                format!("{} ORDER BY {}", self.reselect(query, &references, &names), outer.join(", "));
         } else if needs_outer {
-            return Err(unsupported(
-                "order this compound query by the names or positions of its columns",
-            ));
+            return Err(unsupported("order this compound query by the names or positions of its columns"));
         } else if !inner.is_empty() {
             query.sql += &format!(" ORDER BY {}", inner.join(", "));
         }

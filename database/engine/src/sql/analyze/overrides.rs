@@ -13,11 +13,7 @@ fn is_positive(value: &Typed) -> bool {
 
 /// Whether the argument of `unistr` may have an escape for half of a UTF-16 pair, which SQLite does not join.
 fn may_have_surrogate(value: &Typed) -> bool {
-    let is_surrogate = |escape: &str| {
-        escape
-            .trim_start_matches(['u', 'U', '+', '0'])
-            .starts_with(['d', 'D'])
-    };
+    let is_surrogate = |escape: &str| escape.trim_start_matches(['u', 'U', '+', '0']).starts_with(['d', 'D']);
     value.constant.is_none() || value.sql.split('\\').skip(1).any(is_surrogate)
 }
 
@@ -51,10 +47,7 @@ impl Analyzer<'_> {
     pub(super) fn overridden(&mut self, call: &Call, values: &[Typed]) -> Result<Option<Typed>> {
         let name = call.name.as_str();
         let (sql, kind) = match (name, values) {
-            ("random", []) => (
-                "((random() & 9007199254740991) / 9007199254740992.0)".into(),
-                Kind::Float,
-            ),
+            ("random", []) => ("((random() & 9007199254740991) / 9007199254740992.0)".into(), Kind::Float),
             ("lower" | "upper", [text]) if !has_c_collation(text)? => {
                 (call.print(&format!("stead_{name}"), &text.sql), Kind::Text)
             }
@@ -75,10 +68,7 @@ impl Analyzer<'_> {
                 if (to.is_null() || to.constant.is_none())
                     && (from.constant.is_none() || from.sql == "''") =>
             {
-                (
-                    format!("iif(({}) ISNULL, NULL, replace({}))", to.sql, list(values)),
-                    Kind::Text,
-                )
+                (format!("iif(({}) ISNULL, NULL, replace({}))", to.sql, list(values)), Kind::Text)
             }
             ("format", [template, rest @ ..]) => {
                 let mut arguments = values.to_vec();
@@ -86,23 +76,18 @@ impl Analyzer<'_> {
                 (call.print("printf", &list(&arguments)), Kind::Text)
             }
             ("unistr", [text]) if text.kind == Kind::Text && may_have_surrogate(text) => {
-                return Err(unsupported(
-                    "unistr supports only a literal without surrogate pairs",
-                ));
+                return Err(unsupported("unistr supports only a literal without surrogate pairs"));
             }
             // SQLite allows DISTINCT only with one argument.
             ("string_agg", [text, separator]) if call.distinct => {
                 if separator.sql != "','" {
-                    return Err(unsupported(
-                        "string_agg with DISTINCT supports only ',' as the separator",
-                    ));
+                    return Err(unsupported("string_agg with DISTINCT supports only ',' as the separator"));
                 }
                 (call.print("group_concat", &call.sorted(&text.sql)), Kind::Text)
             }
-            ("string_agg", [bytes, _]) if self.is_bytea(bytes) => (
-                format!("CAST({} AS BLOB)", call.print(name, &list(values))),
-                Kind::Bytea,
-            ),
+            ("string_agg", [bytes, _]) if self.is_bytea(bytes) => {
+                (format!("CAST({} AS BLOB)", call.print(name, &list(values))), Kind::Bytea)
+            }
             ("to_timestamp", [seconds]) if !seconds.kind.is_integer() && seconds.kind != Kind::Any => {
                 (call.print("stead_to_timestamp", &seconds.sql), Kind::Timestamptz)
             }
@@ -124,12 +109,8 @@ impl Analyzer<'_> {
             ("log" | "pow" | "power", [left, right]) => (name, left, right),
             _ => return None,
         };
-        let is_exact = |value: &Typed| {
-            matches!(
-                value.kind,
-                Kind::Int4 | Kind::Int8 | Kind::Numeric(_) | Kind::Unknown
-            )
-        };
+        let is_exact =
+            |value: &Typed| matches!(value.kind, Kind::Int4 | Kind::Int8 | Kind::Numeric(_) | Kind::Unknown);
         // Integers become floats, but a logarithm with a base exists only for `numeric`.
         let is_numeric = name == "log" || left.kind.is_numeric() || right.kind.is_numeric();
         if !is_numeric || !values.iter().all(is_exact) {

@@ -16,9 +16,7 @@ pub fn has_c_collation(value: &Typed) -> Result<bool> {
     let is_named = value.constant.is_none() && names.any(|name| name.starts_with(C_COLLATION));
     // It may belong to a condition or a sort key, and not to the result.
     if is_named && (value.sql.contains("CASE ") || value.sql.contains("SELECT ")) {
-        return Err(unsupported(
-            "COLLATE inside CASE or a subquery is not supported here",
-        ));
+        return Err(unsupported("COLLATE inside CASE or a subquery is not supported here"));
     }
     Ok(is_named)
 }
@@ -52,10 +50,7 @@ impl Analyzer<'_> {
     /// SQLite's name for a collation.
     pub fn collation(&mut self, name: &str) -> Result<String> {
         if !self.is_checked()
-            || matches!(
-                lowercase(name).as_str(),
-                "binary" | "nocase" | "rtrim" | "stead_interval"
-            )
+            || matches!(lowercase(name).as_str(), "binary" | "nocase" | "rtrim" | "stead_interval")
         {
             return Ok(name.into());
         }
@@ -83,11 +78,7 @@ impl Analyzer<'_> {
         }
         let is_ascii = has_c_collation(&subject)? || has_c_collation(&pattern)?;
         let is_bytes = written == Some("like") && (self.is_bytea(&subject) || self.is_bytea(&pattern));
-        let as_text = if is_bytes {
-            Self::bytes_as_characters
-        } else {
-            Self::text
-        };
+        let as_text = if is_bytes { Self::bytes_as_characters } else { Self::text };
         let subject = as_text(self, subject)?.sql;
         let pattern = as_text(self, pattern)?;
         let escape = escape.map(|escape| as_text(self, escape)).transpose()?;
@@ -111,11 +102,7 @@ impl Analyzer<'_> {
             (Some("~*"), false) => format!("stead_fold({subject}){not} REGEXP stead_fold({})", pattern.sql),
             _ => {
                 let escape = clause("ESCAPE ", escape.map(|escape| escape.sql));
-                return Ok(format!(
-                    "{subject}{not} {} {}{escape}",
-                    show(&operator),
-                    pattern.sql
-                ));
+                return Ok(format!("{subject}{not} {} {}{escape}", show(&operator), pattern.sql));
             }
         };
         Ok(self.edit(sql))
@@ -123,10 +110,6 @@ impl Analyzer<'_> {
 
     fn bytes_as_characters(&mut self, value: Typed) -> Result<Typed> {
         let bytes = self.coerce(value, Kind::Bytea)?;
-        Ok(Typed::new(
-            format!("stead_characters({})", bytes.sql),
-            Kind::Text,
-            true,
-        ))
+        Ok(Typed::new(format!("stead_characters({})", bytes.sql), Kind::Text, true))
     }
 }

@@ -19,10 +19,7 @@ fn change<'a>(statement: &Stmt<'a>) -> Change<'a> {
     match statement {
         Stmt::Delete { .. } => Change::Delete,
         Stmt::Update { sets, .. } => Change::Update(sets),
-        Stmt::Insert {
-            body: InsertBody::Select(_, Some(upsert)),
-            ..
-        } => match &upsert.do_clause {
+        Stmt::Insert { body: InsertBody::Select(_, Some(upsert)), .. } => match &upsert.do_clause {
             UpsertDo::Set { sets, .. } => Change::Update(sets),
             UpsertDo::Nothing => Change::Insert,
         },
@@ -46,9 +43,9 @@ fn replace_alias(sql: String, alias: &str, table: &str) -> Result<String> {
             depth > 0 && token.is_any("as from join") && names.contains(&tokens.at(at + 1).lowercase());
     }
     match edits.apply(&sql) {
-        Some(_) if is_shadowed => Err(unsupported(format!(
-            "a subquery in RETURNING cannot reuse the name {alias} or {table}"
-        ))),
+        Some(_) if is_shadowed => {
+            Err(unsupported(format!("a subquery in RETURNING cannot reuse the name {alias} or {table}")))
+        }
         replaced => Ok(replaced.unwrap_or(sql)),
     }
 }
@@ -69,10 +66,7 @@ impl Analyzer<'_> {
         self.scopes = vec![Scope::default()];
         let mut fields = fields_of(table);
         if fields.is_empty() {
-            fields.push(Field {
-                opaque: true,
-                ..Field::default()
-            });
+            fields.push(Field { opaque: true, ..Field::default() });
         }
         let alias = name.alias.as_ref().filter(|_| self.postgres);
         let own = alias.unwrap_or(&name.name);
@@ -107,10 +101,7 @@ impl Analyzer<'_> {
             return Ok(());
         };
         let has = |source: &Source, name: &str| {
-            source
-                .fields
-                .iter()
-                .any(|field| field.name.eq_ignore_ascii_case(name))
+            source.fields.iter().any(|field| field.name.eq_ignore_ascii_case(name))
         };
         for column in columns {
             let sql = show(column);
@@ -127,10 +118,7 @@ impl Analyzer<'_> {
             // A subquery has names of its own. SQLite reports those that it cannot resolve.
             let mut outer = (0..tokens.len()).take_while(|&at| !tokens.at(at).is("select"));
             if matches!(column, ResultColumn::Star) || outer.any(is_joined) {
-                return Err(unsupported(format!(
-                    "RETURNING supports only the columns of {}",
-                    own.name
-                )));
+                return Err(unsupported(format!("RETURNING supports only the columns of {}", own.name)));
             }
         }
         Ok(())

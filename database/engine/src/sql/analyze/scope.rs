@@ -54,9 +54,7 @@ impl Field {
             Access::JsonValue => {
                 let table = quote(&source.name);
                 let refusal = "stead_refuse('json_each cannot return the values of an object')";
-                Ok(Some(format!(
-                    "iif(typeof({table}.key) = 'text', {refusal}, {table}.value)"
-                )))
+                Ok(Some(format!("iif(typeof({table}.key) = 'text', {refusal}, {table}.value)")))
             }
             _ => Ok(None),
         }
@@ -113,11 +111,7 @@ fn unconvertible(name: &str) -> Error {
 }
 
 pub fn opaque() -> Vec<Field> {
-    vec![Field {
-        opaque: true,
-        value: Typed::new("*".into(), Kind::Any, false),
-        ..Field::default()
-    }]
+    vec![Field { opaque: true, value: Typed::new("*".into(), Kind::Any, false), ..Field::default() }]
 }
 
 pub fn alias_text<'a>(alias: &As<'a>) -> &'a str {
@@ -141,12 +135,7 @@ pub fn fields_of(table: &Arc<Table>) -> Vec<Field> {
             is_column: true,
             ..Typed::new(String::new(), kind, column.is_typed())
         };
-        Field {
-            name: column.name.clone(),
-            value,
-            hidden: column.hidden,
-            ..Field::default()
-        }
+        Field { name: column.name.clone(), value, hidden: column.hidden, ..Field::default() }
     };
     table.columns.iter().enumerate().map(field).collect()
 }
@@ -165,17 +154,9 @@ fn as_table(fields: &[Field], names: impl IntoIterator<Item = String>) -> Vec<Fi
         }
         let mut candidates =
             std::iter::once(base.clone()).chain((1..5).map(|number| format!("{base}:{number}")));
-        let name = candidates
-            .find(|name| seen.insert(name.to_ascii_lowercase()))
-            .unwrap_or_default();
+        let name = candidates.find(|name| seen.insert(name.to_ascii_lowercase())).unwrap_or_default();
         let (kind, sql) = (field.value.visible_kind(), String::new());
-        let value = Typed {
-            kind,
-            sql,
-            constant: None,
-            parameter: None,
-            ..field.value.clone()
-        };
+        let value = Typed { kind, sql, constant: None, parameter: None, ..field.value.clone() };
         Field {
             label: label.or_else(|| (name != written).then_some(written)),
             name,
@@ -199,9 +180,7 @@ impl Analyzer<'_> {
             && let Some(mut value) = self.postgres_column(table.as_deref(), &name)?
         {
             if sql == "true" || sql == "false" {
-                return Err(unsupported(format!(
-                    "{sql} is also the name of a column; rename the column"
-                )));
+                return Err(unsupported(format!("{sql} is also the name of a column; rename the column")));
             }
             if value.sql.is_empty() {
                 value.sql = sql;
@@ -210,24 +189,17 @@ impl Analyzer<'_> {
         }
         let found = self.scopes.iter().rev().find_map(|scope| {
             let fields = scope.columns(table.as_deref()).map(|(_, field)| field);
-            let mut fields = fields
-                .chain(scope.aliases.iter().filter(|_| table.is_none()))
-                .inspect(|_| visited += 1);
+            let mut fields =
+                fields.chain(scope.aliases.iter().filter(|_| table.is_none())).inspect(|_| visited += 1);
             fields.find(|field| field.name.eq_ignore_ascii_case(&name))
         });
         let value = match (found, sql.to_ascii_lowercase().as_str()) {
-            (Some(field), _) => Typed {
-                kind: field.value.visible_kind(),
-                ..field.value.clone()
-            },
+            (Some(field), _) => Typed { kind: field.value.visible_kind(), ..field.value.clone() },
             (_, truth @ ("true" | "false")) => Typed {
                 declared: false,
                 ..Typed::of_value(Value::Integer((truth == "true").into()), Kind::Bool)
             },
-            _ if is_rowid(&name) => Typed {
-                is_column: true,
-                ..Typed::new(String::new(), Kind::Int8, false)
-            },
+            _ if is_rowid(&name) => Typed { is_column: true, ..Typed::new(String::new(), Kind::Int8, false) },
             _ => {
                 self.check_unresolved(&name)?;
                 Typed::default()
@@ -250,47 +222,33 @@ impl Analyzer<'_> {
         let visible = (0..fields.len()).filter(|&index| !fields[index].hidden && !qualified);
         let source = scope.sources.len();
         scope.star.extend(visible.map(|index| (source, index)));
-        scope.sources.push(Source {
-            name,
-            fields,
-            qualified,
-            is_outside: false,
-        });
+        scope.sources.push(Source { name, fields, qualified, is_outside: false });
         Ok(())
     }
 
     pub fn table(&mut self, name: &QualifiedName<'_>) -> Result<Option<Arc<Table>>> {
         let schema = name.db_name.as_ref().map(|schema| lowercase(schema.0));
-        self.catalog
-            .table(schema.as_deref().or(self.schema), &lowercase(name.name.0))
+        self.catalog.table(schema.as_deref().or(self.schema), &lowercase(name.name.0))
     }
 
     /// The text and the columns of a table, view or common table expression.
     fn relation(&mut self, name: &QualifiedName<'_>) -> Result<(String, Vec<Field>)> {
         let wanted = lowercase(name.name.0);
-        let mut ctes = self
-            .ctes
-            .iter()
-            .filter(|cte| cte.name.eq_ignore_ascii_case(&wanted) && name.db_name.is_none());
+        let mut ctes =
+            self.ctes.iter().filter(|cte| cte.name.eq_ignore_ascii_case(&wanted) && name.db_name.is_none());
         // PostgreSQL does not see a name in another case either.
         let is_hidden = |cte: &Cte| cte.is_pending || self.is_checked() && cte.name != unquote(name.name.0);
         let skips_cte = ctes.next_back().is_some_and(is_hidden);
         if skips_cte && ctes.any(|cte| !is_hidden(cte)) {
-            return Err(unsupported(format!(
-                "nested WITH clauses both define {wanted:.63}; rename one"
-            )));
+            return Err(unsupported(format!("nested WITH clauses both define {wanted:.63}; rename one")));
         }
         // The text of a view moves into the statement, whose own names must not capture those of the view.
-        let mut schema = self
-            .schema
-            .filter(|_| name.db_name.is_none() && self.place == Place::Statement);
+        let mut schema = self.schema.filter(|_| name.db_name.is_none() && self.place == Place::Statement);
         if skips_cte && let Some(table) = self.table(name)? {
             schema = Some(if table.temporary { "temp" } else { "main" });
             self.edits += 1;
-        } else if let Some(cte) = self
-            .ctes
-            .iter_mut()
-            .rfind(|cte| cte.name.eq_ignore_ascii_case(&wanted) && name.db_name.is_none())
+        } else if let Some(cte) =
+            self.ctes.iter_mut().rfind(|cte| cte.name.eq_ignore_ascii_case(&wanted) && name.db_name.is_none())
         {
             cte.used = true;
             self.reads.push(None);
@@ -316,12 +274,8 @@ impl Analyzer<'_> {
         let Cmd::Stmt(Stmt::CreateView { select, .. }) = &command else {
             return Ok((None, fields_of(view)));
         };
-        let outer = (
-            std::mem::take(&mut self.scopes),
-            std::mem::take(&mut self.ctes),
-            self.schema,
-            self.postgres,
-        );
+        let outer =
+            (std::mem::take(&mut self.scopes), std::mem::take(&mut self.ctes), self.schema, self.postgres);
         (self.schema, self.postgres) = ((!view.temporary).then_some("main"), view.sql.contains(MARKER));
         let was_unchecked = std::mem::replace(&mut self.in_unchecked_view, !view.sql.contains(CHECKED_VIEW));
         let literal_zone = std::mem::take(&mut self.zone.literals);
@@ -330,10 +284,7 @@ impl Analyzer<'_> {
         self.in_unchecked_view = was_unchecked;
         (self.scopes, self.ctes, self.schema, self.postgres) = outer;
         let query = query?;
-        let mut fields = as_table(
-            &query.fields,
-            view.columns.iter().map(|column| column.name.clone()),
-        );
+        let mut fields = as_table(&query.fields, view.columns.iter().map(|column| column.name.clone()));
         if self.edits == edits {
             return Ok((None, fields));
         } else if self.place != Place::Statement {
@@ -346,13 +297,7 @@ impl Analyzer<'_> {
             return Ok((None, fields));
         }
         let names: Vec<_> = fields.iter().map(|field| field.name.clone()).collect();
-        Ok((
-            Some(format!(
-                "({})",
-                self.reselect(&query, &query.references(), &names)
-            )),
-            fields,
-        ))
+        Ok((Some(format!("({})", self.reselect(&query, &query.references(), &names))), fields))
     }
 
     /// The operand of `IN table`.
@@ -362,11 +307,7 @@ impl Analyzer<'_> {
             None => self.relation(name)?,
         };
         fields.retain(|field| !field.hidden);
-        Ok(Query {
-            sql: format!("SELECT * FROM {sql}"),
-            fields,
-            ..Query::default()
-        })
+        Ok(Query { sql: format!("SELECT * FROM {sql}"), fields, ..Query::default() })
     }
 
     fn source(&mut self, table: &SelectTable<'_>) -> Result<String> {
@@ -385,12 +326,7 @@ impl Analyzer<'_> {
                 let (own, query) = (self.scopes.pop(), self.select(select, true));
                 self.scopes.extend(own);
                 let query = query?;
-                (
-                    (format!("({})", query.sql), as_table(&query.fields, [])),
-                    None,
-                    alias,
-                    None,
-                )
+                ((format!("({})", query.sql), as_table(&query.fields, [])), None, alias, None)
             }
             SelectTable::Sub(from, alias) => {
                 let (first, sql) = (self.scope().star.len(), self.nested(|this| this.from(from))?);
@@ -407,18 +343,11 @@ impl Analyzer<'_> {
                     let fields = fields.collect();
                     self.add_source(alias_text(alias), fields, true)?;
                 }
-                return Ok(format!(
-                    "({sql}){}",
-                    clause("AS ", alias.as_ref().map(alias_text))
-                ));
+                return Ok(format!("({sql}){}", clause("AS ", alias.as_ref().map(alias_text))));
             }
         };
         let needs_alias = alias.is_some() || sql.starts_with('(');
-        let name = alias
-            .as_ref()
-            .map(alias_text)
-            .or(name)
-            .map_or_else(|| self.new_name(), String::from);
+        let name = alias.as_ref().map(alias_text).or(name).map_or_else(|| self.new_name(), String::from);
         self.add_source(&name, fields, false)?;
         Ok(sql + &clause("AS ", needs_alias.then_some(name)) + &clause("", hint.map(show)))
     }
@@ -426,11 +355,7 @@ impl Analyzer<'_> {
     /// Adds the tables to the current scope.
     pub fn from(&mut self, from: &FromClause<'_>) -> Result<String> {
         let (first_source, first) = (self.scope().sources.len(), self.scope().star.len());
-        let mut sql = from
-            .select
-            .map(|table| self.source(table))
-            .transpose()?
-            .unwrap_or_default();
+        let mut sql = from.select.map(|table| self.source(table)).transpose()?.unwrap_or_default();
         let mut tests = Vec::new();
         // Where PostgreSQL's left side of a join starts, in `*` and among the sources.
         let mut group = first;
@@ -449,19 +374,14 @@ impl Analyzer<'_> {
             }
             // SQLite joins from left to right, and PostgreSQL applies a comma last.
             if group != first && kind.contains(JoinType::RIGHT) {
-                return Err(unsupported(
-                    "put parentheses around a RIGHT or FULL JOIN that follows a comma",
-                ));
+                return Err(unsupported("put parentheses around a RIGHT or FULL JOIN that follows a comma"));
             }
             let sources = &mut self.scope().sources;
-            for (side, range) in [
-                (JoinType::RIGHT, first_source..right_source),
-                (JoinType::LEFT, right_source..sources.len()),
-            ] {
+            for (side, range) in
+                [(JoinType::RIGHT, first_source..right_source), (JoinType::LEFT, right_source..sources.len())]
+            {
                 let fields = sources[range].iter_mut().flat_map(|source| &mut source.fields);
-                fields
-                    .filter(|_| kind.contains(side))
-                    .for_each(|field| field.value.not_null = false);
+                fields.filter(|_| kind.contains(side)).for_each(|field| field.value.not_null = false);
             }
             let mut test = None;
             match &join.constraint {
@@ -512,24 +432,15 @@ impl Analyzer<'_> {
             let mut names = Vec::new();
             for field in scope.star[left..right].iter().map(field) {
                 names.push(field.name.clone());
-                names.extend(
-                    field
-                        .label
-                        .clone()
-                        .filter(|label| is_checked && *label != field.name),
-                );
+                names.extend(field.label.clone().filter(|label| is_checked && *label != field.name));
             }
             names
         });
         let find = |side: &[(usize, usize)], name: &str| {
-            side.iter()
-                .copied()
-                .find(|at| !field(at).opaque && field(at).name.eq_ignore_ascii_case(name))
+            side.iter().copied().find(|at| !field(at).opaque && field(at).name.eq_ignore_ascii_case(name))
         };
         let find_in_postgres = |side: &[(usize, usize)], name: &str| {
-            side.iter()
-                .copied()
-                .find(|at| !field(at).opaque && field(at).is_named(name))
+            side.iter().copied().find(|at| !field(at).opaque && field(at).is_named(name))
         };
         let (mut kept, mut dropped) = (Vec::new(), Vec::new());
         let mut mixed = Vec::new();
@@ -538,9 +449,7 @@ impl Analyzer<'_> {
             let expected = find_in_postgres(&scope.star[group..right], name)
                 .zip(find_in_postgres(&scope.star[right..], name));
             if is_checked && found != expected && (expected.is_some() || kind.contains(JoinType::NATURAL)) {
-                return Err(unsupported(format!(
-                    "cannot match column {name:.63} by its name; join with ON"
-                )));
+                return Err(unsupported(format!("cannot match column {name:.63} by its name; join with ON")));
             }
             if let Some((one, other)) = found {
                 let kinds = [field(&one).value.kind, field(&other).value.kind];

@@ -23,10 +23,8 @@ pub struct Query {
 impl Query {
     /// The columns, under the names that [`Analyzer::reselect`] gives them.
     pub fn references(&self) -> Vec<Typed> {
-        let reference = |(index, field): (usize, &Field)| Typed {
-            sql: format!("c{index}"),
-            ..field.value.clone()
-        };
+        let reference =
+            |(index, field): (usize, &Field)| Typed { sql: format!("c{index}"), ..field.value.clone() };
         self.fields.iter().enumerate().map(reference).collect()
     }
 }
@@ -41,11 +39,7 @@ pub struct Items {
 
 impl Items {
     pub fn print(&self) -> String {
-        let unchanged = self
-            .fields
-            .iter()
-            .map(|field| &field.value.sql)
-            .eq(&self.written.1);
+        let unchanged = self.fields.iter().map(|field| &field.value.sql).eq(&self.written.1);
         if unchanged || self.fields.iter().any(|field| field.opaque) {
             return self.written.0.clone();
         }
@@ -69,9 +63,7 @@ struct Core {
 pub fn is_volatile(value: &Typed) -> bool {
     !value.is_column
         && value.constant.is_none()
-        && ["random()", "gen_random_uuid()"]
-            .iter()
-            .any(|call| value.sql.contains(call))
+        && ["random()", "gen_random_uuid()"].iter().any(|call| value.sql.contains(call))
 }
 
 pub fn without_parentheses<'a, 'b>(mut expr: &'a Expr<'b>) -> &'a Expr<'b> {
@@ -90,8 +82,7 @@ impl Analyzer<'_> {
         let query = self.nested(|this| this.query(select, named));
         self.ctes.truncate(ctes);
         self.scopes.truncate(scopes);
-        self.spend(query.as_ref().map_or(0, |query| query.sql.len()))
-            .and(query)
+        self.spend(query.as_ref().map_or(0, |query| query.sql.len())).and(query)
     }
 
     fn query(&mut self, select: &Select<'_>, named: bool) -> Result<Query> {
@@ -99,15 +90,10 @@ impl Analyzer<'_> {
         let with = self.with(select.with.as_ref())?;
         self.item_texts = texts;
         let mut cores = vec![self.core(&select.body.select, named)?];
-        let is_limited = select
-            .limit
-            .is_some_and(|limit| limit.expr.is_integer() == Some(1));
+        let is_limited = select.limit.is_some_and(|limit| limit.expr.is_integer() == Some(1));
         let compounds = select.body.compounds.as_deref().unwrap_or_default();
         if compounds.is_empty() {
-            let (order, core) = (
-                self.order_by(select.order_by, &cores[0].items.fields)?,
-                cores.remove(0),
-            );
+            let (order, core) = (self.order_by(select.order_by, &cores[0].items.fields)?, cores.remove(0));
             let limit = self.query_limit(select, &core.items.fields)?;
             let sql = format!("{with}{}{order}{limit}", self.print_core(&core));
             return Ok(Query {
@@ -118,13 +104,10 @@ impl Analyzer<'_> {
             });
         }
         // SQLite applies the operators from left to right, and PostgreSQL applies INTERSECT first.
-        let mut intersects = compounds
-            .iter()
-            .map(|compound| compound.operator == CompoundOperator::Intersect);
+        let mut intersects =
+            compounds.iter().map(|compound| compound.operator == CompoundOperator::Intersect);
         if self.postgres && intersects.any(|is| !is) && intersects.any(|is| is) {
-            return Err(unsupported(
-                "put an INTERSECT that follows UNION or EXCEPT into a subquery",
-            ));
+            return Err(unsupported("put an INTERSECT that follows UNION or EXCEPT into a subquery"));
         }
         self.scopes.pop();
         for compound in compounds {
@@ -132,49 +115,22 @@ impl Analyzer<'_> {
             self.scopes.pop();
         }
         let anchor = cores[0].items.fields.clone();
-        let is_distinct = compounds
-            .iter()
-            .any(|compound| compound.operator != CompoundOperator::UnionAll);
+        let is_distinct = compounds.iter().any(|compound| compound.operator != CompoundOperator::UnionAll);
         let mut rows: Vec<Vec<_>> = cores
             .iter()
-            .map(|core| {
-                core.items
-                    .fields
-                    .iter()
-                    .map(|field| field.value.clone())
-                    .collect()
-            })
+            .map(|core| core.items.fields.iter().map(|field| field.value.clone()).collect())
             .collect();
         let unified = self.unify_rows(&mut rows, is_distinct)?;
         let (mut sql, operators) = (with, std::iter::once(None).chain(compounds.iter().map(Some)));
         for ((core, row), compound) in cores.iter_mut().zip(rows).zip(operators) {
-            core.items
-                .fields
-                .iter_mut()
-                .zip(row)
-                .for_each(|(field, value)| field.value = value);
+            core.items.fields.iter_mut().zip(row).for_each(|(field, value)| field.value = value);
             sql += &compound.map_or_else(String::new, |compound| format!(" {} ", show(&compound.operator)));
             sql += &self.print_core(core);
         }
-        let fields = anchor
-            .iter()
-            .zip(unified)
-            .map(|(field, value)| Field {
-                value,
-                ..field.clone()
-            })
-            .collect();
-        let mut query = Query {
-            sql,
-            fields,
-            anchor,
-            is_single: is_limited,
-        };
-        self.order_compound(
-            &mut query,
-            select.order_by.unwrap_or_default(),
-            &select.body.select,
-        )?;
+        let fields =
+            anchor.iter().zip(unified).map(|(field, value)| Field { value, ..field.clone() }).collect();
+        let mut query = Query { sql, fields, anchor, is_single: is_limited };
+        self.order_compound(&mut query, select.order_by.unwrap_or_default(), &select.body.select)?;
         let parts = cores.iter().flat_map(|core| &core.items.fields);
         query.sql += &self.query_limit(select, parts)?;
         Ok(query)
@@ -204,10 +160,7 @@ impl Analyzer<'_> {
             return Ok(vec![Typed::default(); width]);
         }
         let column = |index: usize| {
-            let mut values: Vec<_> = rows
-                .iter_mut()
-                .map(|row| std::mem::take(&mut row[index]))
-                .collect();
+            let mut values: Vec<_> = rows.iter_mut().map(|row| std::mem::take(&mut row[index])).collect();
             if is_distinct && !self.postgres {
                 self.each(&mut values, |this, value| Ok(this.settle(value)))?;
             }
@@ -217,9 +170,7 @@ impl Analyzer<'_> {
             if is_distinct && (has_padding || matches!(unified.kind, Kind::Jsonb | Kind::Interval)) {
                 self.each(&mut values, Self::distinct)?;
             }
-            rows.iter_mut()
-                .zip(values)
-                .for_each(|(row, value)| row[index] = value);
+            rows.iter_mut().zip(values).for_each(|(row, value)| row[index] = value);
             Ok(unified)
         };
         (0..width).map(column).collect()
@@ -229,15 +180,8 @@ impl Analyzer<'_> {
     fn core(&mut self, core: &OneSelect<'_>, named: bool) -> Result<Core> {
         let texts = std::mem::take(&mut self.item_texts);
         self.scopes.push(Scope::default());
-        let OneSelect::Select {
-            distinctness,
-            columns,
-            from,
-            where_clause,
-            group_by,
-            having,
-            window_clause,
-        } = core
+        let OneSelect::Select { distinctness, columns, from, where_clause, group_by, having, window_clause } =
+            core
         else {
             return self.values(core);
         };
@@ -257,37 +201,18 @@ impl Analyzer<'_> {
         tail += &self.filter("HAVING ", *having)?;
         for (index, definition) in window_clause.unwrap_or_default().iter().enumerate() {
             let keyword = if index == 0 { " WINDOW" } else { "," };
-            tail += &format!(
-                "{keyword} {} AS {}",
-                definition.name.0,
-                self.window(&definition.window)?
-            );
+            tail += &format!("{keyword} {} AS {}", definition.name.0, self.window(&definition.window)?);
         }
         let is_aggregate = |column: &ResultColumn<'_>| match column {
-            ResultColumn::Expr(
-                Expr::FunctionCallStar {
-                    filter_over: None, ..
-                },
-                _,
-            ) => true,
-            ResultColumn::Expr(
-                Expr::FunctionCall {
-                    name,
-                    args: Some([_]),
-                    filter_over: None,
-                    ..
-                },
-                _,
-            ) => ["count", "sum", "avg", "min", "max"].contains(&lowercase(name.0).as_str()),
+            ResultColumn::Expr(Expr::FunctionCallStar { filter_over: None, .. }, _) => true,
+            ResultColumn::Expr(Expr::FunctionCall { name, args: Some([_]), filter_over: None, .. }, _) => {
+                ["count", "sum", "avg", "min", "max"].contains(&lowercase(name.0).as_str())
+            }
             _ => false,
         };
         let is_single = from.is_none() || group_by.is_none() && columns.iter().any(is_aggregate);
         Ok(Core {
-            head: if is_distinct {
-                "SELECT DISTINCT "
-            } else {
-                "SELECT "
-            },
+            head: if is_distinct { "SELECT DISTINCT " } else { "SELECT " },
             items,
             tail,
             values: None,
@@ -301,64 +226,29 @@ impl Analyzer<'_> {
         };
         let mut rows = rows
             .iter()
-            .map(|row| {
-                if self.postgres {
-                    self.operands(row)
-                } else {
-                    self.expressions(row)
-                }
-            })
+            .map(|row| if self.postgres { self.operands(row) } else { self.expressions(row) })
             .collect::<Result<Vec<_>>>()?;
         let field = |(index, value): (usize, Typed)| Field {
             name: format!("column{}", index + 1),
-            value: Typed {
-                sql: format!("c{index}"),
-                ..value
-            },
+            value: Typed { sql: format!("c{index}"), ..value },
             ..Field::default()
         };
-        let fields: Vec<_> = self
-            .unify_rows(&mut rows, false)?
-            .into_iter()
-            .enumerate()
-            .map(field)
-            .collect();
-        let sql = rows
-            .iter()
-            .map(|row| format!("({})", list(row)))
-            .collect::<Vec<_>>()
-            .join(", ");
+        let fields: Vec<_> = self.unify_rows(&mut rows, false)?.into_iter().enumerate().map(field).collect();
+        let sql = rows.iter().map(|row| format!("({})", list(row))).collect::<Vec<_>>().join(", ");
         let mut sql = format!("VALUES {sql}");
         if self.postgres && rows.iter().flatten().any(is_volatile) {
             sql = self.edit(format!("SELECT * FROM ({sql}){EVALUATE_ONCE}"));
         }
-        let query = Query {
-            sql,
-            fields: fields.clone(),
-            ..Query::default()
-        };
-        let items = Items {
-            fields,
-            ..Items::default()
-        };
-        Ok(Core {
-            items,
-            values: Some(query),
-            is_single: rows.len() == 1,
-            ..Core::default()
-        })
+        let query = Query { sql, fields: fields.clone(), ..Query::default() };
+        let items = Items { fields, ..Items::default() };
+        Ok(Core { items, values: Some(query), is_single: rows.len() == 1, ..Core::default() })
     }
 
     fn print_core(&mut self, core: &Core) -> String {
         let Some(query) = &core.values else {
             return format!("{}{}{}", core.head, core.items.print(), core.tail);
         };
-        let values: Vec<_> = core
-            .items
-            .fields
-            .iter()
-            .map(|field| field.value.clone())
-            .collect();
+        let values: Vec<_> = core.items.fields.iter().map(|field| field.value.clone()).collect();
         match self.project(query, &values) {
             sql if sql.starts_with("VALUES") => sql,
             sql => format!("SELECT * FROM ({sql})"),
@@ -399,10 +289,8 @@ impl Analyzer<'_> {
                     (name, label)
                 }
                 _ => {
-                    let text = texts
-                        .get(index)
-                        .filter(|_| texts.len() == columns.len())
-                        .map(|text| (*text).into());
+                    let text =
+                        texts.get(index).filter(|_| texts.len() == columns.len()).map(|text| (*text).into());
                     let text = text.or_else(|| named.then(|| show(expr).replace(" (", "(")));
                     (text.unwrap_or_default(), Some(self.label(expr)?))
                 }
@@ -411,38 +299,17 @@ impl Analyzer<'_> {
             let has_alias = alias.is_some() || named && !keeps_name;
             parts.push(value.sql.clone() + &clause("AS ", has_alias.then(|| quote(&name))));
             let is_cast = matches!(expr, Expr::FunctionCall { name, .. } if name.0 == "pg_cast");
-            let field = Field {
-                name,
-                value,
-                label,
-                is_cast,
-                ..Field::default()
-            };
+            let field = Field { name, value, label, is_cast, ..Field::default() };
             if alias.is_some() {
-                let value = Typed {
-                    constant: None,
-                    parameter: None,
-                    ..field.value.derived(String::new())
-                };
-                aliases.push(Field {
-                    value,
-                    name: field.name.clone(),
-                    ..Field::default()
-                });
+                let value = Typed { constant: None, parameter: None, ..field.value.derived(String::new()) };
+                aliases.push(Field { value, name: field.name.clone(), ..Field::default() });
             }
             fields.push(field);
         }
         self.scope().aliases = aliases;
         self.edits += usize::from(expands);
-        let sql = fields
-            .iter()
-            .filter(|_| !expands)
-            .map(|field| field.value.sql.clone())
-            .collect();
-        Ok(Items {
-            fields,
-            written: (parts.join(", "), sql),
-        })
+        let sql = fields.iter().filter(|_| !expands).map(|field| field.value.sql.clone()).collect();
+        Ok(Items { fields, written: (parts.join(", "), sql) })
     }
 
     fn star(&mut self, column: &ResultColumn<'_>) -> Result<Vec<Field>> {
@@ -451,15 +318,9 @@ impl Analyzer<'_> {
         let scope = self.scope();
         let chosen = match column {
             ResultColumn::TableStar(name) => {
-                let source = scope
-                    .sources
-                    .iter()
-                    .position(|source| source.name == lowercase(name.0));
+                let source = scope.sources.iter().position(|source| source.name == lowercase(name.0));
                 if is_checked && source.is_some_and(|source| scope.sources[source].qualified) {
-                    return Err(unsupported(format!(
-                        "list the columns of {:.63} instead of *",
-                        name.0
-                    )));
+                    return Err(unsupported(format!("list the columns of {:.63} instead of *", name.0)));
                 }
                 let indexes =
                     |source: usize| (0..scope.sources[source].fields.len()).map(move |index| (source, index));
@@ -468,10 +329,7 @@ impl Analyzer<'_> {
             _ => scope.star.clone(),
         };
         let field = |(source, index): (usize, usize)| {
-            let (source, mut field) = (
-                &scope.sources[source],
-                scope.sources[source].fields[index].clone(),
-            );
+            let (source, mut field) = (&scope.sources[source], scope.sources[source].fields[index].clone());
             if let Some(sql) = field.replacement(source, is_qualified)? {
                 field.value.sql = sql;
             } else if field.value.sql.is_empty() || is_qualified {
@@ -490,18 +348,12 @@ impl Analyzer<'_> {
         let item = |(value, name): (&Typed, &String)| format!("{} AS {}", value.sql, quote(name));
         let items = values.iter().zip(names).map(item).collect::<Vec<_>>().join(", ");
         // Without a WHERE clause, a following ON CONFLICT would be read as a join condition.
-        self.edit(format!(
-            "WITH {name}({columns}) AS ({}) SELECT {items} FROM {name} WHERE 1",
-            query.sql
-        ))
+        self.edit(format!("WITH {name}({columns}) AS ({}) SELECT {items} FROM {name} WHERE 1", query.sql))
     }
 
     /// Like [`Self::reselect`], but a query whose columns need no change stays as it is.
     pub fn project(&mut self, query: &Query, values: &[Typed]) -> String {
-        let unchanged = values
-            .iter()
-            .enumerate()
-            .all(|(index, value)| value.sql == format!("c{index}"));
+        let unchanged = values.iter().enumerate().all(|(index, value)| value.sql == format!("c{index}"));
         if unchanged || query.fields.iter().any(|field| field.opaque) {
             return query.sql.clone();
         }

@@ -32,17 +32,11 @@ fn parse(list: &'static str) -> Signatures {
         let (names, types) = row.split_once('(').expect("each row has a list of types");
         let types = types.trim_end_matches(')').split_terminator(", ");
         let signature = Signature {
-            parameters: types
-                .filter(|name| *name != "...")
-                .map(Parameter::parse)
-                .collect(),
+            parameters: types.filter(|name| *name != "...").map(Parameter::parse).collect(),
             is_variadic: row.ends_with("...)"),
             is_refused: row.starts_with("refuse "),
         };
-        for name in names
-            .split(' ')
-            .filter(|name| !matches!(*name, "refuse" | "sqlite"))
-        {
+        for name in names.split(' ').filter(|name| !matches!(*name, "refuse" | "sqlite")) {
             signatures.entry(name).or_default().push(signature.clone());
         }
     }
@@ -51,11 +45,7 @@ fn parse(list: &'static str) -> Signatures {
 
 /// The type that PostgreSQL sees.
 pub fn kind_of(value: &Typed) -> Kind {
-    if value.json.is_some() {
-        Kind::Text
-    } else {
-        value.kind
-    }
+    if value.json.is_some() { Kind::Text } else { value.kind }
 }
 
 impl Parameter {
@@ -86,12 +76,7 @@ impl Signature {
     fn accepts(&self, values: &[&Typed]) -> bool {
         let count = self.parameters.len();
         let has_arity = values.len() == count || self.is_variadic && values.len() > count;
-        has_arity
-            && self
-                .parameters
-                .iter()
-                .zip(values)
-                .all(|(parameter, value)| parameter.accepts(value))
+        has_arity && self.parameters.iter().zip(values).all(|(parameter, value)| parameter.accepts(value))
     }
 }
 
@@ -115,9 +100,7 @@ impl Analyzer<'_> {
                     kind => kind.name(),
                 };
                 let types = values.iter().map(type_name).collect::<Vec<_>>().join(", ");
-                Err(unsupported(format!(
-                    "{noun} {name:.64}({types:.200}) is not supported"
-                )))
+                Err(unsupported(format!("{noun} {name:.64}({types:.200}) is not supported")))
             }
         }
     }

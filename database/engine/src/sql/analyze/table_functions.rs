@@ -23,9 +23,7 @@ impl Analyzer<'_> {
         let mut fields = match self.table(name)? {
             Some(table) => fields_of(&table),
             None if self.postgres && !self.catalog.is_partial() => {
-                return Err(unsupported(format!(
-                    "function {function:.63} is not supported in FROM"
-                )));
+                return Err(unsupported(format!("function {function:.63} is not supported in FROM")));
             }
             None => opaque(),
         };
@@ -37,11 +35,7 @@ impl Analyzer<'_> {
                 }
             }
             ("json_each" | "jsonb_each", [document]) if self.is_checked() => {
-                let accepted = if function == "json_each" {
-                    Kind::Json
-                } else {
-                    Kind::Jsonb
-                };
+                let accepted = if function == "json_each" { Kind::Json } else { Kind::Jsonb };
                 let is_shared = document.kind == accepted || document.kind == Kind::Unknown;
                 if is_shared && let Some(field) = fields.iter_mut().find(|field| field.name == "value") {
                     field.access = Access::JsonValue;
@@ -54,20 +48,14 @@ impl Analyzer<'_> {
     }
 
     fn series(&mut self, values: &mut [Typed], fields: &mut [Field]) -> Result<()> {
-        if values
-            .iter()
-            .any(|value| value.kind.is_temporal() || self.postgres && value.kind.is_numeric())
-        {
+        if values.iter().any(|value| value.kind.is_temporal() || self.postgres && value.kind.is_numeric()) {
             return Err(unsupported("generate_series supports only integers"));
         }
         values.iter().for_each(|value| self.infer(value, Kind::Int8));
         let is_bigint = self.is_checked() && values.iter().any(|value| value.kind == Kind::Int8);
         let kind = if is_bigint { Kind::Int8 } else { Kind::Int4 };
         for field in fields {
-            field.value = Typed {
-                not_null: true,
-                ..Typed::new(String::new(), kind, is_bigint)
-            };
+            field.value = Typed { not_null: true, ..Typed::new(String::new(), kind, is_bigint) };
         }
         if !self.is_checked() {
             return Ok(());

@@ -62,12 +62,7 @@ pub struct Typed {
 
 impl Typed {
     pub fn new(sql: String, kind: Kind, declared: bool) -> Self {
-        Self {
-            sql,
-            kind,
-            declared,
-            ..Self::default()
-        }
+        Self { sql, kind, declared, ..Self::default() }
     }
 
     pub fn with_form(self, form: Form) -> Self {
@@ -122,12 +117,7 @@ impl Typed {
                 }
             }
         };
-        Self {
-            not_null: value != Value::Null,
-            constant: Some(value),
-            form,
-            ..Self::new(sql, kind, true)
-        }
+        Self { not_null: value != Value::Null, constant: Some(value), form, ..Self::new(sql, kind, true) }
     }
 }
 
@@ -143,11 +133,7 @@ fn sql_of(value: &Value) -> String {
 }
 
 pub fn list<'a>(values: impl IntoIterator<Item = &'a Typed>) -> String {
-    values
-        .into_iter()
-        .map(|value| value.sql.as_str())
-        .collect::<Vec<_>>()
-        .join(", ")
+    values.into_iter().map(|value| value.sql.as_str()).collect::<Vec<_>>().join(", ")
 }
 
 impl Analyzer<'_> {
@@ -160,10 +146,7 @@ impl Analyzer<'_> {
     /// Calls a function with a value and its type. The result is canonical.
     pub fn apply(&mut self, function: &str, value: &Typed) -> Typed {
         let sql = self.edit(format!("{function}({}, {})", value.sql, value.type_literal()));
-        Typed {
-            not_null: value.not_null,
-            ..Typed::new(sql, value.kind, value.declared)
-        }
+        Typed { not_null: value.not_null, ..Typed::new(sql, value.kind, value.declared) }
     }
 
     /// Gives a parameter without a type the one that its context expects.
@@ -178,11 +161,9 @@ impl Analyzer<'_> {
     /// Drops the scale of a decimal and the padding of a `char`, so that equal values are identical.
     pub fn settle(&mut self, value: Typed) -> Typed {
         match value.form {
-            Form::Digits => Typed {
-                sql: self.edit(format!("stead_number({})", value.sql)),
-                form: Form::Wide,
-                ..value
-            },
+            Form::Digits => {
+                Typed { sql: self.edit(format!("stead_number({})", value.sql)), form: Form::Wide, ..value }
+            }
             Form::Spaced if self.postgres => {
                 Typed::new(self.edit(format!("rtrim({})", value.sql)), Kind::Text, true)
                     .with_form(Form::Padded(0))
@@ -197,11 +178,7 @@ impl Analyzer<'_> {
             return self.widen(value);
         }
         let value = self.settle(value);
-        let sql = self.edit(format!(
-            "stead_plain({}, {})",
-            value.sql,
-            u8::from(value.kind.scale() > 0)
-        ));
+        let sql = self.edit(format!("stead_plain({}, {})", value.sql, u8::from(value.kind.scale() > 0)));
         Typed::new(sql, value.kind, value.declared)
     }
 
@@ -249,11 +226,7 @@ impl Analyzer<'_> {
 
     /// The expression for PostgreSQL's text of a value.
     pub fn stringify(&mut self, value: &Typed) -> String {
-        self.edit(format!(
-            "pg_cast({}, 'text', {})",
-            value.sql,
-            value.type_literal()
-        ))
+        self.edit(format!("pg_cast({}, 'text', {})", value.sql, value.type_literal()))
     }
 
     /// The value for `ORDER BY`.
@@ -264,12 +237,10 @@ impl Analyzer<'_> {
         if matches!(value.form, Form::Spaced | Form::Foreign(_)) {
             return Ok(self.widen(value));
         }
-        Ok(
-            match value.is_wide() || value.kind == Kind::Interval || self.is_irregular(&value)? {
-                true => self.apply("stead_sort_key", &value),
-                false => self.json_text(value),
-            },
-        )
+        Ok(match value.is_wide() || value.kind == Kind::Interval || self.is_irregular(&value)? {
+            true => self.apply("stead_sort_key", &value),
+            false => self.json_text(value),
+        })
     }
 
     /// The value for a comparison or a condition. A stored value that does not have its type is an error.
@@ -281,11 +252,7 @@ impl Analyzer<'_> {
             && self.is_irregular(&value)?
         {
             let name = literal(&table.columns[*index].name);
-            let sql = format!(
-                "stead_column_key({}, {}, {name})",
-                value.sql,
-                value.type_literal()
-            );
+            let sql = format!("stead_column_key({}, {}, {name})", value.sql, value.type_literal());
             return Ok(Typed::new(self.edit(sql), value.kind, value.declared));
         }
         let value = self.widen(value);
@@ -308,10 +275,7 @@ impl Analyzer<'_> {
         self.infer(&value, Kind::Text);
         let differs = value.kind.is_numeric()
             || value.is_current_time()
-            || matches!(
-                value.kind,
-                Kind::Bool | Kind::Float | Kind::Timestamptz | Kind::Jsonb
-            );
+            || matches!(value.kind, Kind::Bool | Kind::Float | Kind::Timestamptz | Kind::Jsonb);
         match self.postgres && (differs || value.json.is_some()) {
             true => self.cast(value, Kind::Text.into(), "text"),
             false => Ok(self.plain(value)),
@@ -323,10 +287,7 @@ impl Analyzer<'_> {
         let has_checks =
             to.kind.is_json() || matches!(to.kind, Kind::Float | Kind::Date | Kind::Time | Kind::Interval);
         if self.postgres && has_checks && to.variant == Variant::Plain {
-            return Declared {
-                variant: Variant::Strict,
-                ..to
-            };
+            return Declared { variant: Variant::Strict, ..to };
         }
         to
     }
@@ -340,16 +301,9 @@ impl Analyzer<'_> {
                 || to.kind == Kind::Bool && value.kind == Kind::Bool
                 || value.is_null()
                 || (value.kind.is_numeric() && to.kind.is_numeric() && !value.is_wide() && !folded.is_wide())
-                    && folded
-                        .sql
-                        .parse::<f64>()
-                        .is_ok_and(|number| value.sql.parse() == Ok(number))
+                    && folded.sql.parse::<f64>().is_ok_and(|number| value.sql.parse() == Ok(number))
                     && folded.sql.len() < 16;
-            folded.sql = if is_same {
-                value.sql.clone()
-            } else {
-                self.edit(folded.sql)
-            };
+            folded.sql = if is_same { value.sql.clone() } else { self.edit(folded.sql) };
             folded
         }))
     }
@@ -373,10 +327,7 @@ impl Analyzer<'_> {
             || from.is_json() && kind.is_json();
         if is_kept || kind.is_open() || from == Kind::Unknown && kind == Kind::Text {
             let value = self.canonical(value)?;
-            return Ok(Typed {
-                kind: if from.same(kind) { from } else { kind },
-                ..value
-            });
+            return Ok(Typed { kind: if from.same(kind) { from } else { kind }, ..value });
         }
         let read_as = self.reading(kind);
         if let Some(folded) = self.fold(&value, read_as.into(), Purpose::Compare) {
@@ -390,11 +341,7 @@ impl Analyzer<'_> {
             read_as.name(),
             value.type_literal()
         ));
-        let form = if kind.is_numeric() {
-            Form::Wide
-        } else {
-            Form::Canonical
-        };
+        let form = if kind.is_numeric() { Form::Wide } else { Form::Canonical };
         Ok(Typed::new(sql, kind, true).with_form(form))
     }
 }

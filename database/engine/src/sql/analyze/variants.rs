@@ -74,10 +74,7 @@ impl Analyzer<'_> {
             return Ok(());
         }
         // In a definition that only SQLite accepts, `real` is a double.
-        let is_sqlite = is_sqlite
-            || columns
-                .iter()
-                .any(|column| class(&column.type_name) == Class::Sqlite);
+        let is_sqlite = is_sqlite || columns.iter().any(|column| class(&column.type_name) == Class::Sqlite);
         for column in columns.iter_mut().skip(first) {
             if is_sqlite && class(&column.type_name) != Class::Foreign {
                 continue;
@@ -134,9 +131,9 @@ impl Analyzer<'_> {
         match (&value.form, to.kind) {
             _ if !self.postgres => value,
             (Form::Single, Kind::Text) => self.wrap("stead_real_text", &value, Kind::Text),
-            (Form::Single, Kind::Numeric(_)) => self
-                .wrap("stead_real_numeric", &value, Kind::Numeric(0))
-                .with_form(Form::Digits),
+            (Form::Single, Kind::Numeric(_)) => {
+                self.wrap("stead_real_numeric", &value, Kind::Numeric(0)).with_form(Form::Digits)
+            }
             (Form::Single, _) if to == Declared::REAL => value,
             // Only an `inet` has another text than its output.
             (Form::Foreign(name), Kind::Text) if name != "inet" => value.with_form(Form::Canonical),
@@ -151,11 +148,9 @@ impl Analyzer<'_> {
     pub fn padded(&mut self, value: Typed) -> Typed {
         match value.form {
             _ if !self.postgres => value,
-            Form::Padded(length) => Typed::new(
-                self.edit(format!("stead_pad({}, {length})", value.sql)),
-                Kind::Text,
-                true,
-            ),
+            Form::Padded(length) => {
+                Typed::new(self.edit(format!("stead_pad({}, {length})", value.sql)), Kind::Text, true)
+            }
             Form::Spaced => value.with_form(Form::Canonical),
             _ => value,
         }
@@ -189,9 +184,8 @@ impl Analyzer<'_> {
             return Ok(());
         }
         let items = sides[1..].iter_mut().flat_map(|side| &mut side.values);
-        let constants: Vec<_> = items
-            .filter(|item| item.constant.is_some() || item.parameter.is_some())
-            .collect();
+        let constants: Vec<_> =
+            items.filter(|item| item.constant.is_some() || item.parameter.is_some()).collect();
         if constants.len() > 1 && constants.iter().all(|item| converts_to_real(item)) {
             for item in constants {
                 *item = self.real(std::mem::take(item))?;
@@ -240,9 +234,7 @@ impl Analyzer<'_> {
 
     /// PostgreSQL rounds a `bigint` that it compares with a float, and SQLite does not.
     pub fn round_bigints(&mut self, values: &mut [Typed]) -> Result<()> {
-        let has_column = values
-            .iter()
-            .any(|value| value.kind == Kind::Int8 && value.is_column);
+        let has_column = values.iter().any(|value| value.kind == Kind::Int8 && value.is_column);
         let mut floats = values.iter().filter(|value| value.kind == Kind::Float);
         let keeps_index = has_column
             && floats.all(|value| {
@@ -253,11 +245,9 @@ impl Analyzer<'_> {
                 Kind::Float if keeps_index && value.parameter.is_some() => {
                     this.wrap("stead_integer_bound", &value, Kind::Float)
                 }
-                Kind::Int8 if !keeps_index => Typed::new(
-                    this.edit(format!("CAST({} AS REAL)", value.sql)),
-                    Kind::Float,
-                    true,
-                ),
+                Kind::Int8 if !keeps_index => {
+                    Typed::new(this.edit(format!("CAST({} AS REAL)", value.sql)), Kind::Float, true)
+                }
                 _ => value,
             })
         })
@@ -280,17 +270,12 @@ impl Analyzer<'_> {
         }
         // String types convert to each other implicitly, so the first one decides.
         let first = values.iter().find(|value| !value.is_untyped_string());
-        let are_strings = values
-            .iter()
-            .all(|value| matches!(value.kind, Kind::Text | Kind::Unknown));
+        let are_strings = values.iter().all(|value| matches!(value.kind, Kind::Text | Kind::Unknown));
         let Some(first) = first.filter(|first| first.is_char() && are_strings) else {
             self.each(values, |this, value| Ok(this.widen(value)))?;
             return Ok(None);
         };
-        if values
-            .iter()
-            .all(|value| value.is_null() || value.column_type() == first.column_type())
-        {
+        if values.iter().all(|value| value.is_null() || value.column_type() == first.column_type()) {
             return result(Kind::Text, first.form.clone());
         }
         self.each(values, |this, value| {

@@ -44,9 +44,7 @@ impl Analyzer<'_> {
         }
         let is_temporary = tokens.at(1).is_any("temp temporary") || tokens.matches(2, "temp .");
         if !is_temporary && self.reads.iter().flatten().any(|table| table.temporary) {
-            return Err(unsupported(
-                "a view of a temporary table needs CREATE TEMPORARY VIEW",
-            ));
+            return Err(unsupported("a view of a temporary table needs CREATE TEMPORARY VIEW"));
         }
         let at = find(tokens, 0, "as");
         let mut edits = Edits::default();
@@ -65,25 +63,10 @@ impl Analyzer<'_> {
     /// Replaces each outermost `*` with the columns that it selects now.
     fn expand_stars(&mut self, select: &Select<'_>, tokens: &Tokens<'_>, edits: &mut Edits) -> Result<()> {
         self.with(select.with.as_ref())?;
-        let compounds = select
-            .body
-            .compounds
-            .iter()
-            .flatten()
-            .map(|compound| &compound.select);
-        let keywords = tokens
-            .top_level(0..tokens.len())
-            .filter(|&at| tokens.at(at).is_any("select values"));
-        for (core, keyword) in std::iter::once(&select.body.select)
-            .chain(compounds)
-            .zip(keywords)
-        {
-            let OneSelect::Select {
-                columns,
-                from: Some(from),
-                ..
-            } = core
-            else {
+        let compounds = select.body.compounds.iter().flatten().map(|compound| &compound.select);
+        let keywords = tokens.top_level(0..tokens.len()).filter(|&at| tokens.at(at).is_any("select values"));
+        for (core, keyword) in std::iter::once(&select.body.select).chain(compounds).zip(keywords) {
+            let OneSelect::Select { columns, from: Some(from), .. } = core else {
                 continue;
             };
             self.scopes.push(Scope::default());

@@ -42,9 +42,7 @@ impl Change<'_> {
                 parent = at + 1;
             }
             let is_key = |name: &Name<'_>| match tokens.at(parent + 1).is("(") {
-                true => tokens
-                    .inside(parent + 1)
-                    .any(|at| tokens.at(at).lowercase() == lowercase(name.0)),
+                true => tokens.inside(parent + 1).any(|at| tokens.at(at).lowercase() == lowercase(name.0)),
                 false => find(target, name).is_some_and(|column| column.primary_key),
             };
             let is_caused = match self {

@@ -34,10 +34,7 @@ impl Analyzer<'_> {
         let mode = show(&frame.mode);
         let between = if parts.len() > 1 { "BETWEEN " } else { "" };
         let exclude = clause("EXCLUDE ", frame.exclude.as_ref().map(show));
-        Ok(format!(
-            "({base}{partition}{order} {mode} {between}{}{exclude})",
-            parts.join(" AND ")
-        ))
+        Ok(format!("({base}{partition}{order} {mode} {between}{}{exclude})", parts.join(" AND ")))
     }
 
     /// Checks that SQLite can add an offset to the sort key. It would add decimals as floats, so they are
@@ -61,9 +58,7 @@ impl Analyzer<'_> {
             Kind::Float if self.postgres && key.is_real() => "stead_real_double",
             _ => return Ok(false),
         };
-        let direction = order
-            .strip_prefix(&format!(" ORDER BY {}", key.sql))
-            .ok_or_else(refusal)?;
+        let direction = order.strip_prefix(&format!(" ORDER BY {}", key.sql)).ok_or_else(refusal)?;
         *order = self.edit(format!(" ORDER BY {function}({}){direction}", key.sql));
         Ok(key.kind.is_numeric())
     }
@@ -89,9 +84,7 @@ impl Analyzer<'_> {
             _ if offset.kind.is_integer() || offset.kind.is_open() => {
                 Ok(format!("({}) * 1000000", offset.sql))
             }
-            _ => Err(unsupported(
-                "a decimal offset of a window frame must be a literal",
-            )),
+            _ => Err(unsupported("a decimal offset of a window frame must be a literal")),
         }
     }
 }

@@ -18,10 +18,7 @@ fn names(names: &[Name<'_>]) -> String {
 
 pub fn find<'a>(table: &'a Table, name: &Name<'_>) -> Option<&'a TableColumn> {
     let name = unquote(name.0);
-    table
-        .columns
-        .iter()
-        .find(|column| column.name.eq_ignore_ascii_case(&name))
+    table.columns.iter().find(|column| column.name.eq_ignore_ascii_case(&name))
 }
 
 fn resolution(conflict: Option<ResolveType>) -> String {
@@ -32,24 +29,9 @@ impl Analyzer<'_> {
     /// The translated statement and its result columns.
     pub fn query_or_write(&mut self, statement: &Stmt<'_>) -> Result<(String, Vec<Field>)> {
         let (with, name, returning) = match statement {
-            Stmt::Insert {
-                with,
-                tbl_name,
-                returning,
-                ..
-            }
-            | Stmt::Update {
-                with,
-                tbl_name,
-                returning,
-                ..
-            }
-            | Stmt::Delete {
-                with,
-                tbl_name,
-                returning,
-                ..
-            } => (with, tbl_name, returning),
+            Stmt::Insert { with, tbl_name, returning, .. }
+            | Stmt::Update { with, tbl_name, returning, .. }
+            | Stmt::Delete { with, tbl_name, returning, .. } => (with, tbl_name, returning),
             Stmt::Select(select) => {
                 let query = self.select(select, true)?;
                 let mut values = query.references();
@@ -62,34 +44,16 @@ impl Analyzer<'_> {
         let (mut sql, table) = (self.with(with.as_ref())?, self.table(name)?.unwrap_or_default());
         let with_length = sql.len();
         let (filter, order, limit) = match statement {
-            Stmt::Insert {
-                or_conflict,
-                columns,
-                body,
-                ..
-            } => {
+            Stmt::Insert { or_conflict, columns, body, .. } => {
                 let source = match body {
                     InsertBody::Select(select, upsert) => Some((*select, *upsert)),
                     InsertBody::DefaultValues => None,
                 };
                 let columns = columns.as_ref().map(|columns| &columns[..]);
-                sql += &format!(
-                    "INSERT{} {}",
-                    resolution(*or_conflict),
-                    self.insert(name, columns, source)?
-                );
+                sql += &format!("INSERT{} {}", resolution(*or_conflict), self.insert(name, columns, source)?);
                 (None, None, None)
             }
-            Stmt::Update {
-                or_conflict,
-                indexed,
-                sets,
-                from,
-                where_clause,
-                order_by,
-                limit,
-                ..
-            } => {
+            Stmt::Update { or_conflict, indexed, sets, from, where_clause, order_by, limit, .. } => {
                 let target = show(name) + &clause("", indexed.as_ref().map(show));
                 sql += &format!(
                     "UPDATE{} {target}{}",
@@ -98,19 +62,9 @@ impl Analyzer<'_> {
                 );
                 (where_clause.as_ref(), *order_by, *limit)
             }
-            Stmt::Delete {
-                indexed,
-                where_clause,
-                order_by,
-                limit,
-                ..
-            } => {
+            Stmt::Delete { indexed, where_clause, order_by, limit, .. } => {
                 self.enter(name)?;
-                sql += &format!(
-                    "DELETE FROM {}{}",
-                    show(name),
-                    clause("", indexed.as_ref().map(show))
-                );
+                sql += &format!("DELETE FROM {}{}", show(name), clause("", indexed.as_ref().map(show)));
                 (where_clause.as_ref(), *order_by, *limit)
             }
             _ => (None, None, None),
@@ -151,11 +105,7 @@ impl Analyzer<'_> {
     pub fn enter(&mut self, name: &QualifiedName<'_>) -> Result<Arc<Table>> {
         let table = self.table(name)?.unwrap_or_default();
         self.scopes.push(Scope::default());
-        self.add_source(
-            name.alias.as_ref().unwrap_or(&name.name).0,
-            fields_of(&table),
-            false,
-        )?;
+        self.add_source(name.alias.as_ref().unwrap_or(&name.name).0, fields_of(&table), false)?;
         Ok(table)
     }
 
@@ -234,11 +184,7 @@ impl Analyzer<'_> {
                         continue;
                     }
                 }
-                parts.push(format!(
-                    "{} = {}",
-                    name.0,
-                    self.stored_value(expr, table, column)?.sql
-                ));
+                parts.push(format!("{} = {}", name.0, self.stored_value(expr, table, column)?.sql));
             }
         }
         // The clause must not be empty.
@@ -268,13 +214,7 @@ impl Analyzer<'_> {
         let scopes = self.scopes.len();
         let sql = match command {
             TriggerCmd::Select(select) => self.select(select, false)?.sql,
-            TriggerCmd::Insert {
-                or_conflict,
-                tbl_name,
-                col_names,
-                select,
-                upsert,
-            } => {
+            TriggerCmd::Insert { or_conflict, tbl_name, col_names, select, upsert } => {
                 let columns = col_names.as_ref().map(|columns| &columns[..]);
                 format!(
                     "INSERT{} {}",
@@ -282,31 +222,14 @@ impl Analyzer<'_> {
                     self.insert(tbl_name, columns, Some((select, *upsert)))?
                 )
             }
-            TriggerCmd::Update {
-                or_conflict,
-                tbl_name,
-                sets,
-                from,
-                where_clause,
-            } => {
+            TriggerCmd::Update { or_conflict, tbl_name, sets, from, where_clause } => {
                 let sets = self.update(tbl_name, sets, from.as_ref())?;
                 let filter = self.filter("WHERE ", where_clause.as_ref())?;
-                format!(
-                    "UPDATE{} {}{sets}{filter}",
-                    resolution(*or_conflict),
-                    show(tbl_name)
-                )
+                format!("UPDATE{} {}{sets}{filter}", resolution(*or_conflict), show(tbl_name))
             }
-            TriggerCmd::Delete {
-                tbl_name,
-                where_clause,
-            } => {
+            TriggerCmd::Delete { tbl_name, where_clause } => {
                 self.enter(tbl_name)?;
-                format!(
-                    "DELETE FROM {}{}",
-                    show(tbl_name),
-                    self.filter("WHERE ", where_clause.as_ref())?
-                )
+                format!("DELETE FROM {}{}", show(tbl_name), self.filter("WHERE ", where_clause.as_ref())?)
             }
         };
         self.scopes.truncate(scopes);

@@ -39,15 +39,8 @@ fn named_kind(name: &Typed) -> Kind {
 
 /// SQLite's own functions return UTC without an offset.
 fn is_sqlite_time(value: &Typed) -> bool {
-    let name = value
-        .sql
-        .split('(')
-        .find(|part| !part.is_empty())
-        .unwrap_or_default();
-    !value.declared
-        && ["datetime", "strftime"]
-            .iter()
-            .any(|known| known.eq_ignore_ascii_case(name))
+    let name = value.sql.split('(').find(|part| !part.is_empty()).unwrap_or_default();
+    !value.declared && ["datetime", "strftime"].iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
 impl Analyzer<'_> {
@@ -132,10 +125,7 @@ impl Analyzer<'_> {
     /// Arithmetic on dates and times. `kind` is the type of the result.
     pub fn time_operation(&mut self, operator: &str, mut pair: [Typed; 2], kind: Kind) -> Result<Typed> {
         if self.has_zone() && kind == Kind::Timestamptz {
-            let amount = pair[1]
-                .constant
-                .as_ref()
-                .and_then(|value| Interval::of(value).ok());
+            let amount = pair[1].constant.as_ref().and_then(|value| Interval::of(value).ok());
             if amount.is_none_or(|amount| amount.months != 0 || amount.days != 0) {
                 let arguments = format!("'{operator}', {}", list(&pair));
                 return Ok(self.in_zone("stead_zone_shift", &arguments, kind));
@@ -184,9 +174,7 @@ impl Analyzer<'_> {
         let has_types = (zone.kind.is_open() || zone.kind == Kind::Text)
             && (value.kind.is_open() || value.kind.has_date());
         if !has_types {
-            return Err(unsupported(
-                "AT TIME ZONE requires a timestamp and the name of a zone",
-            ));
+            return Err(unsupported("AT TIME ZONE requires a timestamp and the name of a zone"));
         }
         let known = text_of(zone).map(Zone::of_operand).transpose()?;
         if self.place == Place::Index && !known.as_ref().is_some_and(Zone::is_fixed) {
@@ -200,17 +188,9 @@ impl Analyzer<'_> {
         };
         let (function, value, kind) = match value.kind {
             Kind::Timestamp => ("stead_from_zone", value, Kind::Timestamptz),
-            _ => (
-                "stead_to_zone",
-                self.coerce(value, Kind::Timestamptz)?,
-                Kind::Timestamp,
-            ),
+            _ => ("stead_to_zone", self.coerce(value, Kind::Timestamptz)?, Kind::Timestamp),
         };
-        Ok(Typed::new(
-            self.edit(format!("{function}({}, {name})", value.sql)),
-            kind,
-            true,
-        ))
+        Ok(Typed::new(self.edit(format!("{function}({}, {name})", value.sql)), kind, true))
     }
 
     /// Applies the zone to a call in a stored definition, which was translated for UTC.
@@ -225,9 +205,7 @@ impl Analyzer<'_> {
                 let operator = text_of(operator).unwrap_or_default();
                 let pair = [left.clone(), right.clone()];
                 let kind = temporal::result(operator, left.kind, right.kind);
-                return kind
-                    .map(|kind| self.time_operation(operator, pair, kind))
-                    .transpose();
+                return kind.map(|kind| self.time_operation(operator, pair, kind)).transpose();
             }
             ("pg_cast" | "stead_assign" | "stead_convert", [value, to, from, ..])
                 if named_kind(from).has_date() || named_kind(to).has_date() =>
@@ -239,11 +217,7 @@ impl Analyzer<'_> {
             }
             _ => return Ok(None),
         };
-        Ok(Some(Typed::new(
-            format!("{name}({})", list(&*values)),
-            kind,
-            true,
-        )))
+        Ok(Some(Typed::new(format!("{name}({})", list(&*values)), kind, true)))
     }
 
     /// Analyzes a query that selects one stored expression. Returns the expression if it depends on the zone, or if

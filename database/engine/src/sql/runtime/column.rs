@@ -6,9 +6,8 @@ use crate::sql::Kind;
 use crate::{Error, Value};
 
 /// The arguments are the value, its type and the column's name.
-pub(super) const FUNCTIONS: &[(&str, &[i32], Function)] = &[("stead_column_key", &[3], |values| {
-    column_key(take(values), kind(&values[1])?, string(&values[2])?)
-})];
+pub(super) const FUNCTIONS: &[(&str, &[i32], Function)] =
+    &[("stead_column_key", &[3], |values| column_key(take(values), kind(&values[1])?, string(&values[2])?))];
 
 /// A stored value in the form that comparisons use. It fails if the value does not have the type.
 fn column_key(value: Value, kind: Kind, column: &str) -> Result<Value, Error> {

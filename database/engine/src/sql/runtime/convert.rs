@@ -78,30 +78,20 @@ pub fn convert(value: Value, from: Kind, to: Declared, purpose: Purpose) -> Resu
                 _ if kind.is_timestamp() && purpose == Purpose::Compare => temporal::moment(&value, kind)?,
                 _ => return Err(invalid(&value, kind)),
             };
-            Ok(temporal::store(
-                temporal::round(moment, to.size.unwrap_or(6))?,
-                kind,
-            ))
+            Ok(temporal::store(temporal::round(moment, to.size.unwrap_or(6))?, kind))
         }
         // The column's affinity stores a top-level number as an integer or a float.
         (Kind::Json | Kind::Jsonb, Value::Text(text))
             if purpose == Purpose::Assign && text.trim_ascii().parse::<f64>().is_ok() =>
         {
-            Type::Json
-                .parse(&text)
-                .and_then(|value| Type::Numeric(0).parse(&text).map(|_| value))
+            Type::Json.parse(&text).and_then(|value| Type::Numeric(0).parse(&text).map(|_| value))
         }
-        (kind, value) => kind
-            .stored()
-            .unwrap_or(Type::Text)
-            .parse(&value_text(value, Kind::Any)?),
+        (kind, value) => kind.stored().unwrap_or(Type::Text).parse(&value_text(value, Kind::Any)?),
     }
 }
 
 fn invalid(value: &Value, kind: Kind) -> Error {
-    kind.stored()
-        .unwrap_or(Type::Text)
-        .invalid(&value.to_json().to_string())
+    kind.stored().unwrap_or(Type::Text).invalid(&value.to_json().to_string())
 }
 
 fn integer(value: &Value, from: Kind) -> Result<i64, Error> {
@@ -109,9 +99,7 @@ fn integer(value: &Value, from: Kind) -> Result<i64, Error> {
         Value::Integer(number) => Some(*number),
         Value::Real(number) if from == Kind::Float => {
             let range = i64::MIN as f64..i64::MAX as f64;
-            Some(number.round_ties_even())
-                .filter(|number| range.contains(number))
-                .map(|number| number as i64)
+            Some(number.round_ties_even()).filter(|number| range.contains(number)).map(|number| number as i64)
         }
         Value::Text(text) if !from.is_numeric() && from != Kind::Jsonb => {
             Some(text.trim_ascii().parse().map_err(|_| Type::Int8.invalid(text))?)
@@ -131,10 +119,7 @@ fn numeric(value: &Value, from: Kind, to: Declared, purpose: Purpose) -> Result<
     if let Some(precision) = to.size {
         number = number.round(to.kind.scale().into(), Rounding::Nearest);
         if !number.fits(precision) {
-            let message = format!(
-                "numeric field overflow: {:.40} does not fit {to}",
-                number.to_string()
-            );
+            let message = format!("numeric field overflow: {:.40} does not fit {to}", number.to_string());
             return Err(Error::new("22003", message));
         }
     }
@@ -143,10 +128,7 @@ fn numeric(value: &Value, from: Kind, to: Declared, purpose: Purpose) -> Result<
         Purpose::Compare => Ok(number.to_value()),
         Purpose::Assign => number.to_stored().ok_or_else(|| {
             let advice = "round it to 15 digits, or declare a scale";
-            Error::new(
-                "22003",
-                format!("{:.40} cannot be stored exactly: {advice}", number.to_string()),
-            )
+            Error::new("22003", format!("{:.40} cannot be stored exactly: {advice}", number.to_string()))
         }),
     }
 }
@@ -221,9 +203,7 @@ pub fn comparable(value: Value, kind: Kind) -> Result<Value, Error> {
     match (kind, &value) {
         (_, Value::Null) => Ok(value),
         (Kind::Numeric(_), _) => Ok(Value::Text(Decimal::of(&value)?.sort_key())),
-        (Kind::Interval, _) => Ok(Value::Text(
-            Decimal::new(Interval::of(&value)?.length(), 0).sort_key(),
-        )),
+        (Kind::Interval, _) => Ok(Value::Text(Decimal::new(Interval::of(&value)?.length(), 0).sort_key())),
         (Kind::Json | Kind::Jsonb, _) => {
             json::normalize(&value_text(value, Kind::Any)?, true).map(Value::Text)
         }

@@ -32,9 +32,7 @@ pub enum Rounding {
 }
 
 pub(super) fn power(exponent: u32) -> BigInt {
-    10_u64
-        .checked_pow(exponent)
-        .map_or_else(|| BigInt::from(10).pow(exponent), BigInt::from)
+    10_u64.checked_pow(exponent).map_or_else(|| BigInt::from(10).pow(exponent), BigInt::from)
 }
 
 fn divide(dividend: &BigInt, divisor: &BigInt, rounding: Rounding) -> BigInt {
@@ -52,19 +50,13 @@ fn divide(dividend: &BigInt, divisor: &BigInt, rounding: Rounding) -> BigInt {
 
 impl From<i64> for Decimal {
     fn from(number: i64) -> Self {
-        Self {
-            units: number.into(),
-            scale: 0,
-        }
+        Self { units: number.into(), scale: 0 }
     }
 }
 
 impl Decimal {
     pub fn new(units: i128, scale: u32) -> Self {
-        Self {
-            units: units.into(),
-            scale,
-        }
+        Self { units: units.into(), scale }
     }
 
     pub fn parse(text: &str) -> Option<Self> {
@@ -81,20 +73,9 @@ impl Decimal {
         {
             return None;
         }
-        let units = digits
-            .parse::<u64>()
-            .map(BigInt::from)
-            .or_else(|_| digits.parse())
-            .ok()?;
-        let units = if scale < 0 {
-            units * power(-scale as u32)
-        } else {
-            units
-        };
-        Some(Self {
-            units: if text.starts_with('-') { -units } else { units },
-            scale: scale.max(0) as u32,
-        })
+        let units = digits.parse::<u64>().map(BigInt::from).or_else(|_| digits.parse()).ok()?;
+        let units = if scale < 0 { units * power(-scale as u32) } else { units };
+        Some(Self { units: if text.starts_with('-') { -units } else { units }, scale: scale.max(0) as u32 })
     }
 
     /// Reads any representation of a decimal.
@@ -144,20 +125,15 @@ impl Decimal {
             return exact;
         }
         let whole = self.round(0, if up { Rounding::Ceiling } else { Rounding::Floor });
-        if let Some(number) = whole
-            .to_integer()
-            .filter(|number| number.unsigned_abs() >= 1 << 53)
-        {
+        if let Some(number) = whole.to_integer().filter(|number| number.unsigned_abs() >= 1 << 53) {
             return Value::Integer(number);
         }
         let float = self.to_float().clamp(f64::MIN, f64::MAX);
-        Value::Real(
-            match Self::of(&Value::Real(float)).map(|nearest| nearest.compare(self)) {
-                Ok(Ordering::Less) if up => float.next_up(),
-                Ok(Ordering::Greater) if !up => float.next_down(),
-                _ => float,
-            },
-        )
+        Value::Real(match Self::of(&Value::Real(float)).map(|nearest| nearest.compare(self)) {
+            Ok(Ordering::Less) if up => float.next_up(),
+            Ok(Ordering::Greater) if !up => float.next_down(),
+            _ => float,
+        })
     }
 
     /// Text that sorts like the number.
@@ -198,10 +174,7 @@ impl Decimal {
     /// Appends zeros until it has at least this scale.
     pub fn padded(self, scale: u32) -> Self {
         match scale > self.scale {
-            true => Self {
-                units: self.at(scale),
-                scale,
-            },
+            true => Self { units: self.at(scale), scale },
             false => self,
         }
     }
@@ -217,10 +190,7 @@ impl Decimal {
             return self.clone().padded(scale as u32);
         };
         let units = divide(&self.units, &power(dropped), rounding) * power((-scale).max(0) as u32);
-        Self {
-            units,
-            scale: scale.max(0) as u32,
-        }
+        Self { units, scale: scale.max(0) as u32 }
     }
 
     pub fn compare(&self, other: &Self) -> Ordering {
@@ -236,10 +206,7 @@ impl Decimal {
         }
         let exponent = digits.len() as i64 - 1 - i64::from(self.scale);
         let width = exponent.rem_euclid(4) as usize + 1;
-        (
-            exponent.div_euclid(4),
-            format!("{digits:0<width$.width$}").parse().unwrap_or(0),
-        )
+        (exponent.div_euclid(4), format!("{digits:0<width$.width$}").parse().unwrap_or(0))
     }
 
     /// Applies `+`, `-`, `*`, `/` or `%`.
@@ -254,13 +221,8 @@ impl Decimal {
             _ => {
                 let (left, right) = (self.leading_digit(), other.leading_digit());
                 let weight = left.0 - right.0 - i64::from(left.1 <= right.1);
-                let scale = (QUOTIENT_DIGITS - 4 * weight)
-                    .max(scale.into())
-                    .min(MAX_DIGITS.into()) as u32;
-                (
-                    divide(&self.at(scale + other.scale), &other.units, Rounding::Nearest),
-                    scale,
-                )
+                let scale = (QUOTIENT_DIGITS - 4 * weight).max(scale.into()).min(MAX_DIGITS.into()) as u32;
+                (divide(&self.at(scale + other.scale), &other.units, Rounding::Nearest), scale)
             }
         };
         let result = Self { units, scale };
@@ -274,16 +236,8 @@ impl Decimal {
 impl fmt::Display for Decimal {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (sign, scale) = (if self.sign() < 0 { "-" } else { "" }, self.scale as usize);
-        let digits = format!(
-            "{:0>width$}",
-            self.units.magnitude().to_string(),
-            width = scale + 1
-        );
+        let digits = format!("{:0>width$}", self.units.magnitude().to_string(), width = scale + 1);
         let (whole, fraction) = digits.split_at(digits.len() - scale);
-        write!(
-            formatter,
-            "{sign}{whole}{}{fraction}",
-            if scale > 0 { "." } else { "" }
-        )
+        write!(formatter, "{sign}{whole}{}{fraction}", if scale > 0 { "." } else { "" })
     }
 }

@@ -20,23 +20,15 @@ const UNITS: [(&str, [i64; 3]); 12] = [
     ("month months mon mons", [1, 0, 0]),
     ("year years y yr yrs", [12, 0, 0]),
     ("week weeks w", [0, 7, 0]),
-    (
-        "millisecond milliseconds ms msec msecs msecond mseconds",
-        [0, 0, 1000],
-    ),
-    (
-        "microsecond microseconds us usec usecs usecond useconds",
-        [0, 0, 1],
-    ),
+    ("millisecond milliseconds ms msec msecs msecond mseconds", [0, 0, 1000]),
+    ("microsecond microseconds us usec usecs usecond useconds", [0, 0, 1]),
     ("decade decades dec decs", [120, 0, 0]),
     ("century centuries c cent", [1200, 0, 0]),
     ("millennium millennia mil mils", [12_000, 0, 0]),
 ];
 
 fn find_unit(unit: &str) -> Option<(&'static str, [i64; 3])> {
-    UNITS
-        .into_iter()
-        .find(|(names, _)| names.split(' ').any(|name| name == unit))
+    UNITS.into_iter().find(|(names, _)| names.split(' ').any(|name| name == unit))
 }
 
 /// The full name of a unit or a field, in the singular.
@@ -84,10 +76,7 @@ impl Interval {
         let mut has_clock = false;
         let mut differs = false;
         Self::parse(&text.to_ascii_lowercase(), |number, unit, part| {
-            let fraction = number
-                .find('.')
-                .and_then(|dot| number[dot..].parse().ok())
-                .unwrap_or(0.0);
+            let fraction = number.find('.').and_then(|dot| number[dot..].parse().ok()).unwrap_or(0.0);
             if number.contains(':') {
                 has_clock = true;
                 fields.extend([HOUR, 60 * SECOND, SECOND, 1000, 1].map(|micros| [0, 0, micros]));
@@ -108,10 +97,7 @@ impl Interval {
             };
         });
         if (0..fields.len()).any(|index| fields[..index].contains(&fields[index])) {
-            return Err(Error::new(
-                "22007",
-                format!("interval \"{text:.60}\" repeats a unit"),
-            ));
+            return Err(Error::new("22007", format!("interval \"{text:.60}\" repeats a unit")));
         }
         if differs {
             let message =
@@ -135,10 +121,7 @@ impl Interval {
                 _ => Self::quantity(number, unit)?,
             };
             inspect(number, unit, part);
-            (total, rest) = (
-                Some(total.unwrap_or(Self::default()).plus(part, sign).ok()?),
-                tail,
-            );
+            (total, rest) = (Some(total.unwrap_or(Self::default()).plus(part, sign).ok()?), tail);
         }
         total
     }
@@ -162,22 +145,11 @@ impl Interval {
     fn quantity(number: &str, unit: &str) -> Option<Self> {
         let (_, [months, days, micros]) = find_unit(unit)?;
         if micros > 0 || months > 1 {
-            let count = Decimal::parse(number)?
-                .apply("*", &(micros + months).into())
-                .ok()?
-                .to_integer()?;
+            let count = Decimal::parse(number)?.apply("*", &(micros + months).into()).ok()?.to_integer()?;
             let count = i128::from(count);
-            return if months > 1 {
-                Self::new(count, 0, 0)
-            } else {
-                Self::new(0, 0, count)
-            }
-            .ok();
+            return if months > 1 { Self::new(count, 0, 0) } else { Self::new(0, 0, count) }.ok();
         }
-        Self::new(months.into(), days.into(), 0)
-            .ok()?
-            .scaled(number.parse().ok()?, false)
-            .ok()
+        Self::new(months.into(), days.into(), 0).ok()?.scaled(number.parse().ok()?, false).ok()
     }
 
     /// Adds `other` times `sign`.
@@ -233,25 +205,15 @@ impl fmt::Display for Interval {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         // A positive field has a sign only after a negative one.
         let (mut parts, mut plus) = (Vec::new(), "");
-        for (count, unit) in [
-            (self.months / 12, "year"),
-            (self.months % 12, "mon"),
-            (self.days, "day"),
-        ] {
+        for (count, unit) in [(self.months / 12, "year"), (self.months % 12, "mon"), (self.days, "day")] {
             if count != 0 {
-                let (sign, plural) = (
-                    if count > 0 { plus } else { "" },
-                    if count == 1 { "" } else { "s" },
-                );
+                let (sign, plural) = (if count > 0 { plus } else { "" }, if count == 1 { "" } else { "s" });
                 parts.push(format!("{sign}{count} {unit}{plural}"));
                 plus = if count < 0 { "+" } else { "" };
             }
         }
         if self.micros != 0 || parts.is_empty() {
-            let (sign, micros) = (
-                if self.micros < 0 { "-" } else { plus },
-                self.micros.unsigned_abs(),
-            );
+            let (sign, micros) = (if self.micros < 0 { "-" } else { plus }, self.micros.unsigned_abs());
             let (seconds, fraction) = (micros / 1_000_000, format!(".{:06}", micros % 1_000_000));
             let fraction = fraction.trim_end_matches('0').trim_end_matches('.');
             let (hours, minutes, seconds) = (seconds / 3600, seconds / 60 % 60, seconds % 60);

@@ -10,9 +10,7 @@ const MAX_DEPTH: usize = 64;
 /// Prints a document as PostgreSQL does. With `trim`, equal numbers are printed alike too.
 pub fn normalize(text: &str, trim: bool) -> Result<String, Error> {
     let mut output = String::new();
-    let written = serde_json::from_str(text)
-        .ok()
-        .and_then(|value| write(value, trim, 0, &mut output));
+    let written = serde_json::from_str(text).ok().and_then(|value| write(value, trim, 0, &mut output));
     written.map(|()| output).ok_or_else(|| Type::Jsonb.invalid(text))
 }
 
@@ -25,22 +23,14 @@ fn write(value: &RawValue, trim: bool, depth: usize, output: &mut String) -> Opt
             members.sort_by_key(|(key, _)| key.len());
             output.push('{');
             for (index, (key, value)) in members.into_iter().enumerate() {
-                output.extend([
-                    if index > 0 { ", " } else { "" },
-                    &serde_json::to_string(&key).ok()?,
-                    ": ",
-                ]);
+                output.extend([if index > 0 { ", " } else { "" }, &serde_json::to_string(&key).ok()?, ": "]);
                 write(value, trim, depth + 1, output)?;
             }
             output.push('}');
         }
         b'[' => {
             output.push('[');
-            for (index, item) in serde_json::from_str::<Vec<&RawValue>>(text)
-                .ok()?
-                .into_iter()
-                .enumerate()
-            {
+            for (index, item) in serde_json::from_str::<Vec<&RawValue>>(text).ok()?.into_iter().enumerate() {
                 output.push_str(if index > 0 { ", " } else { "" });
                 write(item, trim, depth + 1, output)?;
             }
@@ -75,15 +65,8 @@ pub fn member(document: &str, key: &Value, is_jsonb: bool) -> Result<Value, Erro
         }
         Value::Integer(index) if document.starts_with('[') => {
             let items: Vec<&RawValue> = serde_json::from_str(document).map_err(invalid)?;
-            let index = if *index < 0 {
-                index + items.len() as i64
-            } else {
-                *index
-            };
-            usize::try_from(index)
-                .ok()
-                .and_then(|index| items.get(index).copied())
-                .map(RawValue::get)
+            let index = if *index < 0 { index + items.len() as i64 } else { *index };
+            usize::try_from(index).ok().and_then(|index| items.get(index).copied()).map(RawValue::get)
         }
         Value::Integer(0 | -1) if is_jsonb && !document.starts_with('{') => Some(document),
         _ => None,

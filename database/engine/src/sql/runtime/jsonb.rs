@@ -88,9 +88,7 @@ fn unscaled(text: &str) -> impl Iterator<Item = u8> {
     let mut escaped = false;
     let is_numeric = |byte: &u8| byte.is_ascii_digit() || *byte == b'.';
     // Each piece is a whole number, or one other byte.
-    let pieces = text
-        .as_bytes()
-        .chunk_by(move |left, right| is_numeric(left) && is_numeric(right));
+    let pieces = text.as_bytes().chunk_by(move |left, right| is_numeric(left) && is_numeric(right));
     pieces.flat_map(move |mut piece| {
         in_string ^= piece == b"\"" && !escaped;
         escaped = piece == b"\\" && !escaped;

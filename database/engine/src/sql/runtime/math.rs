@@ -79,11 +79,7 @@ pub fn arithmetic(operator: &str, left: &Value, right: &Value) -> Result<Value, 
         (Value::Integer(_), Value::Real(real)) | (Value::Real(real), Value::Integer(_))
             if real.is_finite() && operator != "/" =>
         {
-            Ok(Value::Real(
-                Decimal::of(left)?
-                    .apply(operator, &Decimal::of(right)?)?
-                    .to_float(),
-            ))
+            Ok(Value::Real(Decimal::of(left)?.apply(operator, &Decimal::of(right)?)?.to_float()))
         }
         _ => float_arithmetic(operator, float(left)?, float(right)?),
     }
@@ -117,21 +113,12 @@ pub fn checked(name: &str, values: &[Value]) -> Result<Value, Error> {
     let operands = values.iter().map(float).collect::<Result<Vec<_>, _>>()?;
     let result = match operands[..] {
         [number] if name == "round" => Some(number.round_ties_even()),
-        [number] => UNARY
-            .iter()
-            .find(|entry| entry.0 == name)
-            .map(|entry| entry.1(number)),
-        [left, right] => BINARY
-            .iter()
-            .find(|entry| entry.0 == name)
-            .map(|entry| entry.1(left, right)),
+        [number] => UNARY.iter().find(|entry| entry.0 == name).map(|entry| entry.1(number)),
+        [left, right] => BINARY.iter().find(|entry| entry.0 == name).map(|entry| entry.1(left, right)),
         _ => None,
     };
     let undefined = || Error::new("22003", format!("the argument of {name:.20} is out of range"));
-    finite(
-        result.filter(|result| !result.is_nan()).ok_or_else(undefined)?,
-        &operands,
-    )
+    finite(result.filter(|result| !result.is_nan()).ok_or_else(undefined)?, &operands)
 }
 
 /// Applies an operator or a function to decimals. `scales` are the minimum scales of the operands.
@@ -157,11 +144,7 @@ pub fn shift(operator: &str, number: i64, count: i64, bits: i64) -> Result<i64, 
     if !(0..width).contains(&count) {
         return Err(overflow());
     }
-    let result = if operator == "<<" {
-        number << count
-    } else {
-        number >> count
-    };
+    let result = if operator == "<<" { number << count } else { number >> count };
     if is_narrow && i32::try_from(result).is_err() {
         return Err(overflow());
     }
@@ -194,17 +177,10 @@ pub struct Total {
 
 impl Total {
     fn add(&mut self, values: &[Value], sign: i8) -> Result<(), Error> {
-        match (
-            &values[0],
-            values.get(1).map(kind).transpose()?.unwrap_or_default(),
-        ) {
+        match (&values[0], values.get(1).map(kind).transpose()?.unwrap_or_default()) {
             (Value::Null, _) => return Ok(()),
             (value @ Value::Text(_), Kind::Interval) => {
-                self.interval = Some(
-                    self.interval
-                        .unwrap_or_default()
-                        .plus(Interval::of(value)?, sign)?,
-                );
+                self.interval = Some(self.interval.unwrap_or_default().plus(Interval::of(value)?, sign)?);
             }
             (value, kind) => {
                 self.is_duration = kind == Kind::Interval;
@@ -212,11 +188,8 @@ impl Total {
                 *self.scales.entry(number.scale()).or_default() += i64::from(sign);
                 self.number = self.number.apply(if sign > 0 { "+" } else { "-" }, &number)?;
                 if sign < 0 {
-                    let scale = self
-                        .scales
-                        .iter()
-                        .rfind(|(_, count)| **count > 0)
-                        .map_or(0, |(scale, _)| *scale);
+                    let scale =
+                        self.scales.iter().rfind(|(_, count)| **count > 0).map_or(0, |(scale, _)| *scale);
                     self.number = self.number.round(scale.into(), Rounding::Nearest);
                 }
             }
@@ -230,23 +203,13 @@ impl Total {
             _ if self.count == 0 => Ok(Value::Null),
             Some(interval) => {
                 let total = interval.plus(Interval::of(&Value::Text(self.number.to_string()))?, 1)?;
-                if average {
-                    total.scaled(self.count as f64, true)
-                } else {
-                    Ok(total)
-                }
-                .map(Value::from)
+                if average { total.scaled(self.count as f64, true) } else { Ok(total) }.map(Value::from)
             }
             None if self.is_duration => Ok(match average {
                 true => Value::Real(self.number.to_float() / self.count as f64),
-                false => self
-                    .number
-                    .to_stored()
-                    .unwrap_or(Value::Real(self.number.to_float())),
+                false => self.number.to_stored().unwrap_or(Value::Real(self.number.to_float())),
             }),
-            None if average => Ok(Value::Text(
-                self.number.apply("/", &self.count.into())?.to_string(),
-            )),
+            None if average => Ok(Value::Text(self.number.apply("/", &self.count.into())?.to_string())),
             None => Ok(Value::Text(self.number.to_string())),
         }
     }
@@ -268,9 +231,7 @@ impl Aggregate<Total, Value> for Sum {
 
 impl WindowAggregate<Total, Value> for Sum {
     fn value(&self, total: Option<&mut Total>) -> rusqlite::Result<Value> {
-        total.map_or(Ok(Value::Null), |total| {
-            total.result(self.average).map_err(failure)
-        })
+        total.map_or(Ok(Value::Null), |total| total.result(self.average).map_err(failure))
     }
 
     fn inverse(&self, call: &mut Context<'_>, total: &mut Total) -> rusqlite::Result<()> {

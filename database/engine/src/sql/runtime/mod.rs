@@ -43,10 +43,7 @@ type Function = fn(&mut [Value]) -> Result<Value, Error>;
 const FUNCTIONS: &[(&str, &[i32], Function)] = &[
     // (value, type, source type)
     ("pg_cast", &[2, 3], |values| {
-        let (to, from) = (
-            Declared::of_cast(string(&values[1])?)?,
-            values.get(2).map(kind).transpose()?,
-        );
+        let (to, from) = (Declared::of_cast(string(&values[1])?)?, values.get(2).map(kind).transpose()?);
         match convert(take(values), from.unwrap_or_default(), to, Purpose::Cast)? {
             // An untranslated statement needs a float, so that SQLite does not truncate a quotient.
             value if from.is_none() && to.kind.is_numeric() => plain(&value, true),
@@ -58,16 +55,12 @@ const FUNCTIONS: &[(&str, &[i32], Function)] = &[
         convert(take(values), from, to.into(), Purpose::Compare)
     }),
     // (value, type)
-    ("stead_canonical", &[2], |values| {
-        Ok(canonical(take(values), kind(&values[1])?))
-    }),
+    ("stead_canonical", &[2], |values| Ok(canonical(take(values), kind(&values[1])?))),
     ("stead_is_canonical", &[2], |values| {
         let key = comparable(values[0].clone(), kind(&values[1])?);
         Ok(Value::Integer(key.is_ok_and(|key| key == values[0]).into()))
     }),
-    ("stead_key", &[2], |values| {
-        comparable(take(values), kind(&values[1])?)
-    }),
+    ("stead_key", &[2], |values| comparable(take(values), kind(&values[1])?)),
     ("stead_sort_key", &[2], |values| {
         let (value, kind) = (take(values), kind(&values[1])?);
         Ok(match value {
@@ -77,10 +70,7 @@ const FUNCTIONS: &[(&str, &[i32], Function)] = &[
     }),
     ("stead_rank", &[2], |values| {
         let kind = kind(&values[1])?;
-        let (key, text) = (
-            comparable(values[0].clone(), kind)?,
-            convert::value_text(take(values), kind)?,
-        );
+        let (key, text) = (comparable(values[0].clone(), kind)?, convert::value_text(take(values), kind)?);
         Ok(Value::Text(format!("{}{RANK_SEPARATOR}{text}", string(&key)?)))
     }),
     ("stead_unrank", &[1], |values| {
@@ -88,68 +78,47 @@ const FUNCTIONS: &[(&str, &[i32], Function)] = &[
         Ok(Value::Text(text.into()))
     }),
     // A timestamp that compares correctly with dates.
-    ("stead_date_key", &[1], |values| {
-        Ok(canonical(take(values), Kind::Date))
-    }),
+    ("stead_date_key", &[1], |values| Ok(canonical(take(values), Kind::Date))),
     ("stead_unix_time", &[1], |values| match take(values) {
-        Value::Text(_) => Err(Error::new(
-            "42883",
-            "a timestamp is not a number: use an interval, or unixepoch()",
-        )),
+        Value::Text(_) => {
+            Err(Error::new("42883", "a timestamp is not a number: use an interval, or unixepoch()"))
+        }
         value => Ok(value),
     }),
     ("stead_digits", &[2], |values| {
-        Ok(Value::Blob(
-            convert::value_text(take(values), kind(&values[1])?)?.into(),
-        ))
+        Ok(Value::Blob(convert::value_text(take(values), kind(&values[1])?)?.into()))
     }),
-    ("stead_number", &[1], |values| {
-        Ok(Decimal::of(&values[0])?.to_value())
-    }),
+    ("stead_number", &[1], |values| Ok(Decimal::of(&values[0])?.to_value())),
     // (decimal, whether a whole number becomes a float too)
     ("stead_plain", &[2], |values| match take(values) {
         text @ Value::Text(_) => Ok(text),
         value => plain(&value, integer(&values[1])? != 0),
     }),
     // (decimal, whether to round up)
-    ("stead_bound", &[2], |values| {
-        Ok(Decimal::of(&values[0])?.bound(integer(&values[1])? != 0))
-    }),
+    ("stead_bound", &[2], |values| Ok(Decimal::of(&values[0])?.bound(integer(&values[1])? != 0))),
     // (operator, left, right)
     ("stead_float", &[3], |values| {
-        math::float_arithmetic(
-            string(&values[0])?,
-            math::float(&values[1])?,
-            math::float(&values[2])?,
-        )
+        math::float_arithmetic(string(&values[0])?, math::float(&values[1])?, math::float(&values[2])?)
     }),
     // (operator, left, right, left scale, right scale)
     ("stead_decimal", &[5], |values| {
         let scales = [integer(&values[3])? as u8, integer(&values[4])? as u8];
-        Ok(Value::Text(
-            math::decimal(string(&values[0])?, &values[1], &values[2], scales)?.to_string(),
-        ))
+        Ok(Value::Text(math::decimal(string(&values[0])?, &values[1], &values[2], scales)?.to_string()))
     }),
     // (operator, left, right, left type, right type)
     ("stead_time", &[5], |values| {
         let (left, right) = ((&values[1], kind(&values[3])?), (&values[2], kind(&values[4])?));
         temporal::apply(string(&values[0])?, left, right)
     }),
-    ("stead_math", &[2, 3], |values| {
-        math::checked(string(&values[0])?, &values[1..])
-    }),
+    ("stead_math", &[2, 3], |values| math::checked(string(&values[0])?, &values[1..])),
     // (unit, value, type)
     ("stead_extract", &[3], |values| {
         let number = temporal::extract(string(&values[0])?, &values[1], kind(&values[2])?)?;
         Ok(Value::Text(number.to_string()))
     }),
     ("stead_element", &[1], super::elements::unpack),
-    ("stead_refuse", &[1], |values| {
-        Err(Error::new("0A000", string(&values[0])?))
-    }),
-    ("stead_glob", &[2], |values| {
-        text::glob(string(&values[0])?, string(&values[1])?).map(Value::Text)
-    }),
+    ("stead_refuse", &[1], |values| Err(Error::new("0A000", string(&values[0])?))),
+    ("stead_glob", &[2], |values| text::glob(string(&values[0])?, string(&values[1])?).map(Value::Text)),
     ("stead_unquote", &[1], |values| json::unquote(string(&values[0])?)),
     ("stead_substr", &[2, 3], |values| {
         let count = values.get(2).map(integer).transpose()?;
@@ -161,13 +130,7 @@ const FUNCTIONS: &[(&str, &[i32], Function)] = &[
     }),
     // It keeps ASCII letters, whose case matters in the escapes of a regular expression.
     ("stead_fold", &[1], |values| {
-        map_characters(values, |letter| {
-            if letter.is_ascii() {
-                letter
-            } else {
-                text::lower(letter)
-            }
-        })
+        map_characters(values, |letter| if letter.is_ascii() { letter } else { text::lower(letter) })
     }),
     // One character for each byte. SQLite's patterns would end at a zero.
     ("stead_characters", &[1], |values| {
@@ -186,23 +149,15 @@ const FUNCTIONS: &[(&str, &[i32], Function)] = &[
         let document = convert::value_text(take(values), Kind::Any)?;
         json::member(&document, &values[1], kind(&values[2])? == Kind::Jsonb)
     }),
-    ("stead_json_source", &[1], |values| {
-        Ok(Value::Text(json::verbatim(string(&values[0])?)))
-    }),
-    ("stead_array_length", &[1], |values| {
-        json::array_length(string(&values[0])?)
-    }),
+    ("stead_json_source", &[1], |values| Ok(Value::Text(json::verbatim(string(&values[0])?)))),
+    ("stead_array_length", &[1], |values| json::array_length(string(&values[0])?)),
     // (function, left, right, left scale, right scale)
     ("stead_power", &[5], |values| {
         let left = Decimal::of(&values[1])?.padded(u32::from(integer(&values[3])? as u8));
         let right = Decimal::of(&values[2])?.padded(u32::from(integer(&values[4])? as u8));
-        Ok(Value::Text(
-            powers::apply(string(&values[0])?, &left, &right)?.to_string(),
-        ))
+        Ok(Value::Text(powers::apply(string(&values[0])?, &left, &right)?.to_string()))
     }),
-    ("stead_float_function", &[2, 3], |values| {
-        floats::function(string(&values[0])?, &values[1..])
-    }),
+    ("stead_float_function", &[2, 3], |values| floats::function(string(&values[0])?, &values[1..])),
     // (operator, number, count, bits)
     ("stead_shift", &[4], |values| {
         let number = integer(&values[1])?;
@@ -215,23 +170,17 @@ const FUNCTIONS: &[(&str, &[i32], Function)] = &[
         }
         places => Ok(places),
     }),
-    ("stead_millionths", &[1], |values| {
-        math::millionths(&values[0]).map(Value::Integer)
-    }),
+    ("stead_millionths", &[1], |values| math::millionths(&values[0]).map(Value::Integer)),
     ("left", &[2], |values| side(values, true)),
     ("right", &[2], |values| side(values, false)),
     ("extract", &[2], date_part),
     ("date_part", &[2], date_part),
-    ("date_trunc", &[2], |values| {
-        temporal::truncate(string(&values[0])?, &values[1])
-    }),
+    ("date_trunc", &[2], |values| temporal::truncate(string(&values[0])?, &values[1])),
     ("to_timestamp", &[1], |values| {
         let moment = temporal::from_unix_micros((math::float(&values[0])? * 1e6).round_ties_even() as i64)?;
         Ok(temporal::store(moment, Kind::Timestamptz))
     }),
-    ("stead_to_timestamp", &[1], |values| {
-        temporal::from_unix_seconds(math::float(&values[0])?)
-    }),
+    ("stead_to_timestamp", &[1], |values| temporal::from_unix_seconds(math::float(&values[0])?)),
     ("pi", &[0], |_| Ok(Value::Real(std::f64::consts::PI))),
 ];
 
@@ -255,10 +204,8 @@ fn failure(error: Error) -> rusqlite::Error {
 /// The error of a function, from the message that SQLite reports.
 pub fn restore(message: &str) -> Option<Error> {
     let (sqlstate, message) = message.strip_prefix(ERROR_PREFIX)?.split_once(": ")?;
-    let is_data_error = sqlstate.len() == 5
-        && ["0A", "21", "22", "42"]
-            .iter()
-            .any(|class| sqlstate.starts_with(class));
+    let is_data_error =
+        sqlstate.len() == 5 && ["0A", "21", "22", "42"].iter().any(|class| sqlstate.starts_with(class));
     is_data_error.then(|| Error::new(sqlstate, message))
 }
 
@@ -371,28 +318,18 @@ fn operator(
 }
 
 fn side(values: &mut [Value], left: bool) -> Result<Value, Error> {
-    text::side(
-        &convert::value_text(take(values), Kind::Any)?,
-        integer(&values[1])?,
-        left,
-    )
-    .map(Value::Text)
+    text::side(&convert::value_text(take(values), Kind::Any)?, integer(&values[1])?, left).map(Value::Text)
 }
 
 fn date_part(values: &mut [Value]) -> Result<Value, Error> {
-    Ok(Value::Real(
-        temporal::extract(string(&values[0])?, &values[1], Kind::Any)?.to_float(),
-    ))
+    Ok(Value::Real(temporal::extract(string(&values[0])?, &values[1], Kind::Any)?.to_float()))
 }
 
 /// Converts a value for a column. The arguments are the value, the column's type, the value's type and the
 /// column.
 fn assign(values: &mut [Value], spellings: &Spellings) -> Result<Value, Error> {
     let (to, from) = (Declared::of_cast(string(&values[1])?)?, kind(&values[2])?);
-    let (result, column) = (
-        convert(take(values), from, to, Purpose::Assign),
-        string(&values[3])?,
-    );
+    let (result, column) = (convert(take(values), from, to, Purpose::Assign), string(&values[3])?);
     let value = result.map_err(|error| in_column(error, column))?;
     if (to.kind.has_date() || to.kind == Kind::Uuid) && !matches!(value, Value::Text(_)) {
         spellings.mark_irregular(column);
@@ -402,10 +339,8 @@ fn assign(values: &mut [Value], spellings: &Spellings) -> Result<Value, Error> {
 
 /// Like [`assign`], but returns the value as it is. Only a new value must have the column's type.
 fn keep(values: &mut [Value], spellings: &Spellings) -> Result<Value, Error> {
-    let (value, is_new) = (
-        values[0].clone(),
-        !kind(&values[2])?.has_date() && kind(&values[2])? != Kind::Uuid,
-    );
+    let (value, is_new) =
+        (values[0].clone(), !kind(&values[2])?.has_date() && kind(&values[2])? != Kind::Uuid);
     match assign(values, spellings) {
         Err(error) if is_new => return Err(error),
         Ok(converted) if converted == value => {}
@@ -436,13 +371,10 @@ pub fn register(
     spellings: Arc<Spellings>,
     rng: Rng,
 ) -> rusqlite::Result<()> {
-    for (name, counts, function) in [FUNCTIONS, column::FUNCTIONS, temporal::zone::FUNCTIONS]
-        .into_iter()
-        .flatten()
+    for (name, counts, function) in
+        [FUNCTIONS, column::FUNCTIONS, temporal::zone::FUNCTIONS].into_iter().flatten()
     {
-        counts
-            .iter()
-            .try_for_each(|count| strict(connection, (name, *count), function))?;
+        counts.iter().try_for_each(|count| strict(connection, (name, *count), function))?;
     }
     variants::register(connection)?;
     case_function(connection, "stead_lower", str::to_ascii_lowercase, text::lower)?;
@@ -459,15 +391,11 @@ pub fn register(
     })?;
     let marked = spellings.clone();
     strict(connection, ("stead_keep", 4), move |values| keep(values, &marked))?;
-    strict(connection, ("stead_assign", 4), move |values| {
-        assign(values, &spellings)
-    })?;
+    strict(connection, ("stead_assign", 4), move |values| assign(values, &spellings))?;
     // On untyped values these return NULL for anything that is not in their domain, as SQLite's do.
     let real = |result: Result<f64, Error>| Ok(result.map_or(Value::Null, Value::Real));
     for (name, function) in math::UNARY {
-        strict(connection, (name, 1), move |values| {
-            real(math::float(&values[0]).map(function))
-        })?;
+        strict(connection, (name, 1), move |values| real(math::float(&values[0]).map(function)))?;
     }
     for (name, function) in math::BINARY {
         let call = move |values: &[Value]| Ok(function(math::float(&values[0])?, math::float(&values[1])?));
@@ -507,10 +435,7 @@ pub fn register(
         (bytes[6], bytes[8]) = (bytes[6] & 0x0f | 0x40, bytes[8] & 0x3f | 0x80);
         Type::Uuid.parse(&hex::encode(bytes)).map_err(failure)
     })?;
-    for (name, wanted) in [
-        ("greatest", std::cmp::Ordering::Greater),
-        ("least", std::cmp::Ordering::Less),
-    ] {
+    for (name, wanted) in [("greatest", std::cmp::Ordering::Greater), ("least", std::cmp::Ordering::Less)] {
         connection.create_scalar_function(name, -1, PURE, move |call| {
             let values = arguments(call).into_iter().filter(|value| *value != Value::Null);
             let best = values.reduce(|best, next| if order(&next, &best) == wanted { next } else { best });
@@ -536,8 +461,6 @@ fn order(left: &Value, right: &Value) -> std::cmp::Ordering {
         (Value::Integer(left), Value::Integer(right)) => left.cmp(right),
         (Value::Text(left), Value::Text(right)) => left.cmp(right),
         (Value::Blob(left), Value::Blob(right)) => left.cmp(right),
-        _ => rank(left)
-            .partial_cmp(&rank(right))
-            .unwrap_or(std::cmp::Ordering::Equal),
+        _ => rank(left).partial_cmp(&rank(right)).unwrap_or(std::cmp::Ordering::Equal),
     }
 }

@@ -15,9 +15,7 @@ const GUARD_DIGITS: u32 = 30;
 const MAX_DIGITS: u32 = 300;
 
 fn too_long() -> Error {
-    refusal(&format!(
-        "a power or logarithm with more than {MAX_DIGITS} digits"
-    ))
+    refusal(&format!("a power or logarithm with more than {MAX_DIGITS} digits"))
 }
 
 /// `right` is the exponent of a power, or the argument of a logarithm to the base `left`. Otherwise it is 0.
@@ -27,10 +25,9 @@ pub fn apply(name: &str, left: &Decimal, right: &Decimal) -> Result<Decimal, Err
         return Err(too_long());
     }
     match name {
-        "sqrt" if left.sign() < 0 => Err(Error::new(
-            "2201F",
-            "cannot take the square root of a negative number",
-        )),
+        "sqrt" if left.sign() < 0 => {
+            Err(Error::new("2201F", "cannot take the square root of a negative number"))
+        }
         "sqrt" => {
             let scale = result_scale(2 * left.leading_digit().0 + 1, minimum_scale);
             let precision = scale + GUARD_DIGITS;
@@ -53,9 +50,7 @@ pub fn apply(name: &str, left: &Decimal, right: &Decimal) -> Result<Decimal, Err
             // A base near 1 has a small logarithm, which magnifies errors.
             let precision = scale + 2 * left.scale + GUARD_DIGITS;
             let dividend = ln(right, precision) * power_of_ten(precision);
-            let quotient = dividend
-                .checked_div(&ln(left, precision))
-                .ok_or_else(division_by_zero)?;
+            let quotient = dividend.checked_div(&ln(left, precision)).ok_or_else(division_by_zero)?;
             Ok(rounded(quotient, precision, scale))
         }
         _ => power(left, right),
@@ -82,14 +77,8 @@ fn power(base: &Decimal, exponent: &Decimal) -> Result<Decimal, Error> {
     let exponent_digits = exponent.units.to_string().len() as u32;
     // PostgreSQL chooses the scale from an estimate with 8 digits.
     let places = (8 - ln_weight(&magnitude)?) as u32;
-    let estimate = rounded(
-        ln(&magnitude, places + GUARD_DIGITS),
-        places + GUARD_DIGITS,
-        places,
-    );
-    let estimate = estimate
-        .apply("*", exponent)?
-        .round(places.into(), Rounding::Nearest);
+    let estimate = rounded(ln(&magnitude, places + GUARD_DIGITS), places + GUARD_DIGITS, places);
+    let estimate = estimate.apply("*", exponent)?.round(places.into(), Rounding::Nearest);
     let weight = exp_weight(estimate.to_float())?;
     let scale = match small {
         Some(_) => default_scale,
@@ -100,11 +89,7 @@ fn power(base: &Decimal, exponent: &Decimal) -> Result<Decimal, Error> {
     let logarithm = product / power_of_ten(exponent.scale + exponent_digits);
     let sign = if trimmed.units.bit(0) { base.sign() } else { 1 };
     // The first rounding removes the error of the series, so that an exact tie is rounded as one.
-    let result = rounded(
-        exp(logarithm, precision) * sign,
-        precision,
-        scale + GUARD_DIGITS / 2,
-    );
+    let result = rounded(exp(logarithm, precision) * sign, precision, scale + GUARD_DIGITS / 2);
     Ok(result.round(scale.into(), Rounding::Nearest))
 }
 
@@ -123,10 +108,7 @@ fn exp_weight(exponent: f64) -> Result<i64, Error> {
 
 fn ln_weight(number: &Decimal) -> Result<i64, Error> {
     if number.sign() <= 0 {
-        return Err(Error::new(
-            "2201E",
-            "cannot take the logarithm of a number that is not positive",
-        ));
+        return Err(Error::new("2201E", "cannot take the logarithm of a number that is not positive"));
     }
     // Near 1, the logarithm is about the distance from 1.
     Ok(match number.apply("-", &1.into())?.to_float().abs() {
@@ -137,10 +119,7 @@ fn ln_weight(number: &Decimal) -> Result<i64, Error> {
 }
 
 fn rounded(units: BigInt, precision: u32, scale: u32) -> Decimal {
-    let number = Decimal {
-        units,
-        scale: precision,
-    };
+    let number = Decimal { units, scale: precision };
     number.round(scale.into(), Rounding::Nearest)
 }
 

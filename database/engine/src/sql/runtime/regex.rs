@@ -31,21 +31,14 @@ impl Pattern {
             // This option selects the default treatment of newlines.
             rest: rest.strip_prefix("(?s)").unwrap_or(rest),
             ignores_case: rest.len() < source.len(),
-            alphabet: subject
-                .chars()
-                .filter(|character| !character.is_ascii())
-                .collect(),
+            alphabet: subject.chars().filter(|character| !character.is_ascii()).collect(),
             has_classes: false,
             budget: BUDGET,
         };
         parser.spend(source.len())?;
         // The translation is valid, so only its size can be a problem.
         let regex = text::regex(&parser.pattern()?).map_err(|_| too_large())?;
-        Ok(Self {
-            source: source.into(),
-            regex,
-            has_classes: parser.has_classes,
-        })
+        Ok(Self { source: source.into(), regex, has_classes: parser.has_classes })
     }
 
     pub fn is_match(&self, subject: &str) -> Result<bool, Error> {
@@ -319,11 +312,7 @@ impl Parser<'_> {
         if self.ignores_case {
             self.spend(last as usize - first as usize)?;
             let cases = (first..=last).flat_map(|letter| [lower(letter), upper(letter)]);
-            members.extend(
-                cases
-                    .filter(|letter| !(first..=last).contains(letter))
-                    .map(escaped),
-            );
+            members.extend(cases.filter(|letter| !(first..=last).contains(letter)).map(escaped));
         }
         Ok(members)
     }
@@ -340,9 +329,8 @@ mod tests {
 
     #[test]
     fn every_translation_compiles() {
-        let parts: Vec<_> = r"a É - ^ $ | . * ? ( ) (?: (?i) [ ] [:upper:] { } {1,2} \ \W \y \x6 && ~~"
-            .split(' ')
-            .collect();
+        let parts: Vec<_> =
+            r"a É - ^ $ | . * ? ( ) (?: (?i) [ ] [:upper:] { } {1,2} \ \W \y \x6 && ~~".split(' ').collect();
         let rng = Rng::seeded(68);
         for _ in 0..5000 {
             let pick = |_| parts[rng.below(parts.len() as u64) as usize];

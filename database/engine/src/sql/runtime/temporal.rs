@@ -34,21 +34,15 @@ pub fn from_unix_seconds(seconds: f64) -> Result<Value, Error> {
 
 /// Reads a stored date or time. A number is a Unix time, in the largest unit that gives a valid year.
 pub fn moment(value: &Value, kind: Kind) -> Result<DateTime, Error> {
-    let of = kind
-        .stored()
-        .filter(|_| kind.is_temporal())
-        .unwrap_or(Type::Timestamptz);
+    let of = kind.stored().filter(|_| kind.is_temporal()).unwrap_or(Type::Timestamptz);
     match value {
         Value::Text(text) => {
             let to_utc = !matches!(of, Type::Date | Type::Time);
-            of.parse_datetime(text.trim_ascii(), to_utc)
-                .ok_or_else(|| of.invalid(text))
+            of.parse_datetime(text.trim_ascii(), to_utc).ok_or_else(|| of.invalid(text))
         }
         Value::Integer(_) | Value::Real(_) if of != Type::Time => {
             let number = float(value)?;
-            let per_second = [1.0, 1e3, 1e6]
-                .into_iter()
-                .find(|unit| number.abs() / unit < MAX_UNIX_SECS);
+            let per_second = [1.0, 1e3, 1e6].into_iter().find(|unit| number.abs() / unit < MAX_UNIX_SECS);
             from_unix_micros((number * (1e6 / per_second.unwrap_or(1e9))).round() as i64)
         }
         other => Err(of.invalid(&other.to_json().to_string())),
@@ -108,14 +102,10 @@ pub fn apply(
     let kind = kind.ok_or_else(|| Error::new("42883", missing()))?;
     let amount = match (of, by, right) {
         (Kind::Interval, Kind::Interval, _) => {
-            return Interval::of(left)?
-                .plus(Interval::of(right)?, sign)
-                .map(Value::from);
+            return Interval::of(left)?.plus(Interval::of(right)?, sign).map(Value::from);
         }
         (Kind::Interval, ..) => {
-            return Interval::of(left)?
-                .scaled(float(right)?, operator == "/")
-                .map(Value::from);
+            return Interval::of(left)?.scaled(float(right)?, operator == "/").map(Value::from);
         }
         (_, Kind::Int4 | Kind::Int8, Value::Integer(days)) => Interval::new(0, (*days).into(), 0)?,
         (_, Kind::Int4 | Kind::Int8, other) => return Err(Type::Int4.invalid(&other.to_json().to_string())),
@@ -133,10 +123,7 @@ pub fn apply(
         Kind::Time => Interval::new(0, 0, (amount.micros % DAY).into())?,
         _ => amount,
     };
-    Ok(store(
-        shift(moment(left, of)?, Interval::default().plus(amount, sign)?)?,
-        kind,
-    ))
+    Ok(store(shift(moment(left, of)?, Interval::default().plus(amount, sign)?)?, kind))
 }
 
 fn unknown_unit(unit: &str, kind: Kind) -> Error {
@@ -164,11 +151,7 @@ pub fn extract(unit: &str, value: &Value, kind: Kind) -> Result<Decimal, Error> 
             ("month", months),
             ("day", interval.days),
         ];
-        (
-            interval.micros,
-            epoch,
-            fields.into_iter().find(|field| field.0 == unit),
-        )
+        (interval.micros, epoch, fields.into_iter().find(|field| field.0 == unit))
     } else {
         let moment = moment(value, kind)?;
         let micros = moment.time().duration_since(Time::midnight()).as_micros();
@@ -189,18 +172,8 @@ pub fn extract(unit: &str, value: &Value, kind: Kind) -> Result<Decimal, Error> 
             ("dow", moment.weekday().to_sunday_zero_offset().into()),
             ("isodow", moment.weekday().to_monday_one_offset().into()),
         ];
-        let epoch = if kind == Kind::Time {
-            micros
-        } else {
-            moment.duration_since(UNIX_EPOCH).as_micros()
-        };
-        (
-            micros as i64,
-            epoch,
-            fields
-                .into_iter()
-                .find(|field| field.0 == unit && kind != Kind::Time),
-        )
+        let epoch = if kind == Kind::Time { micros } else { moment.duration_since(UNIX_EPOCH).as_micros() };
+        (micros as i64, epoch, fields.into_iter().find(|field| field.0 == unit && kind != Kind::Time))
     };
     Ok(match (unit.as_str(), calendar) {
         (_, Some((_, number))) => i64::from(number).into(),
@@ -233,9 +206,7 @@ pub fn truncate(unit: &str, value: &Value) -> Result<Value, Error> {
         "month" => first(year, month),
         "week" => {
             let days = i64::from(moment.weekday().to_monday_zero_offset());
-            moment
-                .start_of_day()
-                .checked_sub(SignedDuration::from_hours(24 * days))
+            moment.start_of_day().checked_sub(SignedDuration::from_hours(24 * days))
         }
         "day" => at(0, 0, 0),
         "hour" => at(moment.hour(), 0, 0),

@@ -8,10 +8,7 @@ use regex_lite::{Regex, RegexBuilder};
 const MAX_REGEX_BYTES: usize = 100_000;
 
 pub fn regex(pattern: &str) -> Result<Regex, Error> {
-    let regex = RegexBuilder::new(pattern)
-        .dot_matches_new_line(true)
-        .size_limit(MAX_REGEX_BYTES)
-        .build();
+    let regex = RegexBuilder::new(pattern).dot_matches_new_line(true).size_limit(MAX_REGEX_BYTES).build();
     regex.map_err(|error| Error::new("2201B", format!("invalid regular expression: {error}")))
 }
 
@@ -23,11 +20,7 @@ pub fn glob(pattern: &str, escape: &str) -> Result<String, Error> {
     let (mut glob, mut characters) = (String::new(), pattern.chars());
     while let Some(character) = characters.next() {
         let escaped = escape.starts_with(character);
-        let character = if escaped {
-            characters.next()
-        } else {
-            Some(character)
-        };
+        let character = if escaped { characters.next() } else { Some(character) };
         match character.ok_or_else(|| Error::new("22025", "a LIKE pattern must not end with its escape"))? {
             '%' if !escaped => glob.push('*'),
             '_' if !escaped => glob.push('?'),
@@ -45,10 +38,7 @@ pub fn substring<T, S: FromIterator<T>>(
     count: Option<i64>,
 ) -> Result<S, Error> {
     if count.is_some_and(i64::is_negative) {
-        return Err(Error::new(
-            "22011",
-            "the length of a substring must not be negative",
-        ));
+        return Err(Error::new("22011", "the length of a substring must not be negative"));
     }
     let end = count.map_or(i64::MAX, |count| start.saturating_add(count));
     let chosen = (1..end).zip(items).filter(|(position, _)| *position >= start);
@@ -73,9 +63,7 @@ fn has_stable_case(character: char) -> bool {
 }
 
 fn with_case(character: char, mapped: Option<char>) -> char {
-    mapped
-        .filter(|mapped| has_stable_case(character) && has_stable_case(*mapped))
-        .unwrap_or(character)
+    mapped.filter(|mapped| has_stable_case(character) && has_stable_case(*mapped)).unwrap_or(character)
 }
 
 /// Unicode's simple mapping, which PostgreSQL uses: it gives one character and ignores the context.

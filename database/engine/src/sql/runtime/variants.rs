@@ -20,22 +20,15 @@ const FUNCTIONS: [(&str, i32, Function); 8] = [
         if compares_exactly(&values[0]) {
             return Ok(take(values));
         }
-        Err(Error::new(
-            "0A000",
-            "a float parameter of this size cannot be compared with a bigint",
-        ))
+        Err(Error::new("0A000", "a float parameter of this size cannot be compared with a bigint"))
     }),
-    ("stead_real_double", 1, |values| {
-        Ok(Value::Real(narrow(&values[0])?.into()))
-    }),
+    ("stead_real_double", 1, |values| Ok(Value::Real(narrow(&values[0])?.into()))),
     // PostgreSQL keeps six digits.
     ("stead_real_numeric", 1, |values| {
         let digits = Value::Text(format!("{:.5e}", narrow(&values[0])?));
         Ok(Value::Text(Decimal::of(&digits)?.trimmed().to_string()))
     }),
-    ("stead_real_text", 1, |values| {
-        Ok(Value::Text(convert::shortest_text(math::float(&values[0])?, 1e6)))
-    }),
+    ("stead_real_text", 1, |values| Ok(Value::Text(convert::shortest_text(math::float(&values[0])?, 1e6)))),
     // (text, length)
     ("stead_pad", 2, |values| {
         let text = convert::value_text(take(values), Kind::Text)?;
@@ -45,12 +38,8 @@ const FUNCTIONS: [(&str, i32, Function); 8] = [
     }),
     ("stead_jsonb_key", 1, |values| jsonb::sort_key(take(values))),
     // (value, type)
-    ("stead_opaque", 2, |values| {
-        foreign::operand(take(values), string(&values[1])?)
-    }),
-    ("stead_verbatim", 2, |values| {
-        foreign::verbatim(take(values), string(&values[1])?)
-    }),
+    ("stead_opaque", 2, |values| foreign::operand(take(values), string(&values[1])?)),
+    ("stead_verbatim", 2, |values| foreign::verbatim(take(values), string(&values[1])?)),
 ];
 
 pub fn register(connection: &Connection) -> rusqlite::Result<()> {
@@ -63,10 +52,7 @@ pub fn register(connection: &Connection) -> rusqlite::Result<()> {
 
 /// Converts a value that is not NULL.
 pub fn convert(value: Value, from: Kind, to: Declared, purpose: Purpose) -> Result<Value, Error> {
-    let base = Declared {
-        variant: Variant::Plain,
-        ..to
-    };
+    let base = Declared { variant: Variant::Plain, ..to };
     let converted = convert::convert(value.clone(), from, base, purpose)?;
     if let Value::Text(text) = &value {
         check_input(text, &converted, to.kind)?;
@@ -104,10 +90,7 @@ pub fn check_input(text: &str, value: &Value, kind: Kind) -> Result<(), Error> {
         _ => false,
     };
     if rounds_to_midnight {
-        return Err(Error::new(
-            "0A000",
-            "a time that rounds to 24:00 is not supported",
-        ));
+        return Err(Error::new("0A000", "a time that rounds to 24:00 is not supported"));
     }
     Ok(())
 }

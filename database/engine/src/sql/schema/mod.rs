@@ -27,10 +27,7 @@ fn skip(tokens: &Tokens<'_>, at: &mut usize, words: &str) -> bool {
 
 fn still_needed(dependent: &Object) -> Error {
     let Object { kind, name, .. } = dependent;
-    Error::new(
-        "2BP01",
-        format!("cannot drop an object that {kind} {name} depends on"),
-    )
+    Error::new("2BP01", format!("cannot drop an object that {kind} {name} depends on"))
 }
 
 /// Runs a `CREATE` or `ALTER`, and fails if it leaves a foreign key or a view invalid.
@@ -78,10 +75,7 @@ pub fn define<T>(
 
 /// Fails if the query of a `CREATE ... AS` is invalid before the new object exists.
 fn check_query(db: &Context<'_>, tokens: &Tokens<'_>) -> Result<(), Error> {
-    if let Some(keyword) = tokens
-        .top_level(0..tokens.len())
-        .find(|&at| tokens.at(at).is("as"))
-    {
+    if let Some(keyword) = tokens.top_level(0..tokens.len()).find(|&at| tokens.at(at).is("as")) {
         let query = tokens.text(keyword + 1..tokens.len());
         // The leading comments select the dialect and the time zone.
         let comments = &tokens.sql[..tokens.at(0).start];
@@ -117,10 +111,7 @@ fn alter<T>(
             return Err(still_needed(&view));
         }
         if is_changed {
-            let message = format!(
-                "this would change view {}; drop it first, and create it again",
-                view.name
-            );
+            let message = format!("this would change view {}; drop it first, and create it again", view.name);
             return Err(Error::new("0A000", message));
         }
     }

@@ -122,9 +122,7 @@ impl Object {
         let captures = |at: usize| {
             let inside = tokens.inside(at);
             tokens.matches(at, "( select")
-                && inside
-                    .clone()
-                    .any(|at| tokens.at(at).value().eq_ignore_ascii_case(table))
+                && inside.clone().any(|at| tokens.at(at).value().eq_ignore_ascii_case(table))
                 && inside.clone().any(is_unqualified)
         };
         let is_at_risk = names.contains("natural") || (0..tokens.len()).any(captures);
@@ -155,24 +153,15 @@ impl Object {
         }
         let mut query = db.prepare_cached("SELECT \"table\" FROM pragma_foreign_key_list(?1, ?2)")?;
         for name in query.query_map((&self.name, &self.schema), |row| row.get::<_, String>(0))? {
-            let parent = Name {
-                schema: Some(self.schema.clone()),
-                name: name?,
-            };
+            let parent = Name { schema: Some(self.schema.clone()), name: name? };
             if parent.find(db)?.is_none() {
-                return Ok(Some(Error::new(
-                    "42P01",
-                    format!("no such table: {}", parent.name),
-                )));
+                return Ok(Some(Error::new("42P01", format!("no such table: {}", parent.name))));
             }
         }
         // Preparing this pragma looks for each parent key, and reads no rows.
         let check = format!("PRAGMA {}.foreign_key_check({})", self.schema, quote(&self.name));
         Ok(compile(db, &check)?.err().map(|error| {
-            Error::new(
-                "42830",
-                format!("{error}: the referenced columns must be a unique key"),
-            )
+            Error::new("42830", format!("{error}: the referenced columns must be a unique key"))
         }))
     }
 }

@@ -155,10 +155,7 @@ impl Removal {
         }
         for table in &tables {
             delete_rows(db, table)?;
-            let counters = Name {
-                schema: Some(table.schema.clone()),
-                name: "sqlite_sequence".into(),
-            };
+            let counters = Name { schema: Some(table.schema.clone()), name: "sqlite_sequence".into() };
             if self.restart_identity
                 && let Some(counters) = counters.find(db)?
             {

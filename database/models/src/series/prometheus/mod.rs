@@ -45,11 +45,7 @@ fn encoded_bytes((labels, samples): &Series) -> usize {
 }
 
 fn check_result(bytes: usize) -> Result<(), Error> {
-    require_at_most(
-        bytes,
-        MAX_RESULT_BYTES,
-        "bytes in a result; select fewer series or a shorter range",
-    )
+    require_at_most(bytes, MAX_RESULT_BYTES, "bytes in a result; select fewer series or a shorter range")
 }
 
 /// The result of a read.
@@ -65,29 +61,16 @@ pub struct Outcome<T> {
 
 impl<T> Outcome<T> {
     fn new(data: T, stored: &Stored<'_>) -> Self {
-        let names: Vec<_> = stored
-            .rolled_up
-            .iter()
-            .take(MAX_NAMED_METRICS)
-            .map(String::as_str)
-            .collect();
+        let names: Vec<_> = stored.rolled_up.iter().take(MAX_NAMED_METRICS).map(String::as_str).collect();
         let warning = (!names.is_empty()).then(|| {
             format!(
                 "the result is incomplete: retention has merged samples of this range into rollups ({}{}); \
                  add a matcher such as {ROLLUP_LABEL}=\"mean\" to include them",
                 names.join(", "),
-                if stored.rolled_up.len() > names.len() {
-                    " and others"
-                } else {
-                    ""
-                },
+                if stored.rolled_up.len() > names.len() { " and others" } else { "" },
             )
         });
-        Self {
-            data,
-            warnings: warning.into_iter().collect(),
-            samples_read: stored.samples_read,
-        }
+        Self { data, warnings: warning.into_iter().collect(), samples_read: stored.samples_read }
     }
 }
 
@@ -118,11 +101,7 @@ pub struct Evaluate {
 impl Evaluate {
     /// The default lookback is five minutes.
     pub fn new(query: &str, steps: Steps, lookback_ms: Option<i64>) -> Self {
-        Self {
-            query: query.into(),
-            steps,
-            lookback_ms: lookback_ms.unwrap_or(DEFAULT_LOOKBACK_MS),
-        }
+        Self { query: query.into(), steps, lookback_ms: lookback_ms.unwrap_or(DEFAULT_LOOKBACK_MS) }
     }
 }
 
@@ -135,13 +114,8 @@ impl Procedure for Evaluate {
     }
 
     fn run(&self, db: &Context<'_>) -> Result<Self::Output, Error> {
-        let (query, mut stored) = (
-            Query::parse(&self.query).map_err(database_error)?,
-            Stored::open(db)?,
-        );
-        let value = query
-            .evaluate(&mut stored, self.steps, self.lookback_ms)
-            .map_err(database_error)?;
+        let (query, mut stored) = (Query::parse(&self.query).map_err(database_error)?, Stored::open(db)?);
+        let value = query.evaluate(&mut stored, self.steps, self.lookback_ms).map_err(database_error)?;
         if let Value::Vector(series) | Value::Matrix(series) = &value {
             check_result(series.iter().map(encoded_bytes).sum())?;
         }
@@ -184,12 +158,7 @@ pub struct Discover {
 impl Discover {
     /// A series must match one of the selectors, if there are any.
     pub fn new(listing: Listing, selectors: Vec<String>, range_ms: (i64, i64), limit: Option<usize>) -> Self {
-        Self {
-            listing,
-            selectors,
-            range_ms,
-            limit,
-        }
+        Self { listing, selectors, range_ms, limit }
     }
 
     fn entries(&self, labels: Labels) -> Vec<Entry> {
@@ -235,17 +204,13 @@ impl Procedure for Discover {
         }
         for selector in &self.selectors {
             db.check()?;
-            let matchers = Query::parse(selector)
-                .and_then(Query::into_matchers)
-                .map_err(database_error)?;
+            let matchers = Query::parse(selector).and_then(Query::into_matchers).map_err(database_error)?;
             stored.scan(&matchers, &mut visit)?;
         }
         let is_truncated = found.len() > limit;
         let mut outcome = Outcome::new(found.into_iter().take(limit).collect(), &stored);
         if is_truncated {
-            outcome
-                .warnings
-                .push(format!("the list was truncated to the limit of {limit}"));
+            outcome.warnings.push(format!("the list was truncated to the limit of {limit}"));
         }
         Ok(outcome)
     }
@@ -262,11 +227,7 @@ pub struct Export {
 impl Export {
     /// `after` is the last series of the previous page.
     pub fn new(matchers: Vec<MatcherSpec>, range_ms: (i64, i64), after: Option<Labels>) -> Self {
-        Self {
-            matchers,
-            range_ms,
-            after,
-        }
+        Self { matchers, range_ms, after }
     }
 }
 
@@ -282,9 +243,7 @@ impl Procedure for Export {
     fn run(&self, db: &Context<'_>) -> Result<Self::Output, Error> {
         if self.matchers.iter().any(|(name, ..)| name == ROLLUP_LABEL) {
             // The reader could compute rates from them.
-            return Err(Error::invalid(format!(
-                "remote read does not support {ROLLUP_LABEL}"
-            )));
+            return Err(Error::invalid(format!("remote read does not support {ROLLUP_LABEL}")));
         }
         let matchers = compile_matchers(&self.matchers).map_err(database_error)?;
         let (mut stored, (from, to)) = (Stored::open(db)?, self.range_ms);
@@ -293,10 +252,7 @@ impl Procedure for Export {
         let (mut page, mut bytes) = (Vec::new(), 0);
         for (labels, id) in selected {
             db.check()?;
-            let series = (
-                labels,
-                stored.samples(id, from, to, MAX_RESULT_BYTES / SAMPLE_BYTES)?,
-            );
+            let series = (labels, stored.samples(id, from, to, MAX_RESULT_BYTES / SAMPLE_BYTES)?);
             check_result(encoded_bytes(&series))?;
             bytes += encoded_bytes(&series);
             if bytes > MAX_RESULT_BYTES {

@@ -85,9 +85,8 @@ impl<'a> Stored<'a> {
         if !self.has_series {
             return Ok(());
         }
-        let (on_name, on_tags): (Vec<&Matcher>, Vec<_>) = matchers
-            .into_iter()
-            .partition(|matcher| matcher.name() == METRIC_NAME);
+        let (on_name, on_tags): (Vec<&Matcher>, Vec<_>) =
+            matchers.into_iter().partition(|matcher| matcher.name() == METRIC_NAME);
         let sql = "SELECT id, tags FROM stead_series WHERE measurement = ?1 AND field = ?2";
         let mut select = self.db.prepare_cached(sql)?;
         let metrics = self.metrics(&on_name)?;
@@ -132,11 +131,7 @@ impl<'a> Stored<'a> {
                 };
                 if required.is_none_or(|required| required == name) {
                     *uses.entry(name.clone()).or_default() += 1;
-                    metrics.push(Metric {
-                        measurement: measurement.clone(),
-                        field,
-                        name,
-                    });
+                    metrics.push(Metric { measurement: measurement.clone(), field, name });
                 }
             }
         }
@@ -160,11 +155,7 @@ impl<'a> Stored<'a> {
         let tags = select.query_map([measurement], |row| row.get(0))?;
         let tags: Vec<String> = tags.collect::<Result<_, _>>()?;
         let invalid = tags.iter().filter(|tag| !names::is_label(tag));
-        require_at_most(
-            invalid.count(),
-            MAX_RENAMED_TAGS,
-            "tags of a measurement that are not label names",
-        )?;
+        require_at_most(invalid.count(), MAX_RENAMED_TAGS, "tags of a measurement that are not label names")?;
         Ok(names::rename_tags(&tags))
     }
 
@@ -172,22 +163,13 @@ impl<'a> Stored<'a> {
     fn measurements(&self, name: Option<&str>) -> Result<Vec<String>, Error> {
         let prefix = name.map_or("", names::measurement_prefix);
         let next = |sql, after: &str| -> Result<Option<String>, Error> {
-            Ok(self
-                .db
-                .prepare_cached(sql)?
-                .query_row([after], |row| row.get(0))?)
+            Ok(self.db.prepare_cached(sql)?.query_row([after], |row| row.get(0))?)
         };
         let mut found = Vec::new();
-        let mut current = next(
-            "SELECT min(measurement) FROM stead_series WHERE measurement >= ?1",
-            prefix,
-        )?;
+        let mut current = next("SELECT min(measurement) FROM stead_series WHERE measurement >= ?1", prefix)?;
         while let Some(measurement) = current.filter(|measurement| measurement.starts_with(prefix)) {
             self.db.check()?;
-            current = next(
-                "SELECT min(measurement) FROM stead_series WHERE measurement > ?1",
-                &measurement,
-            )?;
+            current = next("SELECT min(measurement) FROM stead_series WHERE measurement > ?1", &measurement)?;
             if name.is_none_or(|name| names::may_have_name(&measurement, name)) {
                 found.push(measurement);
             }
@@ -206,10 +188,7 @@ impl<'a> Stored<'a> {
         let (from, to) = nanos(from, to);
         let sql = "SELECT last_time >= ?2 AND typeof(last) IN ('real', 'integer') FROM stead_rollups
                    WHERE series = ?1 AND time <= ?3 ORDER BY time DESC LIMIT 1";
-        let overlaps = self
-            .db
-            .prepare_cached(sql)?
-            .query_row((id, from, to), |row| row.get(0));
+        let overlaps = self.db.prepare_cached(sql)?.query_row((id, from, to), |row| row.get(0));
         Ok(overlaps.optional()?.unwrap_or(false))
     }
 
@@ -322,9 +301,7 @@ fn rollup_column(matchers: &[&Matcher]) -> Result<Option<(&'static str, &'static
     };
     let column = ROLLUP_COLUMNS.into_iter().find(|(name, _)| Some(*name) == value);
     column.map(Some).ok_or_else(|| {
-        Error::invalid(format!(
-            "{ROLLUP_LABEL} takes one = matcher: mean, sum, min, max, count or last"
-        ))
+        Error::invalid(format!("{ROLLUP_LABEL} takes one = matcher: mean, sum, min, max, count or last"))
     })
 }
 
@@ -340,10 +317,8 @@ impl stead_promql::Source for Stored<'_> {
         to: i64,
     ) -> Result<Vec<(usize, Labels)>, stead_promql::Error> {
         let labels: Vec<_>;
-        (labels, self.selected) = Stored::select(self, matchers, from, to)
-            .map_err(source_error)?
-            .into_iter()
-            .unzip();
+        (labels, self.selected) =
+            Stored::select(self, matchers, from, to).map_err(source_error)?.into_iter().unzip();
         Ok(labels.into_iter().enumerate().collect())
     }
 
@@ -355,9 +330,7 @@ impl stead_promql::Source for Stored<'_> {
         limit: usize,
         samples: &mut Vec<Sample>,
     ) -> Result<(), stead_promql::Error> {
-        let read = self
-            .samples(self.selected[series], from, to, limit)
-            .map_err(source_error)?;
+        let read = self.samples(self.selected[series], from, to, limit).map_err(source_error)?;
         samples.extend_from_slice(&read[..read.len().min(limit)]);
         Ok(())
     }

@@ -68,12 +68,7 @@ fn of_switches(lab: &Resolved, near: &[Vec<ThingId>]) -> BTreeMap<ThingId, usize
                 continue;
             }
             found.insert(id, column);
-            open.extend(
-                near[id.0]
-                    .iter()
-                    .filter(|next| is_switch(**next))
-                    .map(|next| (*next, column + 1)),
-            );
+            open.extend(near[id.0].iter().filter(|next| is_switch(**next)).map(|next| (*next, column + 1)));
         }
         match rest.find(|id| !found.contains_key(id)) {
             Some(id) => open.push_back((id, 0)),
@@ -122,22 +117,13 @@ impl Graph {
         let mut bands: Vec<Option<ThingId>> = lab.of_kind(ThingKind::Site).map(|(id, _)| Some(id)).collect();
         bands.push(None);
         bands.retain(|site| columns.keys().any(|id| lab.thing(*id).site == *site));
-        let mut graph = Self {
-            spots: Vec::new(),
-            pieces: Vec::new(),
-            bands,
-            straight: Vec::new(),
-        };
+        let mut graph = Self { spots: Vec::new(), pieces: Vec::new(), bands, straight: Vec::new() };
         let mut at = BTreeMap::new();
         for (id, column) in &columns {
             let site = lab.thing(*id).site;
             let band = graph.bands.iter().position(|own| *own == site).unwrap_or(0);
             at.insert(*id, graph.spots.len());
-            graph.spots.push(Spot {
-                thing: Some(*id),
-                column: *column,
-                band,
-            });
+            graph.spots.push(Spot { thing: Some(*id), column: *column, band });
         }
         let boxes = graph.spots.len();
         for (link, it) in lab.links.iter().enumerate() {
@@ -152,11 +138,7 @@ impl Graph {
     /// Joins two spots, by way of bends in the columns between.
     fn join(&mut self, one: usize, other: usize, link: usize, boxes: usize) {
         let key = |at: &usize| (self.spots[*at].column, *at);
-        let (from, to) = if key(&one) <= key(&other) {
-            (one, other)
-        } else {
-            (other, one)
-        };
+        let (from, to) = if key(&one) <= key(&other) { (one, other) } else { (other, one) };
         let (first, last) = (self.spots[from].column, self.spots[to].column);
         if last > first + 1 && self.spots.len() - boxes + (last - first) > MOST_BENDS {
             self.straight.push(Piece { from, to, link });
@@ -165,22 +147,10 @@ impl Graph {
         let mut before = from;
         for column in first + 1..last {
             let bend = self.spots.len();
-            self.spots.push(Spot {
-                thing: None,
-                column,
-                band: self.spots[to].band,
-            });
-            self.pieces.push(Piece {
-                from: before,
-                to: bend,
-                link,
-            });
+            self.spots.push(Spot { thing: None, column, band: self.spots[to].band });
+            self.pieces.push(Piece { from: before, to: bend, link });
             before = bend;
         }
-        self.pieces.push(Piece {
-            from: before,
-            to,
-            link,
-        });
+        self.pieces.push(Piece { from: before, to, link });
     }
 }

@@ -44,37 +44,24 @@ impl Layout {
             near[piece.from].push(piece.to);
             near[piece.to].push(piece.from);
             let arc = graph.spots[piece.from].column == graph.spots[piece.to].column;
-            *(if arc {
-                &mut left[piece.from]
-            } else {
-                &mut right[piece.from]
-            }) += 1;
+            *(if arc { &mut left[piece.from] } else { &mut right[piece.from] }) += 1;
             left[piece.to] += 1;
         }
         let tall = |spot: usize| match graph.spots[spot].thing {
             Some(_) => TALL.max(CABLE * (left[spot].max(right[spot]) + 1) as f64),
             None => BEND,
         };
-        let mut layout = Self {
-            spots: (0..count).map(|spot| (0.0, tall(spot))).collect(),
-            bands: Vec::new(),
-            columns,
-        };
+        let mut layout =
+            Self { spots: (0..count).map(|spot| (0.0, tall(spot))).collect(), bands: Vec::new(), columns };
         let (mut y, pad) = (0.0, if named { PAD } else { 0.0 });
         let head = if named { HEAD } else { 0.0 };
         for band in 0..graph.bands.len() {
             let mut cells: Vec<Vec<usize>> = vec![Vec::new(); columns];
-            let own = graph
-                .spots
-                .iter()
-                .enumerate()
-                .filter(|(_, spot)| spot.band == band);
+            let own = graph.spots.iter().enumerate().filter(|(_, spot)| spot.band == band);
             own.for_each(|(at, spot)| cells[spot.column].push(at));
             let inner = |spot: &usize| graph.spots[*spot].band == band;
-            let near: Vec<Vec<usize>> = near
-                .iter()
-                .map(|all| all.iter().copied().filter(inner).collect())
-                .collect();
+            let near: Vec<Vec<usize>> =
+                near.iter().map(|all| all.iter().copied().filter(inner).collect()).collect();
             layout.order(graph, &mut cells, &near);
             let height = layout.heights(&cells, &near);
             for spot in cells.iter().flatten() {
@@ -99,11 +86,7 @@ impl Layout {
         let last = cells.len();
         for round in 0..ROUNDS {
             for step in 0..last {
-                let (column, down) = if round % 2 == 0 {
-                    (step, true)
-                } else {
-                    (last - 1 - step, false)
-                };
+                let (column, down) = if round % 2 == 0 { (step, true) } else { (last - 1 - step, false) };
                 let key = |spot: usize| {
                     let side = near[spot].iter().filter(|other| {
                         let theirs = graph.spots[**other].column;
@@ -135,24 +118,16 @@ impl Layout {
         }
         for round in 0..ROUNDS {
             for step in 0..cells.len() {
-                let column = if round % 2 == 0 {
-                    cells.len() - 1 - step
-                } else {
-                    step
-                };
+                let column = if round % 2 == 0 { cells.len() - 1 - step } else { step };
                 self.pull(&cells[column], near);
             }
         }
         let all = || cells.iter().flatten();
-        let top = all()
-            .map(|spot| self.spots[*spot].0)
-            .fold(f64::INFINITY, f64::min);
+        let top = all().map(|spot| self.spots[*spot].0).fold(f64::INFINITY, f64::min);
         for spot in all() {
             self.spots[*spot].0 -= top;
         }
-        all()
-            .map(|spot| self.spots[*spot].0 + self.spots[*spot].1)
-            .fold(0.0, f64::max)
+        all().map(|spot| self.spots[*spot].0 + self.spots[*spot].1).fold(0.0, f64::max)
     }
 
     /// Between packing a column from above and from below there is one that is close to what each spot wants, and in

@@ -36,13 +36,7 @@ pub fn network(lab: &Resolved, theme: Theme) -> Picture {
     };
     let x = |column: usize| left + column as f64 * (BOX + SPACE);
     let mut block = Block::default();
-    bands(
-        &scene,
-        &graph,
-        &layout,
-        (left, x(layout.columns) - SPACE),
-        &mut block,
-    );
+    bands(&scene, &graph, &layout, (left, x(layout.columns) - SPACE), &mut block);
     lines(&scene, &graph, &layout, &x, &uplinks, &mut block);
     for (at, spot) in graph.spots.iter().enumerate() {
         if let Some(id) = spot.thing {
@@ -56,10 +50,7 @@ pub fn network(lab: &Resolved, theme: Theme) -> Picture {
 fn uplinks(lab: &Resolved, graph: &Graph) -> Vec<usize> {
     let is_uplink = |id: ThingId| lab.switch(id).is_some_and(|switch| switch.uplink);
     let spots = graph.spots.iter().enumerate();
-    spots
-        .filter(|(_, spot)| spot.thing.is_some_and(is_uplink))
-        .map(|(at, _)| at)
-        .collect()
+    spots.filter(|(_, spot)| spot.thing.is_some_and(is_uplink)).map(|(at, _)| at).collect()
 }
 
 /// A frame around each site, with its name.
@@ -72,13 +63,7 @@ fn bands(scene: &Scene<'_>, graph: &Graph, layout: &Layout, (left, right): (f64,
         let area = Area::new(left, *y, right + 14.0 - left, *height);
         let name = site.map_or("No site", |id| scene.lab.thing(id).name.as_str());
         block.open(area, 8.0, "site", name);
-        block.text(
-            (area.x + 12.0, y + 8.0),
-            area.width - 24.0,
-            Style::Head,
-            Anchor::Start,
-            name,
-        );
+        block.text((area.x + 12.0, y + 8.0), area.width - 24.0, Style::Head, Anchor::Start, name);
         block.close();
     }
 }
@@ -87,12 +72,7 @@ fn thing(scene: &Scene<'_>, area: Area, id: ThingId, block: &mut Block) {
     let ends = scene.ends(id).len();
     let says = match (scene.lab.thing(id).kind, ends) {
         (ThingKind::Switch, _) => {
-            let ports = scene
-                .lab
-                .thing(id)
-                .figures
-                .as_ref()
-                .and_then(|figures| figures.ports.as_ref());
+            let ports = scene.lab.thing(id).figures.as_ref().and_then(|figures| figures.ports.as_ref());
             match ports {
                 Some(ports) => format!("{} of {} ports", ends, ports.value),
                 None => figures::counted(ends, "cable"),
@@ -102,9 +82,7 @@ fn thing(scene: &Scene<'_>, area: Area, id: ThingId, block: &mut Block) {
         (_, count) => figures::counted(count, "cable"),
     };
     let name = &scene.lab.thing(id).name;
-    scene.boxed(block, area, id, |block, inner| {
-        scene.lines(block, inner, name, &says)
-    });
+    scene.boxed(block, area, id, |block, inner| scene.lines(block, inner, name, &says));
 }
 
 /// Where lines leave and enter: each has a place of its own at the side of a box.
@@ -127,10 +105,7 @@ fn ends(graph: &Graph, layout: &Layout, uplinks: &[usize], outside: f64) -> Ends
     for (at, spot) in uplinks.iter().enumerate() {
         sides[*spot][0].push((outside, pieces + at, false));
     }
-    let mut ends = Ends {
-        y: vec![(0.0, 0.0); pieces],
-        outside: vec![0.0; uplinks.len()],
-    };
+    let mut ends = Ends { y: vec![(0.0, 0.0); pieces], outside: vec![0.0; uplinks.len()] };
     for (spot, both) in sides.iter_mut().enumerate() {
         let (top, tall) = layout.spots[spot];
         for side in both {
@@ -165,9 +140,8 @@ fn lines(
     let cable = |block: &mut Block, path: &str, piece: &Piece| {
         let link = &scene.lab.links[piece.link];
         let fast = link.mbit_per_second.is_some_and(|speed| speed > 1_000.0);
-        let speed = link
-            .mbit_per_second
-            .map_or(String::new(), |speed| format!(", {}", figures::speed(speed)));
+        let speed =
+            link.mbit_per_second.map_or(String::new(), |speed| format!(", {}", figures::speed(speed)));
         let class = if fast { "link fast" } else { "link" };
         block.path(path, class, &format!("{}{speed}", link.name));
     };
@@ -189,26 +163,16 @@ fn lines(
     for piece in &graph.straight {
         let (from, to) = (&graph.spots[piece.from], &graph.spots[piece.to]);
         let start = (x(from.column) + BOX, layout.middle(piece.from));
-        cable(
-            block,
-            &curve(start, (x(to.column), layout.middle(piece.to))),
-            piece,
-        );
+        cable(block, &curve(start, (x(to.column), layout.middle(piece.to))), piece);
     }
     for (at, spot) in uplinks.iter().enumerate() {
-        let path = curve(
-            (OUTSIDE, outside),
-            (x(graph.spots[*spot].column), ends.outside[at]),
-        );
+        let path = curve((OUTSIDE, outside), (x(graph.spots[*spot].column), ends.outside[at]));
         block.path(&path, "link", "uplink");
     }
     if !uplinks.is_empty() {
         let area = Area::new(0.0, outside - 16.0, OUTSIDE, 32.0);
         block.open(area, 16.0, "device", "internet uplink");
-        let middle = (
-            area.x + OUTSIDE / 2.0,
-            area.y + (area.height - Style::Small.line()) / 2.0,
-        );
+        let middle = (area.x + OUTSIDE / 2.0, area.y + (area.height - Style::Small.line()) / 2.0);
         block.text(middle, OUTSIDE - 12.0, Style::Small, Anchor::Middle, "Internet");
         block.close();
     }

@@ -54,35 +54,21 @@ pub fn bill(lab: &Resolved) -> Vec<Item> {
             Some(at) => items[*at].count += 1,
             None => {
                 at.insert(key, items.len());
-                items.push(Item {
-                    part,
-                    count: 1,
-                    each,
-                    source,
-                });
+                items.push(Item { part, count: 1, each, source });
             }
         }
     };
     let known = |price: &Option<Figure<f64>>| price.clone().map(|price| (price.value, price.source));
     for (id, thing) in lab.ids() {
         if let Some(rack) = lab.rack(id) {
-            add(
-                format!("rack or shelf, {} U", rack.units),
-                rack.price.map(|price| (price, "the inventory")),
-            );
+            add(format!("rack or shelf, {} U", rack.units), rack.price.map(|price| (price, "the inventory")));
         }
         let Some(own) = &thing.figures else { continue };
         let price = known(&own.price);
-        add(
-            figures::part(lab, id),
-            price.as_ref().map(|(price, source)| (*price, source.as_str())),
-        );
+        add(figures::part(lab, id), price.as_ref().map(|(price, source)| (*price, source.as_str())));
         for each in &thing.disks {
             let price = known(&each.price);
-            add(
-                disk(each),
-                price.as_ref().map(|(price, source)| (*price, source.as_str())),
-            );
+            add(disk(each), price.as_ref().map(|(price, source)| (*price, source.as_str())));
         }
     }
     for _ in &lab.links {
@@ -119,17 +105,11 @@ pub(super) fn table(lab: &Resolved, currency: &str, items: &[Item], html: &mut H
             money(item.each),
             money(item.sum())
         ));
-        html.raw(&format!(
-            "<td class=\"q\">{}</td></tr>\n",
-            escape(from(&item.source))
-        ));
+        html.raw(&format!("<td class=\"q\">{}</td></tr>\n", escape(from(&item.source))));
     }
     let known: Vec<f64> = items.iter().filter_map(Item::sum).collect();
-    let unknown: usize = items
-        .iter()
-        .filter(|item| item.each.is_none() && item.part != CABLE)
-        .map(|item| item.count)
-        .sum();
+    let unknown: usize =
+        items.iter().filter(|item| item.each.is_none() && item.part != CABLE).map(|item| item.count).sum();
     let sum: f64 = known.iter().sum();
     let sum = match (known.len(), unknown) {
         (0, _) => "unknown".to_owned(),

@@ -14,8 +14,7 @@ impl Html {
 
     /// An element with a text; a name in it does not turn what is beside it.
     pub(super) fn element(&mut self, tag: &str, text: &str) {
-        self.0
-            .push_str(&format!("<{tag}><bdi>{}</bdi></{tag}>\n", escape(text)));
+        self.0.push_str(&format!("<{tag}><bdi>{}</bdi></{tag}>\n", escape(text)));
     }
 
     /// A table of so many columns. Browsers repeat its heading on every sheet and in every column of the page that it goes

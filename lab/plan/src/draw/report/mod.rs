@@ -26,12 +26,7 @@ pub fn report(lab: &Resolved, budget: &Budget, runbook: &Runbook) -> String {
     head(lab, &mut html);
     let pictures = Pictures::of(lab, budget);
     let (rows, items, labels) = (summary::rows(budget), bill(lab), labels::all(lab));
-    let texts = Texts {
-        rows: &rows,
-        runbook,
-        items: &items,
-        labels: labels.len(),
-    };
+    let texts = Texts { rows: &rows, runbook, items: &items, labels: labels.len() };
     let form = Form::of(&pictures, &texts);
     match form {
         Form::Whole(scale) => first(&pictures, (scale, true), &texts, &mut html),
@@ -77,11 +72,7 @@ fn head(lab: &Resolved, html: &mut Html) {
 
 fn counted(lab: &Resolved) -> String {
     let disks: usize = lab.things.iter().map(|thing| thing.disks.len()).sum();
-    let all = [
-        (lab.lab.nodes.len(), "machine"),
-        (disks, "disk"),
-        (lab.lab.circuits.len(), "circuit"),
-    ];
+    let all = [(lab.lab.nodes.len(), "machine"), (disks, "disk"), (lab.lab.circuits.len(), "circuit")];
     let all = all.map(|(count, word)| figures::counted(count, word));
     all.join(", ")
 }

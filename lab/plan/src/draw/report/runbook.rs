@@ -48,19 +48,13 @@ impl Runbook {
         let circuits = circuits.map(|(id, _)| failure(&at, Failure::Circuit(id), TRIPPED));
         let switches = lab.of_kind(ThingKind::Switch);
         let switches = switches.map(|(id, _)| failure(&at, Failure::Switch(id), BROKEN));
-        Self {
-            stop: stop(lab),
-            start: start(budget),
-            failures: circuits.chain(switches).collect(),
-        }
+        Self { stop: stop(lab), start: start(budget), failures: circuits.chain(switches).collect() }
     }
 }
 
 fn stop(lab: &Resolved) -> Vec<String> {
     let nodes = |role: Role| -> Vec<ThingId> {
-        let all = lab
-            .of_kind(ThingKind::Node)
-            .filter(|(id, _)| lab.role(*id) == Some(role));
+        let all = lab.of_kind(ThingKind::Node).filter(|(id, _)| lab.role(*id) == Some(role));
         all.map(|(id, _)| id).collect()
     };
     let kinds = |kinds: &[ThingKind]| -> Vec<ThingId> {
@@ -77,8 +71,7 @@ fn stop(lab: &Resolved) -> Vec<String> {
         (feeding, "Switch off UPSes and power strips"),
     ];
     let full = groups.iter().filter(|(ids, _)| !ids.is_empty());
-    full.map(|(ids, what)| format!("{what}: {}.", names(lab, ids)))
-        .collect()
+    full.map(|(ids, what)| format!("{what}: {}.", names(lab, ids))).collect()
 }
 
 /// The groups of a cold start, each circuit's.

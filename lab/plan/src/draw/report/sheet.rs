@@ -61,12 +61,7 @@ pub(super) enum Form {
 impl Form {
     /// Everything on one sheet, if that can be read; else all that is needed when something fails.
     pub(super) fn of(pictures: &Pictures, texts: &Texts<'_>) -> Self {
-        let all = [
-            &pictures.front,
-            &pictures.rear,
-            &pictures.power,
-            &pictures.network,
-        ];
+        let all = [&pictures.front, &pictures.rear, &pictures.power, &pictures.network];
         let some = [&pictures.front, &pictures.power, &pictures.network];
         let columns = TITLE + BETWEEN + texts.columns();
         let largest = |shown: &[&Picture], least: u32, more: f64| {
@@ -237,11 +232,7 @@ fn largest(area: Area, taken: f64) -> f64 {
 /// So many areas side by side.
 fn beside(area: Area, count: usize, height: f64) -> Area {
     let between = 4.0 * GAP * (count as f64 - 1.0);
-    Area {
-        width: area.width * count as f64 + between,
-        height,
-        ..area
-    }
+    Area { width: area.width * count as f64 + between, height, ..area }
 }
 
 /// How high the columns are that a power tree is cut into, and their scale: what makes it largest on one sheet. Where that
@@ -251,9 +242,7 @@ fn cut(whole: Area) -> (f64, f64) {
     let scale = |count: usize| largest(beside(whole, count, high(count)), 0.0);
     let possible = |count: &usize| *count == 1 || whole.height / *count as f64 >= LEAST_COLUMN;
     let counts = (1..=MOST_COLUMNS).filter(possible).rev();
-    let best = counts
-        .max_by(|one, other| scale(*one).total_cmp(&scale(*other)))
-        .unwrap_or(1);
+    let best = counts.max_by(|one, other| scale(*one).total_cmp(&scale(*other))).unwrap_or(1);
     if scale(best) >= f64::from(SMALLEST) / 100.0 {
         return (high(best), scale(best));
     }
@@ -276,11 +265,7 @@ fn tree(picture: &Picture) -> Vec<String> {
     let (mut top, mut bottom) = (whole.y, end - below * power::STEP);
     let mut parts = Vec::new();
     loop {
-        let area = Area {
-            y: top,
-            height: bottom - top,
-            ..whole
-        };
+        let area = Area { y: top, height: bottom - top, ..whole };
         parts.push(picture.part(area, scale));
         if bottom >= end {
             return parts;

@@ -10,11 +10,7 @@ use crate::lab::{Resolved, ThingId, ThingKind};
 use std::collections::BTreeSet;
 
 /// The boards that a witness is proposed on, the first that is in the catalogue with a price.
-const WITNESSES: [&str; 3] = [
-    "Raspberry Pi 3 model B+",
-    "Raspberry Pi 4 model B",
-    "Raspberry Pi 5 model B",
-];
+const WITNESSES: [&str; 3] = ["Raspberry Pi 3 model B+", "Raspberry Pi 4 model B", "Raspberry Pi 5 model B"];
 
 /// What might feed a second switch: what feeds the first one, an outlet, or one behind another breaker.
 pub(super) fn switch_plugs(lab: &Resolved) -> BTreeSet<Vec<String>> {
@@ -38,11 +34,7 @@ pub(super) fn second_switch(lab: &Resolved, edit: &mut Edit, power: &[String]) -
     let first = lab.lab.switches.first()?;
     let name = edit.fresh("switch");
     edit.lab.switches.push(Switch {
-        common: Common {
-            name: name.clone(),
-            power: power.to_vec(),
-            ..Common::default()
-        },
+        common: Common { name: name.clone(), power: power.to_vec(), ..Common::default() },
         network: vec![first.common.name.clone()],
         ..Switch::default()
     });
@@ -83,14 +75,7 @@ pub(super) fn own_supplies(lab: &Resolved, edit: &mut Edit) -> Option<Made> {
         if near.is_empty() {
             continue;
         }
-        let mut power = lab
-            .lab
-            .nodes
-            .iter()
-            .find(|it| it.common.name == name)?
-            .common
-            .power
-            .clone();
+        let mut power = lab.lab.nodes.iter().find(|it| it.common.name == name)?.common.power.clone();
         power.push(near[fed.len() % near.len()].clone());
         edit.power(&name, power);
         fed.push(name);
@@ -98,10 +83,7 @@ pub(super) fn own_supplies(lab: &Resolved, edit: &mut Edit) -> Option<Made> {
     if fed.is_empty() {
         return None;
     }
-    let title = format!(
-        "Give {} a separate power supply in addition to PoE.",
-        fed.join(", ")
-    );
+    let title = format!("Give {} a separate power supply in addition to PoE.", fed.join(", "));
     let price = prices::SUPPLY * fed.len() as f64;
     Some(
         Made::assumed(title, price)
@@ -117,14 +99,8 @@ pub(super) fn witness(lab: &Resolved, edit: &mut Edit) -> Option<Made> {
     }
     let outlets = one_outlet_each(lab);
     let used = |outlet: &&String| {
-        let circuits = lab
-            .by_name(outlet)
-            .map(|id| lab.circuits_of(id))
-            .unwrap_or_default();
-        members(lab)
-            .iter()
-            .filter(|(id, _)| lab.circuits_of(*id) == circuits)
-            .count()
+        let circuits = lab.by_name(outlet).map(|id| lab.circuits_of(id)).unwrap_or_default();
+        members(lab).iter().filter(|(id, _)| lab.circuits_of(*id) == circuits).count()
     };
     // Its cable goes to a switch of the same building.
     let switch = |outlet: &String| {
@@ -151,10 +127,7 @@ pub(super) fn witness(lab: &Resolved, edit: &mut Edit) -> Option<Made> {
         ..Node::default()
     });
     let title = format!("Add {name}, a witness on a {}.", part.name);
-    Some(Made {
-        price: Some(Interval::exactly(price)),
-        ..Made::free(title)
-    })
+    Some(Made { price: Some(Interval::exactly(price)), ..Made::free(title) })
 }
 
 /// A UPS between an outlet and all that is plugged into it.
@@ -170,31 +143,21 @@ pub(super) fn ups(lab: &Resolved, edit: &mut Edit, outlet: &str) -> Option<Made>
     }
     let name = edit.fresh("ups");
     edit.lab.upses.push(Ups {
-        common: Common {
-            name: name.clone(),
-            power: vec![outlet.to_owned()],
-            ..Common::default()
-        },
+        common: Common { name: name.clone(), power: vec![outlet.to_owned()], ..Common::default() },
         ..Ups::default()
     });
     for device in &fed {
         let common = lab.by_name(device).and_then(|id| lab.common(id))?;
         let plug = |plug: &String| {
-            if plug == outlet {
-                name.clone()
-            } else {
-                plug.clone()
-            }
+            if plug == outlet { name.clone() } else { plug.clone() }
         };
         edit.power(device, common.power.iter().map(plug).collect());
     }
     let title = format!("Add {name}, a UPS, between {outlet} and its devices.");
     let with = edit.lab.resolve().ok()?;
     let load = load_of(&with, with.by_name(&name)?).high;
-    let made = Made {
-        price: (load <= prices::UPS_W).then_some(prices::UPS),
-        ..Made::assumed(title, prices::UPS)
-    };
+    let made =
+        Made { price: (load <= prices::UPS_W).then_some(prices::UPS), ..Made::assumed(title, prices::UPS) };
     Some(made.note(format!(
         "Its devices run on battery during a power cut. It must supply up to {load:.0} W. Set `battery_wh` \
          to calculate the runtime."

@@ -48,20 +48,11 @@ pub(super) struct Made {
 
 impl Made {
     pub(super) fn free(title: impl Into<String>) -> Self {
-        Self {
-            title: title.into(),
-            price: Some(Interval::ZERO),
-            assumed: false,
-            note: None,
-        }
+        Self { title: title.into(), price: Some(Interval::ZERO), assumed: false, note: None }
     }
 
     pub(super) fn assumed(title: impl Into<String>, price: Interval) -> Self {
-        Self {
-            price: Some(price),
-            assumed: true,
-            ..Self::free(title)
-        }
+        Self { price: Some(price), assumed: true, ..Self::free(title) }
     }
 
     pub(super) fn note(mut self, note: impl Into<String>) -> Self {
@@ -87,22 +78,15 @@ pub(super) fn all(lab: &Resolved) -> Vec<Candidate> {
         Make::Elsewhere,
     ]);
     makes.extend(additions::switch_plugs(lab).into_iter().map(Make::SecondSwitch));
-    let outlets = lab
-        .of_kind(ThingKind::Outlet)
-        .filter(|(id, _)| lab.fed_by(*id).next().is_some());
+    let outlets = lab.of_kind(ThingKind::Outlet).filter(|(id, _)| lab.fed_by(*id).next().is_some());
     makes.extend(outlets.map(|(_, outlet)| Make::Ups(outlet.name.clone())));
-    makes
-        .into_iter()
-        .filter_map(|make| Candidate::of(lab, Edit::of(&lab.lab), make))
-        .collect()
+    makes.into_iter().filter_map(|make| Candidate::of(lab, Edit::of(&lab.lab), make)).collect()
 }
 
 fn other_policies(policy: Policy) -> Vec<Policy> {
     let other = |redundancy, writes| Policy::new(redundancy, writes).ok();
     let (redundancy, writes) = (policy.redundancy(), policy.writes());
-    let looser = (writes == Writes::Strict)
-        .then(|| other(redundancy, Writes::Majority))
-        .flatten();
+    let looser = (writes == Writes::Strict).then(|| other(redundancy, Writes::Majority)).flatten();
     let more = match redundancy {
         Redundancy::Replicas(count) if count < MAX_REPLICAS.min(3) => {
             other(Redundancy::Replicas(count + 1), Writes::Majority)
@@ -146,9 +130,7 @@ fn moves(lab: &Resolved) -> Vec<Make> {
         }
         if others.len() > each {
             // Those that come next in the file are most likely near.
-            let next = others
-                .iter()
-                .position(|to| thing.feeds.iter().all(|feed| to > feed));
+            let next = others.iter().position(|to| thing.feeds.iter().all(|feed| to > feed));
             others.rotate_left(next.unwrap_or(0));
             others.truncate(each);
         }
@@ -192,11 +174,7 @@ impl Candidate {
         }
         let between = self.edit.lab.resolve().ok()?;
         let both = Self::of(&between, self.edit.clone(), other.make.clone())?;
-        let note = [&self.note, &both.note]
-            .into_iter()
-            .flatten()
-            .cloned()
-            .collect::<Vec<_>>();
+        let note = [&self.note, &both.note].into_iter().flatten().cloned().collect::<Vec<_>>();
         Some(Self {
             title: format!("{} {}", self.title, both.title),
             price: self.price.zip(both.price).map(|(one, other)| one + other),
@@ -224,9 +202,7 @@ fn keep_as(lab: &Resolved, edit: &mut Edit, data: &str, policy: Policy) -> Optio
 
 /// Machines that count, each with its name.
 pub(super) fn members(lab: &Resolved) -> Vec<(ThingId, String)> {
-    lab.members()
-        .map(|(id, _)| (id, lab.thing(id).name.clone()))
-        .collect()
+    lab.members().map(|(id, _)| (id, lab.thing(id).name.clone())).collect()
 }
 
 /// Whether a cable reaches from one to the other: not where they are known to be in different buildings.
@@ -237,10 +213,7 @@ pub(super) fn same_site(lab: &Resolved, one: ThingId, other: ThingId) -> bool {
 
 /// Those of these outlets that a cable of a thing reaches.
 pub(super) fn in_reach(lab: &Resolved, id: ThingId, outlets: &[String]) -> Vec<String> {
-    let reaches = |outlet: &&String| {
-        lab.by_name(outlet)
-            .is_some_and(|outlet| same_site(lab, id, outlet))
-    };
+    let reaches = |outlet: &&String| lab.by_name(outlet).is_some_and(|outlet| same_site(lab, id, outlet));
     outlets.iter().filter(reaches).cloned().collect()
 }
 
@@ -266,9 +239,7 @@ fn spread(lab: &Resolved, edit: &mut Edit) -> Option<Made> {
     let circuits = |outlet: &String| lab.by_name(outlet).map(|id| lab.circuits_of(id));
     let behind: Vec<BTreeSet<ThingId>> = outlets.iter().filter_map(circuits).collect();
     let machines = members(lab).into_iter();
-    let machines: Vec<_> = machines
-        .map(|(id, name)| (id, name, lab.circuits_of(id)))
-        .collect();
+    let machines: Vec<_> = machines.map(|(id, name)| (id, name, lab.circuits_of(id))).collect();
     let on = |behind: &BTreeSet<ThingId>| {
         let on = machines.iter().filter(|(_, _, own)| !own.is_disjoint(behind));
         on.count()
@@ -299,15 +270,8 @@ fn second_circuit(lab: &Resolved, edit: &mut Edit) -> Option<Made> {
         return None;
     };
     let (name, outlet) = (edit.fresh("circuit"), edit.fresh("outlet"));
-    let added = Circuit {
-        name: name.clone(),
-        other_load_w: Interval::ZERO,
-        ..circuit.clone()
-    };
-    let plug = Outlet {
-        name: outlet.clone(),
-        circuit: name.clone(),
-    };
+    let added = Circuit { name: name.clone(), other_load_w: Interval::ZERO, ..circuit.clone() };
+    let plug = Outlet { name: outlet.clone(), circuit: name.clone() };
     edit.lab.circuits.push(added);
     edit.lab.outlets.push(plug);
     let wired = members(lab).into_iter().filter(|(id, _)| has_one_plug(lab, *id));
@@ -360,9 +324,7 @@ mod tests {
         ] {
             let mut text = String::new();
             for at in 1..=2 {
-                text.push_str(&format!(
-                    "[[circuit]]\nname = \"c{at}\"\nvolts = 230\namps = 16\n"
-                ));
+                text.push_str(&format!("[[circuit]]\nname = \"c{at}\"\nvolts = 230\namps = 16\n"));
                 text.push_str(&format!("[[outlet]]\nname = \"o{at}\"\ncircuit = \"c{at}\"\n"));
             }
             for (at, plugs) in plugs.iter().enumerate() {

@@ -88,9 +88,7 @@ impl Edit {
                 let same = |old: &&Table| old.get("name").and_then(Value::as_str) == Some(name);
                 let line = |(field, value): (&String, &Value)| format!("{field} = {value}");
                 if let Some(old) = tables(old.get(kind)).find(same) {
-                    let other = table
-                        .iter()
-                        .filter(|(field, value)| old.get(*field) != Some(*value));
+                    let other = table.iter().filter(|(field, value)| old.get(*field) != Some(*value));
                     let lines: Vec<String> = other.map(line).collect();
                     if !lines.is_empty() {
                         changed.push(format!("# [[{kind}]] {name}:"));

@@ -18,10 +18,7 @@ fn last(lab: &Resolved) -> Option<(ThingId, &Node)> {
 fn priced(lab: &Resolved, id: ThingId, title: String) -> Made {
     let thing = lab.thing(id);
     let dollars = |price: &Figure<f64>| Some(Interval::exactly(price.value / super::rate(lab)?));
-    let board = thing
-        .figures
-        .as_ref()
-        .and_then(|figures| dollars(figures.price.as_ref()?));
+    let board = thing.figures.as_ref().and_then(|figures| dollars(figures.price.as_ref()?));
     let disks = thing.disks.iter().map(|disk| match &disk.price {
         Some(price) => dollars(price),
         None => Some(prices::disk_per_tb(disk.kind) * (disk.size_gb / 1e3)),
@@ -55,15 +52,10 @@ pub(super) fn elsewhere(lab: &Resolved, edit: &mut Edit) -> Option<Made> {
         return None;
     }
     let [name, site, rack, switch] = ["node", "site", "rack", "switch"].map(|word| edit.fresh(word));
-    let title = format!(
-        "Add {name}, a machine like {}, in another building.",
-        like.common.name
-    );
+    let title = format!("Add {name}, a machine like {}, in another building.", like.common.name);
     let circuits = edit.lab.circuits.iter_mut().map(|it| &mut it.site);
     let racks = edit.lab.racks.iter_mut().map(|it| &mut it.site);
-    circuits
-        .chain(racks)
-        .for_each(|site| *site = Some(home.name.clone()));
+    circuits.chain(racks).for_each(|site| *site = Some(home.name.clone()));
     edit.lab.sites.push(Site { name: site.clone() });
     edit.lab.racks.push(Rack {
         name: rack.clone(),
@@ -73,11 +65,7 @@ pub(super) fn elsewhere(lab: &Resolved, edit: &mut Edit) -> Option<Made> {
         price: None,
     });
     edit.lab.switches.push(Switch {
-        common: Common {
-            name: switch.clone(),
-            rack: Some(rack.clone()),
-            ..Common::default()
-        },
+        common: Common { name: switch.clone(), rack: Some(rack.clone()), ..Common::default() },
         uplink: true,
         ..Switch::default()
     });
@@ -87,10 +75,7 @@ pub(super) fn elsewhere(lab: &Resolved, edit: &mut Edit) -> Option<Made> {
     edit.lab.nodes.push(node);
     let both = edit.lab.resolve().ok()?;
     let stays = |name: &str| both.by_name(name).map(|id| both.thing(id).site);
-    let all_stay = lab
-        .things
-        .iter()
-        .all(|thing| stays(&thing.name) == Some(thing.site));
+    let all_stay = lab.things.iter().all(|thing| stays(&thing.name) == Some(thing.site));
     let note = "It needs capacity for a full replica. An off-site backup also helps: `stead guide restoring-everything`.";
     all_stay.then(|| priced(lab, id, title).note(note))
 }

@@ -101,9 +101,8 @@ pub fn fixes(at: &Forecaster<'_>, singles: &[Single]) -> Vec<Fix> {
     let (lab, before, mut seen) = (at.lab(), risk(singles), Seen::default());
     seen.keep(at);
     let tried = candidates::all(lab).into_iter();
-    let mut tried: Vec<(Candidate, Fix)> = tried
-        .filter_map(|one| attempt(at, (singles, before), one, &mut seen))
-        .collect();
+    let mut tried: Vec<(Candidate, Fix)> =
+        tried.filter_map(|one| attempt(at, (singles, before), one, &mut seen)).collect();
     tried.sort_by(|(_, one), (_, other)| other.removed.total_cmp(&one.removed));
     // Of several ways to do one thing, the best.
     let mut titles = BTreeSet::new();
@@ -119,9 +118,7 @@ pub fn fixes(at: &Forecaster<'_>, singles: &[Single]) -> Vec<Fix> {
     }
     found.extend(tried.into_iter().filter(|(_, fix)| fix.removed > LEAST));
     found.sort_by(|(_, one), (_, other)| {
-        worth(other)
-            .total_cmp(&worth(one))
-            .then_with(|| one.title.cmp(&other.title))
+        worth(other).total_cmp(&worth(one)).then_with(|| one.title.cmp(&other.title))
     });
     told(found, &lab.lab)
 }

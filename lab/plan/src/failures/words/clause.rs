@@ -23,12 +23,7 @@ pub(super) struct Clause {
 impl Clause {
     pub(super) fn read(names: &Names<'_>, tokens: Vec<Token>) -> Result<Self, Refusal> {
         let said: Vec<&str> = tokens.iter().map(|token| token.text.as_str()).collect();
-        let mut clause = Self {
-            verb: None,
-            parts: Vec::new(),
-            targets: Vec::new(),
-            said: said.join(" "),
-        };
+        let mut clause = Self { verb: None, parts: Vec::new(), targets: Vec::new(), said: said.join(" ") };
         let mut at = 0;
         while at < tokens.len() {
             at += clause.take(names, &tokens[at..])?;
@@ -182,12 +177,8 @@ impl Clause {
         if let [link] = links[..] {
             let ends = [lab.links[link].from, lab.links[link].to].into_iter();
             let mut nodes = ends.filter(|end| lab.thing(*end).kind == ThingKind::Node);
-            let node = nodes
-                .next()
-                .filter(|_| self.has(Part::Card) && !self.has(Part::Cable));
-            return Ok(vec![
-                node.map_or(Failure::Cable(link), |node| Failure::Card { node, link }),
-            ]);
+            let node = nodes.next().filter(|_| self.has(Part::Card) && !self.has(Part::Cable));
+            return Ok(vec![node.map_or(Failure::Cable(link), |node| Failure::Card { node, link })]);
         }
         if !disks.is_empty() {
             return self.disks(lab, &things, &disks);
@@ -249,14 +240,9 @@ impl Clause {
     ) -> Result<Vec<Failure>, Refusal> {
         let mut failures = Vec::new();
         for named in disks {
-            let fits = named
-                .iter()
-                .filter(|(node, _)| things.is_empty() || things.contains(node));
+            let fits = named.iter().filter(|(node, _)| things.is_empty() || things.contains(node));
             match fits.collect::<Vec<_>>()[..] {
-                [(node, disk)] => failures.push(Failure::Disk {
-                    node: *node,
-                    disk: *disk,
-                }),
+                [(node, disk)] => failures.push(Failure::Disk { node: *node, disk: *disk }),
                 [] => {
                     let of = things.first().map_or("it", |id| &lab.thing(*id).name);
                     return self.refuse(format!("{of} has no such disk"), had_disks(lab, things));
@@ -277,8 +263,7 @@ impl Clause {
         let (name, verb) = (&thing.name, self.verb());
         let links = || {
             let all = lab.links.iter().enumerate();
-            all.filter(|(_, link)| link.from == id || link.to == id)
-                .map(|(at, _)| at)
+            all.filter(|(_, link)| link.from == id || link.to == id).map(|(at, _)| at)
         };
         if self.has(Part::Battery) {
             return match thing.kind {
@@ -287,9 +272,8 @@ impl Clause {
             };
         }
         if self.has(Part::Disk) {
-            let all: Vec<Failure> = (0..thing.disks.len())
-                .map(|disk| Failure::Disk { node: id, disk })
-                .collect();
+            let all: Vec<Failure> =
+                (0..thing.disks.len()).map(|disk| Failure::Disk { node: id, disk }).collect();
             return match all.len() {
                 1.. if all.len() == 1 || self.has(Part::Every) => Ok(all),
                 _ => self.refuse(format!("{name} has {} disks", all.len()), had_disks(lab, &[id])),
@@ -297,9 +281,8 @@ impl Clause {
         }
         let power = self.has(Part::Supply) || self.has(Part::Power);
         if self.has(Part::Supply) || (self.has(Part::Power) && self.has(Part::Cable)) {
-            let all: Vec<Failure> = (0..thing.feeds.len())
-                .map(|plug| Failure::Supply { device: id, plug })
-                .collect();
+            let all: Vec<Failure> =
+                (0..thing.feeds.len()).map(|plug| Failure::Supply { device: id, plug }).collect();
             return self.only(all, "power supplies", lab);
         }
         if self.has(Part::Card) && !self.has(Part::Cable) && thing.kind == ThingKind::Node {
@@ -360,9 +343,7 @@ impl Clause {
                 if inside.is_empty() {
                     return self.refuse(format!("{name} is empty"), "Name the item that fails.");
                 }
-                let each = inside
-                    .into_iter()
-                    .map(|device| self.whole(lab, device, power, verb));
+                let each = inside.into_iter().map(|device| self.whole(lab, device, power, verb));
                 each.collect::<Result<Vec<_>, _>>()?.concat()
             }
         })
@@ -384,11 +365,7 @@ impl Clause {
     /// What is between two things: a network cable, else a plug.
     fn between(&self, lab: &Resolved, one: ThingId, other: ThingId) -> Result<Vec<Failure>, Refusal> {
         let joins = |from: ThingId, to: ThingId| (from == one && to == other) || (from == other && to == one);
-        let links = lab
-            .links
-            .iter()
-            .enumerate()
-            .filter(|(_, link)| joins(link.from, link.to));
+        let links = lab.links.iter().enumerate().filter(|(_, link)| joins(link.from, link.to));
         let links: Vec<usize> = links.map(|(at, _)| at).collect();
         let plug = |device: ThingId, feed: ThingId| {
             let feeds = lab.thing(device).feeds.iter().enumerate();
@@ -398,20 +375,14 @@ impl Clause {
         let plugs: Vec<Failure> = plug(one, other).chain(plug(other, one)).collect();
         let wants_plug = self.has(Part::Supply) || self.has(Part::Power);
         if self.has(Part::Card) && !self.has(Part::Cable) {
-            let node = [one, other]
-                .into_iter()
-                .find(|id| lab.thing(*id).kind == ThingKind::Node);
+            let node = [one, other].into_iter().find(|id| lab.thing(*id).kind == ThingKind::Node);
             let cards = node
                 .into_iter()
                 .flat_map(|node| links.iter().map(move |link| Failure::Card { node, link: *link }));
             return self.only(cards.collect(), "network cards between them", lab);
         }
         if !links.is_empty() && !wants_plug {
-            return self.only(
-                links.into_iter().map(Failure::Cable).collect(),
-                "cables between them",
-                lab,
-            );
+            return self.only(links.into_iter().map(Failure::Cable).collect(), "cables between them", lab);
         }
         self.only(plugs, "cables or plugs between them", lab)
     }

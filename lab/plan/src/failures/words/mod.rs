@@ -45,22 +45,14 @@ pub struct NotUnderstood {
 ///
 /// With what is not understood, the nearest name, and examples that are.
 pub fn understand(lab: &Resolved, text: &str) -> Result<Understood, NotUnderstood> {
-    let refuse = |(message, next): (String, String)| NotUnderstood {
-        message,
-        next,
-        understood: examples(lab),
-    };
+    let refuse =
+        |(message, next): (String, String)| NotUnderstood { message, next, understood: examples(lab) };
     if text.len() > MAX_WORDS {
-        let message = format!(
-            "the scenario is {} bytes long; the limit is {MAX_WORDS}",
-            text.len()
-        );
+        let message = format!("the scenario is {} bytes long; the limit is {MAX_WORDS}", text.len());
         return Err(refuse((message, "Use a shorter description.".to_owned())));
     }
     let names = Names::of(lab);
-    let clauses = tokens::clauses(text)
-        .into_iter()
-        .map(|clause| Clause::read(&names, clause));
+    let clauses = tokens::clauses(text).into_iter().map(|clause| Clause::read(&names, clause));
     let mut clauses: Vec<Clause> = clauses.collect::<Result<_, _>>().map_err(refuse)?;
     if clauses.is_empty() {
         let next = "Name the item that fails.".to_owned();
@@ -77,10 +69,7 @@ pub fn understand(lab: &Resolved, text: &str) -> Result<Understood, NotUnderstoo
     }
     let all: Vec<String> = failures.iter().map(|failure| failure.happens(lab)).collect();
     let all: Vec<&str> = all.iter().map(String::as_str).collect();
-    Ok(Understood {
-        text: super::reasons::listed(&all),
-        failures,
-    })
+    Ok(Understood { text: super::reasons::listed(&all), failures })
 }
 
 /// A clause without a verb takes that of what follows, if it stands behind its thing there (`a and b die`), else that
@@ -97,9 +86,7 @@ fn share(lab: &Resolved, clauses: &mut [Clause]) {
         let before = (0..at).rev().find(|other| own[*other].is_some());
         match own[at] {
             Some(_) => Some(at),
-            None => after
-                .filter(is_behind)
-                .or(before.filter(|other| !is_behind(other))),
+            None => after.filter(is_behind).or(before.filter(|other| !is_behind(other))),
         }
     };
     let whose: Vec<Option<usize>> = (0..own.len()).map(whose).collect();
@@ -135,10 +122,7 @@ fn examples(lab: &Resolved) -> Vec<String> {
     if let Some(switch) = lab.lab.switches.first() {
         examples.push(format!("unplug {}", quoted(&switch.common.name)));
     }
-    let node = lab
-        .members()
-        .map(|(id, _)| lab.thing(id))
-        .find(|node| !node.disks.is_empty());
+    let node = lab.members().map(|(id, _)| lab.thing(id)).find(|node| !node.disks.is_empty());
     if let Some(node) = node {
         let name = quoted(&node.name);
         examples.push(format!("{name} dies"));
@@ -147,11 +131,7 @@ fn examples(lab: &Resolved) -> Vec<String> {
     }
     if let Some(link) = lab.links.first() {
         let end = |id| quoted(&lab.thing(id).name);
-        examples.push(format!(
-            "pull the cable between {} and {}",
-            end(link.from),
-            end(link.to)
-        ));
+        examples.push(format!("pull the cable between {} and {}", end(link.from), end(link.to)));
     }
     if let Some(circuit) = lab.lab.circuits.first() {
         examples.push(format!("circuit {} trips", quoted(&circuit.name)));

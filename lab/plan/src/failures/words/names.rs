@@ -34,11 +34,7 @@ impl<'l> Names<'l> {
             add(&link.name, Target::Link(at));
         }
         let longest = named.keys().map(|name| name.split_whitespace().count()).max();
-        Self {
-            lab,
-            longest: longest.unwrap_or(1),
-            named,
-        }
+        Self { lab, longest: longest.unwrap_or(1), named }
     }
 
     /// What a name means: as typed, else whatever the size of its letters.
@@ -63,8 +59,5 @@ pub(super) fn unknown(names: &Names<'_>, word: &str) -> Refusal {
         Some(name) => format!("Did you mean `{name}`?"),
         None => "Use names from the inventory and keywords from the examples.".to_owned(),
     };
-    (
-        format!("\"{word}\" is neither an inventory name nor a known keyword"),
-        next,
-    )
+    (format!("\"{word}\" is neither an inventory name nor a known keyword"), next)
 }

@@ -43,10 +43,7 @@ fn tokens(text: &str) -> Vec<Token> {
             push(&mut word, &mut tokens);
         } else if matches!(letter, ',' | ';' | '&') {
             push(&mut word, &mut tokens);
-            tokens.push(Token {
-                text: letter.to_string(),
-                quoted: false,
-            });
+            tokens.push(Token { text: letter.to_string(), quoted: false });
         } else {
             word.push(letter);
         }

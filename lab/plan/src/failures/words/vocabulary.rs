@@ -100,21 +100,12 @@ pub(super) const VERBS: &[(Verb, &[&str])] = &[
 ];
 
 pub(super) const PARTS: &[(Part, &[&str])] = &[
-    (
-        Part::Cable,
-        &["cable", "cables", "wire", "link", "ethernet", "patch"],
-    ),
+    (Part::Cable, &["cable", "cables", "wire", "link", "ethernet", "patch"]),
     (Part::Card, &["nic", "nics", "card", "adapter", "network"]),
-    (
-        Part::Supply,
-        &["psu", "psus", "supply", "supplies", "cord", "plug", "plugs"],
-    ),
+    (Part::Supply, &["psu", "psus", "supply", "supplies", "cord", "plug", "plugs"]),
     (Part::Battery, &["battery", "batteries"]),
     (Part::Power, &["power", "blackout", "outage", "electricity"]),
-    (
-        Part::Disk,
-        &["disk", "disks", "drive", "drives", "ssd", "hdd", "nvme"],
-    ),
+    (Part::Disk, &["disk", "disks", "drive", "drives", "ssd", "hdd", "nvme"]),
     (Part::Every, &["all", "every", "both", "everything"]),
     (Part::From, &["from"]),
 ];

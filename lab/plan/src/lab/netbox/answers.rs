@@ -16,11 +16,7 @@ pub(super) fn id(object: &Value) -> u64 {
 }
 
 pub(super) fn text<'a>(object: &'a Value, path: &str) -> Option<&'a str> {
-    object
-        .pointer(path)?
-        .as_str()
-        .map(str::trim)
-        .filter(|text| !text.is_empty())
+    object.pointer(path)?.as_str().map(str::trim).filter(|text| !text.is_empty())
 }
 
 /// Numbers are numbers or, where NetBox keeps decimals, texts.

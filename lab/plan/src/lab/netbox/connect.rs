@@ -20,33 +20,21 @@ impl Import<'_> {
             }
         }
         self.plug_all();
-        let lost: Vec<String> = self
-            .lab
-            .outlets
-            .iter()
-            .filter(|it| it.circuit.is_empty())
-            .map(|it| it.name.clone())
-            .collect();
+        let lost: Vec<String> =
+            self.lab.outlets.iter().filter(|it| it.circuit.is_empty()).map(|it| it.name.clone()).collect();
         for name in lost {
             self.note(format!("outlet `{name}` has no power feed: set its circuit"));
         }
     }
 
     fn device(&self, end: End) -> Option<String> {
-        self.holders
-            .get(&end)
-            .and_then(|device| self.devices.get(device))
-            .cloned()
+        self.holders.get(&end).and_then(|device| self.devices.get(device)).cloned()
     }
 
     fn connect(&mut self, one: End, other: End, label: Option<&str>) {
         match (one, other) {
             (End::PowerPort(_), End::Feed(feed)) | (End::Feed(feed), End::PowerPort(_)) => {
-                let port = if matches!(one, End::PowerPort(_)) {
-                    one
-                } else {
-                    other
-                };
+                let port = if matches!(one, End::PowerPort(_)) { one } else { other };
                 let (Some(device), Some(circuit)) = (self.device(port), self.feeds.get(&feed).cloned())
                 else {
                     return;
@@ -60,11 +48,8 @@ impl Import<'_> {
                 }
             }
             (End::PowerPort(_), End::PowerOutlet(_)) | (End::PowerOutlet(_), End::PowerPort(_)) => {
-                let (port, outlet) = if matches!(one, End::PowerPort(_)) {
-                    (one, other)
-                } else {
-                    (other, one)
-                };
+                let (port, outlet) =
+                    if matches!(one, End::PowerPort(_)) { (one, other) } else { (other, one) };
                 if let (Some(device), Some(from)) = (self.device(port), self.device(outlet)) {
                     self.plug(&device, from);
                 }
@@ -81,10 +66,7 @@ impl Import<'_> {
         }
         let name = self.free(&format!("{circuit} outlet"), "wall", feed);
         self.spare_outlets.insert(feed, name.clone());
-        self.lab.outlets.push(Outlet {
-            name: name.clone(),
-            circuit,
-        });
+        self.lab.outlets.push(Outlet { name: name.clone(), circuit });
         name
     }
 

@@ -62,9 +62,7 @@ impl Import<'_> {
     }
 
     fn site_of(&self, object: &Value) -> Option<String> {
-        object
-            .get("site")
-            .and_then(|site| self.sites.get(&id(site)).cloned())
+        object.get("site").and_then(|site| self.sites.get(&id(site)).cloned())
     }
 
     /// Takes over devices.
@@ -72,26 +70,15 @@ impl Import<'_> {
         for device in list(self.answers, "devices") {
             let name = self.name(device, "device");
             self.devices.insert(id(device), name.clone());
-            let words = [
-                "/role/slug",
-                "/role/name",
-                "/device_role/slug",
-                "/device_type/model",
-            ];
-            let words: Vec<String> = words
-                .iter()
-                .filter_map(|path| text(device, path))
-                .map(str::to_lowercase)
-                .collect();
+            let words = ["/role/slug", "/role/name", "/device_role/slug", "/device_type/model"];
+            let words: Vec<String> =
+                words.iter().filter_map(|path| text(device, path)).map(str::to_lowercase).collect();
             let is = |word: &str| words.iter().take(2).any(|text| text.contains(word));
             let gives_power = self.gives_power.contains(&id(device));
             if is("wall-outlet") {
                 // The circuit is found with the cables.
                 self.outlets.insert(name.clone(), self.lab.outlets.len());
-                self.lab.outlets.push(Outlet {
-                    name,
-                    circuit: String::new(),
-                });
+                self.lab.outlets.push(Outlet { name, circuit: String::new() });
             } else if is("ups") {
                 let common = self.common(device, name, PartKind::Ups);
                 let ups: Ups = kept(device).unwrap_or_default();
@@ -100,31 +87,17 @@ impl Import<'_> {
                 let common = self.common(device, name, PartKind::Pdu);
                 let pdu: Pdu = kept(device).unwrap_or_default();
                 self.lab.pdus.push(Pdu { common, ..pdu });
-            } else if ["switch", "router", "firewall", "access-point"]
-                .iter()
-                .any(|word| is(word))
-            {
+            } else if ["switch", "router", "firewall", "access-point"].iter().any(|word| is(word)) {
                 let common = self.common(device, name, PartKind::Switch);
                 let switch: Switch = kept(device).unwrap_or_default();
-                self.lab.switches.push(Switch {
-                    common,
-                    network: Vec::new(),
-                    ..switch
-                });
+                self.lab.switches.push(Switch { common, network: Vec::new(), ..switch });
             } else {
                 let common = self.common(device, name, PartKind::Node);
-                let member = ["server", "node", "compute", "storage", "hypervisor"]
-                    .iter()
-                    .any(|word| is(word));
-                let node: Node = kept(device).unwrap_or(Node {
-                    role: (!member).then_some(Role::Other),
-                    ..Node::default()
-                });
-                self.lab.nodes.push(Node {
-                    common,
-                    network: Vec::new(),
-                    ..node
-                });
+                let member =
+                    ["server", "node", "compute", "storage", "hypervisor"].iter().any(|word| is(word));
+                let node: Node = kept(device)
+                    .unwrap_or(Node { role: (!member).then_some(Role::Other), ..Node::default() });
+                self.lab.nodes.push(Node { common, network: Vec::new(), ..node });
             }
         }
     }
@@ -135,19 +108,13 @@ impl Import<'_> {
         let own = exported.unwrap_or_default();
         let part = own.part.clone().or(by_type);
         let of_type = device.get("device_type").and_then(|it| self.types.get(&id(it)));
-        let height = of_type
-            .and_then(|it| number(it, "/u_height"))
-            .filter(|height| *height > 0.0);
+        let height = of_type.and_then(|it| number(it, "/u_height")).filter(|height| *height > 0.0);
         Common {
             name,
             part,
             power: Vec::new(),
-            rack: device
-                .get("rack")
-                .and_then(|rack| self.racks.get(&id(rack)).cloned()),
-            at_u: number(device, "/position")
-                .map(|unit| unit as u32)
-                .filter(|unit| *unit > 0),
+            rack: device.get("rack").and_then(|rack| self.racks.get(&id(rack)).cloned()),
+            at_u: number(device, "/position").map(|unit| unit as u32).filter(|unit| *unit > 0),
             height_u: own.height_u.or(height),
             ..own
         }
@@ -158,16 +125,9 @@ impl Import<'_> {
         let model = text(device, "/device_type/model")?;
         let maker = text(device, "/device_type/manufacturer/name").unwrap_or_default();
         let both = format!("{maker} {model}");
-        let both: String = both
-            .trim()
-            .chars()
-            .filter(|letter| !steers(*letter))
-            .take(80)
-            .collect();
+        let both: String = both.trim().chars().filter(|letter| !steers(*letter)).take(80).collect();
         let is = |name: &str| name.eq_ignore_ascii_case(model) || name.eq_ignore_ascii_case(&both);
-        let found = Catalogue::built_in()
-            .parts()
-            .find(|part| part.kind == kind && is(&part.name));
+        let found = Catalogue::built_in().parts().find(|part| part.kind == kind && is(&part.name));
         if let Some(part) = found {
             return Some(part.name.clone());
         }

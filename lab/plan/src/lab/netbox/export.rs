@@ -8,20 +8,14 @@ use std::collections::BTreeMap;
 /// A lab as NetBox's lists, by kind. What NetBox has no field for is in the JSON custom field `stead` of each object,
 /// and what is of no object (data, tariff, parts) in `stead` beside the lists, which NetBox does not take.
 pub fn export(lab: &Resolved) -> Value {
-    let mut export = Export {
-        lab,
-        lists: BTreeMap::new(),
-    };
+    let mut export = Export { lab, lists: BTreeMap::new() };
     export.places();
     for (id, thing) in lab.ids() {
         export.device(id, thing);
     }
     export.plugs();
     export.cables();
-    let lists = export
-        .lists
-        .into_iter()
-        .map(|(kind, list)| (kind.to_owned(), Value::Array(list)));
+    let lists = export.lists.into_iter().map(|(kind, list)| (kind.to_owned(), Value::Array(list)));
     let mut all: Map<String, Value> = lists.collect();
     all.insert("stead".to_owned(), rest(&lab.lab));
     Value::Object(all)
@@ -52,9 +46,7 @@ fn number(id: ThingId) -> usize {
 
 fn slug(name: &str) -> String {
     let letters = name.to_lowercase();
-    let letters = letters
-        .chars()
-        .map(|it| if it.is_ascii_alphanumeric() { it } else { '-' });
+    let letters = letters.chars().map(|it| if it.is_ascii_alphanumeric() { it } else { '-' });
     letters.collect::<String>().trim_matches('-').to_owned()
 }
 
@@ -71,19 +63,13 @@ impl Export<'_> {
     }
 
     fn brief(&self, id: Option<ThingId>) -> Value {
-        id.map_or(
-            Value::Null,
-            |id| json!({ "id": number(id), "name": self.lab.thing(id).name }),
-        )
+        id.map_or(Value::Null, |id| json!({ "id": number(id), "name": self.lab.thing(id).name }))
     }
 
     fn places(&mut self) {
         let lab = self.lab;
         for (id, site) in lab.of_kind(ThingKind::Site) {
-            self.add(
-                "sites",
-                json!({ "id": number(id), "name": site.name, "slug": slug(&site.name) }),
-            );
+            self.add("sites", json!({ "id": number(id), "name": site.name, "slug": slug(&site.name) }));
         }
         for (id, thing) in lab.of_kind(ThingKind::Rack) {
             let Some(rack) = lab.rack(id) else { continue };
@@ -134,14 +120,8 @@ impl Export<'_> {
             ThingKind::Site | ThingKind::Circuit | ThingKind::Rack => return,
         };
         let common = self.lab.common(id);
-        let model = common
-            .and_then(|common| common.part.clone())
-            .unwrap_or_else(|| role.to_owned());
-        let height = thing
-            .figures
-            .as_ref()
-            .filter(|it| it.height_u.known)
-            .map(|it| it.height_u.value);
+        let model = common.and_then(|common| common.part.clone()).unwrap_or_else(|| role.to_owned());
+        let height = thing.figures.as_ref().filter(|it| it.height_u.known).map(|it| it.height_u.value);
         let kind = self.device_type(&model, height);
         let device = json!({
             "id": number(id),
@@ -210,12 +190,8 @@ impl Export<'_> {
                 if from == ThingKind::Switch {
                     continue;
                 }
-                let port = self.port(
-                    "power_ports",
-                    id,
-                    format!("power {}", at + 1),
-                    Value::Object(Map::new()),
-                );
+                let port =
+                    self.port("power_ports", id, format!("power {}", at + 1), Value::Object(Map::new()));
                 match from {
                     ThingKind::Circuit => self.cable(("powerport", port), ("powerfeed", number(*feed)), ""),
                     _ => {
@@ -232,11 +208,7 @@ impl Export<'_> {
         let lab = self.lab;
         let mut fed: BTreeMap<(ThingId, ThingId), usize> = BTreeMap::new();
         for (id, thing) in lab.ids() {
-            for feed in thing
-                .feeds
-                .iter()
-                .filter(|feed| lab.thing(**feed).kind == ThingKind::Switch)
-            {
+            for feed in thing.feeds.iter().filter(|feed| lab.thing(**feed).kind == ThingKind::Switch) {
                 *fed.entry((id, *feed)).or_default() += 1;
             }
         }
@@ -249,13 +221,7 @@ impl Export<'_> {
                 _ => false,
             };
             let (from_fed, to_fed) = (take(link.from, link.to), take(link.to, link.from));
-            self.network(
-                link.from,
-                link.to,
-                (from_fed, to_fed),
-                link.mbit_per_second,
-                &link.name,
-            );
+            self.network(link.from, link.to, (from_fed, to_fed), link.mbit_per_second, &link.name);
         }
         // Power over Ethernet without a cable that is listed: the cable is there all the same.
         for ((device, from), left) in fed {

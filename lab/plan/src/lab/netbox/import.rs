@@ -33,11 +33,7 @@ pub fn import(text: &str) -> Result<Imported, LabError> {
     };
     if text.len() > super::MAX_BYTES {
         let message = format!("the file has more than {} bytes", super::MAX_BYTES);
-        return Err(LabError::new(
-            Kind::TooLarge,
-            message,
-            "Export one site at a time.",
-        ));
+        return Err(LabError::new(Kind::TooLarge, message, "Export one site at a time."));
     }
     let answers: Value = serde_json::from_str(text).map_err(|error| wrong(error.to_string()))?;
     if list(&answers, "devices").is_empty() {
@@ -52,15 +48,11 @@ pub fn import(text: &str) -> Result<Imported, LabError> {
     let unknown = std::mem::take(&mut import.unknown_parts);
     if !unknown.is_empty() {
         let names: Vec<_> = unknown.into_iter().take(20).collect();
-        import.notes.push(format!(
-            "not in the catalogue, so no specifications are available: {}",
-            names.join(", ")
-        ));
+        import
+            .notes
+            .push(format!("not in the catalogue, so no specifications are available: {}", names.join(", ")));
     }
-    Ok(Imported {
-        lab: import.lab,
-        notes: import.notes,
-    })
+    Ok(Imported { lab: import.lab, notes: import.notes })
 }
 
 /// An import under way.
@@ -115,9 +107,7 @@ impl<'a> Import<'a> {
         hold("power_outlets", End::PowerOutlet);
         hold("interfaces", End::Interface);
         let by_id = |kind| list(answers, kind).iter().map(|it| (id(it), it)).collect();
-        let gives_power = holders
-            .iter()
-            .filter(|(end, _)| matches!(end, End::PowerOutlet(_)));
+        let gives_power = holders.iter().filter(|(end, _)| matches!(end, End::PowerOutlet(_)));
         Self {
             answers,
             gives_power: gives_power.map(|(_, device)| *device).collect(),
@@ -126,10 +116,7 @@ impl<'a> Import<'a> {
             draws: draws(answers, &holders),
             outlets: BTreeMap::new(),
             power: BTreeMap::new(),
-            lab: answers
-                .get("stead")
-                .and_then(|kept| Lab::deserialize(kept).ok())
-                .unwrap_or_default(),
+            lab: answers.get("stead").and_then(|kept| Lab::deserialize(kept).ok()).unwrap_or_default(),
             notes,
             names: BTreeSet::new(),
             sites: BTreeMap::new(),
@@ -170,16 +157,8 @@ impl<'a> Import<'a> {
         let cut = |letters| name.chars().take(letters).collect::<String>().trim().to_owned();
         // Room for what is written behind it.
         let begin = cut(MAX_NAME - 32);
-        let tries = [
-            cut(MAX_NAME),
-            format!("{begin} ({kind})"),
-            format!("{begin} ({kind} {id})"),
-        ];
-        let free = tries
-            .iter()
-            .find(|name| !self.names.contains(*name))
-            .unwrap_or(&tries[2])
-            .clone();
+        let tries = [cut(MAX_NAME), format!("{begin} ({kind})"), format!("{begin} ({kind} {id})")];
+        let free = tries.iter().find(|name| !self.names.contains(*name)).unwrap_or(&tries[2]).clone();
         self.names.insert(free.clone());
         free
     }

@@ -143,10 +143,8 @@ impl<'a> Asker<'a> {
         let at_ms = self.field.clock.now_ns() / 1_000_000;
         let text: String = String::from_utf8_lossy(&answer.body).chars().take(400).collect();
         let status = answer.head.status;
-        self.field.finding(format!(
-            "at {at_ms} ms {}: {kind:?} was answered with {status}: {text}",
-            name(lock)
-        ));
+        self.field
+            .finding(format!("at {at_ms} ms {}: {kind:?} was answered with {status}: {text}", name(lock)));
         came
     }
 }
@@ -159,10 +157,7 @@ fn send(
     token: u64,
     wait_s: u64,
 ) -> Result<Answer, CallError> {
-    let (at_lock, at_object) = (
-        format!("/api/v1/locks/{}", name(lock)),
-        format!("/{BUCKET}/{}", name(lock)),
-    );
+    let (at_lock, at_object) = (format!("/api/v1/locks/{}", name(lock)), format!("/{BUCKET}/{}", name(lock)));
     let json = [("content-type", "application/json")];
     match kind {
         Kind::Acquire(request) => {

@@ -59,11 +59,7 @@ pub fn parse(program: &'static str, text: &str) -> Vec<Table> {
     let mut tables = Vec::<Table>::new();
     for line in text.lines() {
         if let Some(name) = line.strip_prefix('*') {
-            tables.push(Table {
-                program,
-                name: name.to_owned(),
-                ..Table::default()
-            });
+            tables.push(Table { program, name: name.to_owned(), ..Table::default() });
         }
         let (Some(table), Some((first, rest))) = (tables.last_mut(), line.split_once(' ')) else {
             continue;
@@ -76,12 +72,7 @@ pub fn parse(program: &'static str, text: &str) -> Vec<Table> {
             };
             table.chains.insert(name.to_owned(), chain);
         } else if let Some((name, rest)) = rest.split_once(' ').filter(|_| first == "-A") {
-            table
-                .chains
-                .entry(name.to_owned())
-                .or_default()
-                .rules
-                .extend(rule(rest));
+            table.chains.entry(name.to_owned()).or_default().rules.extend(rule(rest));
         }
     }
     tables

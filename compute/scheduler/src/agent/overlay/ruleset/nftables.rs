@@ -5,9 +5,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 
 fn list(value: &Value) -> &[Value] {
-    value
-        .as_array()
-        .map_or(std::slice::from_ref(value), Vec::as_slice)
+    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
 fn scalar(value: &Value) -> Option<String> {
@@ -29,12 +27,7 @@ fn pattern(value: &Value) -> Option<String> {
 /// The comparison, and the protocol that its field implies.
 fn comparison(left: &Value, operator: &str, right: &Value) -> Vec<Condition> {
     let payload = &left["payload"];
-    let names = [
-        &left["meta"]["key"],
-        &left["ct"]["key"],
-        &left["fib"]["result"],
-        &payload["field"],
-    ];
+    let names = [&left["meta"]["key"], &left["ct"]["key"], &left["fib"]["result"], &payload["field"]];
     let field = match names.into_iter().find_map(Value::as_str).unwrap_or_default() {
         "iif" => "iifname",
         "oif" if left["meta"].is_object() => "oifname",
@@ -42,17 +35,12 @@ fn comparison(left: &Value, operator: &str, right: &Value) -> Vec<Condition> {
         "type" if left["fib"]["flags"][0] != "daddr" => "",
         field => field,
     };
-    let patterns = list(right.get("set").unwrap_or(right))
-        .iter()
-        .map(pattern)
-        .collect();
+    let patterns = list(right.get("set").unwrap_or(right)).iter().map(pattern).collect();
     let mut conditions = vec![match (patterns, operator) {
         (Some(patterns), "==" | "!=" | "in") => Condition::new(field, operator == "!=", patterns),
         _ => Condition::unknown(),
     }];
-    let protocol = payload["protocol"]
-        .as_str()
-        .filter(|protocol| !["ip", "th", "ether"].contains(protocol));
+    let protocol = payload["protocol"].as_str().filter(|protocol| !["ip", "th", "ether"].contains(protocol));
     conditions.extend(protocol.map(|protocol| Condition::new("l4proto", false, vec![protocol.to_owned()])));
     conditions
 }
@@ -75,11 +63,7 @@ fn rules(statements: &Value) -> Vec<Rule> {
     let (mut conditions, mut rules) = (Vec::new(), Vec::new());
     for statement in list(statements) {
         if let Some(test) = statement.get("match") {
-            conditions.extend(comparison(
-                &test["left"],
-                test["op"].as_str().unwrap_or("=="),
-                &test["right"],
-            ));
+            conditions.extend(comparison(&test["left"], test["op"].as_str().unwrap_or("=="), &test["right"]));
         } else if let Some(map) = statement.get("vmap") {
             // A named map has one unknown entry, which may accept.
             rules.extend(list(&map["data"]["set"]).iter().map(|entry| Rule {
@@ -87,10 +71,7 @@ fn rules(statements: &Value) -> Vec<Rule> {
                 verdict: verdict(&entry[1]).unwrap_or(Verdict::Accept),
             }));
         } else if let Some(verdict) = verdict(statement) {
-            rules.push(Rule {
-                conditions: conditions.clone(),
-                verdict,
-            });
+            rules.push(Rule { conditions: conditions.clone(), verdict });
         } else if statement.get("counter").or(statement.get("log")).is_none() {
             conditions.push(Condition::unknown());
         }
@@ -99,26 +80,15 @@ fn rules(statements: &Value) -> Vec<Rule> {
 }
 
 pub fn parse(text: &str) -> Vec<Table> {
-    let (ruleset, mut tables) = (
-        serde_json::from_str::<Value>(text).unwrap_or_default(),
-        BTreeMap::new(),
-    );
+    let (ruleset, mut tables) = (serde_json::from_str::<Value>(text).unwrap_or_default(), BTreeMap::new());
     for object in list(&ruleset["nftables"]) {
         let own = object.get("chain").unwrap_or(&object["rule"]);
-        let names = [
-            &own["family"],
-            &own["table"],
-            own.get("chain").unwrap_or(&own["name"]),
-        ];
+        let names = [&own["family"], &own["table"], own.get("chain").unwrap_or(&own["name"])];
         let [Some(family @ ("ip" | "inet")), Some(table), Some(chain)] = names.map(Value::as_str) else {
             continue;
         };
         let name = format!("{family} {table}");
-        let table = tables.entry(name.clone()).or_insert(Table {
-            program: "nft",
-            name,
-            ..Table::default()
-        });
+        let table = tables.entry(name.clone()).or_insert(Table { program: "nft", name, ..Table::default() });
         let chain = table.chains.entry(chain.to_owned()).or_default();
         match own.get("expr") {
             Some(statements) => chain.rules.extend(rules(statements)),

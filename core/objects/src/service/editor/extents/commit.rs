@@ -54,10 +54,7 @@ impl ExtentEditor {
             size,
             checksum: None,
             parts: Vec::new(),
-            encryption: self
-                .secret
-                .as_ref()
-                .map(|secret| secret.describe(hex::encode(salt()))),
+            encryption: self.secret.as_ref().map(|secret| secret.describe(hex::encode(salt()))),
             stripes,
             inline: self.storage.inline.clone(),
         })
@@ -65,11 +62,7 @@ impl ExtentEditor {
 
     /// The block that can be the root, because it is the whole file.
     fn only_block(&self) -> Option<Slice> {
-        let slice = *self
-            .extents
-            .get(&0)
-            .filter(|_| self.extents.len() == 1)?
-            .slice()?;
+        let slice = *self.extents.get(&0).filter(|_| self.extents.len() == 1)?.slice()?;
         let starts_stream = slice.key.is_none_or(|(_, offset)| offset == 0);
         (u64::from(slice.size) == self.size() && starts_stream).then_some(slice)
     }
@@ -79,10 +72,8 @@ impl ExtentEditor {
             return Ok(());
         }
         self.expand(0..self.size()).await?;
-        let plaintext = self
-            .extents
-            .values()
-            .filter(|extent| extent.slice().is_some_and(|slice| slice.key.is_none()));
+        let plaintext =
+            self.extents.values().filter(|extent| extent.slice().is_some_and(|slice| slice.key.is_none()));
         let windows = plaintext.flat_map(|extent| indexes(&(extent.start..extent.end())));
         self.rewrite(windows.collect()).await
     }
@@ -90,12 +81,7 @@ impl ExtentEditor {
     /// Also rewrites the partly changed windows, if that at most doubles the cost of this edit.
     async fn store_windows(&mut self) -> Result<(), ObjectError> {
         let mut partial = self.patched.clone();
-        partial.extend(
-            self.windows
-                .iter()
-                .filter(|(_, window)| !window.is_full())
-                .map(|(index, _)| index),
-        );
+        partial.extend(self.windows.iter().filter(|(_, window)| !window.is_full()).map(|(index, _)| index));
         let spans = partial.iter().map(|index| self.span(*index));
         if spans.map(|span| span.end - span.start).sum::<u64>() <= self.written {
             self.rewrite(partial).await?;
@@ -152,11 +138,7 @@ impl ExtentEditor {
             }
             Block::raw(bytes.into())
         };
-        let block = if len <= INLINE_MAX {
-            seal()
-        } else {
-            blocking(seal).await
-        };
+        let block = if len <= INLINE_MAX { seal() } else { blocking(seal).await };
         self.replace(Extent::block(start, &block.cid, len as u64)?.with_key(key));
         self.storage.put(block).await
     }

@@ -24,12 +24,7 @@ impl Analyzer<'_> {
         }));
         let same = |(old, new): (&Field, &Field)| {
             let key = |value: &Typed| {
-                (
-                    value.declared,
-                    value.is_wide(),
-                    value.has_scale(),
-                    matches!(value.form, Form::Loose),
-                )
+                (value.declared, value.is_wide(), value.has_scale(), matches!(value.form, Form::Loose))
             };
             old.value.kind.same(new.value.kind)
                 && key(&old.value) == key(&new.value)
@@ -45,9 +40,7 @@ impl Analyzer<'_> {
             for (index, cte) in (first..).zip(with.ctes) {
                 let query = self.select(cte.select, cte.columns.is_none())?;
                 if self.is_checked() && cte.columns.is_some_and(|names| names.len() < query.fields.len()) {
-                    return Err(unsupported(
-                        "the column list of a WITH query must name every column",
-                    ));
+                    return Err(unsupported("the column list of a WITH query must name every column"));
                 }
                 let known = &mut self.ctes[index];
                 known.is_pending = false;
@@ -57,20 +50,14 @@ impl Analyzer<'_> {
                 } else {
                     &query.fields
                 };
-                let names = cte
-                    .columns
-                    .unwrap_or_default()
-                    .iter()
-                    .map(|column| unquote(column.col_name.0));
+                let names = cte.columns.unwrap_or_default().iter().map(|column| unquote(column.col_name.0));
                 let mut fields = as_table(fields, names);
                 if known.used {
                     // A NULL can reach any column in a later step.
                     fields.iter_mut().for_each(|field| field.value.not_null = false);
                     // A product gains digits in every step.
-                    for (new, old) in fields
-                        .iter_mut()
-                        .zip(&known.fields)
-                        .filter(|(new, old)| same((old, new)))
+                    for (new, old) in
+                        fields.iter_mut().zip(&known.fields).filter(|(new, old)| same((old, new)))
                     {
                         new.value.kind = old.value.kind;
                     }
@@ -78,9 +65,8 @@ impl Analyzer<'_> {
                         fields.len() == known.fields.len() && known.fields.iter().zip(&fields).all(same);
                 }
                 known.fields = fields;
-                let columns = cte
-                    .columns
-                    .map(|columns| columns.iter().map(show).collect::<Vec<_>>().join(", "));
+                let columns =
+                    cte.columns.map(|columns| columns.iter().map(show).collect::<Vec<_>>().join(", "));
                 let hint = match cte.materialized {
                     Materialized::Any => "",
                     Materialized::Yes => "MATERIALIZED ",
@@ -97,8 +83,6 @@ impl Analyzer<'_> {
                 ));
             }
         }
-        Err(unsupported(
-            "the column types of a recursive query keep changing; add casts",
-        ))
+        Err(unsupported("the column types of a recursive query keep changing; add casts"))
     }
 }

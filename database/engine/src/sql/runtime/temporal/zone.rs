@@ -32,10 +32,7 @@ pub struct Zone(Option<Arc<(String, TimeZone)>>);
 
 fn unsupported(name: &str) -> Error {
     let advice = "use a name such as Europe/Oslo";
-    Error::new(
-        "0A000",
-        format!("time zone \"{name:.64}\" is not supported: {advice}"),
-    )
+    Error::new("0A000", format!("time zone \"{name:.64}\" is not supported: {advice}"))
 }
 
 /// Reads a POSIX zone without daylight saving time, such as `GMT-02:00` or `<+02>-02`. West is positive.
@@ -61,12 +58,7 @@ fn posix_offset(name: &str) -> Option<Offset> {
 fn offset_text(seconds: i32) -> String {
     let sign = if seconds < 0 { '-' } else { '+' };
     let total = seconds.unsigned_abs();
-    let text = format!(
-        "{sign}{:02}:{:02}:{:02}",
-        total / 3600,
-        total / 60 % 60,
-        total % 60
-    );
+    let text = format!("{sign}{:02}:{:02}:{:02}", total / 3600, total / 60 % 60, total % 60);
     text.trim_end_matches(":00").into()
 }
 
@@ -76,10 +68,7 @@ fn plus_seconds(moment: DateTime, seconds: i32) -> Result<DateTime, Error> {
 
 /// The library's range ends on 9999-12-30, and no zone changes its offset on the day after.
 fn timestamp(moment: DateTime) -> jiff::Timestamp {
-    let seconds = moment
-        .duration_since(UNIX_EPOCH)
-        .as_micros()
-        .div_euclid(1_000_000);
+    let seconds = moment.duration_since(UNIX_EPOCH).as_micros().div_euclid(1_000_000);
     jiff::Timestamp::from_second(seconds as i64).unwrap_or(jiff::Timestamp::MAX)
 }
 
@@ -131,9 +120,7 @@ impl Zone {
     }
 
     fn offset_at(&self, utc: DateTime) -> i32 {
-        self.0
-            .as_ref()
-            .map_or(0, |entry| entry.1.to_offset(timestamp(utc)).seconds())
+        self.0.as_ref().map_or(0, |entry| entry.1.to_offset(timestamp(utc)).seconds())
     }
 
     /// As in PostgreSQL, a skipped or repeated local time means the later of its two possible instants.
@@ -201,13 +188,7 @@ impl Zones {
         if self.session.is_utc() && self.literals.is_utc() {
             return request.into();
         }
-        format!(
-            "{}{} {}*/{request}",
-            Self::MARKER,
-            self.session.name(),
-            self.literals.name()
-        )
-        .into()
+        format!("{}{} {}*/{request}", Self::MARKER, self.session.name(), self.literals.name()).into()
     }
 
     /// The names in a request's comment, and the rest of the request, which is in PostgreSQL's dialect.
@@ -221,36 +202,18 @@ impl Zones {
         let Some((session, literals)) = names.split_once(' ') else {
             return Ok(Self::default());
         };
-        Ok(Self {
-            session: Zone::named(session)?,
-            literals: Zone::named(literals)?,
-        })
+        Ok(Self { session: Zone::named(session)?, literals: Zone::named(literals)? })
     }
 }
 
 /// They depend only on their arguments, and never on the session.
 pub const FUNCTIONS: &[(&str, &[i32], Function)] = &[
     // SQLite must find this name in a stored view. The analysis replaces every call.
-    ("timezone", &[2], |_| {
-        Err(Error::new(
-            "0A000",
-            "a trigger cannot read a view that uses AT TIME ZONE",
-        ))
-    }),
-    ("stead_zone_name", &[1], |values| {
-        Ok(Value::Text(Zone::of_operand(string(&values[0])?)?.name().into()))
-    }),
-    ("stead_to_zone", &[2], |values| {
-        Ok(store(
-            zone(&values[1])?.local(read(&values[0])?)?,
-            Kind::Timestamp,
-        ))
-    }),
+    ("timezone", &[2], |_| Err(Error::new("0A000", "a trigger cannot read a view that uses AT TIME ZONE"))),
+    ("stead_zone_name", &[1], |values| Ok(Value::Text(Zone::of_operand(string(&values[0])?)?.name().into()))),
+    ("stead_to_zone", &[2], |values| Ok(store(zone(&values[1])?.local(read(&values[0])?)?, Kind::Timestamp))),
     ("stead_from_zone", &[2], |values| {
-        Ok(store(
-            zone(&values[1])?.utc(read(&values[0])?)?,
-            Kind::Timestamptz,
-        ))
+        Ok(store(zone(&values[1])?.utc(read(&values[0])?)?, Kind::Timestamptz))
     }),
     ("stead_zone_input", &[2], |values| match take(values) {
         Value::Text(text) => Ok(Value::Text(zone(&values[1])?.qualify(&text).into())),
