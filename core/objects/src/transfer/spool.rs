@@ -21,8 +21,8 @@ pub(super) struct Spool {
     written: usize,
     read: usize,
     /// Checksums of the bytes written and read. They must match once everything is read.
-    written_crc: Digest,
-    read_crc: Digest,
+    written_crc: Box<Digest>,
+    read_crc: Box<Digest>,
 }
 
 fn failed(error: io::Error) -> ObjectError {
@@ -43,8 +43,8 @@ impl Spool {
                 file,
                 written: 0,
                 read: 0,
-                written_crc: Digest::new(CrcAlgorithm::Crc32Iscsi),
-                read_crc: Digest::new(CrcAlgorithm::Crc32Iscsi),
+                written_crc: Box::new(Digest::new(CrcAlgorithm::Crc32Iscsi)),
+                read_crc: Box::new(Digest::new(CrcAlgorithm::Crc32Iscsi)),
             })
         };
         THREADS.run(create).await

@@ -94,7 +94,7 @@ impl Text {
         }
         Ok(Self {
             file: file.into(),
-            content: stead_text::strip_bom(&content).replace("\r\n", "\n").replace('\r', "\n"),
+            content: stead_text::strip_bom(content).replace("\r\n", "\n").replace('\r', "\n"),
             origins: Vec::new(),
         })
     }
