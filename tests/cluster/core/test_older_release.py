@@ -31,7 +31,7 @@ def test_a_rolling_upgrade_is_refused_and_an_offline_upgrade_keeps_the_data(clus
     upgraded.binary = BINARY
     upgraded.start(wait=False).wait_ready(TIMEOUT)
     wait_for(lambda: REFUSAL in upgraded.log(), otherwise="the upgraded node does not log the refusal")
-    wait_check(upgraded, "releases", REFUSAL)
+    wait_check(upgraded, "old members", REFUSAL)
 
     # The older nodes still have a quorum.
     cluster.leader()
@@ -47,7 +47,7 @@ def test_a_rolling_upgrade_is_refused_and_an_offline_upgrade_keeps_the_data(clus
     for node in cluster.nodes:
         verify(node, objects)
         node.run("log", "verify")
-        assert REFUSAL not in check(node, "releases")
+        assert check(node, "old members") == ""
     first.wait_can_lose(1)
 
 

@@ -48,7 +48,7 @@ pub(super) fn releases(node: &NodeState) -> Option<Check> {
         1 => reason.clone(),
         members => format!("{members} members are refused: {reason}"),
     };
-    Some(crate::doctor::fail("releases", message, stead_cluster::UPGRADE_STEP))
+    Some(crate::doctor::fail("old members", message, stead_cluster::UPGRADE_STEP))
 }
 
 /// Returns no checks for a single node.
