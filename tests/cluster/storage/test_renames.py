@@ -51,7 +51,7 @@ def test_a_large_folder_keeps_its_handles_history_and_snapshots(cluster, node, t
         os.mkfifo(box / "photos/pipe")
         os.link(box / "photos/2/2", box / "outside")
         with open(box / "photos/1/1", "ab") as open_file:
-            assert events(node, lambda: os.rename(box / "photos", box / "pictures")) == 2
+            assert events(node, lambda: os.rename(box / "photos", box / "pictures")) == 1
             open_file.write(b" more")
         (box / "outside").write_bytes(b"linked")
         assert (box / "pictures/pipe").is_fifo() and (box / "pictures/2/2").stat().st_nlink == 2
@@ -153,7 +153,7 @@ def test_a_rename_cannot_bypass_a_policy(node, denial):  # noqa: F811
     dav = Dav(node, user.key, user.secret)
     assert dav.move("/box/team/a/", "/box/team/b/") == 403 and keys(node) == sorted(objects)
     policy(node, ("Deny", "s3:*", "private/*"), ("Allow", "s3:GetObject", "*.jpg"))
-    assert events(node, lambda: dav.move("/box/team/a/", "/box/team/b/")) == 2
+    assert events(node, lambda: dav.move("/box/team/a/", "/box/team/b/")) == 1
     assert keys(node) == sorted(moved(objects, "team/a/", "team/b/"))
 
 
