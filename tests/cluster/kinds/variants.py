@@ -657,7 +657,8 @@ class DeletedMachines(Variant):
 
     def verify(self, node, tag):
         node.run("trash", "restore", f"vm/{tag}")
-        equal(node.json("vm", "show", tag)["phase"], "stopped")
+        # A restored machine is pending until the scheduler has planned it.
+        wait_for(lambda: node.json("vm", "show", tag)["phase"] == "stopped", otherwise="the machine is not stopped")
         contains(nbd.content(node, f"vm-{tag}-ISO"), b"CD001")
         # This fails unless the stored hardware has a CD-ROM.
         node.run("vm", "eject", tag)
