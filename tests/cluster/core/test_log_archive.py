@@ -350,7 +350,8 @@ def test_a_kill_at_any_moment_of_archiving_loses_nothing(node):
         verify(node.start(), objects)
         node.run("log", "verify", "--replay")
     drop(node)
-    assert len(os.listdir(Path(node.data, "log/main"))) == 1
+    # A kill can leave an uncommitted copy of the open segment, which stays until that segment is archived.
+    assert len({name.removesuffix(".cut") for name in os.listdir(Path(node.data, "log/main"))}) == 1
 
 
 def test_the_dry_run_of_a_salvage_makes_no_checkpoint(node):
