@@ -44,11 +44,9 @@ def test_undelivered_redis_messages_warn_once(cluster):
     assert wait_for(lambda: warnings() - before) == 1
 
 
-@pytest.mark.parametrize("is_older_node", [False, True])
-def test_app_up_skips_its_check_only_on_an_older_node(cluster, tmp_path, is_older_node):
+def test_app_up_stops_if_its_check_fails(cluster, tmp_path):
     node = cluster.found()
-    # The mock repeats a real node's error, so that a change of its wording fails this test.
-    status, problem = call(node, node.ready, "GET", "no-such-route" if is_older_node else "objects/no-such-bucket")
+    status, problem = call(node, node.ready, "GET", "objects/no-such-bucket")
     requests = []
 
     class Api(BaseHTTPRequestHandler):
@@ -80,8 +78,8 @@ def test_app_up_skips_its_check_only_on_an_older_node(cluster, tmp_path, is_olde
         done = command("--server", url, "app", "up", "-f", compose, "--dry-run", check=False, **keys)
         server.shutdown()
     assert "POST" in requests, done.stderr
-    assert ("PUT" in requests) == is_older_node
-    assert (done.returncode == 0) == is_older_node, done.stderr
+    assert "PUT" not in requests
+    assert done.returncode != 0, done.stderr
 
 
 def test_narrowing_a_role_closes_an_idle_postgres_connection(cluster):

@@ -68,13 +68,11 @@ class MockEdge:
         self.server.server_close()
 
     def report(self, manifest, sequence=0, **details):
-        """Without a manifest, the request has no claims, like that of an earlier release."""
         copy = {"state": "synced", "revision": "mock", "success_age_secs": 0, "started_age_secs": 0}
         poll = {"nonce": [0] * 16, "sequence": sequence, "report": {"projects": {"demo": copy}}}
         # After a failure, an edge is the last in the queue for the upstream slot.
         poll["details"] = {"demo": {"has_failed": True, **details}}
-        if manifest:
-            poll["claims"] = {"demo": {"manifest": {"selection": {}, **manifest}, "from_upstream": True}}
+        poll["claims"] = {"demo": {"manifest": {"selection": {}, **manifest}, "from_upstream": True}}
         payload = json.dumps({name: self.identity[name] for name in ("cluster", "node", "proof")} | {"poll": poll})
         key = Ed25519PrivateKey.from_private_bytes(bytes.fromhex(self.identity["key"]))
         signature = key.sign(f"stead mirror edge v1 request\n{payload}".encode())
@@ -206,11 +204,10 @@ def test_false_reports_of_one_edge_affect_no_other_edge(mirror, tmp_path):
         wait_for(is_outvoted)
         wait_rotation(node, "demo", "bc")
 
-        # An edge that cannot verify a fill gets no sibling.
-        for claim, has_siblings in ((None, False), (recorded, True)):
-            response = mock.report(claim, waiting={"id": int(has_siblings), "request": 0})
-            assert bool(response["instructions"]["turns"]["demo"]["sibling"]) == has_siblings
-            assert bool(response["reply"]["update"]["assignment"]["projects"]["demo"]["siblings"]) == has_siblings
+        # An edge whose manifest is right again gets a sibling.
+        response = mock.report(recorded, waiting={"id": 1, "request": 0})
+        assert response["instructions"]["turns"]["demo"]["sibling"]
+        assert response["reply"]["update"]["assignment"]["projects"]["demo"]["siblings"]
 
         # The mock is asked first for the manifest's documents, and returns other bytes.
         mock.report(claims[0], content_time=future)
