@@ -16,7 +16,7 @@ import redis
 from databases import sql
 from nodes import wait_for
 from resp import SETTINGS, client, connect, info, library, node
-from test_redis_differential import generate
+from test_redis_differential import ALL_KEYS, generate
 
 VALUE = bytes(1000)
 LIMIT = 200_000
@@ -189,6 +189,10 @@ def test_the_count_follows_every_command(client, limit):
     limit("allkeys-random", "1gb")
     for commands in itertools.islice(generate(1), 20):
         client.pipeline(commands)
+        # An expired key counts until it is removed, which the periodic sweep could do between the two counts.
+        for key in ALL_KEYS:
+            if not client("EXISTS", key):
+                client.pipeline([["SET", key, ""], ["DEL", key]])
         counted = info(client, "used_memory")
         limit("allkeys-random", 0)
         limit("allkeys-random", "1gb")
