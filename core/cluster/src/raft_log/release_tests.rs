@@ -7,6 +7,7 @@ use crate::types::Member;
 use crate::{ClusterError, ClusterOptions, Endpoint, RaftLog, UPGRADE_STEP, join, start};
 use bytes::Bytes;
 use futures::FutureExt;
+use openraft::errors::{ChangeMembershipError, ClientWriteError};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
@@ -91,7 +92,17 @@ async fn add_peer(log: &RaftLog, version: u16, probe_reply: Reply) -> Arc<Mesh> 
     mesh.learn(&log.consensus.node, log.consensus.mesh().unwrap().addresses());
 
     let member = Member { name: mesh.own().0.clone(), addresses: mesh.addresses(), ..Member::default() };
-    log.consensus.raft.add_learner(9, member, false).await.unwrap();
+
+    // The founder's own membership change may still be uncommitted, and Raft allows only one at a time.
+    while let Err(error) = log.consensus.raft.add_learner(9, member.clone(), false).await {
+        let is_busy = matches!(
+            error.api_error(),
+            Some(ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)))
+        );
+        assert!(is_busy, "{error}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+
     eventually("the membership", || log.consensus.has_member(mesh.own())).await;
     mesh
 }
