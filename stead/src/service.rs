@@ -70,6 +70,16 @@ pub fn default_directory() -> PathBuf {
         .unwrap_or_else(directory::default_path)
 }
 
+/// The file that exists once the service that runs the node in `data` has had a cluster. `None` without a service.
+pub fn cluster_record(data: &Path) -> Option<PathBuf> {
+    if let Some(file) = std::env::var_os(unit::RECORD_VARIABLE).filter(|file| !file.is_empty()) {
+        return Some(file.into());
+    }
+
+    let is_service = unit::data_directory().is_some_and(|service| service == data);
+    (is_service && unit::predates_record()).then(|| unit::PATH.into())
+}
+
 /// Restarts the command as the service's user if root is about to open the service's directory.
 /// The service could not read files that root creates there.
 pub fn run_as_owner(data: &Path) -> Result<(), Failure> {

@@ -2,7 +2,7 @@
 
 use crate::listen::{Addresses, MESH};
 use crate::members::Joining;
-use crate::{CORE, JoinTarget, Node};
+use crate::{CORE, JoinTarget, Node, cluster_record};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -25,6 +25,7 @@ pub struct Builder {
     pub(crate) witness: bool,
     pub(crate) settings: Vec<String>,
     pub(crate) backend: Option<Arc<dyn Backend>>,
+    cluster_record: Option<PathBuf>,
 }
 
 impl Builder {
@@ -40,6 +41,7 @@ impl Builder {
             witness: false,
             settings: Vec::new(),
             backend: None,
+            cluster_record: None,
         }
     }
 
@@ -112,11 +114,34 @@ impl Builder {
         self
     }
 
+    /// Records in `file` that this node has had a cluster. While the file exists, a start refuses to create another.
+    ///
+    /// Keep it outside the data directory, so that it outlives the loss of that directory or its disk.
+    pub fn cluster_record(mut self, file: impl Into<PathBuf>) -> Self {
+        self.cluster_record = Some(file.into());
+        self
+    }
+
     /// Opens or creates the data directory, and returns when the node serves requests.
     ///
     /// Requires a multi-threaded Tokio runtime.
     pub async fn start(self) -> Result<Node, Failure> {
-        crate::startup::start(self).await
+        let Some(record) = self.cluster_record.clone() else {
+            return crate::startup::start(self).await;
+        };
+
+        // A node that joins creates no cluster.
+        if self.joining.is_none() {
+            cluster_record::check(&record, &self.data)?;
+        }
+        let node = crate::startup::start(self).await?;
+
+        // A full or read-only system disk must not keep the node from serving. The next start tries again.
+        if let Err(error) = cluster_record::write(&record) {
+            let file = record.display();
+            tracing::warn!(%file, %error, "cannot record that this service has a cluster");
+        }
+        Ok(node)
     }
 
     /// Collects the manifests and validates all module names.

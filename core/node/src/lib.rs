@@ -14,6 +14,7 @@ mod ballast;
 mod builder;
 mod clock;
 mod cluster_handle;
+pub mod cluster_record;
 mod collect;
 pub mod config;
 pub mod directory;

@@ -21,6 +21,9 @@ options of `stead up` to the node. Repeating the command replaces all options
 except --data, and restarts the node. A binary in a home or temporary directory
 is copied to /usr/local/bin.
 
+A service that has had a cluster does not create another. To begin with an
+empty one, run `stead service uninstall` first.
+
 With apps, vms, ci, ingress, floating-ip or smb, it also installs missing
 packages with apt, and runs the node as root without a sandbox from then on.")]
     Install(Box<ServiceInstall>),
@@ -34,7 +37,7 @@ packages with apt, and runs the node as root without a sandbox from then on.")]
 pub struct ServiceInstall {
     #[command(flatten)]
     pub up: Up,
-    /// Another directory that the node may write to, such as one in storage.blocks; repeatable
+    /// Another directory that the node may write to, such as a disk outside /mnt/stead; repeatable
     #[arg(long, value_name = "DIR")]
     pub writable: Vec<PathBuf>,
     /// Enable the service without starting it

@@ -28,7 +28,7 @@ pub(super) async fn run(global: &Global, args: &Up) -> Result<u8, Failure> {
     let data = global.data.clone().unwrap_or_else(service::default_directory);
     // Recovery precedes the signal handlers, so that Ctrl-C interrupts it.
     if let Some(disk) = &args.from_disk {
-        super::disk::pool::recover_if_needed(global, &data, disk).await?;
+        super::disk::recover::recover_if_needed(global, &data, disk).await?;
     }
     let mut signals = StopSignals::listen()?;
     if let Some(code) = launcher::run_if_needed(&data, &mut signals).await? {
@@ -169,6 +169,9 @@ pub(super) fn builder(global: &Global, args: &Up) -> Result<Builder, Failure> {
     }
     let mut builder =
         how.enable.iter().fold(crate::modules::node(&data), Builder::enable).settings(how.tls.settings());
+    if let Some(record) = service::cluster_record(&data) {
+        builder = builder.cluster_record(record);
+    }
     if let Some(base) = how.listen {
         builder = builder.listen(base);
     }

@@ -7,6 +7,10 @@ use std::path::{Component, Path, PathBuf};
 pub const PATH: &str = "/etc/systemd/system/stead.service";
 /// The default data directory.
 pub const STATE_DIRECTORY: &str = "/var/lib/stead";
+/// The [record](stead_node::cluster_record) that the service has had a cluster.
+pub const CLUSTER_RECORD: &str = "/var/lib/stead-service/has-cluster";
+/// The variable that passes the path of the record to `stead up`.
+pub const RECORD_VARIABLE: &str = "STEAD_CLUSTER_RECORD";
 /// The drop-in that runs the service as root, without its sandbox.
 pub const ROOT_DROP_IN: &str = include_str!("../../../packaging/compute.conf");
 /// Where `stead service install` writes it.
@@ -23,7 +27,14 @@ const HIDDEN: [&str; 6] = ["/home", "/root", "/run/user", "/tmp", "/var/tmp", "/
 pub fn data_directory() -> Option<PathBuf> {
     let unit = std::fs::read_to_string(PATH).or_else(|_| std::fs::read_to_string(PACKAGED_PATH));
     let unit = unit.ok().filter(|unit| is_generated(unit))?;
-    unit.lines().find_map(|line| line.strip_prefix("WorkingDirectory=")).map(PathBuf::from)
+    let directory = unit.lines().find_map(|line| line.strip_prefix("WorkingDirectory="))?;
+    Some(directory.trim_start_matches('-').into())
+}
+
+/// Whether an earlier release installed the unit. Its sandbox has no place for the record, so the unit itself counts as
+/// the record.
+pub fn predates_record() -> bool {
+    std::fs::read_to_string(PATH).is_ok_and(|unit| is_generated(&unit) && !unit.contains(RECORD_VARIABLE))
 }
 
 /// Whether a drop-in, which the operator may have written, runs the service as root.
@@ -58,17 +69,21 @@ pub fn render(
     for option in options {
         command += &format!(" {}", quote(option)?);
     }
-    let mut paths = format!(r#""{data}" "-{DISKS_DIRECTORY}""#);
+
+    // systemd creates only its own state directory. Without the minus sign, it would fail on another one that is lost,
+    // and restart for ever, before the node could report the loss.
+    let optional = if data == STATE_DIRECTORY { "" } else { "-" };
+    let mut paths = format!(r#""{optional}{data}" "-{DISKS_DIRECTORY}""#);
     for path in writable {
         // The minus sign lets the node start without a failed disk.
         paths += &format!(r#" "-{}""#, checked(path)?);
     }
     let lines = TEMPLATE.lines().map(|line| match line.split_once('=') {
         Some((key @ "ExecStart", _)) => format!("{key}={command}\n"),
-        Some((key @ "WorkingDirectory", _)) => format!("{key}={data}\n"),
+        Some((key @ "WorkingDirectory", _)) => format!("{key}={optional}{data}\n"),
         Some((key @ "RequiresMountsFor", _)) => format!("{key}=\"{data}\"\n"),
         Some((key @ "ReadWritePaths", _)) => format!("{key}={paths}\n"),
-        Some(("StateDirectory" | "StateDirectoryMode", _)) if data != STATE_DIRECTORY => String::new(),
+        Some((key @ "StateDirectory", _)) if data != STATE_DIRECTORY => format!("{key}=stead-service\n"),
         _ => format!("{line}\n"),
     });
     Ok(lines.collect())

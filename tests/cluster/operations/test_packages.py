@@ -2,13 +2,15 @@
 
 import json
 import re
+import shutil
 import socket
+from pathlib import Path
 from types import SimpleNamespace
 
 import boto3
 import pytest
 from containers import XTASK, Container, Machine, packages, run
-from nodes import BINARY, wait_for
+from nodes import BINARY, PATIENCE, wait_for
 from smb import Smb
 
 
@@ -97,7 +99,7 @@ def test_tarball_service_with_its_own_directories(machine):
     machine.shell(f"stead service install --listen {machine.address}:7300 --writable /mnt/disk --name '{name}'")
     assert machine.shell("systemd-analyze verify --man=no stead.service 2>&1") == ""
     assert (data / "name").read_text().strip() == name
-    assert (machine.root / "mnt/disk/stead-blocks.json").exists()
+    assert (machine.root / "mnt/disk/stead-disk/disk.json").exists()
     store_object(machine.address, json.loads((data / "root.json").read_text()))
 
     working = unit.read_text()
@@ -119,6 +121,71 @@ def test_tarball_service_with_its_own_directories(machine):
     assert "not written by Stead" in machine.error("stead service install")
     machine.shell("systemctl daemon-reload; systemctl start stead")
     assert_no_secrets(machine.journal(), json.loads((machine.root / "srv/own/root.json").read_text()))
+
+
+@pytest.mark.parametrize("data", ["/var/lib/stead", "/srv/stead"])
+def test_a_service_that_lost_its_data_creates_no_cluster(machine, data):
+    def start_without_data():
+        machine.shell(f"systemctl stop stead; rm -r {data}")
+        machine.error("systemctl start stead")
+        # A unit that waits for its restart would be in the state `auto-restart`.
+        assert machine.shell("systemctl show -P SubState stead; systemctl show -P ExecMainStatus stead").split() == ["failed", "2"]
+        assert not list((machine.root / data[1:]).glob("*"))
+
+    def has_bucket():
+        machine.wait_active("stead")
+        return "kept" in machine.shell("stead ls")
+
+    machine.shell("dpkg -i stead_*.deb; mkdir -p /mnt/stead/a; mount -t tmpfs -o size=400m tmpfs /mnt/stead/a")
+    machine.shell(f"stead service install --data {data}; stead bucket create kept; stead backup create /root/backup")
+    start_without_data()
+    assert "STEAD-0019" in machine.journal()
+    error = machine.error("stead service install")
+    assert all(step in error for step in ("--from-disk", "--join", "backup restore", "service uninstall"))
+
+    # Only root can read the backup, and the service's user must get the restored files and the pool.
+    machine.shell("stead backup restore /root/backup --disk /mnt/stead/a; systemctl start stead")
+    assert has_bucket()
+    assert machine.shell(f"find {data} /mnt/stead/a/stead-disk ! -user stead") == ""
+
+    start_without_data()
+    machine.shell("stead service install --from-disk /mnt/stead/a")
+    assert has_bucket()
+
+    # The unit of an earlier release has no record, and no place to write one.
+    machine.shell("stead service install; rm -r /var/lib/stead-service")
+    machine.shell("sed -i '/STEAD_CLUSTER_RECORD/d; /^StateDirectory=stead-service/d; s/ stead-service$//' /etc/systemd/system/stead.service")
+    machine.shell("systemctl daemon-reload; systemctl restart stead")
+    assert has_bucket()
+    start_without_data()
+    machine.shell("stead service install --no-start")
+    machine.error("systemctl start stead")
+
+    machine.shell(f"stead service uninstall; stead service install --data {data}")
+    assert not has_bucket()
+
+
+def test_a_member_that_lost_its_data_only_joins_or_is_restored(cluster):
+    member, node = cluster.found(), cluster.new()
+    cluster.nodes.append(node)
+    node.prefix = ["env", f"STEAD_CLUSTER_RECORD={cluster.directory}/record"]
+    member.run("approve", node.start("--join", member.ticket(), wait=False).wait_code())
+    assert node.wait_ready().stop() == 0
+    member.run("bucket", "create", "kept")
+    member.run("backup", "create", cluster.directory / "backup")
+
+    shutil.rmtree(node.data)
+    assert node.start(wait=False).process.wait(PATIENCE) == 2
+    assert "STEAD-0019" in node.log() and not Path(node.data).exists()
+
+    # An unapproved join leaves a key, which neither allows a new cluster nor blocks a restore.
+    node.start("--join", member.ticket(), wait=False).wait_code()
+    node.stop()
+    key = Path(node.data, "node.key").read_text()
+    assert node.start(wait=False).process.wait(PATIENCE) == 2
+    node.run("backup", "restore", cluster.directory / "backup")
+    assert "kept" in node.start().run("ls").stdout
+    assert Path(node.data, "node.key").read_text() != key
 
 
 def test_the_service_gets_only_the_privileges_that_its_modules_need(machine):
@@ -176,6 +243,7 @@ def test_image_serves_s3_without_root(lab, built):
         assert container.kill("TERM") == 0
         root = container.root / "var/lib/stead/root.json"
         assert root.stat().st_uid == 65532
+        assert (container.root / "var/lib/stead-service/has-cluster").exists()
         assert_no_secrets(container.log.read_text(), json.loads(root.read_text()))
 
 

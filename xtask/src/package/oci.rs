@@ -11,6 +11,8 @@ use std::process::Command;
 
 const UID: u32 = 65532;
 const DATA: &str = "/var/lib/stead";
+/// In the container's own layer, so that a restarted container notices that its volume has lost the cluster.
+const RECORD_DIRECTORY: &str = "/var/lib/stead-service";
 const HOST_FILES: [&str; 4] = [
     "etc/ssl/certs/ca-certificates.crt",
     "usr/share/doc/ca-certificates/copyright",
@@ -78,7 +80,12 @@ fn add_image(package: &Package, layout: &Path) -> Outcome<(Value, Value)> {
             "User": format!("{UID}:{UID}"),
             "Entrypoint": ["/usr/bin/stead"],
             "Cmd": ["up", "--listen", "0.0.0.0:7300"],
-            "Env": ["PATH=/usr/bin", format!("STEAD_DATA={DATA}"), "STEAD_HIDE_SECRETS=1"],
+            "Env": [
+                "PATH=/usr/bin",
+                format!("STEAD_DATA={DATA}"),
+                format!("STEAD_CLUSTER_RECORD={RECORD_DIRECTORY}/has-cluster"),
+                "STEAD_HIDE_SECRETS=1",
+            ],
             "ExposedPorts": { "7300/tcp": {}, "7301/tcp": {}, "7302/tcp": {}, "7303/tcp": {}, "7305/tcp": {}, "7305/udp": {} },
             "Volumes": { DATA: {} },
             "Labels": {
@@ -131,9 +138,11 @@ fn layer(package: &Package) -> Outcome<PathBuf> {
     create("var/lib", 0o755)?;
     let archive = package.work.join("layer.tar");
     package.tar(&archive, &root, &["."], 0)?;
-    let data = DATA.trim_start_matches('/');
-    create(data, 0o700)?;
-    package.tar(&archive, &root, &[data], UID)?;
+    let writable = [DATA, RECORD_DIRECTORY].map(|path| path.trim_start_matches('/'));
+    for path in writable {
+        create(path, 0o700)?;
+    }
+    package.tar(&archive, &root, &writable, UID)?;
     Ok(archive)
 }
 

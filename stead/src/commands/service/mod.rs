@@ -1,6 +1,7 @@
 //! `service install` and `service uninstall`.
 
-mod directories;
+pub(super) mod directories;
+mod record;
 mod requirements;
 
 use super::{progress, up};
@@ -115,6 +116,9 @@ async fn install(
     let directories: Vec<&Path> = args.writable.iter().map(AsRef::as_ref).chain([data]).collect();
     let previous = Previous::read()?;
     let creates_cluster = args.up.join.is_none() && !crate::directory::is_stead(data)?;
+    if !args.no_start && args.up.join.is_none() && args.up.from_disk.is_none() {
+        record::check(data)?;
+    }
     let port_conflict = match creates_cluster {
         true => service::standard_ports::conflict().await,
         false => None,
@@ -124,6 +128,7 @@ async fn install(
         return Err(error("the running node would lose access to its directories")
             .next("stop the service, or omit --no-start"));
     }
+    record::prepare()?;
     required.install_packages();
     if program != binary {
         File::open(&binary)
@@ -208,6 +213,7 @@ fn uninstall(global: &Global, data: &Path) -> Result<(), Failure> {
         execute("systemctl", &["stop", UNIT])?;
     }
     set_unit(None, false)?;
+    record::remove()?;
     match global.json {
         true => output::json(&json!({ "data": data, "state": "removed" })),
         false => output::line(format!("Removed the service. Its data remains in {}.", data.display())),
