@@ -27,11 +27,16 @@ struct Directory {
 }
 
 impl Repository {
+    /// Whether a directory holds a backup.
+    pub fn exists(path: &Path) -> Result<bool> {
+        path.join(MARKER).try_exists().map_err(BackupError::io(path))
+    }
+
     /// Opens a backup for writing. A missing or empty directory becomes a new backup.
     pub fn open_or_init(path: &Path) -> Result<Self> {
         let io = BackupError::io(path);
         fs::create_dir_all(path).map_err(&io)?;
-        if !path.join(MARKER).exists() {
+        if !Self::exists(path)? {
             for entry in fs::read_dir(path).map_err(&io)? {
                 let name = entry.map_err(&io)?.file_name();
                 if name != "lost+found" && !name.to_string_lossy().starts_with('.') {

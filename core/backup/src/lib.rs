@@ -26,6 +26,7 @@ pub use create::{Created, Source};
 pub use error::BackupError;
 pub use prune::Pruned;
 pub use repository::Repository;
+pub use restore::RestoreSize;
 pub use snapshot::{Root, Snapshot};
 pub use state_restore::StateRestore;
 pub use verify::Verification;

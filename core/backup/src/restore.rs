@@ -2,13 +2,56 @@
 
 use crate::walk::{Copier, probe, read_all, walk};
 use crate::{Missing, Progress, Repository, Result, Snapshot, Totals};
+use std::collections::HashSet;
 use std::path::Path;
 use stead_block::BlockStore;
-use stead_event::{Cid, Position, Tenant};
+use stead_block::unixfs::LEAF_BYTES;
+use stead_event::{Cid, Position, Tenant, cids};
 use stead_log::{LogPoint, SegmentOptions, SegmentWriter};
 use stead_runtime::Mirror;
 
+/// The bytes that a restore has yet to write, without parity.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RestoreSize {
+    /// The blocks that the target lacks.
+    pub blocks: u64,
+    /// The part of `blocks` that is smaller than a full leaf. A pool stores it as copies instead of shards.
+    pub small_blocks: u64,
+    /// The uncompressed logs.
+    pub log: u64,
+}
+
 impl Repository {
+    /// Measures a restore into `target` from the indexes of both stores, and finds the content that it would lack.
+    pub fn measure_restore(
+        &self,
+        snapshot: &Snapshot,
+        target: &BlockStore,
+    ) -> Result<(RestoreSize, Missing)> {
+        // A flush waits until a rebuilt index lists the blocks of an earlier attempt.
+        target.close()?;
+
+        let mut size = RestoreSize::default();
+        // Objects share blocks. Digest prefixes keep the set small.
+        let mut counted: HashSet<[u8; 16]> = HashSet::new();
+        let missing = self.look_up(snapshot, |cid| {
+            let prefix = cids::digest(cid).and_then(|digest| digest.first_chunk().copied());
+            if !prefix.is_some_and(|prefix| counted.insert(prefix)) || target.contains(cid) {
+                return;
+            }
+
+            // A block without a size is reported as missing, and takes no space.
+            let bytes = self.store.size_of(cid).unwrap_or(0);
+            size.blocks += bytes;
+            if bytes < LEAF_BYTES as u64 {
+                size.small_blocks += bytes;
+            }
+        })?;
+
+        size.log = snapshot.log_blocks().filter_map(|cid| self.store.size_of(cid)).sum();
+        Ok((size, missing))
+    }
+
     /// Writes all logs, durably, into an empty directory.
     pub fn restore_log(&self, snapshot: &Snapshot, directory: &Path, options: SegmentOptions) -> Result<()> {
         self.write_logs(snapshot, directory, options, |_| 0)

@@ -101,12 +101,21 @@ impl<'a> Verification<'a> {
 impl Repository {
     /// Looks up every block of a snapshot in the index. It is quick, but does not detect corrupt leaves.
     pub fn find_missing(&self, snapshot: &Snapshot) -> Result<Missing> {
+        self.look_up(snapshot, |_| {})
+    }
+
+    /// Like [`Self::find_missing`], and calls `visit` with each block of content, possibly more than once.
+    pub(crate) fn look_up(&self, snapshot: &Snapshot, mut visit: impl FnMut(&Cid)) -> Result<Missing> {
         for cid in snapshot.log_blocks() {
             probe(&self.store, cid)?.ok_or_else(|| BackupError::damaged("part of the log is missing"))?;
         }
+
         let mut missing = Missing::default();
         for page in &snapshot.roots {
-            let load = |batch: &[Cid]| batch.iter().map(|cid| probe(&self.store, cid)).collect();
+            let load = |batch: &[Cid]| {
+                batch.iter().for_each(&mut visit);
+                batch.iter().map(|cid| probe(&self.store, cid)).collect()
+            };
             missing.add(walk(&self.roots(page)?, load)?, &snapshot.absent);
         }
         Ok(missing)

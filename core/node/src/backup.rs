@@ -26,22 +26,70 @@ impl Node {
     /// Adds a snapshot of the whole cluster to the backup in `dir`, like `stead backup create`.
     ///
     /// # Errors
-    /// If there is no quorum, if this program lacks a module that has state, or if the snapshot is incomplete.
+    /// If there is no quorum, if this program lacks a module that has state, or if the snapshot is incomplete. Also if
+    /// `dir` held a backup before and has none now; see [`Self::new_backup`].
     pub async fn backup(&self, dir: impl Into<PathBuf>) -> Result<Created, Failure> {
-        let (backups, dir) = (Backups(self.state.clone()), dir.into());
+        self.backup_to(dir.into(), false).await
+    }
+
+    /// Like [`Self::backup`], but begins a backup in an empty or missing `dir`, even if that held one before.
+    pub async fn new_backup(&self, dir: impl Into<PathBuf>) -> Result<Created, Failure> {
+        self.backup_to(dir.into(), true).await
+    }
+
+    async fn backup_to(&self, dir: PathBuf, is_new: bool) -> Result<Created, Failure> {
+        let backups = Backups(self.state.clone());
         blocking(move || {
-            check_separate(&dir, &backups.0.data)?;
-            let (repository, at) = (Repository::open_or_init(&dir)?, backups.0.read.now());
+            let repository = open_directory(&dir, &backups.0.data, is_new)?;
+            let paths = paths_of(&dir)?;
+            let at = backups.0.read.now();
+
             let created = backups.create(&repository, &|_| {});
             let created = created.and_then(|created| require_complete(&created).map(|()| created));
-            if let Err(error) = last_backup::record(&backups.0, LastBackup { at, complete: created.is_ok() })
-            {
+
+            let outcome = LastBackup { at, complete: created.is_ok(), paths };
+            if let Err(error) = last_backup::record(&backups.0, outcome) {
                 tracing::warn!(%error, "cannot record the outcome of the backup");
             }
             created
         })
         .await
     }
+}
+
+/// Opens or begins a backup directory for the node in `data`. Blocking.
+///
+/// A path whose backup has vanished is probably a bare mount point, so it is refused unless `is_new` is set.
+pub fn open_directory(dir: &Path, data: &Path, is_new: bool) -> Result<Repository, Failure> {
+    check_separate(dir, data)?;
+
+    let shown = dir.display();
+    let has_backup = Repository::exists(dir)?;
+    if !has_backup && !is_new && last_backup::has_used(data, &paths_of(dir)?) {
+        let message = format!("{shown} held a backup before, but has none now");
+        let next = "mount the backup disk; to begin a new backup there, such as on another disk, add --new";
+        return Err(Failure::new(codes::BACKUP_REFUSED, message).next(next));
+    }
+    // In a script, the option would otherwise turn the check off for good.
+    if has_backup && is_new {
+        let message = format!("{shown} already holds a backup");
+        return Err(Failure::new(codes::BACKUP_REFUSED, message).next("omit --new to add a snapshot to it"));
+    }
+
+    Ok(Repository::open_or_init(dir)?)
+}
+
+/// The paths by which a node remembers a backup directory, which need not exist. Its links can lead to a disk or lie on
+/// one, so both the given and the resolved path count.
+pub fn paths_of(dir: &Path) -> Result<Vec<String>, Failure> {
+    let absolute = std::path::absolute(dir).map_err(|error| Failure::io(dir.display(), &error))?;
+    let resolved = absolute
+        .ancestors()
+        .find_map(|ancestor| Some(ancestor.canonicalize().ok()?.join(absolute.strip_prefix(ancestor).ok()?)));
+
+    // Collecting the components removes a trailing slash.
+    let text = |path: PathBuf| PathBuf::from_iter(path.components()).display().to_string();
+    Ok([absolute].into_iter().chain(resolved).map(text).collect())
 }
 
 /// The service through which modules back up the cluster.

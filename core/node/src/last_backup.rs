@@ -1,10 +1,12 @@
-//! Remembers the outcome of backups made through this node, for the health check and the metrics.
+//! Remembers the outcome of backups made through this node, and their directories.
 
 use super::doctor;
 use super::state::NodeState;
 use crate::directory::write_private;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::io;
+use std::path::Path;
 use stead_client::wire::{Check, LastBackup};
 use stead_event::Timestamp;
 use stead_module::api::ApiError;
@@ -17,24 +19,36 @@ const FILE: &str = "backup.json";
 struct Record {
     last: LastBackup,
     last_success: Option<Timestamp>,
+    /// Every path at which this node has had a backup directory.
+    #[serde(default)]
+    paths: BTreeSet<String>,
 }
 
-fn load(node: &NodeState) -> Option<Record> {
-    crate::state_file::read_json(&node.data.join(FILE))
+fn load(data: &Path) -> Option<Record> {
+    crate::state_file::read_json(&data.join(FILE))
 }
 
-pub(super) fn record(node: &NodeState, last: LastBackup) -> io::Result<()> {
-    let last_success = last.complete.then_some(last.at).or_else(|| load(node)?.last_success);
+/// Whether the node in `data` has written a backup to one of `paths`.
+pub(super) fn has_used(data: &Path, paths: &[String]) -> bool {
+    load(data).is_some_and(|record| paths.iter().any(|path| record.paths.contains(path)))
+}
+
+pub(super) fn record(node: &NodeState, mut last: LastBackup) -> io::Result<()> {
+    let previous = load(&node.data);
+    let last_success = last.complete.then_some(last.at).or_else(|| previous.as_ref()?.last_success);
+    let mut paths = previous.map(|record| record.paths).unwrap_or_default();
+    paths.extend(std::mem::take(&mut last.paths));
+
     write_private(
         &node.read.mirror,
         &node.data.join(FILE),
-        &serde_json::to_vec(&Record { last, last_success })?,
+        &serde_json::to_vec(&Record { last, last_success, paths })?,
     )
 }
 
 /// Also updates the metric.
 pub(super) fn check(node: &NodeState) -> Check {
-    let Some(Record { last, last_success }) = load(node) else {
+    let Some(Record { last, last_success, .. }) = load(&node.data) else {
         return doctor::ok("backup", "none recorded on this node; see `stead backup --help`");
     };
     node.read.metrics.set_last_backup(last_success.unwrap_or_default());
@@ -59,7 +73,7 @@ pub(super) async fn coverage(node: &NodeState) -> Result<Check, ApiError> {
     const NAME: &str = "backup coverage";
     let targets =
         node.registry.declared::<stead_module::backup::LastBackup>().map(|(_, last)| last.0(&node.read));
-    let last = targets.chain([load(node).and_then(|record| record.last_success)]).flatten().max();
+    let last = targets.chain([load(&node.data).and_then(|record| record.last_success)]).flatten().max();
     let (mut uncovered, mut bytes) = (Vec::new(), 0);
     let tenants =
         Vec::from_iter(node.read.views.names()?.tenants()?.iter().map(|names| names.tenant().clone()));

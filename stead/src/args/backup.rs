@@ -13,6 +13,7 @@ pub enum BackupCommand {
 Examples:
   stead backup create
   stead backup create /mnt/usb/stead
+  stead backup create /mnt/usb/stead --new     on a new disk at the same path
   stead backup create --target cloud
 
 Run it on any member while the cluster is online. Later runs copy only new
@@ -20,6 +21,9 @@ data. A backup in DIR is not encrypted and includes the cluster's keys.")]
     Create {
         /// A new or empty directory, or an earlier backup of this cluster
         dir: Option<PathBuf>,
+        /// Begin a new backup in DIR, although that path held one before
+        #[arg(long, requires = "dir", conflicts_with = "target")]
+        new: bool,
         /// A target, which is encrypted; see `stead backup target` [default: the only one]
         #[arg(long, value_name = "NAME", conflicts_with = "dir")]
         target: Option<String>,
@@ -38,13 +42,15 @@ data. A backup in DIR is not encrypted and includes the cluster's keys.")]
 Examples:
   stead backup restore /mnt/usb/stead --data /srv/restored
   stead backup restore --kit kit.txt --data /srv/restored
+  stead backup restore --kit kit.txt --disk /mnt/stead/a --disk /mnt/stead/b
   stead backup restore /mnt/usb/stead --data /srv/test --drill
   stead backup restore /mnt/usb/stead --only db/shop --as shop-old
   stead backup restore /mnt/usb/stead --only tenant/acme --as acme2
   stead backup restore --target cloud --bucket photos --into photos-old
 
 Without --only or --bucket, the data directory must be empty. The new node has
-its own identity and never contacts the original cluster.")]
+its own identity and never contacts the original cluster. The command checks the
+space before it copies, and resumes if you repeat it.")]
     Restore(BackupRestore),
     /// Restore a file or folder from a target into its bucket
     #[command(after_help = "\
@@ -86,7 +92,7 @@ Files that were added since the backup stay.")]
 
 /// `backup restore`
 #[derive(Debug, clap::Args)]
-#[command(group = clap::ArgGroup::new("single").args(["only", "bucket"]).conflicts_with_all(["allow_incomplete", "drill"]))]
+#[command(group = clap::ArgGroup::new("single").args(["only", "bucket"]).conflicts_with_all(["allow_incomplete", "drill", "disks", "parity"]))]
 pub struct BackupRestore {
     #[command(flatten)]
     pub source: Source,
@@ -96,6 +102,12 @@ pub struct BackupRestore {
     /// Finish even if some objects are missing or damaged
     #[arg(long)]
     pub allow_incomplete: bool,
+    /// Restore into a pool with this mounted disk; repeatable
+    #[arg(long = "disk", value_name = "DIR", value_parser = super::absolute_path, conflicts_with_all = ["name", "tenant", "into"])]
+    pub disks: Vec<String>,
+    /// The number of disk failures that the pool survives [default: as in the backup, or 1]
+    #[arg(long, value_name = "N", requires = "disks", conflicts_with_all = ["name", "tenant", "into"])]
+    pub parity: Option<u8>,
     /// Make a test copy, which runs and sends nothing until `stead backup promote`
     #[arg(long)]
     pub drill: bool,

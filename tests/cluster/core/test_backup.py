@@ -112,7 +112,7 @@ def test_an_erasure_coded_cluster_under_load_restores_onto_one_node(three, backu
     third.kill()
     wait_for(lambda: first.run("ls", "box", check=False).returncode == 0)
     shutil.rmtree(backup)
-    assert first.json("backup", "create", backup)["complete"]
+    assert first.json("backup", "create", backup, "--new")["complete"]
     check_all(restored(three, backup), objects | live)
 
 
@@ -214,7 +214,11 @@ def test_a_restore_keeps_retention_but_not_the_original_disks(cluster, backup, t
     put_all(node, objects)
     node.run("backup", "create", backup)
     node.stop()
-    before = {path: path.read_bytes() for path in disk.iterdir()}
+
+    def files():
+        return {path: path.read_bytes() for path in disk.rglob("*") if path.is_file()}
+
+    before = files()
 
     copy = empty_node(cluster)
     name_disks(copy, disk)
@@ -224,7 +228,7 @@ def test_a_restore_keeps_retention_but_not_the_original_disks(cluster, backup, t
     check_all(copy.start(), objects)
     assert "retention_days = 3650" in Path(copy.data, "stead.toml").read_text()
     assert len(restored(cluster, backup).json("disk", "list")) == 1
-    assert before == {path: path.read_bytes() for path in disk.iterdir()}
+    assert before == files()
 
 
 def test_a_full_backup_disk_keeps_earlier_snapshots(cluster, node, backup):

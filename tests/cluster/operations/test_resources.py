@@ -87,7 +87,7 @@ def exported(node, volume):
 def has_blocks(node):
     """Only llama.cpp reads a model, but a backup fails unless it can copy every block in use."""
     shutil.rmtree(node.files / "check", ignore_errors=True)
-    return node.run("backup", "create", node.files / "check")
+    return node.run("backup", "create", node.files / "check", "--new")
 
 
 def kinds(condition=lambda sample: True):

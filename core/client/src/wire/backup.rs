@@ -27,4 +27,7 @@ pub struct LastBackup {
     pub at: Timestamp,
     /// False if the backup failed or lacks objects.
     pub complete: bool,
+    /// The absolute paths of the backup directory: as it was named, and with its links resolved.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub paths: Vec<String>,
 }

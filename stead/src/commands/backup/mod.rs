@@ -21,13 +21,13 @@ use stead_backup_targets::cli::{self, Report};
 use stead_backup_targets::{only_target, or_only_target};
 use stead_cli::calendar::RetentionArgs;
 use stead_client::wire;
-use stead_node::backup::{check_separate, require_complete};
+use stead_node::backup::{open_directory, paths_of, require_complete};
 use stead_node::restore;
 use stead_runtime::device;
 use tokio::task::block_in_place;
 
 pub(super) async fn run(global: &Global, mut command: BackupCommand) -> Result<u8, Failure> {
-    if let BackupCommand::Create { dir: None, target } = &mut command
+    if let BackupCommand::Create { dir: None, target, .. } = &mut command
         && target.is_none()
     {
         *target = Some(only_target(global).await?);
@@ -40,7 +40,7 @@ pub(super) async fn run(global: &Global, mut command: BackupCommand) -> Result<u
         super::log_archive::warn_of_segments_in_targets(&client, target.as_deref()).await;
     }
     match command {
-        BackupCommand::Create { dir: Some(dir), .. } => create(global, &dir).await,
+        BackupCommand::Create { dir: Some(dir), new, .. } => create(global, &dir, new).await,
         BackupCommand::Create { target, .. } => cli::create(global, &target.unwrap_or_default()).await,
         BackupCommand::Verify { source, snapshot } => {
             let repository = source.open(global).await?;
@@ -92,15 +92,15 @@ fn warn_of_shared_disk(backup: &Path, data: &Path, disks: &[wire::Disk]) {
     }
 }
 
-async fn create(global: &Global, dir: &Path) -> Result<(), Failure> {
+async fn create(global: &Global, dir: &Path, is_new: bool) -> Result<(), Failure> {
     let data = local_directory(global)?;
     let client = find(global, Needs::Node).await?;
-    check_separate(dir, &data)?;
     let clock = client.get::<wire::ClockStatus>(Url::new("/api/v1/clock")).await;
     let at = clock
         .map_err(|failure| failure.next("check that the node runs the same release as this command"))?
         .time;
-    let repository = Repository::open_or_init(dir)?;
+    let repository = open_directory(dir, &data, is_new)?;
+    let paths = paths_of(dir)?;
     if !global.json {
         // The backup itself reports a node that is unreachable.
         let status = client.get::<wire::Status>(Url::new("/api/v1/status")).await;
@@ -111,8 +111,8 @@ async fn create(global: &Global, dir: &Path) -> Result<(), Failure> {
         let mut source = NodeSource::new(&client, &data);
         Ok(block_in_place(|| repository.create(&mut source, files, at, &spinner("copying", global)))?)
     });
-    let last =
-        wire::LastBackup { at, complete: created.as_ref().is_ok_and(|created| created.snapshot.complete) };
+    let complete = created.as_ref().is_ok_and(|created| created.snapshot.complete);
+    let last = wire::LastBackup { at, complete, paths };
     if let Err(error) = client.put(Url::new("/api/v1/backup/last"), &last).await {
         tracing::warn!(error = error.message, "the node did not record the outcome of the backup");
     }

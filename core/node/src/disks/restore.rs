@@ -1,0 +1,22 @@
+//! What backups and restores need to know about the pool of a data directory. All functions block.
+
+use super::register::{ROOT, Register};
+use std::path::{Path, PathBuf};
+use stead_module::Failure;
+
+/// The parity of the node's pool. `None` if it has no pool disks.
+pub(crate) fn recorded_parity(data: &Path) -> Result<Option<u8>, Failure> {
+    let register = Register::read(data)?.filter(|register| !register.disks.is_empty());
+    Ok(register.map(|register| register.parity))
+}
+
+/// The directories that hold the node's files on its pool disks, whether those are mounted or not.
+pub fn pool_directories(data: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let disks = Register::read(data)?.map(|register| register.disks).unwrap_or_default();
+    Ok(disks.iter().map(|entry| pool_directory(&entry.path)).collect())
+}
+
+/// The directory that holds a node's files on a pool disk.
+pub(crate) fn pool_directory(disk: &Path) -> PathBuf {
+    disk.join(ROOT)
+}
