@@ -237,6 +237,24 @@ def test_an_app_keeps_its_stick_through_a_replug(node, tmp_path):
     assert "lease:" not in stead(node, "dump").stdout
 
 
+def test_a_path_without_a_lease_gets_one_when_its_container_is_replaced(node, tmp_path):
+    # The path leads to no known device yet, so the app opens it without a lease, as in an earlier release.
+    services = {"main": service("/dev/zero:/dev/stick")}
+    up(node, tmp_path, "app", services)
+    shell(node, "app", "main", "touch /tmp/same")
+    node.machine.plug("3", {"zero": URANDOM}, serial="LATER")
+    wait_for(lambda: "usb-0403-6001-LATER" in listed(node))
+
+    up(node, tmp_path, "app", services)
+    shell(node, "app", "main", "test -e /tmp/same")
+    assert minor(node, "app") == os.minor(ZERO)
+
+    # Only a lease resolves the path in the simulated machine.
+    up(node, tmp_path, "app", {"main": service("/dev/zero:/dev/stick", environment={"CHANGED": "1"})})
+    assert minor(node, "app") == os.minor(URANDOM)
+    wait_for(lambda: metric(node, "leased") == 1)
+
+
 def test_the_console_page(node, tmp_path):
     node.machine.plug("6", {}, "dead:beef", product=HOSTILE)
     up(node, tmp_path, "zigbee", {"main": service(STICK)})

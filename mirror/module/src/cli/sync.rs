@@ -179,3 +179,43 @@ fn reason_to_stop(
         Some(unfinished(format!("timed out after {}", humantime::format_duration(timeout))))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use stead_mirror_fleet::Report;
+
+    fn node(project: Option<&str>, report_age_secs: Option<u64>) -> wire::NodeStatus {
+        let projects = project.map(|name| (name.to_owned(), ProjectReport::default())).into_iter().collect();
+        wire::NodeStatus {
+            url: "http://edge.example".into(),
+            sponsor: None,
+            state: NodeState::Online,
+            https: false,
+            problems: Vec::new(),
+            projects: Default::default(),
+            report: report_age_secs.map(|_| Report { projects, ..Report::default() }),
+            report_age_secs,
+        }
+    }
+
+    fn reason(node: &wire::NodeStatus, waited_secs: u64) -> Option<String> {
+        reason_to_stop(Some(node), "demo", Duration::from_secs(waited_secs), None)
+            .map(|failure| failure.message)
+    }
+
+    #[test]
+    fn the_wait_ends_after_a_minute_without_a_report_on_the_project() {
+        for (silent, cause) in [
+            (node(None, None), "has not reported"),
+            (node(Some("other"), Some(1)), "no status for this project"),
+        ] {
+            assert_eq!(reason(&silent, 59), None);
+            assert!(reason(&silent, 60).unwrap().contains(cause));
+        }
+
+        // A long sync continues for as long as its node reports.
+        assert_eq!(reason(&node(Some("demo"), Some(59)), 3600), None);
+        assert!(reason(&node(Some("demo"), Some(60)), 0).unwrap().contains("has not reported"));
+    }
+}
