@@ -72,6 +72,13 @@ pages! {
         "`stead backup restore` is still running, was interrupted or failed. The directory holds only part of \
          the data, so no node starts on it.",
         "Repeat the `stead backup restore` command; it skips the blocks that are already there.";
+    CLUSTER_LOST = 19: "The service's data directory has lost its cluster",
+        "The service has run a cluster, but its data directory now has none. Its disk may not be mounted, or it \
+         was replaced. Stead does not create an empty cluster in its place. Nothing was changed.",
+        "Mount the disk, and start the service again. If the data is lost, recover it from a pool disk with \
+         `stead service install --from-disk DISK`, join again with `stead service install --join HOST`, or run \
+         `stead backup restore`. To begin with an empty cluster, run `stead service uninstall` and install the \
+         service again. Without systemd, pass those options to `stead up`, or delete the record to begin anew.";
     STATE_DAMAGED = 30: "The state database is damaged",
         "A page in state/ failed its checksum. No data is lost: the state database can be rebuilt from the \
          log and the blocks.",
@@ -255,7 +262,7 @@ pages! {
         "The name is in use by an existing bucket.",
         "Use it, or choose another name.";
     BUCKET_NOT_EMPTY = 106: "The bucket is not empty",
-        "Only a bucket without objects, versions and open uploads can be deleted.",
+        "Only a bucket without objects, versions, snapshots and open uploads can be deleted.",
         "Empty it with `stead rm -r BUCKET/`, or `stead rm -r --versions BUCKET/` if versioning was ever \
          enabled. Abort incomplete multipart uploads with an S3 client.";
     BUCKET_NAME = 107: "Invalid bucket name",

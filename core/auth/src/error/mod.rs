@@ -135,7 +135,7 @@ pub enum ObjectError {
     Busy,
     #[error("the node cannot accept writes: {0}; the outcome of this write is unknown")]
     Unavailable(String),
-    /// A read or write was refused: this node may lack acknowledged writes, or an external store is unavailable.
+    /// A read or write was refused: this node may lack acknowledged writes, or a replica or external store is offline.
     #[error("{0}; nothing was read or changed")]
     Behind(String),
     #[error("state is being rebuilt; try again in a moment")]
@@ -196,7 +196,7 @@ impl ObjectError {
             Self::NoSuchUpload { .. } => codes::NO_SUCH_UPLOAD,
             Self::NoSuchAccessKey(_) => codes::UNKNOWN_KEY,
             Self::BucketExists(_) => codes::BUCKET_EXISTS,
-            Self::BucketNotEmpty(_) => codes::BUCKET_NOT_EMPTY,
+            Self::BucketNotEmpty(_) | Self::BucketHasSnapshots(_) => codes::BUCKET_NOT_EMPTY,
             Self::AccessKeyExists(_) => codes::CONFLICT,
             Self::BucketName { .. } => codes::BUCKET_NAME,
             Self::KeyTooLong { .. } | Self::KeyName { .. } => codes::KEY_NAME,
@@ -216,9 +216,7 @@ impl ObjectError {
             Self::AclsDisabled(_) | Self::AclsInUse(_) | Self::Policy(_) => codes::INVALID,
             Self::BucketOwnedByOther(_) => codes::BUCKET_EXISTS,
             Self::Locked { .. } => codes::OBJECT_LOCKED,
-            Self::ObjectLockDisabled(_) | Self::BucketState(_) | Self::BucketHasSnapshots(_) => {
-                codes::BUCKET_STATE
-            }
+            Self::ObjectLockDisabled(_) | Self::BucketState(_) => codes::BUCKET_STATE,
             Self::CustomerKeyRequired | Self::NotEncrypted | Self::WrongKey => codes::OBJECT_KEY,
             Self::ConfigChanged(_) => codes::CONFIG_CHANGED,
             Self::LockTaken { .. } => codes::LOCK_TAKEN,

@@ -175,7 +175,7 @@ impl From<ObjectError> for ApiError {
                 StatusCode::INTERNAL_SERVER_ERROR
             }
             E::BucketHasSnapshots(_) => {
-                return Self::new(StatusCode::CONFLICT, codes::BUCKET_NOT_EMPTY, error.to_string())
+                return Self::new(StatusCode::CONFLICT, error.code(), error.to_string())
                     .next("list them with `stead snapshot list`");
             }
             _ => StatusCode::BAD_REQUEST,
