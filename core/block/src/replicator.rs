@@ -44,6 +44,11 @@ pub trait Replicator: Send + Sync + 'static {
     /// Fetches a block, or returns `None` if no online peer has it. Blocking, with a timeout.
     fn fetch(&self, cid: &Cid) -> Option<Fetched>;
 
+    /// The names of the offline nodes that may store a block which [`Self::fetch`] did not find.
+    fn offline_holders(&self, _cid: &Cid) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Starts replicating blocks that are readable from `store` but may not be durable yet.
     fn replicate(&self, store: &BlockStore, batch: Batch) -> PendingReplication;
 

@@ -16,6 +16,11 @@ impl BlockPlacement {
     pub fn owners(&self, cid: &Cid) -> Vec<NodeId> {
         self.0.owners(cid)
     }
+
+    /// Whether a block belongs to a stripe, from which parity can rebuild it.
+    pub fn is_shard(&self, cid: &Cid) -> bool {
+        self.0.classes.is_piece(cid)
+    }
 }
 
 /// The block-related state in the Raft directory of a stopped node.

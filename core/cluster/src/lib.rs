@@ -74,6 +74,7 @@ pub use replication::WakeHandler;
 pub use reports::{QuarantineKind, RepairProgress};
 pub use ticket::{Ticket, TicketError};
 pub use types::FOUNDER;
+pub use wal::{intact_wal_bytes, last_wal_event};
 pub use wal_coverage::WalCoverage;
 
 /// The default log filter for dependencies. `openraft` warns about an offline node on every heartbeat, and `iroh`

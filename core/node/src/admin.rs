@@ -41,7 +41,7 @@ impl Node {
 
     /// Removes a member by name, id or id prefix. Without `force`, fails if data would be lost.
     pub async fn remove_member(&self, member: &str, force: bool) -> Result<(), Failure> {
-        Ok(removal::remove(&self.state, member, force).await?)
+        Ok(removal::remove(&self.state, None, member, force).await?)
     }
 
     /// Expires old history and deletes this node's unreferenced blocks. Requires a quorum.

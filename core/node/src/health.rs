@@ -11,6 +11,7 @@ mod protection;
 mod references;
 pub(super) mod removed;
 mod storage;
+pub(super) mod verify;
 mod walk;
 
 pub(super) use cluster::serve_peers;
@@ -136,6 +137,7 @@ fn local_checks(node: &NodeState) -> Vec<(Code, Check)> {
     checks.extend(storage::packs(node).map(|check| (codes::BLOCK_DAMAGED, check)));
     checks.extend(storage::redundancy(node).map(|check| (codes::REDUCED_REDUNDANCY, check)));
     checks.extend(protection::checks(node, &pool));
+    checks.extend(node.disks.check_repairs().map(|check| (codes::LOG_DAMAGED, check)));
     checks.extend(crate::links::check(node).map(|check| (codes::LINK_DOWN, check)));
     checks.extend(cluster::releases(node).map(|check| (codes::CLUSTER, check)));
     checks.extend(crate::archive::check(node));

@@ -150,7 +150,7 @@ pub(super) fn facts(data: &Path, live: &Live, registry: &Registry, name: &str) -
     let settings = live.initial();
     let capacity = match settings.storage.capacity_gib {
         // In whole GiB, so that it stays the same.
-        0 => stead_block::PackStore::capacity(&data.join("blocks"), &settings.storage.blocks) >> 30 << 30,
+        0 => stead_block::PackStore::capacity(&data.join("blocks")) >> 30 << 30,
         gib => gib << 30,
     };
     Facts { domains: settings.domains(name), capacity, start: wake_facts(live, registry) }

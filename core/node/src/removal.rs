@@ -1,16 +1,21 @@
-//! Permanent removal of a member, unless it would lose data.
+//! The guard for giving up a member's replicas. Drains, removals and replacements all pass it.
 
 mod assessment;
 
 pub(crate) use assessment::losses;
 
 use super::members::{api_error, find};
-use crate::journals::{self, InUse};
+use crate::journals;
 use crate::state::NodeState;
+use assessment::{Read, journal_losses, verify_blocks};
+use std::sync::Arc;
 use std::time::Duration;
+use stead_auth::Caller;
+use stead_client::wire::{NodeReadiness, VerifiedReplicas};
 use stead_cluster::{ClusterError, NodeStatus, Survival};
 use stead_event::NodeId;
-use stead_module::api::ApiError;
+use stead_module::api::{ApiError, Progress};
+use stead_module::loss::{self, Proposal};
 use stead_placement::map::DomainKind;
 use stead_placement::survive::Loss;
 use tokio::time::Instant;
@@ -21,6 +26,8 @@ const COMPARED: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(500);
 /// Maximum attempts if the membership changes during the check.
 const TRIES: usize = 5;
+/// Maximum resources in an error message.
+const MAX_NAMED: usize = 10;
 
 /// A reason to refuse the removal of a member.
 struct Objection {
@@ -29,15 +36,21 @@ struct Objection {
     may_pass: bool,
 }
 
-/// Makes a node no member any more; with `force`, whatever is lost.
-pub(super) async fn remove(state: &NodeState, name: &str, force: bool) -> Result<(), ApiError> {
+/// Removes a member; with `force`, even if data is lost. Errors name only the tenants that `caller` may see.
+pub(super) async fn remove(
+    state: &NodeState,
+    caller: Option<&Caller>,
+    name: &str,
+    force: bool,
+) -> Result<(), ApiError> {
     let raft = &state.running()?.raft;
     let nodes = raft.nodes().await;
-    let node = find(&nodes, name).map_err(api_error)?.node.clone();
+    let member = find(&nodes, name).map_err(api_error)?;
+
     for _ in 0..TRIES {
-        let judged = if force { None } else { Some(check(state, &node).await?) };
+        let judged = if force { None } else { Some(check(state, caller, member).await?) };
         // Two nodes with the same data may each be removable, but not both, so the second removal is checked again.
-        if raft.remove(&node, judged).await.map_err(api_error)? {
+        if raft.remove(&member.node, judged).await.map_err(api_error)? {
             return Ok(());
         }
         tokio::time::sleep(PAUSE).await;
@@ -45,49 +58,147 @@ pub(super) async fn remove(state: &NodeState, name: &str, force: bool) -> Result
     Err(api_error(ClusterError::Refused("another membership change is in progress; try again".into())))
 }
 
-/// Fails if the removal would lose data, or if that cannot be determined in time. Returns the membership that was
-/// checked.
-async fn check(state: &NodeState, node: &NodeId) -> Result<(u64, u64), ApiError> {
+/// Starts a drain. An offline member cannot hand over the data that only it has, so that needs `force`.
+pub(super) async fn drain(
+    state: &NodeState,
+    caller: &Caller,
+    name: &str,
+    force: bool,
+) -> Result<(), ApiError> {
+    let raft = &state.running()?.raft;
+    let nodes = raft.nodes().await;
+    let member = find(&nodes, name).map_err(api_error)?;
+
+    // A drain wakes a sleeping member.
+    if !force && member.up == Some(false) && !member.asleep {
+        let blocks = verify_blocks(state, &nodes, member, Read::Unverified, Arc::new(|_| {})).await?;
+        let label = &member.label;
+        let problem = format!("{label} is offline, and data depends on it");
+        let next = format!("start {label}; with --force, the drain begins now and waits for it");
+        refuse_if_any(state, Some(caller), blocks.losses, &problem, &next)?;
+    }
+
+    raft.drain(&member.node, true).await.map_err(api_error)
+}
+
+/// Verifies and repairs the replicas that remain without a member, and fails unless it is as ready as `require` says.
+pub(super) async fn verify(
+    state: &NodeState,
+    caller: &Caller,
+    name: &str,
+    require: Option<NodeReadiness>,
+    progress: Progress,
+) -> Result<VerifiedReplicas, ApiError> {
+    // The member to replace may have been the leader a moment ago.
+    let until = Instant::now() + COMPARED;
+    while require.is_some() && !journals::catch_up(state).await && Instant::now() < until {
+        tokio::time::sleep(PAUSE).await;
+    }
+
+    let nodes = state.running()?.raft.nodes().await;
+    let member = find(&nodes, name).map_err(api_error)?;
+
+    let read = if require == Some(NodeReadiness::Drained) { Read::All } else { Read::Unverified };
+    let mut blocks = verify_blocks(state, &nodes, member, read, progress).await?;
+
+    match require {
+        None => {}
+        Some(NodeReadiness::Removable) => _ = check(state, Some(caller), member).await?,
+        Some(NodeReadiness::Drained) => {
+            let label = &member.label;
+            let cause = blocks.failure.map(|failure| format!(" ({failure})")).unwrap_or_default();
+            let problem = format!("{label} is not drained{cause}");
+            let next = format!(
+                "keep {label} running; run `stead doctor` and `stead scrub` on the other nodes, then repeat the drain"
+            );
+
+            let mut affected = journal_losses(state, &nodes, member).await?;
+            affected.append(&mut blocks.losses);
+            affected.append(&mut blocks.unprotected);
+            refuse_if_any(state, Some(caller), affected, &problem, &next)?;
+        }
+    }
+    Ok(blocks.totals)
+}
+
+/// Fails if the removal would lose data, or if that cannot be determined. Returns the membership that was checked.
+async fn check(
+    state: &NodeState,
+    caller: Option<&Caller>,
+    member: &NodeStatus,
+) -> Result<(u64, u64), ApiError> {
+    let (membership, objection) = wait_until_settled(state, &member.node).await?;
+    let label = &member.label;
+    let force_hint = "--force continues anyway, and loses any data stored only there";
+
+    let proposal = Proposal::RemoveNode { node: member.node.to_string() };
+    let losses = loss::assess(&state.running()?.host, &proposal).await?;
+    let problem = format!("removing {label} would lose data");
+    let next = format!("start any offline nodes, and run `stead node drain {label}` first; {force_hint}");
+    refuse_if_any(state, caller, losses, &problem, &next)?;
+
+    match objection {
+        Some(why) => Err(api_error(why).next(force_hint)),
+        None => Ok(membership),
+    }
+}
+
+/// Waits briefly for a quorum, for syncing members and for moving journals. Returns the membership at that time, and
+/// any objection that remains.
+async fn wait_until_settled(
+    state: &NodeState,
+    node: &NodeId,
+) -> Result<((u64, u64), Option<ClusterError>), ApiError> {
     let raft = &state.running()?.raft;
     let until = Instant::now() + COMPARED;
     loop {
         let (nodes, copies) = tokio::join!(raft.nodes(), raft.repair_progress());
+        let member = find(&nodes, &node.0).map_err(api_error)?;
         let survival = raft.survival(&nodes, &copies).await;
-        let objection = match judge(&nodes, &survival, node, copies.contains_key(node)) {
-            None if nodes.len() > 1 => check_journals(state, &nodes, node).await,
-            objection => objection,
-        };
-        let Some(Objection { why, may_pass }) = objection else {
-            return Ok(nodes.first().map_or((0, 0), |node| node.described_at));
+        let objection = judge(&nodes, &survival, node, copies.contains_key(node));
+
+        let may_pass = match &objection {
+            Some(objection) => objection.may_pass,
+            // The assessment reports the journals, or the error, once the wait is over.
+            None => {
+                nodes.len() > 1
+                    && !journal_losses(state, &nodes, member).await.is_ok_and(|losses| losses.is_empty())
+            }
         };
         if may_pass && Instant::now() < until {
             tokio::time::sleep(PAUSE).await;
             continue;
         }
-        let is_refused = matches!(why, ClusterError::Refused(_));
-        let error = api_error(why);
-        return Err(match is_refused {
-            true => error.next(
-                "`stead node remove NAME --force` removes it anyway and loses any data stored only there; \
-                 for a new node, that is at most the data written since it joined",
-            ),
-            false => error,
-        });
+
+        return match objection.map(|objection| objection.why) {
+            Some(why @ ClusterError::NoLeader(_)) => Err(api_error(why)),
+            why => Ok((member.described_at, why)),
+        };
     }
 }
 
-/// Also protects a member that is offline, because its journals become usable again if it returns.
-async fn check_journals(state: &NodeState, members: &[NodeStatus], node: &NodeId) -> Option<Objection> {
-    let name = &members.iter().find(|member| member.node == *node)?.label;
-    let is_current = journals::catch_up(state).await;
-    let why = match InUse::read(state, members).filter(|_| is_current) {
-        None => ClusterError::NoLeader("cannot list the current journals".into()),
-        Some(journals) => ClusterError::Refused(format!(
-            "recent writes of {} cannot be recovered without {name}: start any offline nodes, and run `stead node drain {name}`",
-            journals.needing(node).first()?
-        )),
+/// Fails with the names of the affected resources, if there are any.
+fn refuse_if_any(
+    state: &NodeState,
+    caller: Option<&Caller>,
+    affected: Vec<loss::Loss>,
+    problem: &str,
+    next: &str,
+) -> Result<(), ApiError> {
+    if affected.is_empty() {
+        return Ok(());
+    }
+
+    let visible = match caller {
+        Some(caller) => loss::visible_to(&state.running()?.host, caller, affected),
+        None => affected,
     };
-    Some(Objection { why, may_pass: true })
+    let mut names = Vec::from_iter(visible.iter().take(MAX_NAMED).map(ToString::to_string));
+    if visible.len() > MAX_NAMED {
+        names.push(format!("and {} more", visible.len() - MAX_NAMED));
+    }
+
+    Err(api_error(ClusterError::Refused(format!("{problem}: {}", names.join("; ")))).next(next))
 }
 
 /// The effect of one node's failure.
@@ -97,6 +208,8 @@ fn failure_of<'a>(survival: &'a Survival, node: &NodeId) -> Option<&'a Loss> {
 }
 
 /// The objection to removing `gone` now, if any. `answers` is whether it has just responded to this node.
+///
+/// The assessment covers the data that exists. This covers the writes that a running member accepts meanwhile.
 fn judge(nodes: &[NodeStatus], survival: &Survival, gone: &NodeId, answers: bool) -> Option<Objection> {
     let node = nodes.iter().find(|node| node.node == *gone)?;
     // The only one is refused in any case, and says so.
@@ -116,7 +229,7 @@ fn judge(nodes: &[NodeStatus], survival: &Survival, gone: &NodeId, answers: bool
             may_pass: true,
         });
     }
-    // An offline node cannot be drained. `stead disk import` recovers its blocks if its disk still works.
+    // An offline node accepts no writes.
     if !up && !answers && !node.asleep {
         return None;
     }
@@ -140,7 +253,7 @@ fn judge(nodes: &[NodeStatus], survival: &Survival, gone: &NodeId, answers: bool
         } else {
             format!("run `stead node drain {name}` first")
         };
-        format!("{name} stores data that no other{answering} node has: {first}")
+        format!("{name} may store data that no other{answering} node has: {first}")
     };
     Some(Objection {
         why: ClusterError::Refused(why),
@@ -188,7 +301,7 @@ mod tests {
     #[test]
     fn who_holds_what_no_other_holds_does_not_go() {
         assert_eq!(said(node("b"), true, &["b"]), "");
-        let wanted = "b stores data that no other node has: run `stead node drain b` first";
+        let wanted = "b may store data that no other node has: run `stead node drain b` first";
         assert_eq!(said(node("b"), false, &[]), wanted);
         let asleep = NodeStatus { up: Some(false), asleep: true, ..node("b") };
         assert_eq!(said(asleep, false, &[]), wanted);
@@ -200,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn the_dead_and_witnesses_go_whatever_is_lost() {
+    fn offline_nodes_and_witnesses_are_left_to_the_assessment() {
         let dead = NodeStatus { up: Some(false), ..node("b") };
         assert_eq!(said(dead, false, &[]), "");
         let witness = NodeStatus { witness: true, ..node("b") };

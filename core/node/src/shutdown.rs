@@ -72,6 +72,7 @@ impl Resources {
         self.modules.stop().await;
         tasks.drain(TaskKind::Background, CORE_DRAIN).await;
         self.ambient.cluster_clock.save().await;
+        self.raft.wait_for_stopping_peers().await;
         // Leadership may have returned during the drain.
         self.raft.transfer_leadership().await;
         let failed = self.raft.failed();

@@ -11,6 +11,7 @@ use crate::state::{Phase, Rollout};
 use crate::trust::MAX_SIGNATURE_BYTES;
 use futures::TryStreamExt;
 use http::Method;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use stead_cli::client::{Client, Needs, Url, find, json_request, read, request, streamed};
@@ -281,4 +282,16 @@ fn print(status: &ClusterUpgrade) {
         ]
     });
     output::table(&["Node", "Release", "Architecture", "State", "Problem"], "No nodes.", rows);
+}
+
+/// The release of each member that reports one, by node id: its version, and its commit if known.
+pub async fn releases(client: &Client) -> Result<BTreeMap<String, String>, Failure> {
+    let status: ClusterUpgrade = client.get(Url::new(PATH)).await?;
+
+    let releases = status.nodes.into_iter().filter_map(|node| {
+        let build = node.build?;
+        let commit = build.commit.map(|commit| format!("+{commit:.8}")).unwrap_or_default();
+        Some((node.id, build.version + &commit))
+    });
+    Ok(releases.collect())
 }

@@ -120,6 +120,9 @@ pub struct Approve {
     /// Name or id of an offline node to remove after the new one joins; the new node may reuse the name
     #[arg(long, value_name = "NODE")]
     pub instead_of: Option<String>,
+    /// Replace the node even if data stored only there is lost
+    #[arg(long, requires = "instead_of")]
+    pub force: bool,
     #[command(flatten)]
     #[cfg(feature = "operations")]
     pub install: stead_netboot::InstallArgs,
@@ -137,17 +140,21 @@ Examples:
   stead node drain shed             then `stead node remove shed`, or repair it
   stead node drain shed --undo      return it to service
 
-The drain continues if you interrupt the command. A drained node still serves
-requests, using the replicas on other nodes.")]
+After the move, the command reads the replicas on the other nodes and repairs
+them. It fails if data stays unprotected. If you interrupt it, the move
+continues; repeat it to verify. A drained node still serves requests.")]
     Drain {
         /// Node name, id or id prefix
         node: String,
         /// Cancel the drain and return the node to service
         #[arg(long)]
         undo: bool,
-        /// Do not wait for completion
+        /// Do not wait for completion, and do not verify the result
         #[arg(long, conflicts_with = "undo")]
         no_wait: bool,
+        /// Drain an offline node even if data depends on it, and wait for its return
+        #[arg(long, conflicts_with = "undo")]
+        force: bool,
     },
     /// Update the address of a node that has moved
     #[command(after_help = "\
@@ -187,8 +194,9 @@ Examples:
   stead node remove 3f9a1c
   stead node remove shed --force    even if data is lost
 
-The command fails if the node is online and has the only replica of any data.
-Run `stead node drain` first."
+The command reads the replicas on the other nodes. It fails if the node has the
+only intact replica of any data, even if it is offline. Run `stead node drain`
+first."
     )]
     Remove {
         /// Node name, id or id prefix

@@ -1,6 +1,7 @@
 //! `ticket`, `approve`, `node`, `cluster`: the nodes that share one consensus.
 
 mod drain;
+pub(super) mod verify;
 
 use super::node_names::NodeNames;
 use super::workload_risks::{self, WorkloadRisk};
@@ -10,6 +11,7 @@ use crate::codes;
 use crate::failure::{self, Failure};
 use crate::output::{self, Align, Table};
 use http::Method;
+use std::collections::BTreeMap;
 use stead_client::wire;
 use stead_cluster::Ticket;
 use stead_event::NodeId;
@@ -48,7 +50,15 @@ pub(super) async fn approve(global: &Global, args: &Approve) -> Result<u8, Failu
     let mut replaced = None;
     if let Some(name) = &args.instead_of {
         let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
-        replaced = Some((name, check_dead(&cluster, name)?.id.clone()));
+        let id = check_dead(&cluster, name)?.id.clone();
+
+        // The guard runs before the approval, so that a refusal leaves the join request pending.
+        match verify::run(global, &client, &id, Some(wire::NodeReadiness::Removable)).await {
+            Ok(_) => {}
+            Err(failure) if !args.force => return Err(failure),
+            Err(failure) => output::notice(format_args!("continuing with --force: {}", failure.message)),
+        }
+        replaced = Some((name, id));
     }
     let wanted = wire::Approve { code: args.code.clone() };
     #[cfg(feature = "operations")]
@@ -68,7 +78,7 @@ pub(super) async fn approve(global: &Global, args: &Approve) -> Result<u8, Failu
     }
     // A member whose first join was interrupted joins again under its old id.
     if let Some((name, id)) = replaced.filter(|(_, id)| *id != node.node) {
-        let removed = remove_with(global, &client, &id, name, false).await;
+        let removed = remove_with(global, &client, &id, name, args.force).await;
         removed.map_err(|failure| Failure {
             message: format!("the new node joined, but {name} was not removed: {}", failure.message),
             next: format!("run `stead node remove {}`", NodeId::short_of(&id)),
@@ -111,7 +121,9 @@ fn soon(cluster: &wire::Cluster, new: &str) -> Option<&'static str> {
 pub(super) async fn node(global: &Global, command: NodeCommand) -> Result<u8, Failure> {
     match command {
         NodeCommand::List => list(global).await,
-        NodeCommand::Drain { node, undo, no_wait } => drain::run(global, &node, undo, !no_wait).await,
+        NodeCommand::Drain { node, undo, no_wait, force } => {
+            drain::run(global, &node, wire::Drain { drain: !undo, force }, !no_wait).await
+        }
         NodeCommand::Address { node, addresses } => address(global, node, addresses).await,
         #[cfg(not(feature = "lab"))]
         NodeCommand::Wake { .. } => Err(crate::features::not_built("`stead node wake`", "lab")),
@@ -141,31 +153,50 @@ pub(super) async fn leave(global: &Global, force: bool) -> Result<u8, Failure> {
 
 async fn list(global: &Global) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
-    let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
+    let (cluster, releases) =
+        tokio::join!(client.get::<wire::Cluster>(Url::new("/api/v1/cluster")), releases(&client));
+    let cluster = cluster?;
+
     if global.json {
-        output::json(&cluster);
+        let mut document = serde_json::json!(cluster);
+        for (index, node) in cluster.nodes.iter().enumerate() {
+            document["nodes"][index]["release"] = serde_json::json!(releases.get(&node.id));
+        }
+        output::json(&document);
     } else {
-        print_nodes(&cluster);
+        print_nodes(&cluster, Some(&releases));
     }
     Ok(failure::OK)
 }
 
-pub(super) fn print_nodes(cluster: &wire::Cluster) {
-    let mut table = Table::new(&[
+/// The release of each member that reports one, by id.
+async fn releases(client: &Client) -> BTreeMap<String, String> {
+    stead_upgrade::cli::releases(client).await.unwrap_or_else(|failure| {
+        // The list matters most when the cluster is unhealthy, so it shows the releases as unknown.
+        tracing::debug!(error = failure.message, "cannot list the releases of the members");
+        BTreeMap::new()
+    })
+}
+
+pub(super) fn print_nodes(cluster: &wire::Cluster, releases: Option<&BTreeMap<String, String>>) {
+    let mut columns = vec![
         ("NODE", Align::Left),
         ("NAME", Align::Left),
         ("STATE", Align::Left),
         ("ROLE", Align::Left),
         ("REPLICAS", Align::Left),
         ("ADDRESS", Align::Left),
-    ]);
+    ];
+    columns.extend(releases.map(|_| ("RELEASE", Align::Left)));
+
+    let mut table = Table::new(&columns);
     for node in &cluster.nodes {
         let state = match node.behind {
             Some(behind) if behind > 0 && node.state == "up" => format!("online, lag {behind}"),
             _ => state_label(&node.state).to_owned(),
         };
         let this = if node.this { " (this)" } else { "" };
-        table.row([
+        let mut row = vec![
             format!("{}{this}", NodeId::short_of(&node.id)),
             node.name.clone(),
             state,
@@ -175,7 +206,9 @@ pub(super) fn print_nodes(cluster: &wire::Cluster) {
                 _ => copies_of(node),
             },
             node.addresses.join(" "),
-        ]);
+        ];
+        row.extend(releases.map(|known| known.get(&node.id).map_or("unknown", String::as_str).to_owned()));
+        table.row(row);
     }
     table.print();
     if let Some(why) = unsure(cluster) {

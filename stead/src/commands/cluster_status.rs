@@ -48,6 +48,6 @@ pub(super) async fn run(global: &Global) -> Result<u8, Failure> {
     row("can lose", spare(cluster));
     table.print();
     output::line("");
-    print_nodes(cluster);
+    print_nodes(cluster, None);
     Ok(failure::OK)
 }

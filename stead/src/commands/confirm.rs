@@ -1,5 +1,6 @@
 //! The questions before the core's destructive commands.
 
+use super::cluster::verify;
 use super::ls::Pages;
 use super::path::parse_path;
 use crate::args::{Global, Rm};
@@ -71,17 +72,26 @@ fn collection<'a>(_: &'a Global, arguments: &'a ArgMatches) -> Proposed<'a> {
     })
 }
 
-fn named_node<'a>(_: &'a Global, arguments: &'a ArgMatches) -> Proposed<'a> {
-    let node = argument(arguments, "node");
-    Box::pin(async move { Ok(Some(Proposal::RemoveNode { node })) })
+fn named_node<'a>(global: &'a Global, arguments: &'a ArgMatches) -> Proposed<'a> {
+    Box::pin(async move {
+        let client = find(global, Needs::Node).await?;
+        let node = argument(arguments, "node");
+
+        verify::before_assessment(global, &client, &node).await;
+        Ok(Some(Proposal::RemoveNode { node }))
+    })
 }
 
 fn own_node<'a>(global: &'a Global, _: &'a ArgMatches) -> Proposed<'a> {
     Box::pin(async move {
         let client = find(global, Needs::Node).await?;
         let cluster: wire::Cluster = client.get(Url::new("/api/v1/cluster")).await?;
-        let own = cluster.nodes.into_iter().find(|node| node.this);
-        Ok(own.map(|node| Proposal::RemoveNode { node: node.id }))
+        let Some(own) = cluster.nodes.into_iter().find(|node| node.this) else {
+            return Ok(None);
+        };
+
+        verify::before_assessment(global, &client, &own.id).await;
+        Ok(Some(Proposal::RemoveNode { node: own.id }))
     })
 }
 

@@ -178,7 +178,7 @@ def test_a_full_node_is_not_drained_or_removed_before_its_journals_have_moved(sm
         try:
             assert any("stead volume detach" in line for line in drain.stderr)
             assert not loss(new, "n0")["data_stays"]
-            assert "recent writes of volume disk" in refused(new, "node", "remove", "n0")
+            assert "volume/disk: the writes since its last checkpoint" in refused(new, "node", "remove", "n0")
             new.run("volume", "detach", "disk")
             assert drain.wait(60) == 0
         finally:

@@ -1,15 +1,151 @@
-"""The removal of a node names what it loses, and `disk import` brings it back."""
+"""Drains and removals verify the remaining replicas, name what they would lose, and `disk import` brings it back."""
 
 import json
+import os
 import pathlib
+import time
 
 import pytest
+from botocore.exceptions import ClientError
 from nodes import wait_for
+from storage import refused
 from test_copies import QUICK, bytes_of, check_all, put_all, wait_level
+from test_full import fill, on_disks
+from test_wrong_bytes import SAME_CHECKSUM, change, place
+
+FLIPPED_BIT = b"\x10"
 
 
 def packs(node):
     return {path: path.read_bytes() for path in pathlib.Path(node.data).rglob("*.pack")}
+
+
+def wait_offline(node):
+    wait_for(lambda: any(member["state"] == "away" for member in node.status()["nodes"]))
+
+
+def names(node):
+    return sorted(member["name"] for member in node.status()["nodes"])
+
+
+def store_everywhere(cluster):
+    """Stores an object of one block on every node, and returns its content."""
+    body = os.urandom(600_000)
+    put_all(cluster.nodes[0], {"photo": body})
+    wait_for(lambda: all(place(node, body) for node in cluster.nodes))
+    wait_for(lambda: all(member["copies"]["level"] for member in cluster.nodes[0].status()["nodes"]))
+    return body
+
+
+def bytes_read(node):
+    """The bytes that the node's process has read from files."""
+    return int(pathlib.Path(f"/proc/{node.process.pid}/io").read_text().split()[1])
+
+
+def read_error(node):
+    with pytest.raises(ClientError) as error:
+        node.s3().get_object(Bucket="box", Key="photo")["Body"].read()
+
+    metadata = error.value.response["ResponseMetadata"]
+    return metadata["HTTPStatusCode"], metadata["HTTPHeaders"]["x-stead-code"], str(error.value)
+
+
+@pytest.mark.parametrize(
+    ("command", "caller", "damage"),
+    [("drain", "old", FLIPPED_BIT), ("drain", "new", SAME_CHECKSUM), ("remove", "old", SAME_CHECKSUM)],
+    ids=["drain-remote", "drain-local", "remove"],
+)
+def test_a_damaged_replica_is_repaired_from_the_leaving_node(cluster, command, caller, damage):
+    nodes = {name: cluster.add("--name", name) for name in ("old", "new")}
+    body = store_everywhere(cluster)
+    change(nodes["new"], body, damage)
+
+    nodes[caller].run("node", command, "old")
+    if command == "drain":
+        nodes["new"].run("node", "remove", "old")
+    nodes["old"].kill()
+
+    check_all(nodes["new"], {"photo": body})
+
+
+def test_a_removal_after_a_drain_reads_only_new_blocks(cluster):
+    old = cluster.add("--name", "old")
+    new = cluster.add("--name", "new")
+    put_all(old, bytes_of(10))
+    wait_level(cluster, 2 * 30)
+    # Block ages are in whole seconds.
+    time.sleep(2.5)
+
+    start = bytes_read(new)
+    assert old.json("node", "drain", "old")["verified"]["blocks"] >= 30
+    drained = bytes_read(new)
+    assert drained - start > 30 << 20
+
+    # A drained node keeps a copy of its own writes for a while.
+    body = os.urandom(600_000)
+    put_all(old, {"photo": body}, "late")
+    change(new, body, FLIPPED_BIT)
+    new.run("node", "remove", "old")
+    assert bytes_read(new) - drained < 15 << 20
+
+    old.kill()
+    check_all(new, {"photo": body}, "late")
+
+
+def test_an_offline_node_with_the_last_intact_replica_needs_force(cluster):
+    a, b, old = (cluster.add("--name", name) for name in ("a", "b", "old"))
+    cluster.settle()
+    body = store_everywhere(cluster)
+    old.stop()
+    wait_offline(a)
+    for node in (a, b):
+        change(node, body, FLIPPED_BIT)
+
+    new = cluster.new()
+    new.start("--join", a.ticket(), "--name", "new", wait=False)
+    cluster.nodes.append(new)
+    replace = ("approve", new.wait_code(), "--instead-of", "old")
+
+    for command in (replace, ("node", "remove", "old"), ("node", "drain", "old")):
+        error = refused(a, *command)
+        assert "bucket/box: 1 object" in error and "--force" in error, error
+    assert [loss["resource"] for loss in a.json("node", "remove", "old", "--dry-run")["losses"]] == ["bucket/box"]
+    assert names(a) == ["a", "b", "old"]
+    assert not any(member["draining"] for member in a.status()["nodes"])
+
+    status, code, message = read_error(a)
+    assert (status, code) == (503, "STEAD-0052") and "start the offline node old" in message
+    assert "start the offline node old" in refused(b, "cat", "box/photo")
+
+    assert "bucket/box" in a.run(*replace, "--force").stderr
+    new.wait_ready()
+    assert names(a) == ["a", "b", "new"]
+    assert wait_for(lambda: read_error(a)[:2] == (500, "STEAD-0033"))
+
+
+@pytest.fixture
+def small_disks(cluster):
+    yield from on_disks(cluster, 2)
+
+
+def test_a_drain_fails_while_a_replica_cannot_be_repaired(small_disks):
+    old, new = small_disks.nodes
+    name = old.status()["node"]
+    body = store_everywhere(small_disks)
+    change(new, body, FLIPPED_BIT)
+
+    # Leaves less than the reserve, but enough for the log.
+    filler = fill(new)
+    os.truncate(filler, filler.stat().st_size - (12 << 20))
+    pathlib.Path(new.data, "ballast").write_bytes(b"")
+    done = old.run("node", "drain", name, check=False, limit=180)
+    assert done.returncode == 1 and "bucket/box" in done.stderr and "disk is full" in done.stderr, done.stderr
+
+    filler.unlink()
+    wait_for(lambda: old.run("node", "drain", name, check=False, limit=180).returncode == 0)
+    new.run("node", "remove", name)
+    old.kill()
+    check_all(new, {"photo": body})
 
 
 @pytest.mark.parametrize("is_offline", [True, False])
@@ -29,9 +165,10 @@ def test_the_dry_run_names_the_losses_and_an_import_recovers_them(cluster, is_of
 
     if is_offline:
         old.stop()
-        wait_for(lambda: any(node["state"] == "away" for node in a.status()["nodes"]))
+        wait_offline(a)
         assert "offline" in a.run("disk", "import", old.data, check=False).stderr
-        caller, command = a, ("node", "remove", "old")
+        assert "bucket/single" in refused(a, "node", "remove", "old")
+        caller, command = a, ("node", "remove", "old", "--force")
     else:
         caller, command = old, ("leave", "--force")
     (loss,) = caller.json(*command, "--dry-run")["losses"]

@@ -50,7 +50,7 @@ def test_a_block_that_is_not_what_it_is_called_is_refused_and_taken_from_another
     wait_for(lambda: reads(reader, "small") == b"small", otherwise="nothing is read any more")
     with pytest.raises(ClientError) as refused:
         s3.get_object(Bucket="box", Key="k")["Body"].read()
-    assert refused.value.response["ResponseMetadata"]["HTTPHeaders"]["x-stead-code"] == "STEAD-0033"
+    assert refused.value.response["ResponseMetadata"]["HTTPHeaders"]["x-stead-code"] == "STEAD-0052"
     assert "discarding a block from a peer" in reader.log()
 
     honest.start()

@@ -117,6 +117,21 @@ def test_a_drained_primary_hands_over(cluster):
     assert sql(other, "db", COUNT) == [[1]]
 
 
+def test_a_cluster_stop_lets_the_primary_write_its_final_checkpoint(three):
+    leader = three.leader()
+    create(leader)
+    sql(leader, "db", "insert into t values (1)")
+
+    leader.run("cluster", "stop")
+    for node in three.nodes:
+        assert node.process.wait(timeout=60) == 0, node.log()
+    assert "no final checkpoint" not in leader.log() and "timed out" not in leader.log()
+
+    start_all(three.nodes)
+    assert primary(leader) is None
+    assert sql(leader, "db", COUNT) == [[1]]
+
+
 def test_a_result_outlives_its_primary(cluster):
     old = cluster.found("--name", "old", "--enable", "postgres")
     other = cluster.of(3).nodes[1]

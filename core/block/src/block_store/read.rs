@@ -26,15 +26,36 @@ impl BlockStore {
             return local;
         }
         self.or_peers(cid, self.read_external_blocking(cid).unwrap_or(local))
+            .map_err(|error| self.explain(cid, error))
+    }
+
+    /// Reports a block as unavailable, not damaged, if an offline disk may have it.
+    fn explain(&self, cid: &Cid, error: BlockError) -> BlockError {
+        match self.pool() {
+            Some(pool) => pool.explain(cid, error),
+            None => error,
+        }
     }
 
     fn or_peers(&self, cid: &Cid, local: Result<Bytes, BlockError>) -> Result<Bytes, BlockError> {
         if !should_fetch(&local) {
             return local;
         }
-        let Some(fetched) = self.0.replicator.get().and_then(|peers| peers.fetch(cid)) else {
+        let Some(peers) = self.0.replicator.get() else {
             return local;
         };
+
+        let Some(fetched) = peers.fetch(cid) else {
+            let offline = peers.offline_holders(cid);
+            if offline.is_empty() {
+                return local;
+            }
+
+            let what = format!("no online node has an intact replica of block {cid}");
+            let next = format!("start the offline node {}", offline.join(" or "));
+            return Err(BlockError::unavailable(what, next));
+        };
+
         if fetched.keep {
             match self.append_unsynced(&[(*cid, fetched.bytes.clone())]) {
                 Ok(_) => tracing::info!(%cid, "repaired a missing or damaged block from a peer"),
@@ -52,10 +73,14 @@ impl BlockStore {
             None => local,
         };
         if !should_fetch(&result) || self.0.replicator.get().is_none() {
-            return result;
+            return result.map_err(|error| self.explain(cid, error));
         }
-        let (store, cid) = (self.clone(), *cid);
-        FETCHING.run(move || store.or_peers(&cid, store.read_local(&cid).or(result))).await
+
+        let store = self.clone();
+        let wanted = *cid;
+        let fetched =
+            FETCHING.run(move || store.or_peers(&wanted, store.read_local(&wanted).or(result))).await;
+        fetched.map_err(|error| self.explain(cid, error))
     }
 
     /// Reads a block from this node's backend only. Blocking.
@@ -68,6 +93,19 @@ impl BlockStore {
             Err(BlockError::NotFound(_)) => Err(BlockError::NotFound(*cid)),
             result => result,
         }
+    }
+
+    /// Like [`Self::read_local`], but always checks the hash, whereas a read from a pack checks only a checksum.
+    pub fn read_verified(&self, cid: &Cid) -> Result<Bytes, BlockError> {
+        let bytes = self.read_local(cid)?;
+        if !self.0.properties.verifies_reads || cids::verify(cid, &bytes) {
+            return Ok(bytes);
+        }
+
+        if let Some(packs) = self.packs() {
+            packs.mark_if_mismatched(cid)?;
+        }
+        Err(BlockError::damaged(*cid, HASH_MISMATCH))
     }
 
     /// Whether this node has the block, with no known damage. Pin it first, or GC may delete it afterwards.

@@ -93,6 +93,39 @@ pub struct NodeCopies {
 pub struct Drain {
     /// True to drain the node, false to cancel.
     pub drain: bool,
+    /// Drain an offline node even if data depends on it.
+    #[serde(default)]
+    pub force: bool,
+}
+
+/// `POST /api/v1/cluster/nodes/{node}/verify`
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct VerifyReplicas {
+    /// Fail if the node is not ready for this step.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub require: Option<NodeReadiness>,
+}
+
+/// A condition for giving up a node's replicas.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum NodeReadiness {
+    /// Its removal needs no `force`.
+    Removable,
+    /// Also, the other nodes have every replica that they should have.
+    Drained,
+}
+
+/// The result of reading the replicas that remain without a node.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct VerifiedReplicas {
+    /// The blocks that were checked. A shared block may count more than once.
+    pub blocks: u64,
+    /// The damaged or missing replicas that were repaired.
+    pub repaired: u64,
+    /// The objects and other references that are unreadable even with the node.
+    pub already_lost: u64,
 }
 
 /// `?force=` of `DELETE /api/v1/cluster/nodes/{node}`

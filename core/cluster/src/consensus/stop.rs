@@ -3,11 +3,15 @@
 use super::Consensus;
 use crate::error::{ClusterError, raft_error};
 use crate::lifecycle::Hook;
+use crate::mesh::{Reply, Request};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Timeout for the final checkpoint, and for the Raft shutdown.
 const STOP_WAIT: Duration = Duration::from_secs(60);
+/// How long a node keeps serving the peers that are still stopping their modules.
+const PEER_STOP_WAIT: Duration = Duration::from_secs(20);
+const PEER_STOP_POLL: Duration = Duration::from_millis(50);
 
 #[derive(Default)]
 pub(crate) struct StopState {
@@ -15,6 +19,9 @@ pub(crate) struct StopState {
     /// A stop was requested before the handler was set.
     pub requested: AtomicBool,
     stopping: AtomicBool,
+    /// The other members are stopping too.
+    is_cluster_wide: AtomicBool,
+    modules_stopped: AtomicBool,
 }
 
 fn timed_out(_: tokio::time::error::Elapsed) -> ClusterError {
@@ -30,6 +37,37 @@ impl Consensus {
     pub(crate) fn request_stop(&self) {
         self.stop.requested.store(true, Ordering::SeqCst);
         self.deliver_stop_request();
+    }
+
+    pub(crate) fn request_cluster_stop(&self) {
+        self.stop.is_cluster_wide.store(true, Ordering::SeqCst);
+        self.request_stop();
+    }
+
+    pub(crate) fn has_stopped_modules(&self) -> bool {
+        self.stop.modules_stopped.load(Ordering::SeqCst)
+    }
+
+    pub(crate) async fn wait_for_stopping_peers(&self) {
+        self.stop.modules_stopped.store(true, Ordering::SeqCst);
+        if !self.stop.is_cluster_wide.load(Ordering::SeqCst) {
+            return;
+        }
+
+        let wait = async {
+            let mut busy = self.others();
+            while !busy.is_empty() {
+                // Nobody waits for a peer that is offline, or whose release lacks the request.
+                let replies = self.request_each(&busy, &Request::ModulesStopped).await;
+                let running =
+                    replies.into_iter().filter(|(_, reply)| matches!(reply, Reply::ModulesStopped(false)));
+                busy = running.map(|(node, _)| node).collect();
+                tokio::time::sleep(PEER_STOP_POLL).await;
+            }
+        };
+        if tokio::time::timeout(PEER_STOP_WAIT, wait).await.is_err() {
+            tracing::warn!("stopping although other members have not stopped their modules yet");
+        }
     }
 
     /// Calls the stop handler if a stop is pending. Until a handler is set, the start polls the flag.

@@ -146,7 +146,7 @@ impl Membership {
                     }
                 }
             }
-            self.consensus.request_stop();
+            self.consensus.request_cluster_stop();
             unreachable
         })
     }

@@ -196,6 +196,10 @@ pub(crate) enum Request {
     Ages(Vec<Cid>),
     /// Look these blocks up. Blocks that are known to be damaged count as absent.
     Has(Vec<Cid>),
+    /// Like `Has`, but reads the blocks and checks their hashes. The reply may cover only the first ones.
+    ReadBack(Vec<Cid>),
+    /// Reports the duration of a `ReadBack` pass over all referenced blocks, or discards the last one.
+    ReadBackPass(Option<Duration>),
     /// Gets repair progress.
     Copies,
     /// Gets the age of the oldest upload in progress.
@@ -230,6 +234,8 @@ pub(crate) enum Request {
     Sees,
     /// Requests a graceful stop.
     Stop,
+    /// Asks whether the receiver has stopped its modules, and so needs no quorum any more.
+    ModulesStopped,
     Health,
     /// Disconnects the receiver for this many seconds. Zero reconnects it.
     Drill(u32),
@@ -273,6 +279,7 @@ pub(crate) enum Reply {
     Ages(Vec<(Cid, u64)>),
     /// Whether each requested block is stored, in order.
     Has(Vec<bool>),
+    ModulesStopped(bool),
     Copies(RepairProgress),
     /// Age in seconds; `None` without uploads.
     Uploading(Option<u64>),

@@ -18,6 +18,12 @@ impl RaftLog {
         self.membership.stop_all().await
     }
 
+    /// Call it once this node's modules have stopped. If the whole cluster is stopping, it waits for the modules of
+    /// the other members, whose final checkpoints need a quorum.
+    pub async fn wait_for_stopping_peers(&self) {
+        self.consensus.wait_for_stopping_peers().await
+    }
+
     /// Removes a member. `judged` is the membership entry under which the caller found the removal safe
     /// ([`NodeStatus::described_at`]). Returns false and removes nothing if the membership has changed since.
     ///

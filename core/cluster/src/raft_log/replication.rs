@@ -5,6 +5,7 @@ use crate::inspect::BlockPlacement;
 use crate::replication::WakeHandler;
 use crate::reports::RepairProgress;
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::time::Duration;
 use stead_event::{Cid, NodeId};
 use stead_log::LogError;
@@ -36,6 +37,31 @@ impl RaftLog {
     /// Whether a peer stores each block, in the order of `cids`. `None` if the peer gave no valid reply.
     pub async fn peer_has(&self, peer: &NodeId, cids: &[Cid]) -> Option<Vec<bool>> {
         self.replication.peer_has(peer, cids).await
+    }
+
+    /// Reads a member's replicas and checks their hashes. Returns whether each is intact, in the order of `cids`.
+    ///
+    /// # Errors
+    /// If the member is unreachable, or cannot use its block store.
+    pub async fn read_back(&self, node: &NodeId, cids: &[Cid]) -> io::Result<Vec<bool>> {
+        self.replication.read_back(node, cids).await
+    }
+
+    /// Tells a member that [`Self::read_back`] has covered all referenced blocks in the last `duration`, so that it
+    /// skips them for some hours. With `None`, the member reads every block again.
+    ///
+    /// # Errors
+    /// If the member is unreachable.
+    pub async fn report_read_back(&self, node: &NodeId, duration: Option<Duration>) -> io::Result<()> {
+        self.replication.report_pass(node, duration).await
+    }
+
+    /// Stores blocks durably on a member, from any intact replica or from parity. Skips blocks without a source.
+    ///
+    /// # Errors
+    /// If the member is unreachable, or cannot store them.
+    pub async fn restore_replicas(&self, node: &NodeId, cids: &[Cid]) -> io::Result<()> {
+        self.replication.restore_replicas(node, cids).await
     }
 
     /// Marks this node's replicas as unverified and starts a repair round.

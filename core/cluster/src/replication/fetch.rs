@@ -298,6 +298,9 @@ impl Fetching<'_> {
         mut writer: BlockWriter,
         blocks: Vec<(Cid, Bytes)>,
     ) -> io::Result<(BlockWriter, u64)> {
+        // The blocks keep their ages from the peer, so an earlier pass would seem to cover them.
+        self.replication.last_pass.exclude(blocks.iter().map(|(cid, _)| *cid));
+
         let (ages, came) = (self.ages.clone(), blocks.len());
         let (wrong, writer) = blocking(move || (write_verified(&mut writer, blocks, &ages), writer)).await;
         let wrong = wrong.map_err(io::Error::other)?;

@@ -7,6 +7,7 @@ mod epoch;
 mod fetch;
 mod handoff;
 mod progress;
+mod readback;
 mod repair;
 mod replicator;
 mod status;
@@ -44,6 +45,7 @@ pub(crate) struct Replication {
     pub progress: progress::Progress,
     /// An interrupted fetch may have left blocks that are stored, but not durable.
     needs_sync: AtomicBool,
+    last_pass: readback::LastPass,
     waker: Hook<WakeHandler>,
 }
 
@@ -58,6 +60,7 @@ impl Replication {
             digests: Default::default(),
             progress: Default::default(),
             needs_sync: Default::default(),
+            last_pass: Default::default(),
             waker: Default::default(),
         })
     }

@@ -10,6 +10,7 @@ use std::sync::Weak;
 use std::time::Duration;
 use stead_block::{Batch, BlockStore, Fetched, PendingReplication, Replicator};
 use stead_event::{Cid, NodeId, cids};
+use stead_placement::rules;
 use stead_runtime::TaskKind;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -138,6 +139,31 @@ async fn from_sleepers(
     tokio::time::timeout(WAKE_TIMEOUT, asking).await.ok().flatten()
 }
 
+/// The disconnected members that may store a block, or the shards that rebuild it.
+fn offline_holders(replication: &Replication, cid: &Cid) -> Vec<NodeId> {
+    let consensus = &replication.consensus;
+    let mut offline = others(replication);
+    offline.retain(|node| consensus.link.get().is_none_or(|mesh| mesh.process(node).is_none()));
+
+    let epoch = replication.epoch();
+    let owners = epoch.owners(cid);
+    if epoch.classes.is_piece(cid) {
+        return offline;
+    }
+    if offline.iter().any(|node| owners.contains(node)) {
+        offline.retain(|node| owners.contains(node));
+        return offline;
+    }
+
+    // A former owner keeps a block until the new owners have it. Once this node is in sync, that leaves only the
+    // members that it no longer compares with.
+    if rules::is_in_sync_at(replication.progress.now().in_sync_at, epoch.membership) {
+        let out = consensus.out();
+        offline.retain(|node| out.contains(node));
+    }
+    offline
+}
+
 async fn fetch_from(replication: &Replication, node: NodeId, cid: Cid) -> Option<Bytes> {
     let mesh = replication.consensus.link.get()?;
     let Ok(Reply::Blocks(blocks)) = mesh.request(&node, &Request::Get(vec![cid]), REQUEST_TIMEOUT).await
@@ -170,6 +196,14 @@ impl Replicator for MeshReplicator {
         } else {
             runtime.block_on(fetching)
         }
+    }
+
+    fn offline_holders(&self, cid: &Cid) -> Vec<String> {
+        let Some(replication) = self.replication.upgrade() else {
+            return Vec::new();
+        };
+        let holders = offline_holders(&replication, cid);
+        holders.iter().map(|node| replication.consensus.display_name(node)).collect()
     }
 
     fn replicate(&self, store: &BlockStore, batch: Batch) -> PendingReplication {

@@ -108,7 +108,7 @@ pub(crate) async fn promise(
     let (replication, store) = (replication.clone(), store.clone());
     blocking(move || {
         // Read each block, because a corrupt replica must not count.
-        let whole: Vec<Cid> = names.into_iter().filter(|cid| store.read_local(cid).is_ok()).collect();
+        let whole: Vec<Cid> = names.into_iter().filter(|cid| store.read_verified(cid).is_ok()).collect();
         store.sync()?;
         Ok(replication.with_epoch(|epoch| {
             let mine = |cid: &Cid| {

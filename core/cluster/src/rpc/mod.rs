@@ -172,6 +172,11 @@ impl RpcHandler {
                 let found = RPC_THREADS.run(move || store.has_each(&cids)).await;
                 Reply::Has(found.map_err(io::Error::other)?)
             }
+            Request::ReadBack(names) => Reply::Has(membership.replication.read_back_local(names).await?),
+            Request::ReadBackPass(duration) => {
+                membership.replication.handle_pass(duration);
+                Reply::Done
+            }
             Request::Promise(names) => {
                 let had = crate::replication::promise(&membership.replication, &store, names).await;
                 Reply::Promised(had.map_err(io::Error::other)?)
@@ -261,10 +266,11 @@ impl RpcHandler {
                 let stopping = membership.consensus.clone();
                 membership.consensus.tasks.spawn(TaskKind::Core, "stop", async move {
                     tokio::time::sleep(STOP_DELAY).await;
-                    stopping.request_stop();
+                    stopping.request_cluster_stop();
                 });
                 Reply::Done
             }
+            Request::ModulesStopped => Reply::ModulesStopped(membership.consensus.has_stopped_modules()),
             // A node that is installing a snapshot must not become the leader.
             Request::HasRoom if membership.consensus.machine.installing_snapshot() => {
                 Reply::Refused("this node is installing a snapshot".into())
@@ -350,6 +356,8 @@ impl Service for RpcHandler {
             | Request::Put(_)
             | Request::PutInReserve(_)
             | Request::Has(_)
+            | Request::ReadBack(_)
+            | Request::ReadBackPass(_)
             | Request::Promise(_)
             | Request::Ages(_)) => self.blocks(&membership, &from, request).await,
             request => self.members(&membership, from, request).await.map_err(io::Error::other),

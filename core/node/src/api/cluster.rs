@@ -6,8 +6,10 @@ use crate::state::Running;
 use crate::{address, drill, members, removal};
 use stead_event::NodeId;
 use stead_module::api::{
-    Access, ApiError, Json, JsonBody, NodeInfo, Path, Query, StatusCode, delete, get, post, put, wire,
+    Access, ApiError, Extension, Json, JsonBody, NodeInfo, Path, Query, Response, StatusCode, delete, get,
+    post, put, steps, wire,
 };
+use stead_module::auth::Caller;
 use stead_module::codes;
 
 pub(super) fn routes() -> Vec<Route> {
@@ -50,6 +52,14 @@ pub(super) fn member_routes() -> Vec<Route> {
         put("/api/v1/cluster/nodes/{node}/drain", "cluster", "Drains a node, or cancels the drain", drain)
             .takes::<wire::Drain>()
             .status(204),
+        post(
+            "/api/v1/cluster/nodes/{node}/verify",
+            "cluster",
+            "Verifies and repairs the replicas that remain without a node",
+            verify,
+        )
+        .takes::<wire::VerifyReplicas>()
+        .steps::<wire::VerifiedReplicas>(),
         put(
             "/api/v1/cluster/nodes/{node}/address",
             "cluster",
@@ -158,14 +168,31 @@ async fn approve(
 
 async fn drain(
     node: NodeRef,
+    Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
     JsonBody(request): JsonBody<wire::Drain>,
 ) -> Result<StatusCode, ApiError> {
+    if request.drain {
+        removal::drain(&node, &caller, &name, request.force).await?;
+        return Ok(StatusCode::NO_CONTENT);
+    }
+
     let raft = &node.running()?.raft;
     let nodes = raft.nodes().await;
     let member = members::find(&nodes, &name).map_err(members::api_error)?;
-    raft.drain(&member.node, request.drain).await.map_err(members::api_error)?;
+    raft.drain(&member.node, false).await.map_err(members::api_error)?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+async fn verify(
+    node: NodeRef,
+    Extension(caller): Extension<Caller>,
+    Path(name): Path<String>,
+    JsonBody(request): JsonBody<wire::VerifyReplicas>,
+) -> Response {
+    steps::respond(|progress| async move {
+        removal::verify(&node, &caller, &name, request.require, progress).await
+    })
 }
 
 async fn set_address(
@@ -179,9 +206,10 @@ async fn set_address(
 
 async fn remove(
     node: NodeRef,
+    Extension(caller): Extension<Caller>,
     Path(name): Path<String>,
     Query(query): Query<wire::RemoveNodeQuery>,
 ) -> Result<StatusCode, ApiError> {
-    removal::remove(&node, &name, query.force).await?;
+    removal::remove(&node, Some(&caller), &name, query.force).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -1,5 +1,6 @@
 //! Looks blocks up in the local index and on peers, and classifies the result.
 
+use super::verify::Verifier;
 use crate::replication_policy::BucketPolicy;
 use crate::state::{NodeState, Running};
 use futures::future::join_all;
@@ -28,9 +29,11 @@ pub(super) struct Locator {
     pub fetched_blocks: u64,
     /// Their total size.
     pub fetched_bytes: u64,
+    /// Replaces the lookups with reads on the members that remain after a removal.
+    pub verifier: Option<Verifier>,
+    /// Whether peers must read the blocks that this node lacks, instead of looking them up.
+    pub reads_on_peers: bool,
     own: NodeId,
-    /// A member whose replicas do not count.
-    excluded: Option<NodeId>,
     /// `None` on a stopped directory.
     raft: Option<Arc<RaftLog>>,
     /// `None` on a single node.
@@ -47,13 +50,9 @@ pub(super) struct Locator {
 
 impl Locator {
     pub async fn new(node: &NodeState) -> Result<Self, ObjectError> {
-        Self::excluding(node, None).await
-    }
-
-    /// Locates blocks as if a member had been removed.
-    pub async fn excluding(node: &NodeState, excluded: Option<NodeId>) -> Result<Self, ObjectError> {
         let mut locator = Self {
-            excluded,
+            verifier: None,
+            reads_on_peers: false,
             fetched_blocks: 0,
             fetched_bytes: 0,
             store: node.read.store.clone(),
@@ -84,7 +83,7 @@ impl Locator {
         let caught_up = tokio::time::timeout(CATCH_UP_TIMEOUT, running.write.caught_up()).await;
         self.conclusive = matches!(caught_up, Ok(Ok(())));
         for member in running.raft.nodes().await {
-            if member.witness || member.node == self.own || self.excluded.as_ref() == Some(&member.node) {
+            if member.witness || member.node == self.own {
                 continue;
             }
             if member.up.unwrap_or(!member.asleep) {
@@ -134,6 +133,10 @@ impl Locator {
 
     /// Counts the nodes that store each block. A lost block that the backup supplies counts as one replica.
     pub async fn count(&mut self, cids: &[Cid]) -> Result<Vec<usize>, BlockError> {
+        if self.verifier.is_some() {
+            return self.count_verified(cids).await;
+        }
+
         let mut counts = self.count_replicas(cids).await?;
         // Blocks on an offline node are not lost, and could be too many for the other nodes.
         let has_losses = self.conclusive && counts.contains(&0);
@@ -158,6 +161,27 @@ impl Locator {
         Ok(counts)
     }
 
+    async fn count_verified(&mut self, cids: &[Cid]) -> Result<Vec<usize>, BlockError> {
+        let store = self.store.clone();
+        let batch = cids.to_vec();
+        let external: Vec<Option<_>> = blocking(move || {
+            batch.iter().map(|cid| store.external_size(cid)).collect::<Result<_, BlockError>>()
+        })
+        .await?;
+
+        // An external store does not depend on any member.
+        let mut counts = vec![usize::from(MAX_COPIES); cids.len()];
+        let indices = Vec::from_iter((0..cids.len()).filter(|index| external[*index].is_none()));
+        let on_members = Vec::from_iter(indices.iter().map(|index| cids[*index]));
+
+        if let Some(verifier) = &mut self.verifier {
+            for (index, found) in indices.into_iter().zip(verifier.count(&on_members).await) {
+                counts[index] = found;
+            }
+        }
+        Ok(counts)
+    }
+
     async fn count_replicas(&mut self, cids: &[Cid]) -> Result<Vec<usize>, BlockError> {
         let (store, batch) = (self.store.clone(), cids.to_vec());
         let (local, external) = blocking(move || {
@@ -169,14 +193,15 @@ impl Locator {
             .map(|((cid, found), external)| match external {
                 // An external store provides its own redundancy.
                 Some(_) => MAX_COPIES.into(),
-                None if self.excluded.as_ref() == Some(&self.own) => 0,
                 None => usize::from(found || self.wal_blocks.contains(cid)),
             })
             .collect();
         let Some(raft) = self.raft.as_ref().filter(|_| !cids.is_empty()) else {
             return Ok(counts);
         };
-        let replies = join_all(self.peers.iter().map(|peer| raft.peer_has(peer, cids))).await;
+        let lacking = Vec::from_iter((0..cids.len()).filter(|index| counts[*index] == 0));
+        let to_read = if self.reads_on_peers { lacking.as_slice() } else { &[] };
+        let replies = join_all(self.peers.iter().map(|peer| ask_peer(raft, peer, cids, to_read))).await;
         for (peer, reply) in std::mem::take(&mut self.peers).into_iter().zip(replies) {
             let Some(found) = reply else {
                 self.conclusive = false;
@@ -195,11 +220,20 @@ impl Locator {
         if found >= replicas {
             return Availability::Intact;
         }
-        if found == 0 && self.conclusive {
-            return Availability::Lost;
+        match &self.verifier {
+            Some(verifier) if found == 0 && verifier.is_complete() => return Availability::Lost,
+            // Only another offline member can have it. A tree block is different: it hides the blocks below it.
+            Some(verifier) if found == 0 && verifier.is_unaffected(cid) && cid.codec() == cids::RAW => {
+                return Availability::Skipped;
+            }
+            Some(_) if found == 0 => return Availability::Unverified,
+            None if found == 0 && self.conclusive => return Availability::Lost,
+            _ => {}
         }
+
         let owners = self.placement.iter().flat_map(|placement| placement.owners(cid));
         let is_expected = |owner: &NodeId| match self.raft {
+            Some(_) if self.verifier.as_ref().is_some_and(|verifier| verifier.is_retired(owner)) => false,
             Some(_) => !self.asleep.contains(owner),
             None => *owner == self.own && (self.leaves_placed || cid.codec() != cids::RAW),
         };
@@ -210,6 +244,20 @@ impl Locator {
             _ => Availability::Intact,
         }
     }
+}
+
+/// Whether a peer has each block. It also reads those at the indices `to_read`. `None` if it gives no valid reply.
+async fn ask_peer(raft: &RaftLog, peer: &NodeId, cids: &[Cid], to_read: &[usize]) -> Option<Vec<bool>> {
+    let mut found = raft.peer_has(peer, cids).await?;
+
+    let names = Vec::from_iter(to_read.iter().map(|index| cids[*index]));
+    let intact = raft.read_back(peer, &names).await;
+    let intact =
+        intact.inspect_err(|error| tracing::warn!(%peer, %error, "cannot verify a peer's replicas")).ok()?;
+    for (index, is_intact) in to_read.iter().zip(intact) {
+        found[*index] = is_intact;
+    }
+    Some(found)
 }
 
 /// Reads a block and verifies its hash. Returns `None` if the backup has no intact copy.

@@ -2,6 +2,7 @@
 
 use super::locate::Locator;
 use super::references::{check, read_page, scan_with};
+use super::verify::Verifier;
 use super::walk::Walker;
 use crate::Ambient;
 use crate::config::Live;
@@ -9,40 +10,60 @@ use crate::directory::Directory;
 use crate::opening::open_store;
 use crate::state::NodeState;
 use std::path::PathBuf;
-use stead_client::wire::Availability;
-use stead_client::wire::ImportedBlocks;
-use stead_event::NodeId;
+use stead_client::wire::{Availability, ImportedBlocks, ReferenceReport, VerifiedReplicas};
 use stead_module::api::ApiError;
 use stead_module::{Failure, codes};
 use stead_objects::ObjectError;
 use stead_runtime::blocking;
 use stead_view::names::{Reference, ReferenceCursor};
 
-/// Visits each reference that would be lost or unverified without `member`, unless it is known to be lost already.
+/// Verifies the replicas that remain without a member, and visits each reference that would be degraded, unverified
+/// or lost. Also returns the first failure of a remaining member.
 pub(crate) async fn visit_dependents(
     node: &NodeState,
-    member: &NodeId,
+    verifier: Verifier,
     mut visit: impl FnMut(Reference, Availability) + Send,
-) -> Result<(), ObjectError> {
+) -> Result<(VerifiedReplicas, Option<String>), ObjectError> {
     let mut with_member = Walker::new(Locator::new(node).await?);
-    let mut without_member = Walker::new(Locator::excluding(node, Some(member.clone())).await?);
+    let mut without_member = Walker::new(Locator::new(node).await?);
+    without_member.locator.verifier = Some(verifier);
+
+    let mut already_lost = 0;
     let mut next = Some(ReferenceCursor::default());
     while let Some(cursor) = next {
         let views = node.read.views.clone();
         let (page, following) = blocking(move || read_page(&views, &cursor)).await?;
         next = following;
+
         let after = without_member.check(&page).await?;
-        if after.iter().all(|state| *state < Availability::Unverified) {
+        if after.iter().all(|state| *state < Availability::Degraded) {
             continue;
         }
+
+        // Keeping the member would not help a reference that is lost with it too.
         let before = with_member.check(&page).await?;
         for (index, (reference, _)) in page.into_iter().enumerate() {
-            if after[index] >= Availability::Unverified && before[index] != Availability::Lost {
+            if before[index] == Availability::Lost {
+                already_lost += 1;
+            } else if after[index] >= Availability::Degraded {
                 visit(reference, after[index]);
             }
         }
     }
-    Ok(())
+
+    let (totals, failure) = match without_member.locator.verifier {
+        Some(verifier) => verifier.finish().await,
+        None => Default::default(),
+    };
+    Ok((VerifiedReplicas { already_lost, ..totals }, failure))
+}
+
+/// Checks all references before a disk is given up. For a block that this node lacks, a peer's replica counts only if
+/// it reads back intact.
+pub(crate) async fn check_with_verified_peers(node: &NodeState) -> Result<ReferenceReport, ObjectError> {
+    let mut walker = Walker::new(Locator::new(node).await?);
+    walker.locator.reads_on_peers = true;
+    scan_with(node, &mut walker).await
 }
 
 /// Copies the referenced blocks that no member has from another data directory and its disks.

@@ -1,15 +1,17 @@
-//! Names the resources whose blocks or journals are lost with a member.
+//! Names the resources whose blocks or journals are lost with a member. The dry run and the guard both use it.
 
 use crate::health::removed::visit_dependents;
+use crate::health::verify::Verifier;
 use crate::journals::{self, InUse};
 use crate::members::{api_error, find};
 use crate::state::NodeState;
 use std::collections::BTreeMap;
-use stead_client::wire::Availability;
+use std::sync::Arc;
+use stead_client::wire::{Availability, VerifiedReplicas};
 use stead_cluster::{ClusterError, NodeStatus};
 use stead_event::Tenant;
 use stead_module::Host;
-use stead_module::api::ApiError;
+use stead_module::api::{ApiError, Progress};
 use stead_module::loss::{Loss, Part, Proposal};
 use stead_module::resources::trash;
 use stead_module::text::count;
@@ -23,30 +25,48 @@ struct Tally {
     is_certain: bool,
 }
 
+type Tallies = BTreeMap<(String, String, Part), Tally>;
+
+/// The state of the blocks without one member.
+#[derive(Default)]
+pub(super) struct Blocks {
+    /// The resources that would become unreadable.
+    pub losses: Vec<Loss>,
+    /// The resources that would stay readable, but with fewer replicas or shards than they should have.
+    pub unprotected: Vec<Loss>,
+    pub totals: VerifiedReplicas,
+    /// Why a remaining member could not verify or store replicas.
+    pub failure: Option<String>,
+}
+
+/// Whether the remaining members may skip the blocks that they verified recently.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Read {
+    All,
+    Unverified,
+}
+
 /// The losses from removing a member, whether it is online or not. Other proposals have none here.
 pub(crate) async fn losses(node: &NodeState, _: &Host, proposal: &Proposal) -> Result<Vec<Loss>, ApiError> {
     let Proposal::RemoveNode { node: name } = proposal else {
         return Ok(Vec::new());
     };
-    let raft = &node.running()?.raft;
-    let (members, copies) = tokio::join!(raft.nodes(), raft.repair_progress());
+
+    let members = node.running()?.raft.nodes().await;
     let member = find(&members, name).map_err(api_error)?;
     // The last member cannot be removed.
     if members.len() == 1 {
         return Ok(Vec::new());
     }
+
     let mut losses = journal_losses(node, &members, member).await?;
-    let survival = raft.survival(&members, &copies).await;
-    let data_stays = super::failure_of(&survival, &member.node).is_some_and(|failure| failure.data_stays);
-    // The analysis covers the current placement, which gives no replicas to a member that is out.
-    let is_redundant = data_stays && !member.out;
-    if !member.witness && !is_redundant {
-        losses.extend(block_losses(node, member).await?);
-    }
+    let blocks = verify_blocks(node, &members, member, Read::Unverified, Arc::new(|_| {})).await?;
+    losses.extend(blocks.losses);
     Ok(losses)
 }
 
-async fn journal_losses(
+/// Also protects a member that is offline, because its journals become usable again if it returns.
+pub(super) async fn journal_losses(
     node: &NodeState,
     members: &[NodeStatus],
     member: &NodeStatus,
@@ -70,16 +90,52 @@ async fn journal_losses(
     Ok(losses)
 }
 
-async fn block_losses(node: &NodeState, member: &NodeStatus) -> Result<Vec<Loss>, ApiError> {
-    let mut tallies: BTreeMap<(String, String, Part), Tally> = BTreeMap::new();
+/// Reads the replicas that remain without `member`, and repairs them while it is online.
+pub(super) async fn verify_blocks(
+    node: &NodeState,
+    members: &[NodeStatus],
+    member: &NodeStatus,
+    read: Read,
+    progress: Progress,
+) -> Result<Blocks, ApiError> {
+    if member.witness || members.len() == 1 {
+        return Ok(Blocks::default());
+    }
+
+    // Outdated views would hide the newest references.
+    if !journals::catch_up(node).await {
+        return Err(api_error(ClusterError::NoLeader("cannot list the current data".into())));
+    }
+
+    let mut verifier = Verifier::new(node.running()?.raft.clone(), members, member, progress);
+    if read == Read::All {
+        verifier.discard_earlier_passes().await;
+    }
+
+    let mut lost = Tallies::new();
+    let mut degraded = Tallies::new();
     let record = |reference: Reference, state: Availability| {
+        let tallies = if state == Availability::Degraded { &mut degraded } else { &mut lost };
         if let Some(owner) = owner_of(&reference) {
             let tally = tallies.entry(owner).or_default();
             tally.references += 1;
             tally.is_certain |= state == Availability::Lost;
         }
     };
-    visit_dependents(node, &member.node, record).await?;
+    let (totals, failure) = visit_dependents(node, verifier, record).await?;
+
+    let losses = describe(lost, |tally| {
+        let others = if tally.is_certain { "other" } else { "other online" };
+        format!(
+            "blocks that no {others} node has (keep the disks of {} for `stead disk import`)",
+            member.label
+        )
+    });
+    let unprotected = describe(degraded, |_| "too few intact replicas on the other nodes".to_owned());
+    Ok(Blocks { losses, unprotected, totals, failure })
+}
+
+fn describe(tallies: Tallies, problem: impl Fn(&Tally) -> String) -> Vec<Loss> {
     let mut losses = Vec::new();
     for ((tenant, resource, part), tally) in tallies {
         let content = match (resource.starts_with("bucket/"), part) {
@@ -89,14 +145,10 @@ async fn block_losses(node: &NodeState, member: &NodeStatus) -> Result<Vec<Loss>
             (false, Part::Trash) => "data in the trash".to_owned(),
             (false, _) => "data".to_owned(),
         };
-        let others = if tally.is_certain { "other" } else { "other online" };
-        let detail = format!(
-            "{content} with blocks that no {others} node has (keep the disks of {} for `stead disk import`)",
-            member.label
-        );
+        let detail = format!("{content} with {}", problem(&tally));
         losses.push(Loss { tenant, resource, part, detail, after: None });
     }
-    Ok(losses)
+    losses
 }
 
 /// The tenant, resource and part that a reference belongs to.
