@@ -22,7 +22,9 @@ Examples:
   stead disk add --parity 2
 
 The node stays online. The command waits until existing data is protected, and
-you can repeat it after an interruption. Pool disks also hold the node's keys.
+fails if some stays unprotected. You can repeat it after an interruption. Pool
+disks also hold the node's keys. A directory on the system disk stores nothing,
+and only lets the data directory fill that disk.
 
 A device is erased, formatted as ext4, and mounted at /mnt/stead/SERIAL through
 /etc/fstab. For a directory outside /mnt/stead, the systemd service needs
@@ -37,6 +39,9 @@ A device is erased, formatted as ext4, and mounted at /mnt/stead/SERIAL through
         /// Erase the device with this serial number without asking; repeatable
         #[arg(long)]
         serial: Vec<String>,
+        /// Lower the parity without verifying the data, or accept a disk with writes that a recovery missed
+        #[arg(long)]
+        force: bool,
     },
     /// Replace a pool disk, and rebuild its data
     #[command(after_help = "\
@@ -45,7 +50,9 @@ Examples:
   stead disk replace /mnt/stead/a /mnt/stead/a    a new disk is mounted there
   sudo stead disk replace /mnt/stead/a /dev/sdd
 
-The node stays online. You can repeat the command after an interruption.")]
+The node stays online. It first reads the other disks, and changes nothing if
+data would become unreadable. The command fails if data stays unprotected. You
+can repeat it after an interruption.")]
     Replace {
         /// A directory from `stead disk status`; its disk may be missing
         old: String,
@@ -54,6 +61,9 @@ The node stays online. You can repeat the command after an interruption.")]
         /// Erase the device with this serial number without asking
         #[arg(long)]
         serial: Option<String>,
+        /// Give up the old disk even if data becomes unreadable
+        #[arg(long)]
+        force: bool,
     },
     /// Move a pool disk's data to the other disks, and remove it
     #[command(after_help = "\
@@ -61,14 +71,18 @@ Examples:
   stead disk remove /mnt/stead/b
   stead disk remove /mnt/stead/a --parity 0
 
-The node stays online. More disks than the parity must remain. Afterwards,
-unmount the disk and delete its line in /etc/fstab.")]
+The node stays online. It first reads the other disks, and changes nothing if
+data would become unreadable. More disks than the parity must remain.
+Afterwards, unmount the disk and delete its line in /etc/fstab.")]
     Remove {
         /// A directory from `stead disk status`; its disk may be missing
         path: String,
         /// The number of disk failures to survive afterwards, from 0 to 2 [default: unchanged]
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=2))]
         parity: Option<u8>,
+        /// Remove the disk even if data becomes unreadable
+        #[arg(long)]
+        force: bool,
     },
     /// Show the disks, their fault tolerance and the progress of a rebuild
     #[command(after_help = "Examples:\n  stead disk status\n  stead disk status --json | jq .survives")]
@@ -79,12 +93,13 @@ Example:
   stead disk recover /mnt/stead/a --data /var/lib/stead
 
 Mount all remaining disks first. The data directory must be new or empty.
+The command prints the time of the last event that it recovered.
 `stead up --from-disk DIR` also starts the node.")]
     Recover {
         /// The directory of any pool disk
         #[arg(value_parser = absolute_path)]
         path: String,
-        /// Accept a copy that may lack recent writes because other disks are missing
+        /// Accept a copy that may be outdated or damaged
         #[arg(long)]
         force: bool,
     },
@@ -96,13 +111,12 @@ Examples:
 
 `stead disk status` also shows the fault tolerance.")]
     List,
-    /// Move all blocks off a disk so that it can be removed
+    /// Move all blocks off an online disk, and remove it from the pool
     #[command(after_help = "\
 Example:
   stead disk empty /mnt/disk2
 
-The node stays online during the move. Afterwards, remove the directory from
-storage.blocks.")]
+This is `stead disk remove`, except that it refuses a disk that is offline.")]
     Empty {
         /// A directory from `stead disk list`
         path: String,
@@ -127,6 +141,7 @@ Example:
 
 Run it on a stopped copy of the data directory, and only if the original is
 gone. Garbage collection then deletes the blocks of all objects that were
-written after the copy was made.")]
+written after the copy was made. The command also accepts a damaged file that no
+mounted disk can repair.")]
     Claim,
 }

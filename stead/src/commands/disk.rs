@@ -2,6 +2,7 @@
 
 mod format;
 pub(super) mod pool;
+pub(super) mod recover;
 
 use super::progress;
 use crate::args::{DiskCommand, Global};
@@ -15,20 +16,20 @@ use stead_client::wire::{ChangeDisks, ImportBlocks, ImportedBlocks};
 
 pub(super) async fn disk(global: &Global, command: DiskCommand) -> Result<u8, Failure> {
     match command {
-        DiskCommand::Add { paths, parity, serial } => {
-            let change = ChangeDisks { add: paths, remove: None, parity };
+        DiskCommand::Add { paths, parity, serial, force } => {
+            let change = ChangeDisks { add: paths, remove: None, parity, force };
             pool::change(global, change, &serial).await
         }
-        DiskCommand::Replace { old, new, serial } => {
-            let change = ChangeDisks { add: vec![new], remove: Some(old), parity: None };
+        DiskCommand::Replace { old, new, serial, force } => {
+            let change = ChangeDisks { add: vec![new], remove: Some(old), parity: None, force };
             pool::change(global, change, serial.as_slice()).await
         }
-        DiskCommand::Remove { path, parity } => {
-            let change = ChangeDisks { add: Vec::new(), remove: Some(path), parity };
+        DiskCommand::Remove { path, parity, force } => {
+            let change = ChangeDisks { add: Vec::new(), remove: Some(path), parity, force };
             pool::change(global, change, &[]).await
         }
         DiskCommand::Status => pool::status(global).await,
-        DiskCommand::Recover { path, force } => pool::recover(global, path, force).await,
+        DiskCommand::Recover { path, force } => recover::recover(global, path, force).await,
         DiskCommand::List => list(global).await,
         DiskCommand::Empty { path } => leave(global, path).await,
         DiskCommand::Import { path } => import(global, path).await,
@@ -124,16 +125,8 @@ async fn leave(global: &Global, path: String) -> Result<u8, Failure> {
     } else {
         output::line(format_args!("moved {} of {}", size(done.bytes), count(done.moved, "file")));
     }
-    if done.stuck > 0 {
-        let stuck = count(done.stuck, "pack file");
-        return Err(Failure::new(
-            codes::FOUND,
-            format!("{stuck} could not be read completely and remained in {path}"),
-        )
-        .next("run `stead scrub`, upload the reported objects again, then repeat the command"));
-    }
     if !global.json {
-        output::line(format_args!("{path} is empty; remove it from storage.blocks in stead.toml"));
+        output::line(format_args!("{path} is empty, and was removed from the pool"));
     }
     Ok(failure::OK)
 }

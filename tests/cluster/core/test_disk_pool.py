@@ -231,7 +231,7 @@ def test_the_system_disk_is_lost_under_writes_that_seal_the_log(node, disks, poo
     assert copy.read_bytes() == original.read_bytes()
 
 
-def test_a_rolled_back_data_directory_does_not_replace_its_copy(node, disks, pool, tmp_path):
+def test_a_rolled_back_data_directory_is_repaired_from_its_copy(node, disks, pool, tmp_path):
     label = log_disk(node) / "stead-disk" / "disk.json"
     snapshot = tmp_path / "snapshot"
     node.process.send_signal(signal.SIGSTOP)
@@ -244,7 +244,7 @@ def test_a_rolled_back_data_directory_does_not_replace_its_copy(node, disks, poo
     node.kill()
     shutil.rmtree(node.data, ignore_errors=True)
     shutil.copytree(snapshot, node.data, dirs_exist_ok=True)
-    assert "--from-disk" in refused(node, *UP)
+    verify(node.start(), objects)
     verify(recover(node, disks, pool[0]), objects)
 
 
@@ -312,16 +312,146 @@ def test_only_a_copy_from_a_clean_stop_can_claim_the_disks(cluster, node, disks,
     verify(moved.start(), objects)
 
 
-def test_with_two_disks_missing_no_change_reports_success(node, disks, pool):
+def test_with_two_disks_missing_every_change_is_refused(node, disks, pool):
     objects = put(node, mixed())
+    new = disks.new("new")
     node.kill()
     disks.swap(pool[1])
     with unmounted(node, pool[0]):
-        assert "stays in use" in refused(node.start(), "disk", "replace", pool[2], disks.new("new"))
-        assert "could not be rebuilt" in refused(node, "disk", "replace", pool[1], pool[1])
-        assert node.json("disk", "status")["survives"] == 0
+        node.start()
+        for command in [
+            ("replace", pool[2], new),
+            ("replace", pool[1], pool[1]),
+            ("remove", pool[0]),
+            ("add", "--parity", "0"),
+        ]:
+            refusal = refused(node, "disk", *command)
+            assert "nothing was changed" in refusal and "object box/" in refusal, command
+            assert set(members(node)) == set(pool), command
+            assert os.listdir(new) == os.listdir(pool[1]) == [], command
+        status = node.json("disk", "status")
+        assert (status["parity"], status["survives"]) == (1, 0)
+
+    wait_for(lambda: members(node)[pool[0]]["state"] == "online")
+    node.run("disk", "replace", pool[1], pool[1])
     wait_protected(node)
     verify(node, objects)
+
+
+def damage_largest_pack(disk, length=6):
+    pack = max(disk.glob("stead-disk/blocks/*.pack"), key=lambda path: path.stat().st_size)
+    with pack.open("r+b") as file:
+        file.seek(100_000)
+        file.write(os.urandom(length))
+    return pack
+
+
+def test_a_removal_repairs_the_other_disks_from_the_leaving_one(node, pool):
+    objects = put(node, mixed())
+    damage_largest_pack(pool[1])
+    node.run("disk", "remove", pool[0])
+    node.run("scrub")
+    verify(restart_without(node, pool[2]), objects)
+
+
+def test_an_offline_disk_stays_while_damage_makes_it_necessary(node, pool):
+    objects = put(node, {"video": os.urandom(4 * MIB)})
+    damage_largest_pack(pool[1])
+    node.kill()
+    with unmounted(node, pool[0]):
+        assert "object box/video" in refused(node.start(), "disk", "remove", pool[0])
+        error = refused(node, "cat", "box/video")
+        assert "offline" in error and str(pool[0]) in error
+        node.run("disk", "remove", "--force", pool[0])
+        assert set(members(node)) == set(pool[1:])
+
+    # A disk that was removed by force still has its blocks.
+    node.run("disk", "add", pool[0])
+    verify(node, objects)
+
+
+def test_a_removal_without_room_keeps_the_disk(cluster, disks):
+    node = start(new_node(cluster, disks, 120))
+    large = disks.new("large", 400)
+    node.run("disk", "add", large)
+    objects = put(node, {"video": os.urandom(20 * MIB)})
+    node.run("disk", "add", "--parity", "0")
+    objects |= put(node, {str(number): os.urandom(30 * MIB) for number in range(4)})
+
+    assert "stays in use" in refused(node, "disk", "remove", large)
+    assert members(node)[large]["state"] == "online"
+    verify(node, objects)
+
+
+def fill(node):
+    """Writes until the pool is full, and returns the objects."""
+    objects = {}
+    with pytest.raises((ClientError, BotoCoreError)):
+        while True:
+            objects |= put(node, {str(len(objects)): os.urandom(4 * MIB)})
+    return objects
+
+
+def test_a_full_pool_is_rebuilt_on_a_disk_of_the_same_size(cluster, disks):
+    node = start(new_node(cluster, disks, 120))
+    pool = [disks.new(f"disk{mib}", mib) for mib in (60, 100, 200)]
+    node.run("disk", "add", *pool)
+    objects = fill(node)
+
+    restart_without(node, pool[0])
+    assert node.json("disk", "replace", pool[0], disks.new("new", 60))["survives"] == 1
+    verify(restart_without(node, pool[2]), objects)
+
+
+def test_a_disk_that_is_too_small_to_protect_the_data_fails_the_command(node, disks):
+    objects = put(node, {"video": os.urandom(60 * MIB)})
+    assert "would not survive" in refused(node, "disk", "add", disks.new("small", 40))
+    assert node.json("disk", "add", disks.new("large"))["survives"] == 1
+    verify(node, objects)
+
+
+def node_beside_mount_point(cluster, disks):
+    """A stopped node, and an empty directory on its system disk."""
+    node = new_node(cluster, disks)
+    mount_point = Path(node.data, "mount")
+    node.data = str(Path(node.data, "data"))
+    for directory in (mount_point, Path(node.data)):
+        directory.mkdir(mode=0o700)
+    return node, mount_point
+
+
+def test_a_mount_over_an_added_directory_hides_nothing(cluster, disks):
+    node, mount_point = node_beside_mount_point(cluster, disks)
+    assert "on the system disk" in start(node).run("disk", "add", mount_point).stdout
+    objects = put(node, mixed())
+    assert os.listdir(mount_point) == []
+
+    node.kill()
+    disks.new(mount_point)
+    verify(node.start(), objects)
+    assert node.json("disk", "add", mount_point)["survives"] == 1
+    assert not members(node)[mount_point]["is_on_system_disk"]
+
+
+def test_blocks_leave_a_directory_on_the_system_disk(cluster, disks):
+    node, directory = node_beside_mount_point(cluster, disks)
+    others = disks.several(2)
+    start(node).run("disk", "add", disks.new(directory, 500), *others)
+    objects = put(node, mixed(large=6))
+    assert node.stop() == 0
+
+    # Earlier releases stored blocks in such a directory.
+    aside = shutil.move(directory / "stead-disk", disks.new("aside"))
+    unmount(directory)
+    shutil.move(aside, directory)
+    verify(node.start(), objects)
+    wait_for(lambda: os.listdir(directory) == [], otherwise="the blocks did not move")
+    wait_protected(node)
+
+    disks.new(directory)
+    verify(restart_without(node, others[0]), objects)
+    node.run("disk", "remove", directory)
+    assert set(members(node)) == set(others)
 
 
 def test_disks_may_exchange_their_mount_points(node, disks, pool):
@@ -336,12 +466,10 @@ def test_disks_may_exchange_their_mount_points(node, disks, pool):
         assert {disk["state"] for disk in members(node).values()} == {"online"}
 
 
-def test_scrub_names_the_damaged_disk_and_repairs_it(node, pool):
-    objects = put(node, mixed())
-    pack = max(pool[1].glob("stead-disk/blocks/*.pack"), key=lambda path: path.stat().st_size)
-    with pack.open("r+b") as file:
-        file.seek(100_000)
-        file.write(b"damage")
+@pytest.mark.parametrize("length", [6, 2 * MIB])
+def test_scrub_names_the_damaged_disk_and_repairs_it(node, pool, length):
+    objects = put(node, mixed(large=6))
+    pack = damage_largest_pack(pool[1], length)
     report = node.run("scrub", check=False).stdout
     assert str(pack) in report and "rebuilt" in report
     node.run("scrub")
@@ -382,18 +510,6 @@ def test_parity_2_survives_two_failures(node, disks, pool, second_loss):
     else:
         restart_without(node, other)
     verify(node, objects)
-
-
-def test_storage_blocks_are_migrated(cluster, disks):
-    first, second = disks.several(2)
-    node = start(new_node(cluster, disks), f'[storage]\nblocks = ["{first}", "{second}"]\n')
-    objects = put(node, mixed(large=6))
-    wait_check(node, "disk protection", "warn")
-    assert "stead disk add" in node.run("doctor", check=False).stdout
-    node.run("disk", "add", first, second)
-    wait_protected(node)
-    wait_no_warning(node, "disk protection")
-    verify(restart_without(node, first), objects)
 
 
 def test_directories_on_one_device_count_as_one_disk(node, disks):

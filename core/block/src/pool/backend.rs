@@ -22,6 +22,11 @@ impl Backend for Pool {
     }
 
     fn get(&self, key: &Key) -> Result<Bytes, BlockError> {
+        // A shard in the data directory is not the block that its key names.
+        if key.is_shard() && self.layout().is_some() && self.system.has_shard(key)? {
+            return Err(BlockError::NotFound(key.cid()));
+        }
+
         self.system.packs.get(key).or_else(|error| {
             let layout = self.layout().ok_or(error)?;
             // Repair may move the pieces between the lookup and the read.

@@ -7,7 +7,7 @@
 //! by the number of data shards and rounded up to 64, plus `8 * (parity - 1) + index` bytes that are ignored.
 
 use crate::BlockError;
-use crate::key::Key;
+use crate::key::{KEY_BYTES, Key};
 use crate::stripe::xor_parity;
 use crate::unixfs::LEAF_BYTES;
 use bytes::Bytes;
@@ -30,6 +30,11 @@ pub(super) struct Code {
 }
 
 impl Key {
+    /// The last key that sorts before all keys with this codec.
+    pub(super) fn before(codec: u16) -> Self {
+        Self([0xff; KEY_BYTES]).with_codec(codec - 1)
+    }
+
     pub(super) fn codec(&self) -> u16 {
         u16::from_be_bytes([self.0[0], self.0[1]])
     }

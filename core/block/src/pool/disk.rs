@@ -1,6 +1,7 @@
 //! One disk of a pool. Its operations run on other threads, so that a caller can give up when it stalls.
 
-use crate::backend::Backend;
+use super::code::{Code, SLOTS};
+use crate::backend::{Backend, Key};
 use crate::{BlockError, Directory, DirectoryState, PackStore, Stat};
 use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
@@ -20,6 +21,9 @@ pub struct Disk {
     pub(super) is_system: bool,
     failure: OnceLock<String>,
     draining: AtomicBool,
+    vacating: AtomicBool,
+    /// False for a system disk that has never been given a shard, which saves two lookups for each block.
+    may_have_shards: AtomicBool,
     free: AtomicU64,
     written: AtomicU64,
     measured: Mutex<Measured>,
@@ -45,6 +49,8 @@ impl Disk {
             is_system,
             failure: OnceLock::new(),
             draining: false.into(),
+            vacating: false.into(),
+            may_have_shards: (!is_system).into(),
             free: 0.into(),
             written: 0.into(),
             measured: Mutex::default(),
@@ -106,7 +112,46 @@ impl Disk {
         self.draining.store(draining, Ordering::SeqCst);
     }
 
-    /// Whether it takes new blocks, and its pieces count as protection.
+    /// Whether it takes no new pieces, and repair moves its pieces away. Unlike those of a draining disk, they count as
+    /// protection, and each is removed as soon as it has moved.
+    pub fn is_vacating(&self) -> bool {
+        self.vacating.load(Ordering::SeqCst)
+    }
+
+    /// Makes it vacate for as long as it is open. Call [`super::Pool::configure`] afterwards.
+    pub fn vacate(&self) {
+        self.vacating.store(true, Ordering::SeqCst);
+    }
+
+    /// Whether it has no pieces.
+    pub fn is_empty(&self) -> bool {
+        self.packs.totals().blocks == 0
+    }
+
+    pub(super) fn may_have_shards(&self) -> bool {
+        self.may_have_shards.load(Ordering::SeqCst)
+    }
+
+    /// Enables the lookup of shards if the disk has one, or is about to get some.
+    pub(super) fn look_for_shards(&self, expects_shards: bool) {
+        // An index that cannot be read may have some.
+        let has_shards =
+            || !self.packs.list(Some(Key::before(SLOTS[0])), 1).is_ok_and(|keys| keys.is_empty());
+        if expects_shards || has_shards() {
+            self.may_have_shards.store(true, Ordering::SeqCst);
+        }
+    }
+
+    /// Whether the record is a shard. The system disk can have blocks with the same codecs from before the pool.
+    pub(super) fn has_shard(&self, key: &Key) -> Result<bool, BlockError> {
+        if !key.is_shard() || !self.is_system {
+            return Ok(key.is_shard());
+        }
+        let record = self.packs.record(key)?;
+        Ok(record.is_some_and(|(loc, _)| Code::of_shard(loc.len as usize).is_some()))
+    }
+
+    /// Whether it can be written, and its pieces count as protection.
     pub fn is_in_use(&self) -> bool {
         self.is_healthy() && !self.is_draining()
     }

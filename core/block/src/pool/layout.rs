@@ -5,10 +5,10 @@ use super::disk::Disk;
 use super::plan::{Piece, Planner, Site, Stored};
 use crate::BlockError;
 use crate::backend::Backend;
-use crate::key::{KEY_BYTES, Key};
+use crate::key::Key;
 use crate::local::RecordState;
 use crate::unixfs::LEAF_BYTES;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Uploads leave a quarter of the system disk, up to this size, to the log and the views.
@@ -25,6 +25,8 @@ pub struct Layout {
     pub missing: Vec<PathBuf>,
     /// The number of disk failures to survive.
     pub parity: u8,
+    /// Whether the system disk is used like any other: it keeps no headroom, and takes shards.
+    pub lifts_system_limit: bool,
 }
 
 impl Layout {
@@ -38,12 +40,18 @@ impl Layout {
         self.planner(false).domains()
     }
 
+    /// The disks that are missing or stalled.
+    pub fn offline_disks(&self) -> Vec<&Path> {
+        let stalled = self.disks.iter().filter(|disk| disk.owner.is_stalled()).map(|disk| &disk.path);
+        self.missing.iter().chain(stalled).map(PathBuf::as_path).collect()
+    }
+
     pub(super) fn planner(&self, uses_reserve: bool) -> Planner {
         let is_alone =
             self.disks.iter().all(|disk| disk.is_system || disk.is_draining()) && self.missing.is_empty();
         self.planner_with(|disk| {
             let reserve = disk.packs.own_space().reserve();
-            let kept = match (uses_reserve, disk.is_system && !is_alone) {
+            let kept = match (uses_reserve, disk.is_system && !is_alone && !self.lifts_system_limit) {
                 (true, _) => reserve / 2,
                 (false, true) => reserve.max(MAX_HEADROOM.min(disk.measured().total / 4)),
                 (false, false) => reserve,
@@ -56,21 +64,26 @@ impl Layout {
         let sites = self.disks.iter().zip(&self.domains).map(|(disk, domain)| Site {
             domain: *domain,
             is_in_use: disk.is_in_use(),
-            room: room(disk),
+            room: if disk.is_vacating() { 0 } else { room(disk) },
         });
-        Planner { sites: sites.collect(), parity: self.parity, is_degraded: self.is_degraded() }
+        Planner {
+            sites: sites.collect(),
+            parity: self.parity,
+            is_degraded: self.is_degraded(),
+            lifts_system_limit: self.lifts_system_limit,
+        }
     }
 
     /// Finds the pieces of a block on the disks that respond.
     pub(super) fn find(&self, block: &Key) -> Result<Stored, BlockError> {
         let mut stored = Stored { key: *block, size: 0, stored_at: 0, pieces: Vec::new() };
         for (position, disk) in self.disks.iter().enumerate() {
-            if disk.owner.is_stalled() || block.is_shard() && !disk.is_system {
+            if disk.owner.is_stalled() || disk.has_shard(block)? {
                 continue;
             }
             // A copy tells the size, and with it whether the block can have shards.
             let may_be_leaf = block.codec() == RAW && [0, LEAF_BYTES as u64].contains(&stored.size);
-            let slots = SLOTS.into_iter().filter(|_| may_be_leaf && !disk.is_system);
+            let slots = SLOTS.into_iter().filter(|_| may_be_leaf && disk.may_have_shards());
             for key in slots.map(|slot| block.with_codec(slot)).chain([*block]) {
                 let Some((loc, state)) = disk.packs.record(&key)? else {
                     continue;
@@ -80,6 +93,10 @@ impl Layout {
                     false => (Code::of_shard(loc.len as usize), LEAF_BYTES as u64),
                 };
                 let Some((code, index)) = form else {
+                    if disk.is_system {
+                        // See `Disk::has_shard`.
+                        continue;
+                    }
                     return Err(BlockError::damaged(block.cid(), "a shard has an unknown format"));
                 };
                 stored.size = size;
@@ -94,13 +111,16 @@ impl Layout {
     pub(super) fn list(&self, after: Option<Key>, max: usize) -> Result<Vec<Key>, BlockError> {
         let mut keys = Vec::new();
         for disk in &self.disks {
-            let copies = disk.packs.list(after, max)?.into_iter();
-            keys.extend(copies.filter(|key| disk.is_system || !key.is_shard()));
-            for slot in SLOTS.into_iter().filter(|_| !disk.is_system) {
+            for key in disk.packs.list(after, max)? {
+                if !disk.has_shard(&key)? {
+                    keys.push(key);
+                }
+            }
+            for slot in SLOTS.into_iter().filter(|_| disk.may_have_shards()) {
                 let start = match after {
                     Some(key) if key.codec() > RAW => break,
                     Some(key) if key.codec() == RAW => key.with_codec(slot),
-                    _ => Key([0xff; KEY_BYTES]).with_codec(slot - 1),
+                    _ => Key::before(slot),
                 };
                 let shards = disk.packs.list(Some(start), max)?.into_iter();
                 keys.extend(shards.filter(|key| key.codec() == slot).map(Key::of_block));
@@ -119,6 +139,6 @@ impl RecordState {
     }
 
     pub(super) fn is_durable(self) -> bool {
-        matches!(self, Self::Intact | Self::Unplaced)
+        self == Self::Intact
     }
 }

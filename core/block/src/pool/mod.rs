@@ -16,6 +16,7 @@ mod repair;
 mod scrub;
 #[cfg(test)]
 mod tests;
+mod verify;
 mod watch;
 mod write;
 
@@ -25,7 +26,7 @@ pub use layout::Layout;
 pub use repair::{Pass, Repair};
 
 use crate::local::KeyLocks;
-use crate::{BlockError, Directory, DirectoryState, PackStore};
+use crate::{BlockError, Directory, PackStore};
 use parking_lot::{Mutex, RwLock};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
@@ -78,7 +79,7 @@ impl Pool {
         &self.system
     }
 
-    /// The store in the data directory and in `storage.blocks`.
+    /// The store in the data directory.
     pub fn system_packs(&self) -> &PackStore {
         &self.system.packs
     }
@@ -114,6 +115,8 @@ impl Pool {
     /// Replaces the configuration. When it returns, no upload is still writing by the previous one.
     pub fn configure(&self, layout: Layout) {
         self.system.measure();
+        self.system.look_for_shards(layout.lifts_system_limit);
+
         // Closing a disk can take long, so the previous layout must outlive the lock.
         let _previous = self.layout.write().replace(Arc::new(layout));
         self.changes.fetch_add(1, Ordering::SeqCst);
@@ -151,12 +154,10 @@ impl Pool {
     }
 
     pub(crate) fn directories(&self) -> Vec<Directory> {
-        let mut directories = self.system.packs.directories();
+        let mut directories = vec![self.system.packs.directory()];
         let Some(layout) = self.layout() else {
             return directories;
         };
-        // A directory of `storage.blocks` that was emptied into the pool would be listed twice.
-        directories.retain(|directory| directory.state != DirectoryState::Draining || directory.packs > 0);
         directories.extend(layout.disks[1..].iter().map(|disk| disk.directory()));
         directories.extend(layout.missing.iter().map(|path| Directory::away(path)));
         directories

@@ -48,6 +48,8 @@ pub(super) struct Planner {
     pub parity: u8,
     /// A disk is expected to return or to be replaced, so shards keep their code, and writes accept fewer pieces.
     pub is_degraded: bool,
+    /// Whether the system disk competes for large blocks like any other. Otherwise it is their last resort.
+    pub lifts_system_limit: bool,
 }
 
 /// The number of pieces that a placement can lose. `None` if it cannot restore the block.
@@ -85,10 +87,10 @@ impl Stored {
 
 impl Planner {
     /// The usable disks with room for `bytes`, one for each domain that is not `taken`, emptiest first. The system disk
-    /// is not among them.
+    /// is among them only if its limit is lifted.
     pub fn candidates(&self, bytes: u64, taken: &[usize]) -> Vec<usize> {
-        let mut disks: Vec<_> =
-            (SYSTEM + 1..self.sites.len()).filter(|disk| self.accepts(*disk, bytes)).collect();
+        let first = if self.lifts_system_limit { SYSTEM } else { SYSTEM + 1 };
+        let mut disks: Vec<_> = (first..self.sites.len()).filter(|disk| self.accepts(*disk, bytes)).collect();
         disks.sort_by_key(|disk| Reverse(self.sites[*disk].room));
         let mut domains: BTreeSet<_> = taken.iter().map(|disk| self.sites[*disk].domain).collect();
         disks.retain(|disk| domains.insert(self.sites[*disk].domain));
@@ -151,13 +153,16 @@ impl Planner {
     fn place(&self, block: &Stored, code: Code, may_write: bool) -> Vec<Piece> {
         let is_copy = code == Code::COPIES;
         let width = code.data + if is_copy { self.parity } else { code.parity };
+        let is_large = block.size > SMALL_BYTES;
         let counts = |(piece, state): &&(Piece, RecordState)| {
             piece.code == code && *state == RecordState::Intact && self.sites[piece.disk].is_in_use
         };
         // The options in order of preference. Stored pieces come first.
         let mut options: Vec<Piece> = block.pieces.iter().filter(counts).map(|(piece, _)| *piece).collect();
         if may_write {
-            let system = Some(SYSTEM).filter(|_| is_copy && self.accepts(SYSTEM, block.size));
+            let is_ranked_by_room = is_large && self.lifts_system_limit;
+            let system =
+                Some(SYSTEM).filter(|_| is_copy && !is_ranked_by_room && self.accepts(SYSTEM, block.size));
             for disk in system.into_iter().chain(self.candidates(block.size, &[])) {
                 let Some(key) = block.free_key(disk, code) else {
                     continue;
@@ -168,7 +173,7 @@ impl Planner {
                 options.extend(indexes.map(|index| Piece { disk, key, code, index }));
             }
         }
-        if block.size > SMALL_BYTES {
+        if is_large && !self.lifts_system_limit {
             options.sort_by_key(|piece| piece.disk == SYSTEM);
         }
         let mut chosen: Vec<Piece> = Vec::new();

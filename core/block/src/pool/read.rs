@@ -4,13 +4,38 @@ use super::code::Code;
 use super::plan::{Piece, Stored};
 use super::{Layout, Pool};
 use crate::BlockError;
-use crate::backend::Backend;
+use crate::backend::{Backend, Key};
 use crate::error::HASH_MISMATCH;
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use stead_event::cids;
+use stead_event::{Cid, cids};
 
 impl Pool {
+    /// Replaces the error of a failed read if an offline disk may have the block, which is then not known to be lost.
+    pub(crate) fn explain(&self, cid: &Cid, error: BlockError) -> BlockError {
+        let is_loss = matches!(error, BlockError::NotFound(_) | BlockError::Damaged { .. });
+        let Some(layout) = self.layout().filter(|_| is_loss) else {
+            return error;
+        };
+        let offline = layout.offline_disks();
+        if offline.is_empty() {
+            return error;
+        }
+
+        // Within the parity, every stored block has a piece on an online disk.
+        let has_piece =
+            Key::of(cid).and_then(|key| layout.find(&key)).is_ok_and(|block| !block.pieces.is_empty());
+        if !has_piece && offline.len() <= layout.parity.into() {
+            return error;
+        }
+
+        let paths: Vec<_> = offline.iter().map(|path| path.display().to_string()).collect();
+        BlockError::unavailable(
+            format!("block {cid} cannot be read while a disk is offline"),
+            format!("mount {}", paths.join(" or ")),
+        )
+    }
+
     pub(super) fn read(&self, layout: &Layout, block: &Stored) -> Result<Bytes, BlockError> {
         let cid = block.key.cid();
         let mut error = BlockError::NotFound(cid);

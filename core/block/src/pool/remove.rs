@@ -94,7 +94,11 @@ impl Layout {
         let mut failure = None;
         for disk in self.disks.iter().filter(|disk| disk.is_in_use()) {
             let target = disk.clone();
-            let options = options.clone();
+            let mut options = options.clone();
+            if disk.is_vacating() {
+                // The pieces that have left it need the space that they took.
+                options.compact_percent = 0;
+            }
             let compact = move || {
                 let result = target.packs.compact(&options, is_reclaiming);
                 target.measure();

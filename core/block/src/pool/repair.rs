@@ -22,10 +22,21 @@ const BATCH_KEYS: usize = 128;
 pub enum Repair {
     /// It only counts blocks.
     Count,
-    /// It writes missing pieces and removes surplus ones.
+    /// It only writes the blocks that lack pieces or have one on a draining disk, so that they get the free space first.
+    Protect,
+    /// It also turns copies into shards, removes surplus pieces, and empties vacating disks.
     Rebuild,
     /// It also moves pieces from nearly full disks to much emptier ones.
     Rebalance,
+}
+
+/// The decision about one block.
+#[derive(PartialEq, Eq)]
+enum Step {
+    Keep,
+    /// A later pass changes it.
+    Defer,
+    Write(Vec<Piece>),
 }
 
 /// The blocks after a pass.
@@ -37,8 +48,10 @@ pub struct Pass {
     pub unprotected: u64,
     /// Blocks with too few pieces. They may be garbage, such as the remains of an interrupted upload.
     pub unreadable: u64,
-    /// Blocks that still need a piece on a draining disk, or in `storage.blocks`.
+    /// Blocks that still need a piece on a draining disk.
     pub stranded: u64,
+    /// Blocks with a change that was left to a later pass.
+    pub deferred: u64,
     /// Blocks that were written.
     pub rewritten: u64,
     /// Surplus pieces that were removed.
@@ -79,13 +92,16 @@ impl Pool {
         }
         let total = self.stat().blocks;
         let mut pass = Pass { survives: self.layout().map_or(0, |layout| layout.parity), ..Pass::default() };
+        // A vacating disk shares its space with the system disk, and returns it only at the compaction after the pass.
+        let kept_room = self.layout().map_or(0, |layout| layout.planner(false).sites[SYSTEM].room / 2);
+
         let mut page = self.list(None, PAGE_KEYS)?;
         while let Some(&last) = page.last() {
             for keys in page.chunks(BATCH_KEYS) {
                 if !proceed(pass.pieces.min(total), total) {
                     return Ok(None);
                 }
-                self.repair_blocks(keys, mode, &mut pass)?;
+                self.repair_blocks(keys, mode, kept_room, &mut pass)?;
             }
             page = self.list(Some(last), PAGE_KEYS)?;
         }
@@ -93,10 +109,12 @@ impl Pool {
         Ok(Some(pass))
     }
 
+    /// Pieces leave a vacating disk only while the system disk has `kept_room`.
     pub(super) fn repair_blocks(
         &self,
         keys: &[Key],
         mode: Repair,
+        kept_room: u64,
         pass: &mut Pass,
     ) -> Result<(), BlockError> {
         let _exclusive = self.maintenance.lock();
@@ -111,9 +129,17 @@ impl Pool {
             pass.stranded +=
                 u64::from(layout.disks.iter().any(|disk| disk.is_draining() && disk.owner.is_stalled()));
             pass.pieces += block.pieces.len() as u64;
-            match self.rewrite(&layout, &block, mode) {
-                Ok(Some(plan)) => written.push((block, plan)),
-                Ok(None) => pass.count(&layout, &block),
+
+            let plan = match layout.next_step(&block, mode, kept_room) {
+                Step::Write(plan) => plan,
+                step => {
+                    pass.deferred += u64::from(step == Step::Defer);
+                    pass.count(&layout, &block);
+                    continue;
+                }
+            };
+            match self.rewrite(&layout, &block, &plan) {
+                Ok(()) => written.push((block, plan)),
                 Err(error) => {
                     tracing::warn!(cid = %key.cid(), %error, "cannot rebuild a block");
                     pass.count(&layout, &layout.find(key)?);
@@ -133,10 +159,7 @@ impl Pool {
             if plan.iter().all(is_durable) && block.stored_at == before.stored_at && self.is_current(&layout)
             {
                 pass.rewritten += u64::from(block.pieces != before.pieces);
-                for piece in layout.surplus(&block, &plan) {
-                    removals.remove(&piece)?;
-                    pass.removed += 1;
-                }
+                layout.release_pieces(&block, &plan, &mut removals, pass)?;
             }
             pass.count(&layout, &layout.find(&block.key)?);
         }
@@ -147,47 +170,13 @@ impl Pool {
         self.layout().is_some_and(|current| Arc::ptr_eq(&current, layout))
     }
 
-    /// Writes the planned pieces and returns them, unless the block needs no change.
-    fn rewrite(
-        &self,
-        layout: &Layout,
-        block: &Stored,
-        mode: Repair,
-    ) -> Result<Option<Vec<Piece>>, BlockError> {
-        if mode == Repair::Count || !block.is_restorable(|_, state| state.is_readable()) {
-            return Ok(None);
-        }
-        let mut planner = layout.planner(false);
-        let mut plan = planner.plan(block);
-        if spare(&plan) < Some(layout.parity) {
-            // A full pool must still be able to rebuild a disk of the same size.
-            let system = planner.sites[SYSTEM];
-            planner = layout.planner(true);
-            planner.sites[SYSTEM] = system;
-            plan = planner.plan(block);
-        } else if mode == Repair::Rebalance
-            && let Some(crowded) = layout.crowded_disk(&planner, &plan)
-        {
-            planner.sites[crowded].is_in_use = false;
-            let moved = planner.plan(block);
-            if spare(&moved) >= spare(&plan) {
-                plan = moved;
-            }
-        }
-        let is_stored = plan.iter().all(|piece| block.has_intact(piece));
-        // Writing verifies the stored pieces, which must happen before a disk with another piece leaves.
-        let is_leaving = block.pieces.iter().any(|(piece, _)| layout.disks[piece.disk].is_draining());
-        if spare(&plan).is_none() || is_stored && !is_leaving && layout.surplus(block, &plan).is_empty() {
-            return Ok(None);
-        }
+    /// Writes the planned pieces. Those that are stored already are read, and replaced if they are damaged.
+    fn rewrite(&self, layout: &Layout, block: &Stored, plan: &[Piece]) -> Result<(), BlockError> {
         let bytes = self.read(layout, block)?;
         if !cids::verify(&block.key.cid(), &bytes) {
             return Err(BlockError::damaged(block.key.cid(), HASH_MISMATCH));
         }
-        match layout.write(block, &bytes, &plan)?.pop() {
-            Some((_, error)) => Err(error),
-            None => Ok(Some(plan)),
-        }
+        layout.write(block, &bytes, plan)?.pop().map_or(Ok(()), |(_, error)| Err(error))
     }
 }
 
@@ -198,14 +187,89 @@ impl Stored {
 }
 
 impl Layout {
+    fn next_step(&self, block: &Stored, mode: Repair, kept_room: u64) -> Step {
+        if mode == Repair::Count || !block.is_restorable(|_, state| state.is_readable()) {
+            return Step::Keep;
+        }
+
+        let mut planner = self.planner(false);
+        let mut plan = planner.plan(block);
+        let is_short_of_space = spare(&plan) < Some(self.parity);
+        if is_short_of_space {
+            // A full pool must still be able to rebuild a disk of the same size.
+            let system = planner.sites[SYSTEM];
+            planner = self.planner(true);
+            planner.sites[SYSTEM] = system;
+            plan = planner.plan(block);
+        }
+        if spare(&plan).is_none() {
+            return Step::Keep;
+        }
+
+        let is_vacating = plan.iter().any(|piece| self.disks[piece.disk].is_vacating());
+        let may_vacate = mode != Repair::Protect && planner.sites[SYSTEM].room >= kept_room;
+        let is_unprotected = spare(&planner.current(block)) < Some(self.parity);
+        if is_vacating && may_vacate {
+            let vacating = (0..self.disks.len()).filter(|disk| self.disks[*disk].is_vacating());
+            plan = plan_without(planner, vacating, block, plan);
+        } else if mode == Repair::Rebalance
+            && !is_short_of_space
+            && let Some(crowded) = self.crowded_disk(&planner, &plan)
+        {
+            plan = plan_without(planner, [crowded], block, plan);
+        }
+
+        // The other pieces of a block must be verified before a disk with one of its pieces leaves.
+        let is_leaving = self.is_leaving(block);
+        let is_stored = plan.iter().all(|piece| block.has_intact(piece));
+        if is_stored && !is_leaving && self.surplus(block, &plan).is_empty() {
+            return if is_vacating && !may_vacate { Step::Defer } else { Step::Keep };
+        }
+        if mode == Repair::Protect && !is_unprotected && !is_leaving {
+            return Step::Defer;
+        }
+        Step::Write(plan)
+    }
+
+    fn is_leaving(&self, block: &Stored) -> bool {
+        block.pieces.iter().any(|(piece, _)| self.disks[piece.disk].is_draining())
+    }
+
+    /// Gives up the pieces that the durable `plan` replaces, once it has been read back.
+    fn release_pieces(
+        &self,
+        block: &Stored,
+        plan: &[Piece],
+        removals: &mut Removals,
+        pass: &mut Pass,
+    ) -> Result<(), BlockError> {
+        let surplus = self.surplus(block, plan);
+        let is_leaving = self.is_leaving(block);
+        if surplus.is_empty() && !is_leaving {
+            return Ok(());
+        }
+
+        if let Err(error) = self.verify_pieces(block, plan) {
+            tracing::warn!(cid = %block.key.cid(), %error, "cannot verify the new pieces of a block; keeping the old ones");
+            pass.stranded += u64::from(is_leaving);
+            return Ok(());
+        }
+        for piece in surplus {
+            removals.remove(&piece)?;
+            pass.removed += 1;
+        }
+        Ok(())
+    }
+
     /// The pieces to remove once `plan` is durable.
     fn surplus(&self, block: &Stored, plan: &[Piece]) -> Vec<Piece> {
         let is_complete = spare(plan) >= Some(self.parity);
-        // A copy in `storage.blocks` has to go before the system disk can take one.
-        let removable =
-            block.pieces.iter().filter(|(_, state)| is_complete || *state == RecordState::Unplaced);
-        let pieces = removable.map(|(piece, _)| *piece);
-        pieces.filter(|piece| self.disks[piece.disk].is_in_use() && !plan.contains(piece)).collect()
+        let is_surplus = |piece: &Piece| {
+            let disk = &self.disks[piece.disk];
+            // A plan leaves a vacating disk out only if that costs no protection.
+            (is_complete || disk.is_vacating()) && disk.is_in_use() && !plan.contains(piece)
+        };
+        block.pieces.iter().map(|(piece, _)| *piece).filter(is_surplus).collect()
     }
 
     /// The fullest disk of a placement, if it has less than a fifth free and another disk has twice as much.
@@ -223,6 +287,20 @@ impl Layout {
     }
 }
 
+/// A placement that avoids `disks`, or `plan` if that protects the block better.
+fn plan_without(
+    mut planner: Planner,
+    disks: impl IntoIterator<Item = usize>,
+    block: &Stored,
+    plan: Vec<Piece>,
+) -> Vec<Piece> {
+    for disk in disks {
+        planner.sites[disk].is_in_use = false;
+    }
+    let moved = planner.plan(block);
+    if spare(&moved) >= spare(&plan) { moved } else { plan }
+}
+
 impl Pass {
     fn count(&mut self, layout: &Layout, block: &Stored) {
         if !block.is_restorable(|_, state| state.is_readable()) {
@@ -233,11 +311,11 @@ impl Pass {
         let is_unprotected = spare < Some(layout.parity);
         self.survives = self.survives.min(spare.unwrap_or(0));
         self.unprotected += u64::from(is_unprotected);
-        let is_needed = |(piece, state): &(Piece, RecordState)| {
+        let is_needed = |(piece, _): &(Piece, RecordState)| {
             let disk = &layout.disks[piece.disk];
             // A failed disk adds no protection, so it may go as soon as the others can restore the block.
             let helps = if disk.is_healthy() { is_unprotected } else { spare.is_none() };
-            *state == RecordState::Unplaced || disk.is_draining() && helps
+            disk.is_draining() && helps
         };
         self.stranded += u64::from(block.pieces.iter().any(is_needed));
     }

@@ -22,6 +22,7 @@ struct Machine {
     store: BlockStore,
     open: BTreeMap<usize, Arc<Disk>>,
     stall_limit: Duration,
+    lifts_system_limit: bool,
 }
 
 impl Machine {
@@ -36,6 +37,7 @@ impl Machine {
             open: [(0, pool.system().clone())].into(),
             pool,
             stall_limit: Duration::MAX,
+            lifts_system_limit: false,
         }
     }
 
@@ -53,6 +55,7 @@ impl Machine {
             domains,
             missing: vec![PathBuf::new(); missing],
             parity,
+            lifts_system_limit: self.lifts_system_limit,
         });
     }
 
@@ -74,6 +77,15 @@ impl Machine {
 
     fn repair(&self) -> Pass {
         self.pool.repair(Repair::Rebuild, &mut |_, _| true).unwrap().unwrap()
+    }
+
+    /// Overwrites part of the largest pack of a disk, at this distance from its end.
+    fn damage(&self, disk: usize, from_end: u64, length: usize) {
+        let files =
+            std::fs::read_dir(self.root.join(disk.to_string())).unwrap().map(|entry| entry.unwrap().path());
+        let (size, pack) = files.map(|path| (path.metadata().unwrap().len(), path)).max().unwrap();
+        let file = std::fs::File::options().write(true).open(pack).unwrap();
+        file.write_all_at(&vec![0x5a; length], size - from_end).unwrap();
     }
 
     fn assert_has(&self, blocks: &[Block]) {
@@ -133,6 +145,7 @@ fn unequal_disks_fill_completely_and_never_share_a_domain() {
         sites: sites.map(|(domain, parts)| Site { domain, is_in_use: true, room: parts * part }).into(),
         parity: 1,
         is_degraded: false,
+        lifts_system_limit: false,
     };
     assert_eq!(planner.clone().usable_bytes(), 4 * part);
     let key = Key::of(&block(1, 1).cid).unwrap();
@@ -242,9 +255,7 @@ fn scrub_rebuilds_a_damaged_shard() {
     let mut machine = Machine::start(root.path());
     machine.attach(&[1, 2, 3], 0, 1);
     let blocks = machine.write(1);
-    let files = std::fs::read_dir(root.path().join("2")).unwrap().map(|entry| entry.unwrap().path());
-    let (length, pack) = files.map(|path| (path.metadata().unwrap().len(), path)).max().unwrap();
-    std::fs::File::options().write(true).open(pack).unwrap().write_all_at(b"rot", length - 1000).unwrap();
+    machine.damage(2, 1000, 3);
     let mut damaged = Vec::new();
     let mut single_pack_from = Some(0);
     while single_pack_from.is_some() {
@@ -259,6 +270,104 @@ fn scrub_rebuilds_a_damaged_shard() {
     assert!(!machine.store.is_damaged(&blocks[3].cid).unwrap());
     machine.attach(&[2, 3], 1, 1);
     machine.assert_has(&blocks);
+}
+
+#[test]
+fn one_scrub_clears_an_overwritten_range() {
+    let root = tempfile::tempdir().unwrap();
+    let mut machine = Machine::start(root.path());
+    machine.attach(&[1, 2, 3], 0, 1);
+    let blocks: Vec<_> = (0..6).flat_map(|seed| machine.write(seed)).collect();
+    machine.damage(2, 2 << 20, 1 << 20);
+
+    let scrub = || machine.store.scrub_blocking(ScrubOptions::default(), |_| {}).unwrap().damaged;
+    assert!(!scrub().is_empty());
+    assert_eq!(scrub(), []);
+
+    machine.attach(&[2, 3], 1, 1);
+    machine.assert_has(&blocks);
+}
+
+#[test]
+fn verification_repairs_from_the_leaving_disk() {
+    let root = tempfile::tempdir().unwrap();
+    let mut machine = Machine::start(root.path());
+    machine.attach(&[1, 2, 3], 0, 1);
+    let blocks = machine.write(1);
+    machine.damage(2, 1000, 3);
+
+    assert!(machine.pool.verify(Some(&root.path().join("1")), &mut |_, _| true).unwrap());
+    machine.attach(&[2, 3], 0, 1);
+    machine.assert_has(&blocks);
+}
+
+#[test]
+fn a_copy_with_a_valid_checksum_and_wrong_bytes_replaces_nothing() {
+    let root = tempfile::tempdir().unwrap();
+    let mut machine = Machine::start(root.path());
+    machine.attach(&[1, 2], 0, 0);
+    let good = block(1, 200_000);
+    let key = Key::of(&good.cid).unwrap();
+    machine.open[&1].packs.store_record(key, &good.bytes, 0).unwrap();
+    machine.open[&2].packs.store_record(key, &block(2, 200_000).bytes, 0).unwrap();
+
+    machine.open[&1].set_draining(true);
+    assert!(machine.repair().stranded > 0);
+}
+
+#[test]
+fn protection_leaves_protected_blocks_alone() {
+    let root = tempfile::tempdir().unwrap();
+    let mut machine = Machine::start(root.path());
+    machine.attach(&[1, 2], 0, 1);
+    machine.write(1);
+    machine.attach(&[1, 2, 3], 0, 1);
+
+    let pass = machine.pool.repair(Repair::Protect, &mut |_, _| true).unwrap().unwrap();
+    assert_eq!((pass.rewritten, pass.deferred), (0, 1));
+    assert_eq!(machine.repair().rewritten, 1);
+}
+
+#[test]
+fn the_shards_of_a_vacating_disk_move_to_the_data_directory() {
+    let root = tempfile::tempdir().unwrap();
+    let mut machine = Machine::start(root.path());
+    machine.attach(&[1, 2, 3], 0, 1);
+    let blocks = machine.write(1);
+    let stored = machine.pool.stat().bytes;
+
+    machine.open[&1].vacate();
+    machine.lifts_system_limit = true;
+    machine.attach(&[1, 2, 3], 0, 1);
+    assert_eq!(machine.repair().survives, 1);
+    assert!(machine.open[&1].is_empty());
+    assert_eq!(machine.pool.stat().bytes, stored);
+
+    // The shards stay in use after the limit has returned.
+    machine.pool.sync(crate::backend::SyncMode::Full).unwrap();
+    drop(machine);
+    let mut machine = Machine::start(root.path());
+    machine.attach(&[2], 1, 1);
+    machine.assert_has(&blocks[3..]);
+    machine.attach(&[2, 3], 0, 1);
+    assert_eq!(machine.collect(&blocks), 0);
+    assert_eq!(machine.collect(&[]), 4);
+    assert_eq!(machine.pool.stat().bytes, 0);
+}
+
+#[test]
+fn a_read_tells_an_offline_disk_from_damage() {
+    let root = tempfile::tempdir().unwrap();
+    let mut machine = Machine::start(root.path());
+    machine.attach(&[1, 2, 3], 0, 1);
+    let leaf = machine.write(1)[3].cid;
+
+    machine.attach(&[1], 2, 1);
+    assert!(machine.store.read(&leaf).unwrap_err().is_unavailable());
+    machine.attach(&[1], 0, 1);
+    assert!(matches!(machine.store.read(&leaf), Err(BlockError::Damaged { .. })));
+    machine.attach(&[1, 2], 1, 1);
+    assert!(matches!(machine.store.read(&block(2, 1).cid), Err(BlockError::NotFound(_))));
 }
 
 #[test]

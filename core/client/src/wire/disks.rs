@@ -43,6 +43,9 @@ pub struct PoolDisk {
     pub has_log: bool,
     /// Whether this node's other disks are known to have all of its data. Other nodes and backups do not count.
     pub can_lose: bool,
+    /// Whether it is an added directory on the system disk. It gets no data, and lets the data directory fill that disk.
+    #[serde(default)]
+    pub is_on_system_disk: bool,
 }
 
 /// How a node uses a directory.
@@ -53,8 +56,6 @@ pub enum DiskRole {
     System,
     /// Added with `stead disk add`.
     Pool,
-    /// Listed in `storage.blocks`, which stores each block once.
-    Unprotected,
 }
 
 /// Whether a node can use a disk.
@@ -92,10 +93,13 @@ impl PoolDiskState {
 pub struct ChangeDisks {
     /// Absolute paths of existing directories.
     pub add: Vec<String>,
-    /// The path of a disk to remove, after its data has been moved or rebuilt.
+    /// The path of a disk to remove, after the data on the other disks has been verified.
     pub remove: Option<String>,
     /// The number of disk failures to survive, from 0 to 2. It starts at 1.
     pub parity: Option<u8>,
+    /// Makes the change even if data becomes unreadable, and accepts a disk with writes that a recovery has missed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 /// Imports lost blocks from the data directory of a removed node.

@@ -1,97 +1,166 @@
-//! Adds, replaces and removes disks while the node runs. Every step can be repeated after an interruption.
+//! Adds, replaces and removes disks. Every step can be repeated after an interruption.
 
 use super::Disks;
 use super::copies::delete_copies;
+use super::guard::{CheckReferences, require_drained};
 use super::member::Member;
 use super::register::{BLOCKS, COPIES, Entry, Label, ROOT};
 use super::request::{Addition, Change, random_id};
 use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use stead_block::{Pass, Pool, Repair};
 use stead_client::wire::ChangeDisks;
-use stead_module::text::count;
 use stead_module::{Failure, codes};
 use stead_runtime::durable::sync_parent;
 
+pub(super) fn stopping() -> Failure {
+    Failure::new(codes::UNAVAILABLE, "the node is stopping").next("start it and repeat the command")
+}
+
+fn failed(error: io::Error) -> Failure {
+    Failure::io("cannot change the disks", &error)
+}
+
 impl Disks {
-    /// Returns after the rebuild. See [`Pool::repair`] for `proceed`.
+    /// Changes the disks of a running node, and returns after the rebuild. See [`Pool::repair`] for `proceed`.
     pub fn change(
         self: &Arc<Self>,
         request: &ChangeDisks,
+        check_references: CheckReferences<'_>,
         proceed: &mut dyn FnMut(u64, u64) -> bool,
     ) -> Result<(), Failure> {
-        let pool = self.pool().ok_or_else(|| Failure::usage("a node with a custom backend has no disks"))?;
+        let pool = self.require_pool()?;
         self.waiting.fetch_add(1, Ordering::SeqCst);
         let _repairing = self.repairing.lock();
         self.waiting.fetch_sub(1, Ordering::SeqCst);
-        let stopping = || {
-            Failure::new(codes::UNAVAILABLE, "the node is stopping").next("start it and repeat the command")
-        };
         if !proceed(0, 0) {
             return Err(stopping());
         }
+
+        for path in &request.add {
+            super::migrate::convert_returned(self, Path::new(path))?;
+        }
         self.refresh();
-        let change = self.validate(&pool, request)?;
-        let failed = |error| Failure::io("cannot change the disks", &error);
-        let result = self.begin(&pool, &change).map_err(failed).and_then(|()| {
-            let pass = self.rebuild(&pool, Repair::Rebalance, proceed)?.ok_or_else(stopping)?;
-            if let Some(old) = change.remove.as_ref().filter(|old| self.has_member(old)) {
-                check_drained(&pool, old, pass)?;
-                self.finish_removal(&pool, old, pass).map_err(failed)?;
-                self.rebuild(&pool, Repair::Rebuild, proceed)?;
-            }
-            Ok(())
-        });
+        let change = self.validate(request)?;
+        let gives_up_copies = change.remove.is_some() || change.parity < change.previous_parity;
+        if gives_up_copies && !change.force {
+            self.verify_remaining(&pool, &change, check_references, proceed)?;
+        }
+
+        let result = self.apply(&pool, &change, proceed);
         if let Some(disk) = change.remove.and_then(|old| old.disk()) {
             let _upkeep = self.upkeep.lock();
             disk.set_draining(false);
             self.configure(&pool);
         }
+
         // The response shows the new sizes.
         self.refresh();
-        result
+        self.require_protection(&pool, result?)
     }
 
-    fn has_member(&self, member: &Member) -> bool {
-        self.members().iter().any(|other| other.id == member.id)
+    /// Adds disks to a node that does not run yet, and raises its parity to `parity`. It can be repeated.
+    ///
+    /// It moves no blocks, and leaves the copies of the data directory to the next [`Self::start`].
+    pub(crate) fn add_offline(self: &Arc<Self>, paths: &[PathBuf], parity: u8) -> Result<(), Failure> {
+        let pool = self.require_pool()?;
+        let sets_parity = !self.is_active() || parity > self.register.lock().parity;
+        let request = ChangeDisks {
+            add: paths.iter().map(|path| path.display().to_string()).collect(),
+            parity: sets_parity.then_some(parity),
+            ..ChangeDisks::default()
+        };
+        let change = self.validate(&request)?;
+
+        let _upkeep = self.upkeep.lock();
+        self.register_change(&pool, &change, false).map_err(failed)?;
+        self.require_open(&change).map_err(failed)
+    }
+
+    fn require_pool(&self) -> Result<Arc<Pool>, Failure> {
+        self.pool().ok_or_else(|| Failure::usage("a node with a custom backend has no disks"))
+    }
+
+    /// Returns the last repair pass.
+    fn apply(
+        self: &Arc<Self>,
+        pool: &Pool,
+        change: &Change,
+        proceed: &mut dyn FnMut(u64, u64) -> bool,
+    ) -> Result<Pass, Failure> {
+        self.begin(pool, change).map_err(failed)?;
+
+        if let Some(old) = change.remove.as_ref().filter(|_| !change.is_offline) {
+            let pass = self.rebuild(pool, Repair::Protect, proceed)?.ok_or_else(stopping)?;
+            let is_drained = match require_drained(pool, old, pass) {
+                Ok(()) => true,
+                Err(failure) if change.force => {
+                    tracing::warn!(reason = failure.message, "removing a disk by force");
+                    false
+                }
+                Err(failure) => {
+                    // Background repair restores the pieces that a lower parity has removed.
+                    self.commit(|register| register.parity = change.previous_parity).map_err(failed)?;
+                    return Err(failure);
+                }
+            };
+            self.finish_removal(pool, old, is_drained && pass.unreadable == 0).map_err(failed)?;
+        }
+
+        self.rebuild(pool, Repair::Rebalance, proceed)?.ok_or_else(stopping)
     }
 
     fn begin(self: &Arc<Self>, pool: &Pool, change: &Change) -> io::Result<()> {
         let mut is_copying = self.upkeep.lock();
-        for new in change.add.iter().filter(|new| new.is_new) {
+        self.register_change(pool, change, true)?;
+
+        for member in self.members() {
+            member.live.lock().last_copy_attempt = None;
+        }
+        *is_copying = true;
+        self.keep_copies();
+        self.require_open(change)
+    }
+
+    /// Labels, registers and opens the new disks, and starts to drain the old one. The caller holds `upkeep`.
+    fn register_change(&self, pool: &Pool, change: &Change, is_running: bool) -> io::Result<()> {
+        for new in change.add.iter().filter(|new| new.needs_label) {
             self.prepare(new)?;
         }
-        // A disk that cannot be read is forgotten at once. Its files stay, so it can be added again.
-        let lost = change.remove.as_ref().filter(|old| old.disk().is_none() || old.owner.is_stalled());
+
+        // A disk that cannot be read has nothing to move. Its files stay, so it can be added again.
+        let offline = change.remove.as_ref().filter(|_| change.is_offline);
         let inode = self.data.metadata()?.ino();
         self.commit(|register| {
             if register.pool.is_empty() {
                 register.pool = random_id();
             }
             register.inode = inode;
-            register.running = true;
-            if let Some(old) = lost {
-                register.forgotten = Some(old.path.clone());
-            }
+            register.running |= is_running;
             register.parity = change.parity;
-            register.disks.retain(|entry| lost.is_none_or(|old| old.id != entry.id));
+            if let Some(old) = offline {
+                register.forgotten = Some(old.path.clone());
+                register.disks.retain(|entry| entry.id != old.id);
+            }
+            register.system_directories.retain(|path| Some(path) != change.remove_directory.as_ref());
             for Addition { id, path, .. } in &change.add {
+                // Its disk may be mounted by now.
+                register.system_directories.retain(|directory| directory != path);
                 match register.disks.iter_mut().find(|entry| entry.id == *id) {
                     Some(entry) => entry.path = path.clone(),
-                    None => register.disks.push(Entry {
-                        id: id.clone(),
-                        path: path.clone(),
-                        copy: 0,
-                        is_current: false,
-                    }),
+                    None => {
+                        register.disks.push(Entry { id: id.clone(), path: path.clone(), ..Entry::default() })
+                    }
                 }
             }
         })?;
         crate::directory::require_pool_support(&self.data, &self.mirror)?;
-        if let Some(old) = lost {
+
+        if let Some(old) = offline {
             self.forget(pool, old);
         }
         for new in &change.add {
@@ -108,20 +177,20 @@ impl Disks {
         }
         self.probe(pool, false);
         self.record(|_| {});
-        let mut added =
-            self.members().into_iter().filter(|member| change.add.iter().any(|new| new.id == member.id));
-        let problem =
-            added.find_map(|member| Some(format!("{}: {}", member.path.display(), member.state().1?)));
+
         if let Some(disk) = change.remove.as_ref().and_then(|old| old.disk()) {
             disk.set_draining(true);
         }
         self.configure(pool);
-        for member in self.members() {
-            member.live.lock().last_copy_attempt = None;
-        }
-        *is_copying = true;
-        self.keep_copies();
         self.active.send_replace(true);
+        Ok(())
+    }
+
+    fn require_open(&self, change: &Change) -> io::Result<()> {
+        let mut added =
+            self.members().into_iter().filter(|member| change.add.iter().any(|new| new.id == member.id));
+        let problem =
+            added.find_map(|member| Some(format!("{}: {}", member.path.display(), member.state().1?)));
         problem.map_or(Ok(()), |problem| Err(io::Error::other(problem)))
     }
 
@@ -137,16 +206,24 @@ impl Disks {
         })
     }
 
-    fn finish_removal(&self, pool: &Pool, old: &Member, pass: Pass) -> io::Result<()> {
+    /// The disk keeps its files unless `is_redundant`, so that it can be added again.
+    fn finish_removal(&self, pool: &Pool, old: &Member, is_redundant: bool) -> io::Result<()> {
         let upkeep = self.upkeep.lock();
-        self.commit(|register| register.disks.retain(|entry| entry.id != old.id))?;
+        let has_last_copy = old.has_copy();
+        self.commit(|register| {
+            register.forgotten = Some(old.path.clone());
+            register.disks.retain(|entry| entry.id != old.id);
+        })?;
         self.forget(pool, old);
         self.configure(pool);
         drop(upkeep);
-        delete_copies(old, 0);
+
+        if !has_last_copy {
+            delete_copies(old, 0);
+        }
         let path = old.path.display();
-        if pass.unreadable > 0 {
-            tracing::warn!(%path, blocks = pass.unreadable, "some blocks are incomplete, so the removed disk keeps its packs");
+        if !is_redundant {
+            tracing::warn!(%path, "the other disks may lack some of its data, so the removed disk keeps its files");
         } else if let Ok(Some(_)) = old.inspect()
             && let Err(error) = old.run(|disk| fs::remove_dir_all(disk.join(ROOT)))
         {
@@ -155,7 +232,7 @@ impl Disks {
         Ok(())
     }
 
-    fn forget(&self, pool: &Pool, old: &Member) {
+    pub(super) fn forget(&self, pool: &Pool, old: &Member) {
         self.members.lock().retain(|member| member.id != old.id);
         old.retire_copy("its disk was removed");
         old.live.lock().disk = None;
@@ -164,23 +241,4 @@ impl Disks {
             tracing::debug!(%error, "cannot delete the index of the removed disk");
         }
     }
-}
-
-/// Fails unless the other disks have everything that `old` has.
-fn check_drained(pool: &Pool, old: &Member, pass: Pass) -> Result<(), Failure> {
-    // A disk that was opened again during the pass is no longer draining, and the pass counted its pieces.
-    let was_draining = old.disk().is_some_and(|disk| disk.is_draining());
-    let reason = if pool.protection().is_none() || !was_draining {
-        "a disk failed or returned during the move".to_owned()
-    } else if pass.stranded > 0 {
-        format!("the other disks cannot protect {}", count(pass.stranded, "block"))
-    } else if pass.unreadable > 0 && pool.layout().is_some_and(|layout| layout.is_degraded()) {
-        format!("{} cannot be moved until the missing disks return", count(pass.unreadable, "block"))
-    } else if old.has_copy() {
-        "no other disk can take its copy of the log".to_owned()
-    } else {
-        return Ok(());
-    };
-    Err(Failure::new(codes::CONFLICT, format!("{} stays in use: {reason}", old.path.display()))
-        .next("replace any failed disk, add a disk or free space, then repeat the command"))
 }

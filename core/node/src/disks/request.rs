@@ -8,8 +8,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use stead_block::DirectoryState;
-use stead_block::{MAX_PARITY, Pool};
+use stead_block::MAX_PARITY;
 use stead_client::wire::ChangeDisks;
 use stead_module::{Failure, codes};
 use stead_runtime::Rng;
@@ -25,14 +24,20 @@ const UNKNOWN_FILES: &str = "if `stead doctor` finds no lost blocks and no other
 pub(super) struct Change {
     pub add: Vec<Addition>,
     pub remove: Option<Arc<Member>>,
+    /// Whether the disk to remove could not be read when the change was validated. The checks rely on that answer.
+    pub is_offline: bool,
+    /// A directory on the system disk to remove, which has no blocks.
+    pub remove_directory: Option<PathBuf>,
     pub parity: u8,
+    pub previous_parity: u8,
+    pub force: bool,
 }
 
 /// A new disk, or one that is or was in the pool.
 pub(super) struct Addition {
     pub id: String,
     pub path: PathBuf,
-    pub is_new: bool,
+    pub needs_label: bool,
     devices: BTreeSet<String>,
 }
 
@@ -45,14 +50,29 @@ fn refuse(message: impl Into<String>) -> Failure {
 }
 
 impl Disks {
-    pub(super) fn validate(&self, pool: &Pool, request: &ChangeDisks) -> Result<Change, Failure> {
+    pub(super) fn validate(&self, request: &ChangeDisks) -> Result<Change, Failure> {
         let members = self.members();
-        let current_parity = if members.is_empty() { 1 } else { self.register.lock().parity };
+        let register = self.register.lock().clone();
+        let is_new_pool = members.is_empty() && register.system_directories.is_empty();
+        let current_parity = if is_new_pool { 1 } else { register.parity };
         let parity = request.parity.unwrap_or(current_parity);
         if parity > MAX_PARITY {
             return Err(refuse(format!("the parity must be between 0 and {MAX_PARITY}")));
         }
-        let remove = request.remove.as_deref().map(|path| self.member_at(path)).transpose()?.flatten();
+
+        let mut remove = None;
+        let mut remove_directory = None;
+        if let Some(given) = &request.remove {
+            let path = self.registered_path(given);
+            remove = members.iter().find(|member| member.path == path).cloned();
+            remove_directory = Some(path).filter(|path| register.system_directories.contains(path));
+            // An earlier run of the command may have forgotten the disk.
+            let is_forgotten = register.forgotten.as_deref() == Some(Path::new(given));
+            if remove.is_none() && remove_directory.is_none() && !is_forgotten {
+                return Err(refuse(format!("{given} was not added with `stead disk add`")));
+            }
+        }
+
         let mut kept = members;
         kept.retain(|member| remove.as_ref().is_none_or(|old| old.id != member.id));
         if kept.len() + request.add.len() > MAX_DISKS {
@@ -61,7 +81,8 @@ impl Disks {
         if !self.is_active() && request.add.is_empty() {
             return Err(refuse("this node has no added disks").next("add one with `stead disk add PATH`"));
         }
-        let add = self.additions(&request.add, &kept)?;
+
+        let add = self.additions(request, &kept)?;
         // Repeating an interrupted `replace PATH PATH` finds the new disk there.
         let remove = remove.filter(|old| add.iter().all(|new| new.id != old.id));
         let mut devices = vec![self.system_devices()];
@@ -69,7 +90,7 @@ impl Disks {
         devices.extend(kept.iter().map(|member| member.live.lock().devices.clone()));
         let is_bare = |new: &&Addition| {
             remove.as_ref().is_some_and(|old| old.path == new.path)
-                && new.is_new
+                && new.needs_label
                 && !new.devices.is_disjoint(&devices[0])
         };
         if let Some(new) = add.iter().find(is_bare) {
@@ -85,14 +106,22 @@ impl Disks {
             );
             return Err(refuse(message).next("add a disk first, or choose a lower --parity"));
         }
-        self.check_migration(pool, &devices)?;
-        Ok(Change { add, remove, parity })
+
+        Ok(Change {
+            add,
+            is_offline: remove.as_ref().is_some_and(|old| old.disk().is_none() || old.owner.is_stalled()),
+            remove,
+            remove_directory,
+            parity,
+            previous_parity: register.parity,
+            force: request.force,
+        })
     }
 
-    fn additions(&self, paths: &[String], kept: &[Arc<Member>]) -> Result<Vec<Addition>, Failure> {
+    fn additions(&self, request: &ChangeDisks, kept: &[Arc<Member>]) -> Result<Vec<Addition>, Failure> {
         let mut additions: Vec<Addition> = Vec::new();
-        for path in paths {
-            let new = self.addition(Path::new(path))?;
+        for path in &request.add {
+            let new = self.addition(Path::new(path), request.force)?;
             let is_repeated = additions.iter().any(|other| other.path == new.path || other.id == new.id);
             let known = kept.iter().find(|member| member.id == new.id);
             if is_repeated || known.is_some_and(|member| member.path != new.path && member.disk().is_some()) {
@@ -110,36 +139,19 @@ impl Disks {
         Ok(additions)
     }
 
-    /// The pool takes over all blocks in `storage.blocks`, so it needs those disks.
-    fn check_migration(&self, pool: &Pool, devices: &[BTreeSet<String>]) -> Result<(), Failure> {
-        let directories = pool.system_packs().directories();
-        for (path, own) in self.own_devices.get().into_iter().flatten().filter(|_| !self.is_active()) {
-            let is_in_use =
-                directories.iter().any(|known| known.path == *path && known.state == DirectoryState::InUse);
-            if is_in_use && devices.iter().all(|added| added.is_disjoint(own)) {
-                return Err(refuse(format!(
-                    "{} is in storage.blocks, but would not be protected",
-                    path.display()
-                ))
-                .next("name all directories of storage.blocks in the same `stead disk add`"));
-            }
+    /// Resolves links only in an unknown path, because the disk may be missing or stalled.
+    fn registered_path(&self, given: &str) -> PathBuf {
+        let given = PathBuf::from(given);
+        let is_member = self.members().iter().any(|member| member.path == given);
+        if is_member || self.register.lock().system_directories.contains(&given) {
+            return given;
         }
-        Ok(())
+
+        let path = given.clone();
+        Owner::new(STALL_LIMIT).run(move || path.canonicalize()).unwrap_or(given)
     }
 
-    /// Returns `None` for a disk that an earlier run of the command has forgotten.
-    fn member_at(&self, path: &str) -> Result<Option<Arc<Member>>, Failure> {
-        let find = |path: &Path| self.members().into_iter().find(|member| member.path == path);
-        let given = PathBuf::from(path);
-        let found =
-            find(&given).or_else(|| find(&Owner::new(STALL_LIMIT).run(move || given.canonicalize()).ok()?));
-        if found.is_none() && self.register.lock().forgotten.as_deref() != Some(Path::new(path)) {
-            return Err(refuse(format!("{path} was not added with `stead disk add`")));
-        }
-        Ok(found)
-    }
-
-    fn addition(&self, given: &Path) -> Result<Addition, Failure> {
+    fn addition(&self, given: &Path, force: bool) -> Result<Addition, Failure> {
         let shown = given.display();
         let path = given.to_owned();
         let data = self.data.clone();
@@ -154,16 +166,20 @@ impl Disks {
         let register = self.register.lock().clone();
         // A label without a pool is from a first `disk add` that was interrupted before it stored anything.
         let label = label.filter(|label| !label.register.pool.is_empty());
+        // A new label gives up the writes that a recovery has missed.
+        let is_overruled = force && label.as_ref().is_some_and(|label| register.is_ahead(label));
         if let Some(label) = &label {
             if label.register.pool != register.pool {
                 return Err(refuse(format!("{shown} holds the data of another node")).next(format!(
                     "recover that node with `stead up --from-disk {shown}`; to discard its data, delete {ROOT} on the disk"
                 )));
             }
-            register.check_owner(&path, label)?;
+            if !is_overruled {
+                register.check_owner(&path, label)?;
+            }
         }
         Ok(Addition {
-            is_new: label.is_none(),
+            needs_label: label.is_none() || is_overruled,
             id: label.map_or_else(random_id, |label| label.id),
             path,
             devices,

@@ -28,6 +28,7 @@ fn row(
         total_bytes: sizes.map_or(0, |directory| directory.total),
         has_log: role == DiskRole::System,
         can_lose: false,
+        is_on_system_disk: false,
     }
 }
 
@@ -40,16 +41,13 @@ impl NodeState {
 impl Disks {
     /// `lost` is the number of current objects that the last reference check found to be lost.
     fn status(&self, lost: Option<u64>) -> DiskPool {
-        let Some((pool, own_devices)) = self.pool().zip(self.own_devices.get()) else {
+        let Some(pool) = self.pool() else {
             return DiskPool::default();
         };
-        let mut disks = Vec::new();
-        for (directory, (path, devices)) in pool.system_packs().directories().iter().zip(own_devices) {
-            let role = if disks.is_empty() { DiskRole::System } else { DiskRole::Unprotected };
-            if directory.state != DirectoryState::Draining || directory.packs > 0 {
-                disks.push(row(role, path, Some(directory), devices));
-            }
-        }
+        let system = pool.system_packs().directory();
+        let system_devices = self.system_devices();
+        let mut disks = vec![row(DiskRole::System, &self.data, Some(&system), &system_devices)];
+
         let register = self.register.lock().clone();
         for member in self.members() {
             let (state, problem) = member.state();
@@ -59,6 +57,7 @@ impl Disks {
                 state,
                 has_log: is_current && problem.is_none(),
                 problem,
+                is_on_system_disk: live.disk.as_ref().is_some_and(|disk| disk.is_vacating()),
                 ..row(
                     DiskRole::Pool,
                     &member.path,
@@ -67,6 +66,11 @@ impl Disks {
                 )
             });
         }
+        for path in &register.system_directories {
+            let row = row(DiskRole::Pool, path, Some(&system), &system_devices);
+            disks.push(PoolDisk { bytes: 0, is_on_system_disk: true, ..row });
+        }
+
         let log_copies = disks[1..].iter().filter(|disk| disk.has_log).count() as u8;
         let failures = disks.iter().filter(|disk| disk.problem.is_some()).count();
         // A pass cannot see the blocks that are only on missing disks.

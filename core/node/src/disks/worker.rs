@@ -2,12 +2,11 @@
 
 use super::Disks;
 use crate::Ambient;
-use crate::directory::binding;
 use crate::state::NodeState;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use stead_block::{BlockError, CollectOptions, DirectoryState};
+use stead_block::{BlockError, CollectOptions};
 use stead_block::{Pass, Pool, Repair};
 use stead_module::Failure;
 use stead_module::api::ApiError;
@@ -73,12 +72,15 @@ async fn repair(disks: Arc<Disks>, shutdown: Shutdown) {
         }
         let may_rebuild = !layout.is_degraded() || last_complete.elapsed() >= REBUILD_DELAY;
         let possible = usize::from(layout.parity).min(layout.physical_disks() - 1);
+        let is_vacating = layout.disks.iter().any(|disk| disk.is_vacating());
         // It keeps the files of a lost disk open.
         drop(layout);
         let is_due = pool.protection().is_none_or(|pass| {
             // If the last pass left nothing unprotected, a later write did, and the next pass will probably fix that.
             let delay = if pass.unprotected == 0 { RETRY_DELAY } else { REBUILD_DELAY };
-            usize::from(pass.survives) < possible && last_pass.elapsed() >= delay
+            let is_unprotected = usize::from(pass.survives) < possible && last_pass.elapsed() >= delay;
+            let move_delay = if pass.removed > 0 { RETRY_DELAY } else { REBUILD_DELAY };
+            is_unprotected || (is_vacating && last_pass.elapsed() >= move_delay)
         });
         if is_due {
             let disks = disks.clone();
@@ -108,14 +110,32 @@ impl Disks {
         drop(self.active.subscribe().wait_for(|active| *active).await);
     }
 
-    /// Repeats repair passes while they make progress. The caller holds `repairing`.
+    /// Repairs the blocks, and returns the last pass unless it was cancelled. The caller holds `repairing`.
     pub(super) fn rebuild(
         &self,
         pool: &Pool,
-        mode: Repair,
+        goal: Repair,
         proceed: &mut dyn FnMut(u64, u64) -> bool,
     ) -> Result<Option<Pass>, Failure> {
-        let result = passes(pool, mode, &mut |done, total| {
+        let pass = self.with_progress(proceed, |proceed| repair_in_order(pool, goal, proceed))?;
+        if pass.is_none() || goal == Repair::Protect {
+            return Ok(pass);
+        }
+
+        // A change of the members outdates the pass.
+        match self.release_vacated(pool).map_err(|error| Failure::io("cannot record the disks", &error))? {
+            true => self.with_progress(proceed, |proceed| pool.repair(Repair::Count, proceed)),
+            false => Ok(pass),
+        }
+    }
+
+    /// Shows the progress of `work` in the status.
+    pub(super) fn with_progress<T>(
+        &self,
+        proceed: &mut dyn FnMut(u64, u64) -> bool,
+        work: impl FnOnce(&mut dyn FnMut(u64, u64) -> bool) -> Result<T, BlockError>,
+    ) -> Result<T, Failure> {
+        let result = work(&mut |done, total| {
             *self.rebuild_percent.lock() = Some((done * 100 / total.max(1)) as u8);
             proceed(done, total)
         });
@@ -124,49 +144,65 @@ impl Disks {
     }
 }
 
+/// Gives the free space to missing pieces first. Protected blocks move only afterwards.
+fn repair_in_order(
+    pool: &Pool,
+    goal: Repair,
+    proceed: &mut dyn FnMut(u64, u64) -> bool,
+) -> Result<Option<Pass>, BlockError> {
+    if goal == Repair::Count {
+        return pool.repair(goal, proceed);
+    }
+
+    // In the background, the worker chooses the goal again after a fault.
+    let repeats_after_fault = goal != Repair::Rebuild;
+    let Some(pass) = passes(pool, Repair::Protect, repeats_after_fault, proceed)? else {
+        return Ok(None);
+    };
+
+    let is_protected = pass.unprotected + pass.stranded == 0;
+    let next = match goal {
+        Repair::Protect if is_protected => return Ok(Some(pass)),
+        Repair::Rebalance if is_protected => Repair::Rebalance,
+        // Shards and the removal of surplus pieces free space, which the unprotected blocks may need.
+        _ if pass.deferred > 0 => Repair::Rebuild,
+        _ => return Ok(Some(pass)),
+    };
+    passes(pool, next, repeats_after_fault, proceed)
+}
+
+/// Repeats repair passes while they make progress.
 fn passes(
     pool: &Pool,
     mode: Repair,
+    repeats_after_fault: bool,
     proceed: &mut dyn FnMut(u64, u64) -> bool,
 ) -> Result<Option<Pass>, BlockError> {
     let mut last = None;
     for _ in 0..MAX_PASSES {
         last = pool.repair(mode, proceed)?;
-        let Some(pass) = last.filter(|_| mode != Repair::Count) else {
+        let Some(pass) = last else {
             break;
         };
         if pass.rewritten > 0 {
             tracing::info!(pass.rewritten, pass.unprotected, "rebuilt blocks on this node's disks");
         }
-        if pass.stranded == 0 {
-            release_migrated(pool);
-        }
+
         let options = CollectOptions { compact_percent: COMPACT_PERCENT, ..CollectOptions::default() };
         if let Some(layout) = pool.layout().filter(|_| pass.removed > 0)
             && let Err(error) = layout.compact(&options, false)
         {
             tracing::warn!(%error, "cannot free the space of moved blocks");
         }
-        let is_settled = pass.rewritten + pass.removed == 0 || pass.unprotected + pass.stranded == 0;
-        // In the background, the worker chooses the mode again after a fault.
-        if is_settled && (mode == Repair::Rebuild || pool.protection().is_some()) {
+        // Compacting a vacating disk frees space on the system disk.
+        pool.system().measure();
+
+        let deferred = if mode == Repair::Protect { 0 } else { pass.deferred };
+        let is_settled =
+            pass.rewritten + pass.removed == 0 || pass.unprotected + pass.stranded + deferred == 0;
+        if is_settled && (!repeats_after_fault || pool.protection().is_some()) {
             break;
         }
     }
     Ok(last)
-}
-
-/// Deletes the packs in `storage.blocks`, whose blocks the pool has taken over.
-fn release_migrated(pool: &Pool) {
-    let packs = pool.system_packs();
-    for directory in
-        packs.directories().iter().skip(1).filter(|directory| directory.state == DirectoryState::InUse)
-    {
-        match packs.empty_directory(&directory.path, |_, _| {}) {
-            Ok(emptied) if emptied.stuck == 0 => binding::release(&directory.path),
-            result => {
-                tracing::warn!(path = %directory.path.display(), ?result, "cannot empty a directory of storage.blocks")
-            }
-        }
-    }
 }

@@ -2,6 +2,7 @@
 
 use crate::doctor::{ok, warn};
 use crate::state::NodeState;
+use std::collections::BTreeSet;
 use stead_client::wire::Check;
 use stead_client::wire::{DiskPool, DiskRole, PoolDiskState};
 use stead_module::ADVICE;
@@ -24,10 +25,11 @@ pub(super) fn checks(node: &NodeState, status: &DiskPool) -> Vec<(Code, Check)> 
     let inner_node = stead_event::cids::dag_pb(&[]);
     let nodes = placement.map_or(1, |placement| placement.owners(&inner_node).len().max(1));
     let advice = |check| (ADVICE.code, check);
-    let disks = match status.disks.iter().any(|disk| disk.role == DiskRole::Pool) {
-        true => Some((codes::REDUCED_REDUNDANCY, pool(status))),
-        false => unprotected(status).filter(|_| nodes == 1).map(advice),
-    };
+    let has_pool = status.disks.iter().any(|disk| disk.role == DiskRole::Pool);
+    let disks = has_pool.then(|| match status.parity {
+        0 => advice(without_parity(status, nodes)),
+        _ => (codes::REDUCED_REDUNDANCY, pool(status)),
+    });
     // Copies on different nodes are on different disks. The `disk protection` check covers a degraded pool.
     let is_redundant = status.disks.iter().filter(|disk| disk.has_log).count() > 1;
     let copies = if nodes == 1 && is_redundant { usize::from(status.parity) + 1 } else { nodes };
@@ -48,9 +50,6 @@ fn pool(status: &DiskPool) -> Check {
     let faulty = out_of_service().count();
     let can_do_without = out_of_service().all(|disk| disk.can_lose);
     let problem = match status.survives {
-        _ if status.parity == 0 => {
-            return ok(DISKS, "off (parity 0): each block is on one disk of this node");
-        }
         Some(survives) if survives >= status.parity => {
             return ok(DISKS, format!("all data survives {failures}"));
         }
@@ -86,16 +85,17 @@ fn pool(status: &DiskPool) -> Check {
     )
 }
 
-fn unprotected(status: &DiskPool) -> Option<Check> {
-    let (system, others) = status.disks.split_first()?;
-    let paths: Vec<_> = others.iter().map(|disk| disk.path.as_str()).collect();
-    others.iter().any(|disk| !disk.devices.is_empty() && disk.devices != system.devices).then(|| {
-        warn(
-            DISKS,
-            "storage.blocks stores each block once, so one failed disk loses most large files",
-            format!("run `stead disk add {}`", paths.join(" ")),
-        )
-    })
+fn without_parity(status: &DiskPool, nodes: usize) -> Check {
+    let devices: BTreeSet<_> =
+        status.disks.iter().map(|disk| &disk.devices).filter(|set| !set.is_empty()).collect();
+    if nodes > 1 || devices.len() <= 1 {
+        return ok(DISKS, "off (parity 0): each block is on one disk of this node");
+    }
+    warn(
+        DISKS,
+        "parity 0 stores each block once, so one failed disk loses most large files",
+        "run `stead disk add --parity 1`",
+    )
 }
 
 fn buckets(node: &NodeState, copies: usize) -> Result<Option<Check>, ViewError> {

@@ -1,14 +1,14 @@
-//! `disk add`, `replace`, `remove`, `status` and `recover`.
+//! `disk add`, `replace`, `remove` and `status`.
 
 use super::format::Host;
 use crate::args::Global;
 use crate::client::{Client, Needs, Url, find, json_request, local_directory};
+use crate::codes;
 use crate::failure::{self, Failure};
 use crate::output::{self, count, size};
-use crate::{codes, directory, service};
 use http::Method;
 use std::os::unix::fs::FileTypeExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use stead_cli::{confirm, progress};
 use stead_client::wire::{ChangeDisks, DiskPool, DiskRole, PoolDisk};
 
@@ -51,7 +51,7 @@ pub(super) async fn change(
         return Err(Failure::usage("--serial requires a block device"));
     }
     let request = json_request(Method::POST, Url::new(ROUTE), &change)?;
-    let bar = progress::count("rebuilding", 0, global.json);
+    let bar = progress::count("checking and rebuilding", 0, global.json);
     let result = client.steps::<DiskPool>(request, progress::follow(&bar)).await;
     bar.finish_and_clear();
     let pool = result?;
@@ -99,46 +99,18 @@ fn mount_devices(
     result
 }
 
-pub(super) async fn recover(global: &Global, disk: String, force: bool) -> Result<u8, Failure> {
-    let data = local_directory(global)?;
-    service::run_as_owner(&data)?;
-    let source = copy_from(global, data.clone(), disk, force).await?;
-    let source = source.display().to_string();
-    let data = data.display().to_string();
-    if global.json {
-        output::json(&serde_json::json!({ "data": data, "from": source }));
-    } else {
-        output::line(format_args!("recovered {data} from {source}; you can start the node now"));
-    }
-    Ok(failure::OK)
-}
-
-/// `up --from-disk`. Only the first start recovers, so the option can stay in a unit or a script.
-pub async fn recover_if_needed(global: &Global, data: &Path, disk: &str) -> Result<(), Failure> {
-    let is_unfinished = data.join("restore.incomplete").exists();
-    if directory::is_stead(data)? && data.join("pool.json").exists() && !is_unfinished {
-        tracing::info!("ignoring --from-disk: the data directory already has a disk pool");
-        return Ok(());
-    }
-    let source = copy_from(global, data.to_owned(), disk.to_owned(), false).await?;
-    tracing::info!(disk = %source.display(), "recovered the data directory");
-    Ok(())
-}
-
-async fn copy_from(global: &Global, data: PathBuf, disk: String, force: bool) -> Result<PathBuf, Failure> {
-    let spinner = progress::spinner("recovering", global.json);
-    let result =
-        stead_runtime::blocking(move || stead_node::disks::recover(&data, Path::new(&disk), force)).await;
-    spinner.finish_and_clear();
-    result
-}
-
 fn print_status(pool: &DiskPool) {
     let headings = ["DISK", "DEVICES", "ROLE", "STATE", "BLOCKS", "FREE", "SIZE", "LOG"];
     output::table(&headings, "no disks", pool.disks.iter().map(status_row));
     for disk in &pool.disks {
         if let Some(problem) = &disk.problem {
             output::line(format_args!("{}: {problem}", disk.path));
+        }
+        if disk.is_on_system_disk {
+            output::line(format_args!(
+                "{}: on the system disk, so its blocks go to the data directory; if you mount a disk there, add it again",
+                disk.path
+            ));
         }
     }
     let tolerance = match pool.survives {
@@ -159,7 +131,6 @@ fn status_row(disk: &PoolDisk) -> Vec<String> {
     let role = match disk.role {
         DiskRole::System => "system",
         DiskRole::Pool => "pool",
-        DiskRole::Unprotected => "unprotected",
     };
     // An unreachable disk has no known size.
     let space = |bytes: u64| match disk.total_bytes {

@@ -9,7 +9,7 @@ import { capital, card, failed, table } from '../ui.js';
 
 /**
  * @typedef {{path: string, role: keyof typeof ROLES, state: keyof typeof STATES, problem: string | null, devices: string[],
- *   free_bytes: number, total_bytes: number, has_log: boolean, can_lose: boolean}} Disk
+ *   free_bytes: number, total_bytes: number, has_log: boolean, can_lose: boolean, is_on_system_disk: boolean}} Disk
  * @typedef {{disks: Disk[], parity: number, survives: number | null, unprotected_blocks: number, usable_free_bytes: number,
  *   rebuild_percent: number | null}} Pool
  * @typedef {{name: string, verdict: keyof typeof VERDICTS, message: string, next?: string}} Check
@@ -17,7 +17,7 @@ import { capital, card, failed, table } from '../ui.js';
 
 const REFRESH_MS = 3000;
 const SMART_REFRESH_MS = 60000;
-const ROLES = { system: 'Data directory', pool: 'Pool disk', unprotected: 'Listed in storage.blocks' };
+const ROLES = { system: 'Data directory', pool: 'Pool disk' };
 const STATES = /** @type {const} */ ({ online: 'on', draining: 'warn', offline: 'bad', stalled: 'bad', failed: 'bad' });
 const VERDICTS = /** @type {const} */ ({ ok: ['Passed', 'on'], warn: ['Warning', 'warn'], fail: ['Failing', 'bad'] });
 
@@ -57,7 +57,8 @@ function dataIfLost(pool, disk) {
 /** @param {Pool} pool */
 function diskTable(pool) {
   return table(['Disk', 'Devices', 'State', 'Usage', 'Data if lost'], pool.disks.map((disk) => [
-    [h('strong', { class: 'cid' }, disk.path), detail(ROLES[disk.role]), disk.has_log && detail('Has the log and the keys')],
+    [h('strong', { class: 'cid' }, disk.path), detail(ROLES[disk.role]), disk.has_log && detail('Has the log and the keys'),
+      disk.is_on_system_disk && detail('On the system disk: its blocks go to the data directory')],
     disk.devices.join(', '),
     [badge(capital(disk.state), STATES[disk.state]), disk.problem && detail(capital(disk.problem))],
     usage(disk),
