@@ -28,12 +28,17 @@ from test_compatibility import (
     workload_cluster,
 )
 from test_compatibility_1d823f41 import ALL_KINDS, pool_cluster, restore_backup
+from test_disk_migration import (
+    old_node,
+    paths,
+    test_storage_blocks_of_1d823f41_becomes_a_pool,
+)
 from test_matrix import MODULES, SEPARATE_KINDS, SEPARATE_OPTIONS, TIMEOUT, start
 from test_offsite import test_the_first_format_of_encrypted_backups_restores
 
 COVERED = """
 accounts-2 backup-1 backup-1d823f41 bindings-2 cluster-1d823f41 cluster-2bb81c58 cluster-5e0e1292 compute-2 data-1 extents-2
-files-2 information-2 journals-2 node-1d823f41 node-2bb81c58 pool-1d823f41
+files-2 information-2 journals-2 node-1d823f41 node-2bb81c58 pool-1d823f41 blocks-1d823f41
 """
 # The mirror module needs openat2, which QEMU 7.2 does not implement.
 EMULATED_MODULES = [word.replace("mirror,", "") for word in MODULES]

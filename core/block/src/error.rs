@@ -66,14 +66,6 @@ pub enum BlockError {
     /// A stripe is malformed, or cannot be restored.
     #[error("erasure coding: {0}")]
     Stripe(String),
-    /// A block directory cannot be used.
-    #[error("cannot store blocks in {}: {why}", path.display())]
-    Directory {
-        /// Its path.
-        path: std::path::PathBuf,
-        /// The reason.
-        why: String,
-    },
     /// A file could not be read or written.
     #[error("{what}: {source}")]
     Io {

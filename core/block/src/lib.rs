@@ -35,7 +35,7 @@ pub use checked_file::CheckedFile;
 pub use conformance::{backend_conformance, store_conformance};
 pub use error::BlockError;
 pub use key::{PARTITIONS, partition};
-pub use local::{Directory, DirectoryState, DrainReport, LocalOptions, PackStore};
+pub use local::{Directory, DirectoryState, LocalOptions, PackStore};
 pub use overlay::Overlay;
 pub use pool::{Disk, Layout, MAX_PARITY, Pass, Pool, Repair};
 pub use replicator::{Batch, Fetched, PendingReplication, Replicator};

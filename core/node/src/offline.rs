@@ -28,7 +28,8 @@ pub(super) async fn parts(
     ambient: &Ambient,
     registry: &stead_module::Registry,
 ) -> Result<(BlockStore, Views, Tail), Failure> {
-    binding::check(data, &settings.storage.blocks)?;
+    binding::check(data)?;
+    crate::disks::migrate::check(data, &settings.storage.blocks)?;
     let store = super::opening::open_store(data, settings, ambient, true).await?;
     let (at, cache) = (data.to_owned(), settings.storage.cache_mib << 20);
     let schemas = crate::module_state::schemas(registry)?;

@@ -1,6 +1,7 @@
 //! Opens the block store, the log with its views, and consensus. Each error names its cause and the next step.
 
 use super::Ambient;
+use crate::disks::migrate::Survey;
 use crate::settings::Settings;
 use std::path::Path;
 use std::sync::Arc;
@@ -30,32 +31,39 @@ pub(super) async fn open_store(
     read_only: bool,
 ) -> Result<BlockStore, Failure> {
     crate::backend::require_packs(data)?;
-    let (packs, state, space) = (data.join("blocks"), data.join("state"), ambient.space.clone());
-    let mut more = settings.storage.blocks.clone();
-    if crate::directory::has_pool(data) {
-        // The pool has taken over the others, and they must not become new block directories.
-        more.retain(|path| path.join(crate::directory::binding::STORE_MARKER).exists());
-    }
+    let data = data.to_owned();
+    let named = settings.storage.blocks.clone();
+    let disks = ambient.disks.clone();
+    let space = ambient.space.clone();
     let options = LocalOptions {
-        more,
         clock: ambient.clock.clone(),
         tasks: ambient.tasks.clone(),
-        mirror: ambient.mirror.clone(),
         read_only,
         ..LocalOptions::default()
     };
-    let packs =
-        blocking(move || PackStore::open(&packs, &state, options, space)).await.map_err(|e| match e {
-            BlockError::Full => full(data),
-            e @ BlockError::Directory { .. } => Failure::new(codes::SETTINGS, format!("storage.blocks: {e}"))
-                .next("list each directory once; it must be new or belong to this node"),
-            e => Failure::new(codes::START, format!("cannot open the block store: {e}")),
-        })?;
-    let pool = Pool::new(packs);
-    let store = BlockStore::new(pool.clone(), ambient.clock.clone());
-    let disks = ambient.disks.clone();
-    blocking(move || disks.open(&pool, read_only)).await?;
-    Ok(store)
+
+    blocking(move || {
+        let mut survey = Survey::new(&data, &named)?;
+        if !read_only {
+            survey.migrate(&disks)?;
+        }
+
+        let clock = options.clock.clone();
+        let packs = PackStore::open(&data.join("blocks"), &data.join("state"), options, space);
+        let pool = Pool::new(packs.map_err(|error| match error {
+            BlockError::Full => full(&data),
+            error => Failure::new(codes::START, format!("cannot open the block store: {error}")),
+        })?);
+        disks.open(&pool, read_only)?;
+
+        if read_only {
+            survey.open_in_place(&pool)?;
+        } else {
+            survey.join(&disks)?;
+        }
+        Ok(BlockStore::new(pool, clock))
+    })
+    .await
 }
 
 type Opened = (Engine, stead_view::Views, stead_log::Tail);

@@ -118,7 +118,7 @@ impl Startup {
         quarantine::ensure_absent(data)?;
         // Without its marker, a restored node would write to the original cluster's external stores.
         stead_module::stores::try_restored_at(data)?;
-        let binding = Binding::acquire(data, &live.initial().storage.blocks)?;
+        let binding = Binding::acquire(data)?;
         wal::ensure_replayable(data)?;
         let ambient = Ambient::new(&directory, live.initial());
         let name = name::resolve(&directory, builder.name.clone());

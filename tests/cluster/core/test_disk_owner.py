@@ -5,6 +5,7 @@ import shutil
 import subprocess
 
 import pytest
+from pools import Disks
 from test_backup import empty_node, refused
 from test_disks import check_all, name_disks, put_all, some
 
@@ -32,19 +33,21 @@ def filled(node):
 @pytest.fixture
 def node(cluster, tmp_path):
     node = empty_node(cluster)
-    name_disks(node, tmp_path / "disk")
-    return filled(node)
+    with Disks(tmp_path) as disks:
+        name_disks(node, disks.new("disk"))
+        yield filled(node)
+        cluster.end()
 
 
 def test_a_copy_is_refused_before_while_and_after_the_original_runs(cluster, node):
     copy = copy_of(cluster, node)
-    assert "still owns the disk" in refused(copy, *UP)
+    assert "is a copy" in refused(copy, *UP)
     node.start()
     assert "STEAD-0015" in refused(copy, *UP)
     assert "in use" in refused(copy, "disk", "claim")
     node.stop()
-    assert "older copy" in refused(copy, *UP)
-    assert "older copy" in refused(copy, "scrub")
+    assert "newer copy" in refused(copy, *UP)
+    assert "newer copy" in refused(copy, "scrub")
     assert "still exists" in refused(copy, "disk", "claim")
     check_all(node.start(), OBJECTS)
 
@@ -73,12 +76,12 @@ def test_a_linked_directory_is_protected(cluster, tmp_path, name):
     check_all(node.start(), OBJECTS)
 
 
-def test_an_older_copy_of_a_disk_needs_a_claim(node, tmp_path):
+def test_an_older_copy_of_a_disk_is_refused(node, tmp_path):
     copy_tree(tmp_path / "disk", tmp_path / "old")
     node.start().kill()
     name_disks(node, tmp_path / "old")
     assert "older copy of the disk" in refused(node, *UP)
-    node.run("disk", "claim")
+    name_disks(node, tmp_path / "disk")
     check_all(node.start(), OBJECTS)
 
 
@@ -91,13 +94,16 @@ def test_a_node_moves_by_rename_by_copy_and_with_its_disks(cluster, node, tmp_pa
 
     moved = copy_of(cluster, renamed)
     shutil.rmtree(renamed.data)
+    moved.run("disk", "claim")
     check_all(moved.start(), OBJECTS)
     moved.stop()
 
     whole = copy_of(cluster, moved)
     copy_tree(tmp_path / "disk", tmp_path / "new-disk")
     name_disks(whole, tmp_path / "new-disk")
+    whole.run("disk", "claim")
     check_all(whole.start(), OBJECTS)
+    check_all(moved.start(), OBJECTS)
 
 
 def test_the_log_and_blocks_alone_start_a_new_cluster(cluster, tmp_path):

@@ -1,12 +1,14 @@
-"""Nodes that keep blocks on several disks: one is away, one comes back, one is emptied and taken out."""
+"""The setting `storage.blocks` adds directories to the pool: they go offline, return, and are emptied."""
 
 import json
 import os
 import shutil
 import threading
+from pathlib import Path
 
 import pytest
 from nodes import Node, wait_for
+from pools import Disks, unmounted
 
 MIB = 1 << 20
 
@@ -43,7 +45,8 @@ def some(count, prefix="o"):
 
 @pytest.fixture
 def paths(tmp_path):
-    return [str(tmp_path / name) for name in ("disk1", "disk2")]
+    with Disks(tmp_path) as mounts:
+        yield [str(mounts.new(name)) for name in ("disk1", "disk2")]
 
 
 @pytest.fixture
@@ -61,7 +64,8 @@ def test_large_objects_are_on_all_disks(alone, paths):
     put_all(alone, objects)
     check_all(alone, objects)
     assert states(alone) == {"blocks": "in-use", "disk1": "in-use", "disk2": "in-use"}
-    assert all(disk["bytes"] > 4 * MIB for disk in disks(alone).values()), disks(alone)
+    wait_for(lambda: all(disks(alone)[name]["bytes"] > 4 * MIB for name in ("disk1", "disk2")))
+    assert alone.json("disk", "status")["parity"] == 0
     alone.kill()
     alone.start()
     check_all(alone, objects)
@@ -72,6 +76,7 @@ def test_large_objects_are_on_all_disks(alone, paths):
 def test_a_disk_is_emptied_while_objects_are_put_and_taken_out(alone, paths):
     objects = some(10)
     put_all(alone, objects)
+    wait_for(lambda: disks(alone)["disk1"]["packs"] > 0)
     more, stop = {}, threading.Event()
 
     def go_on():
@@ -89,21 +94,38 @@ def test_a_disk_is_emptied_while_objects_are_put_and_taken_out(alone, paths):
         putting.join()
     assert emptied["moved"] >= 1 and emptied["stuck"] == 0
     assert os.listdir(paths[0]) == []
-    assert states(alone)["disk1"] == "leaving"
+
+    # The setting still names it, but it does not come back by itself.
     assert alone.stop() == 0
-    os.rmdir(paths[0])
-    name_disks(alone, paths[1])
-    alone.start()
-    assert states(alone) == {"blocks": "in-use", "disk2": "in-use"}
+    assert states(alone.start()) == {"blocks": "in-use", "disk2": "in-use"}
+    assert os.listdir(paths[0]) == []
     check_all(alone, objects | more)
+
+
+def test_a_newly_named_directory_joins_and_the_pool_keeps_its_parity(alone, paths):
+    alone.run("disk", "add", "--parity", "1", paths[0])
+    alone.run("disk", "remove", paths[1])
+    for named in (paths[:1], paths):
+        assert alone.stop() == 0
+        name_disks(alone, *named)
+        assert len(disks(alone.start())) == 1 + len(named)
+        assert alone.json("disk", "status")["parity"] == 1
 
 
 def test_without_others_what_was_on_a_disk_is_missing_until_it_is_back(alone, paths):
     objects = some(10)
     put_all(alone, objects)
     assert alone.stop() == 0
-    os.rename(paths[1], paths[1] + ".aside")
-    os.mkdir(paths[1])
+    with unmounted(alone, Path(paths[1])):
+        fresh = run_without_second_disk(alone, paths, objects)
+    alone.start()
+    assert states(alone)["disk2"] == "in-use"
+    check_all(alone, objects | fresh)
+    assert alone.run("scrub").returncode == 0
+
+
+def run_without_second_disk(alone, paths, objects):
+    """Returns the objects that it has added."""
     alone.start()
     assert states(alone)["disk2"] == "away"
     said = json.loads(alone.run("doctor", "--json", check=False).stdout)
@@ -112,7 +134,6 @@ def test_without_others_what_was_on_a_disk_is_missing_until_it_is_back(alone, pa
     fresh = some(3, "later")
     put_all(alone, fresh)
     check_all(alone, fresh)
-    assert os.listdir(paths[1]) == [], "nothing is put where a disk should be"
     # What cannot be read whole is an error, never other bytes, and the collector takes nothing for it.
     failed = 0
     for key, body in objects.items():
@@ -125,12 +146,7 @@ def test_without_others_what_was_on_a_disk_is_missing_until_it_is_back(alone, pa
     assert failed > 0
     alone.run("gc", "--grace", "0s", check=False)
     assert alone.stop() == 0
-    os.rmdir(paths[1])
-    os.rename(paths[1] + ".aside", paths[1])
-    alone.start()
-    assert states(alone)["disk2"] == "in-use"
-    check_all(alone, objects | fresh)
-    assert alone.run("scrub").returncode == 0
+    return fresh
 
 
 def test_in_a_cluster_what_was_on_a_lost_disk_comes_from_the_others(cluster, tmp_path, paths):
@@ -145,7 +161,7 @@ def test_in_a_cluster_what_was_on_a_lost_disk_comes_from_the_others(cluster, tmp
     put_all(first, objects)
     whole = first.blocks()
     assert first.stop() == 0
-    shutil.rmtree(paths[0])
+    shutil.rmtree(f"{paths[0]}/stead-disk")
     first.start()
     assert states(first)["disk1"] == "away"
     check_all(first, objects)

@@ -11,7 +11,7 @@ import urllib.request
 import pytest
 from nodes import wait_for
 from test_copies import MIB, QUICK, check_all, wait_level
-from test_disks import name_disks
+from test_disks import name_disks, paths  # noqa: F401
 from test_erasure import store, striped
 from test_wrong_bytes import change, place
 
@@ -171,22 +171,21 @@ def test_scrub_recovers_packs_that_were_deleted_while_open(node):
     wait_health(node, "healthy")
 
 
-def test_a_missing_disk_is_critical_until_its_data_is_replaced(cluster, tmp_path):
+def test_a_missing_disk_is_critical_until_its_data_is_replaced(cluster, paths):  # noqa: F811
     node = cluster.new()
-    name_disks(node, tmp_path / "disk")
+    name_disks(node, paths[0])
     cluster.nodes.append(node.start())
     node.s3().create_bucket(Bucket="box")
     objects = {f"o{number}": os.urandom(100_000) for number in range(30)}
     store(node, objects)
     node.stop()
-    shutil.rmtree(tmp_path / "disk")
+    shutil.rmtree(f"{paths[0]}/stead-disk")
     lost = {("lost", "object", key) for key, body in objects.items() if not place(node, body)}
     assert scrub(node) == (1, lost) and report(node, "doctor")[0] == 1
     store(node.start(), objects)
-    assert report(node, "doctor")[1]["health"] == "degraded" and "disk is offline" in problems(node)
-    node.stop()
-    name_disks(node)
-    wait_health(node.start(), "healthy")
+    assert report(node, "doctor")[1]["health"] == "degraded" and "disk1 is offline" in problems(node)
+    node.run("disk", "remove", paths[0])
+    wait_health(node, "healthy")
 
 
 def test_log_damage_stays_critical_until_the_log_verifies(node):

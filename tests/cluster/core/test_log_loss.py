@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from nodes import wait_for
+from test_disks import paths  # noqa: F401
 
 OBJECTS = {"small": b"inline", "large": bytes(range(251)) * 5000, "newest": b"last write"}
 
@@ -100,9 +101,8 @@ def test_startup_keeps_lines_that_the_wal_cannot_replay(cluster, damage, checkpo
     assert read(last_resort_copy(cluster, node).start()) == OBJECTS
 
 
-def test_last_resort_start_with_an_external_disk(cluster):
-    disk = cluster.directory / "disk"
-    disk.mkdir()
+def test_last_resort_start_with_an_external_disk(cluster, paths):  # noqa: F811
+    disk = paths[0]
     cluster.settings = f'[storage]\nblocks = ["{disk}"]\n'
     node = cluster.found()
     write(node)

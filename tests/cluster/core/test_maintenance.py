@@ -40,7 +40,7 @@ def test_an_idle_cluster_lists_no_blocks_and_leaves_its_disks_alone(cluster, tmp
 
     # A round still finds what a member has lost.
     second.stop()
-    for pack in [*disks[1].glob("*.pack"), *Path(second.data, "blocks").glob("*.pack")]:
+    for pack in [*disks[1].rglob("*.pack"), *Path(second.data, "blocks").glob("*.pack")]:
         pack.unlink()
     second.start()
     wait_level(cluster, 16)

@@ -6,7 +6,7 @@ import shutil
 import pytest
 from nodes import wait_for
 from test_copies import MIB, check_all
-from test_disks import name_disks
+from test_disks import name_disks, paths  # noqa: F401
 from test_erasure import store, striped
 from test_health import packs, problems, report, scrub, wait_health
 from test_wrong_bytes import place
@@ -58,11 +58,11 @@ def test_scrub_clears_pack_damage_and_keeps_history(cluster, hole):
     check_all(node, objects)
 
 
-def test_emptying_an_offline_disk_says_that_it_is_offline(cluster, tmp_path):
-    node, disk = cluster.new(), tmp_path / "disk"
+def test_emptying_an_offline_disk_says_that_it_is_offline(cluster, paths):  # noqa: F811
+    node, disk = cluster.new(), paths[0]
     name_disks(node, disk)
     cluster.nodes.append(node.start())
     node.stop()
-    shutil.rmtree(disk)
+    shutil.rmtree(f"{disk}/stead-disk")
     done = node.start().run("disk", "empty", str(disk), check=False)
     assert done.returncode == 1 and "disk is offline" in done.stderr and "mount the disk" in done.stderr

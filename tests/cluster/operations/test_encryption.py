@@ -9,8 +9,10 @@ from pathlib import Path
 import pytest
 from guest import run_guest
 from nodes import BINARY, wait_for
+from pools import unmount
 from servers import free_port, running
 from storage import check, wait_check
+from test_disks import paths  # noqa: F401
 
 GUIDE = Path(__file__).parents[3] / "docs/how-to/encrypting-disks.md"
 # The default key derivation takes minutes under emulation.
@@ -22,10 +24,9 @@ def encryption(report):
 
 
 @pytest.mark.essential
-def test_encryption_is_information_unless_it_is_required(cluster, tmp_path):
-    node, disk = cluster.found(), tmp_path / "disk"
+def test_encryption_is_information_unless_it_is_required(cluster, paths):  # noqa: F811
+    node, disk = cluster.found(), paths[0]
     node.stop()
-    disk.mkdir()
     Path(node.data, "stead.toml").write_text(f'[storage]\nblocks = ["{disk}"]\n')
     node.start()
     wait_for(lambda: node.json("doctor")["health"] == "healthy")
@@ -36,8 +37,7 @@ def test_encryption_is_information_unless_it_is_required(cluster, tmp_path):
     assert encryption(node.json("doctor")) == online
 
     # The state of an offline disk is unknown on every machine.
-    disk.rename(tmp_path / "unmounted")
-    disk.mkdir()
+    unmount(disk)
     assert check(node.start(), f"encryption {disk}").startswith("ok: unknown")
     node.run("config", "set", "encryption.required", "true")
     wait_check(node, f"encryption {disk}", "warn: unknown")

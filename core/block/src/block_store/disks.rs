@@ -3,9 +3,8 @@
 use super::BlockStore;
 use crate::key::Key;
 use crate::pool::Pool;
-use crate::{BlockError, Directory, DrainReport, PackStore};
+use crate::{BlockError, Directory, PackStore};
 use std::any::Any;
-use std::path::Path;
 use stead_event::Cid;
 
 impl BlockStore {
@@ -43,20 +42,7 @@ impl BlockStore {
     pub fn directories(&self) -> Vec<Directory> {
         match self.pool() {
             Some(pool) => pool.directories(),
-            None => self.packs().map(PackStore::directories).unwrap_or_default(),
+            None => self.packs().map(PackStore::directory).into_iter().collect(),
         }
-    }
-
-    /// Calls [`PackStore::empty_directory`]. Fails on other backends.
-    pub fn empty_directory(
-        &self,
-        path: &Path,
-        progress: impl FnMut(u64, u64),
-    ) -> Result<DrainReport, BlockError> {
-        let packs = self.packs().ok_or_else(|| BlockError::Directory {
-            path: path.to_owned(),
-            why: format!("the {} backend has no block directories", self.properties().name),
-        })?;
-        packs.empty_directory(path, progress)
     }
 }

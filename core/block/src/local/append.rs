@@ -1,6 +1,6 @@
 //! Appends blocks to packs, and deletes them.
 
-use super::{DirectoryState, Inner};
+use super::Inner;
 use crate::BlockError;
 use crate::index::Loc;
 use crate::key::Key;
@@ -12,20 +12,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use stead_event::Cid;
 
-/// The class of a write, which selects its directory.
+/// The class of a write, which selects its lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Size {
-    /// Blocks that travel through the log. They stay on its disk.
+    /// Blocks that travel through the log.
     Small,
-    /// Blocks of large objects, and those that GC moves. They are spread over all directories.
+    /// Blocks of large objects, and those that GC moves.
     Large,
-    /// Blocks that incremental compaction moves: to the directory with this index.
-    Into(usize),
 }
-
-/// The lane of small blocks. Directory N has the lane [`FIRST_LARGE`] + N for large ones.
-const SMALL: usize = 0;
-const FIRST_LARGE: usize = 1;
 
 const KEY_LOCKS: usize = 64;
 /// The limits of one write call.
@@ -150,46 +144,17 @@ impl Inner {
                 count += 1;
             }
             let (now, later) = rest.split_at(count);
-            self.write_with_failover(size, now, bytes as u64)?;
+            self.write_batch(size, now, bytes as u64)?;
             rest = later;
         }
         Ok(())
     }
 
-    /// Writes a batch to its directory, or to another one if that disk fails.
-    fn write_with_failover(&self, size: Size, blocks: &[Incoming<'_>], bytes: u64) -> Result<(), BlockError> {
-        let [first, ..] = blocks else { return Ok(()) };
-        if size == Size::Small {
-            return self.write_batch(SMALL, 0, blocks, bytes);
-        }
-        if let Size::Into(at) = size {
-            return self.write_batch(FIRST_LARGE + at, at, blocks, bytes);
-        }
-        loop {
-            let at = self.dirs.choose(&first.key, &self.space);
-            match self.write_batch(FIRST_LARGE + at, at, blocks, bytes) {
-                // The directory stopped taking writes after it was chosen.
-                Err(BlockError::Io { .. }) if self.dirs.all[at].state() == DirectoryState::Draining => {}
-                // The directory stalled after it was chosen, and nothing was written.
-                Err(BlockError::Directory { .. }) if at != 0 => {}
-                // The primary directory shares its disk with the log, so its failure is fatal.
-                Err(error @ BlockError::Io { .. }) if at != 0 => self.lose_directory(at, &error),
-                done => return done,
-            }
-        }
-    }
-
-    fn write_batch(
-        &self,
-        lane: usize,
-        at: usize,
-        blocks: &[Incoming<'_>],
-        bytes: u64,
-    ) -> Result<(), BlockError> {
-        let lane = &mut *self.lanes[lane].lock();
+    fn write_batch(&self, size: Size, blocks: &[Incoming<'_>], bytes: u64) -> Result<(), BlockError> {
+        let lane = &mut *self.lanes[size as usize].lock();
         if lane.active.as_ref().is_none_or(|(pack, end)| !self.can_append(pack, end + bytes)) {
             lane.active = None;
-            lane.active = Some(self.next_pack(at, bytes)?);
+            lane.active = Some(self.next_pack(bytes)?);
             lane.begun = lane.active.as_ref().map_or(0, |(_, end)| *end);
         }
         let (pack, end) = lane.active.as_mut().expect("it was set just now");
@@ -216,17 +181,14 @@ impl Inner {
         Ok(())
     }
 
-    /// Starts writeback of the lanes for large blocks.
+    /// Starts writeback of the lane for large blocks.
     pub(super) fn begin_writeback(&self) {
-        for lane in &self.lanes[FIRST_LARGE..] {
-            let (pack, from, to) = {
-                let mut lane = lane.lock();
-                let Some((pack, end)) = &lane.active else { continue };
-                let (pack, end) = (pack.clone(), *end);
-                (pack, std::mem::replace(&mut lane.begun, end), end)
-            };
-            pack.begin_writeback(from, to.saturating_sub(from));
-        }
+        let mut lane = self.lanes[Size::Large as usize].lock();
+        let Some((pack, end)) = lane.active.clone() else { return };
+        let from = std::mem::replace(&mut lane.begun, end);
+        drop(lane);
+
+        pack.begin_writeback(from, end.saturating_sub(from));
     }
 
     /// Durably deletes a block. Returns whether it existed.

@@ -6,7 +6,7 @@ use crate::backend::{Backend, BlockInfo, Key, Pins, Properties, Sweep, SyncMode,
 use crate::{BlockError, Evicted, ScrubOptions, ScrubProgress, ScrubReport, Stat};
 use bytes::Bytes;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use stead_runtime::{free_bytes, total_bytes};
 
 /// An upload starts kernel writeback after this many bytes, which shortens its final sync.
 const WRITEBACK_BYTES: usize = 4 * 1024 * 1024;
@@ -62,13 +62,13 @@ impl Backend for PackStore {
         Stat {
             blocks: totals.blocks,
             bytes: totals.bytes,
-            disk_bytes: packs.iter().map(|pack| self.0.reported_len(pack)).sum(),
+            disk_bytes: packs.iter().map(|pack| pack.len().unwrap_or(0)).sum(),
             packs: packs.len() as u64,
         }
     }
 
     fn space(&self) -> (u64, u64) {
-        self.disk_space()
+        (free_bytes(&self.0.dir).unwrap_or(0), total_bytes(&self.0.dir).unwrap_or(0))
     }
 
     /// After a failed sync, the store refuses writes until it is reopened.
@@ -77,17 +77,11 @@ impl Backend for PackStore {
     }
 
     fn has_space_for(&self, bytes: u64) -> bool {
-        self.fits_on_disks(bytes)
+        self.0.space.admits(bytes)
     }
 
     fn upload(self: Arc<Self>) -> Box<dyn Upload> {
-        Box::new(PackUpload {
-            losses: self.0.losses.load(Ordering::Acquire),
-            inner: self.0.clone(),
-            keys: Vec::new(),
-            dirty_bytes: 0,
-            uses_reserve: false,
-        })
+        Box::new(PackUpload { inner: self.0.clone(), keys: Vec::new(), dirty_bytes: 0, uses_reserve: false })
     }
 
     fn sweep(&self, sweep: &mut Sweep<'_>) -> Result<(), BlockError> {
@@ -107,11 +101,8 @@ impl Backend for PackStore {
     }
 }
 
-/// Spreads blocks over all disks.
 struct PackUpload {
     inner: Arc<Inner>,
-    /// The number of failed directories when the upload started.
-    losses: u64,
     keys: Vec<Key>,
     /// Bytes written since writeback was last started.
     dirty_bytes: usize,
@@ -121,8 +112,7 @@ struct PackUpload {
 impl Upload for PackUpload {
     fn put(&mut self, key: Key, bytes: &Bytes, stored_at: u64) -> Result<(), BlockError> {
         let (inner, size) = (&self.inner, bytes.len() as u64);
-        let fits =
-            inner.dirs.admits(size, &inner.space) || self.uses_reserve && inner.space.admits_checkpoint(size);
+        let fits = inner.space.admits(size) || self.uses_reserve && inner.space.admits_checkpoint(size);
         if !fits {
             return Err(BlockError::Full);
         }
@@ -142,7 +132,6 @@ impl Upload for PackUpload {
 
     fn commit(&mut self) -> Result<(), BlockError> {
         self.inner.sync()?;
-        self.inner.check_no_loss_since(self.losses)?;
         self.inner.verify_stored(&self.keys)?;
         self.inner.request_flush();
         Ok(())

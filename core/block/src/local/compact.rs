@@ -9,7 +9,6 @@ use crate::pack::record::PACK_HEADER_BYTES;
 use crate::{BlockError, CollectOptions, CollectReport};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use stead_runtime::free_bytes;
@@ -36,8 +35,8 @@ pub(super) struct Compaction<'a> {
     inner: &'a Inner,
     options: &'a CollectOptions,
     report: &'a mut CollectReport,
-    /// Directories and numbers of emptied packs that await an index commit.
-    retired: Vec<(PathBuf, u32)>,
+    /// Numbers of emptied packs that await an index commit.
+    retired: Vec<u32>,
     retired_bytes: u64,
 }
 
@@ -90,20 +89,20 @@ impl<'a> Compaction<'a> {
         let body = end.saturating_sub(PACK_HEADER_BYTES);
         let dead = body.saturating_sub(live);
         let mut percent = self.options.compact_percent;
-        if self.is_low_on_space(&pack) {
+        if self.is_low_on_space() {
             percent = percent.min(LOW_SPACE_PERCENT);
         }
         (dead * 100 > body * u64::from(percent)).then_some(Candidate { pack, live, dead })
     }
 
-    fn is_low_on_space(&self, pack: &Pack) -> bool {
+    fn is_low_on_space(&self) -> bool {
         let limit = self.inner.space.reserve().saturating_mul(LOW_SPACE_RESERVES);
-        free_bytes(pack.dir()).is_ok_and(|free| free < limit)
+        free_bytes(&self.inner.dir).is_ok_and(|free| free < limit)
     }
 
     fn compact(&mut self, Candidate { pack, live, .. }: &Candidate) -> Result<(), BlockError> {
         let inner = self.inner;
-        let in_steps = self.is_low_on_space(pack) || !inner.dirs.admits(live + MARGIN_BYTES, &inner.space);
+        let in_steps = self.is_low_on_space() || !inner.space.admits(live + MARGIN_BYTES);
         if in_steps {
             self.remove_retired()?;
             inner.shrink_pack(pack, &mut self.report.freed_bytes)?;
@@ -114,7 +113,7 @@ impl<'a> Compaction<'a> {
         let Some(moved) = inner.move_pack(pack.number())? else {
             return Ok(());
         };
-        self.retired.push((moved.dir, pack.number()));
+        self.retired.push(pack.number());
         self.retired_bytes += moved.size;
         self.report.packs_removed += 1;
         self.report.freed_bytes += moved.size.saturating_sub(moved.copied);
@@ -128,6 +127,6 @@ impl<'a> Compaction<'a> {
         }
         self.inner.flush()?;
         self.retired_bytes = 0;
-        self.retired.drain(..).try_for_each(|(dir, number)| remove_retired(&dir, number))
+        self.retired.drain(..).try_for_each(|number| remove_retired(&self.inner.dir, number))
     }
 }

@@ -14,20 +14,16 @@ use std::sync::atomic::Ordering;
 use stead_event::Cid;
 
 impl PackStore {
-    /// Increases whenever a block or pack is found damaged or a directory fails. Starts at zero when the store opens.
+    /// Increases whenever a block or pack is found damaged. Starts at zero when the store opens.
     pub fn fault_count(&self) -> u64 {
-        self.0.index.damage_count()
-            + self.0.pack_faults.load(Ordering::Acquire)
-            + self.0.losses.load(Ordering::Acquire)
+        self.0.index.damage_count() + self.0.pack_faults.load(Ordering::Acquire)
     }
 
     /// Inspects all pack files, and returns the paths of those that were truncated or overwritten while open.
     pub fn check_packs(&self) -> Vec<PathBuf> {
         let mut packs = self.0.open_packs();
         for pack in &packs {
-            let inner = self.0.clone();
-            // A pack in a stalled directory keeps its last known condition.
-            let _ = self.0.query_pack(pack, move |pack| inner.inspect(pack, false));
+            self.0.inspect(pack, false);
         }
         packs.retain(|pack| pack.had_fault() && pack.is_corrupt());
         packs.iter().map(|pack| pack.path().to_owned()).collect()
@@ -41,6 +37,19 @@ impl PackStore {
     /// Whether the index marks the block as damaged.
     pub fn is_damaged(&self, cid: &Cid) -> Result<bool, BlockError> {
         Ok(self.0.index.lookup(&Key::of(cid)?)?.is_some_and(|loc| loc.bad))
+    }
+
+    /// Reads a block and checks its hash. A mismatch marks it as damaged, so that the next put replaces it. Blocking.
+    pub(crate) fn mark_if_mismatched(&self, cid: &Cid) -> Result<(), BlockError> {
+        let key = Key::of(cid)?;
+        let Some(loc) = self.0.index.lookup(&key)? else {
+            return Ok(());
+        };
+
+        if self.0.read_at(&key, loc).is_ok_and(|bytes| !stead_event::cids::verify(cid, &bytes)) {
+            self.0.mark_bad(&key, loc);
+        }
+        Ok(())
     }
 
     /// Paths of open packs whose files were deleted, moved or replaced.
@@ -71,8 +80,7 @@ impl PackStore {
 
     fn unlinked(&self) -> Vec<Arc<Pack>> {
         let mut packs = self.0.open_packs();
-        // A stall is no evidence that a pack was deleted.
-        packs.retain(|pack| matches!(self.0.query_pack(pack, Pack::is_linked), Ok(false)));
+        packs.retain(|pack| !pack.is_linked());
         // GC may have removed a pack since the list was taken.
         packs.retain(|pack| self.0.pack(pack.number()).is_some());
         packs
@@ -88,13 +96,6 @@ impl Inner {
             return;
         }
         let condition = pack.condition();
-        // New packs must not go to the mount point of a disk that is gone.
-        if condition.unlinked
-            && let Some(at) = self.extra_directory(pack)
-            && !pack.dir().join(super::register::MARKER).exists()
-        {
-            self.dirs.all[at].set_draining(true);
-        }
         if changed {
             let path = pack.path().display();
             tracing::error!(%path, ?condition, "a pack file changed while in use and is now read-only");

@@ -1,12 +1,12 @@
 //! Chooses the next pack to append to.
 
-use super::{DirectoryState, Inner};
+use super::Inner;
 use crate::BlockError;
 use crate::pack::Pack;
 use crate::pack::file::sync_dir;
 use std::sync::Arc;
 
-/// The source of a directory's next active pack.
+/// The source of the next active pack.
 #[derive(Default)]
 pub(crate) struct Supply {
     /// Existing packs that have space, and their ends.
@@ -45,31 +45,19 @@ impl Inner {
     }
 
     /// Returns a pack to append to, and its end. The caller holds the lane.
-    pub(super) fn next_pack(&self, at: usize, room: u64) -> Result<(Arc<Pack>, u64), BlockError> {
-        let mut supply = self.supply[at].lock();
+    pub(super) fn next_pack(&self, room: u64) -> Result<(Arc<Pack>, u64), BlockError> {
+        let mut supply = self.supply.lock();
         while let Some((pack, end)) = supply.spare.pop() {
             if self.can_append(&pack, end + room) && self.pack(pack.number()).is_some() {
                 return Ok((pack, end));
             }
         }
-        let dir = &self.dirs.all[at];
-        if dir.state() == DirectoryState::Draining {
-            let error = std::io::Error::other("the directory no longer accepts writes");
-            return Err(BlockError::io(format!("creating a pack in {}", dir.path.display()), error));
-        }
-        // A pack in a bare mount point would be hidden when the disk returns.
-        if at != 0 {
-            let marker = dir.path.join(super::register::MARKER);
-            let path = marker.clone();
-            dir.query(move || std::fs::metadata(path))?
-                .map_err(|error| BlockError::io(format!("reading {}", marker.display()), error))?;
-        }
-        // The main directory may have been deleted with its packs, and the log cannot advance without it.
-        if at == 0 && std::fs::create_dir(&dir.path).is_ok() {
-            dir.path.parent().map_or(Ok(()), sync_dir)?;
+        // The directory may have been deleted with its packs, and the log cannot advance without it.
+        if std::fs::create_dir(&self.dir).is_ok() {
+            self.dir.parent().map_or(Ok(()), sync_dir)?;
         }
         let salt = u64::from_le_bytes(self.options.rng.bytes());
-        let pack = Arc::new(Pack::create(&dir.path, supply.next, salt)?);
+        let pack = Arc::new(Pack::create(&self.dir, supply.next, salt)?);
         supply.next += 1;
         let end = pack.len()?;
         self.packs.write().insert(pack.number(), pack.clone());
@@ -79,9 +67,7 @@ impl Inner {
     /// Closes a pack for appends.
     pub(super) fn close_pack(&self, number: u32) {
         // Spares first: otherwise a lane that was already checked could still pick the pack up.
-        for supply in &self.supply {
-            supply.lock().spare.retain(|(pack, _)| pack.number() != number);
-        }
+        self.supply.lock().spare.retain(|(pack, _)| pack.number() != number);
         for lane in &self.lanes {
             let mut lane = lane.lock();
             if lane.active.as_ref().is_some_and(|(pack, _)| pack.number() == number) {

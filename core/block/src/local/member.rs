@@ -2,6 +2,8 @@
 
 use super::append::Size;
 use super::compact::Compaction;
+use super::open::last_number;
+use super::slots::slot_of;
 use super::sweep::{LiveBytes, count_live};
 use super::{LocalOptions, PackStore};
 use crate::index::{Loc, Totals};
@@ -19,8 +21,6 @@ use stead_runtime::durable;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RecordState {
     Intact,
-    /// Intact, but in a directory of `storage.blocks`, between which compaction moves records.
-    Unplaced,
     /// Readable until the next start, because its pack was deleted.
     Unlinked,
     Damaged,
@@ -29,11 +29,7 @@ pub(crate) enum RecordState {
 impl PackStore {
     /// Opens a store on another disk. Its index is kept beside this store's, so that lookups never wait for that disk.
     pub(crate) fn open_member(&self, packs: &Path, index: &Path, space: Space) -> Result<Self, BlockError> {
-        let options = LocalOptions {
-            more: Vec::new(),
-            cache_bytes: self.0.options.cache_bytes / 2,
-            ..self.0.options.clone()
-        };
+        let options = LocalOptions { cache_bytes: self.0.options.cache_bytes / 2, ..self.0.options.clone() };
         let lock = |path: &Path| -> std::io::Result<File> {
             let directory = File::open(path)?;
             directory.try_lock()?;
@@ -51,7 +47,14 @@ impl PackStore {
                 );
             }
         }
-        let mut inner = super::open::open(packs, index, options, space)?;
+
+        // Until its migration, a directory of `storage.blocks` shares the index of this store.
+        let slot = slot_of(last_number(packs)?);
+        let is_shared = options.read_only && slot != 0 && !index.exists();
+        let index = if is_shared { self.index_directory() } else { index.to_owned() };
+
+        let mut inner = super::open::open(packs, &index, options, space)?;
+        inner.slot = slot;
         inner.index_space = self.0.space.clone();
         inner.directory_locks = locks;
         Ok(Self(Arc::new(inner)))
@@ -62,7 +65,7 @@ impl PackStore {
     }
 
     pub(crate) fn own_directory(&self) -> &Path {
-        &self.0.dirs.all[0].path
+        &self.0.dir
     }
 
     pub(crate) fn is_read_only(&self) -> bool {
@@ -91,19 +94,15 @@ impl PackStore {
             RecordState::Damaged
         } else if condition.unlinked {
             RecordState::Unlinked
-        } else if inner.extra_directory(pack).is_some() {
-            RecordState::Unplaced
         } else {
             RecordState::Intact
         };
         Ok(Some((loc, state)))
     }
 
-    /// Stores a record in the store's own directory. An existing record is kept only if it can be read.
+    /// Stores a record. An existing record is kept only if it can be read.
     pub(crate) fn store_record(&self, key: Key, bytes: &Bytes, stored_at: u64) -> Result<(), BlockError> {
-        // A failed read marks the record as damaged, and the append then replaces it.
-        drop(self.0.read(&key));
-        self.0.append(Size::Into(0), &[(key, bytes)], stored_at)
+        self.0.append(Size::Large, &[(key, bytes)], stored_at)
     }
 
     pub(crate) fn begin_writeback(&self) {

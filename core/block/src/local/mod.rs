@@ -1,14 +1,13 @@
-//! The default backend: pack files in one or more directories, and an index over them.
+//! The default backend: pack files in one directory, and an index over them.
 //!
 //! Lock order: key locks, a lane, the pins, the index. A lane is a pack that is open for appends. Small blocks have
-//! their own lane, so they never wait behind large ones, and each disk has one for large blocks. Only key locks and
-//! lanes are held during a write, and no lock during a read.
+//! their own lane, so they never wait behind large ones. Only key locks and lanes are held during a write, and no
+//! lock during a read.
 
 mod append;
 mod backend;
 mod compact;
-mod directories;
-mod dirs;
+mod directory;
 mod evict;
 mod faults;
 mod files;
@@ -16,38 +15,34 @@ mod member;
 mod open;
 mod read;
 mod rebuild;
-mod register;
 mod relocate;
 mod rewrite;
 mod scrub;
 mod shrink;
+mod slots;
 mod sweep;
 mod sync;
 mod torn;
 
 pub(crate) use append::KeyLocks;
-pub use directories::DrainReport;
-pub use dirs::{Directory, DirectoryState};
+pub use directory::{Directory, DirectoryState};
 pub(crate) use member::RecordState;
 
 use crate::BlockError;
-use crate::index::{Covered, Index};
+use crate::index::Index;
 use crate::pack::Pack;
 use append::Lane;
 use parking_lot::{Mutex, RwLock};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use stead_runtime::{Buffers, Clock, Mirror, Rng, Space, Tasks};
+use stead_runtime::{Buffers, Clock, Rng, Space, Tasks};
 use sync::Syncer;
 
 /// The options of a [`PackStore`].
 #[derive(Clone, Debug)]
 pub struct LocalOptions {
-    /// Extra directories, one per disk (default: none). Large blocks are spread by free space, and small ones stay in
-    /// the primary directory.
-    pub more: Vec<PathBuf>,
     /// A pack is closed at this many bytes (1 GiB; at most 2 GiB).
     pub pack_bytes: u64,
     /// Page cache of the index, in bytes (8 MiB).
@@ -58,8 +53,6 @@ pub struct LocalOptions {
     pub rng: Rng,
     /// Runs background work, such as index writes.
     pub tasks: Tasks,
-    /// Receives changes to the list of directories. A node must set it (default: [`Mirror::NONE`]).
-    pub mirror: Mirror,
     /// Opens the store without changing the disk, and refuses writes. Missing index entries are kept in memory.
     pub read_only: bool,
 }
@@ -67,13 +60,11 @@ pub struct LocalOptions {
 impl Default for LocalOptions {
     fn default() -> Self {
         Self {
-            more: Vec::new(),
             pack_bytes: 1 << 30,
             cache_bytes: 8 << 20,
             clock: Clock::system(),
             rng: Rng::system(),
             tasks: Tasks::new(),
-            mirror: Mirror::NONE,
             read_only: false,
         }
     }
@@ -85,28 +76,25 @@ impl Default for LocalOptions {
 pub struct PackStore(Arc<Inner>);
 
 pub(crate) struct Inner {
-    dirs: dirs::Dirs,
+    dir: PathBuf,
+    /// The [slot](slots) of a pool disk that an earlier release used in `storage.blocks`, or 0.
+    slot: u32,
     index_path: PathBuf,
     options: LocalOptions,
     space: Space,
     /// The disk of the index, which differs from that of the packs in a pool.
     index_space: Space,
     packs: RwLock<HashMap<u32, Arc<Pack>>>,
-    /// The lane of small blocks, and one of large ones for each directory.
-    lanes: Vec<Mutex<Lane>>,
-    /// One lock per directory, because it is held while a pack is created.
-    supply: Vec<Mutex<files::Supply>>,
+    /// The lanes of small and of large blocks.
+    lanes: [Mutex<Lane>; 2],
+    supply: Mutex<files::Supply>,
     key_locks: KeyLocks,
     index: Index,
     syncer: Syncer,
-    /// Counts directory failures, each of which may have lost earlier writes.
-    losses: AtomicU64,
     /// Whether a pack was compacted since the store was opened.
     has_compacted: std::sync::atomic::AtomicBool,
     /// Counts external changes to open packs.
     pack_faults: AtomicU64,
-    /// The index's coverage of offline packs.
-    offline_covered: Mutex<BTreeMap<u32, Covered>>,
     /// Held while the index is written or rebuilt.
     flushing: Mutex<()>,
     /// Whether a thread has been started to do so.
@@ -124,7 +112,7 @@ pub(crate) struct Inner {
 
 impl std::fmt::Debug for PackStore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("PackStore").field(&self.0.dirs.all).finish()
+        f.debug_tuple("PackStore").field(&self.0.dir).finish()
     }
 }
 

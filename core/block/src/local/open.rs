@@ -1,17 +1,16 @@
 //! Opens the packs and the index, and indexes the records that it does not cover.
 
-use super::append::{KeyLocks, Lane};
-use super::dirs::Dirs;
+use super::append::KeyLocks;
 use super::files::Supply;
 use super::rebuild::rebuild;
 use super::torn::SuspectRanges;
-use super::{Inner, LocalOptions};
+use super::{Inner, LocalOptions, slots};
 use crate::index::{Covered, Db, Index, Loc, open_db, open_db_on};
 use crate::key::Key;
-use crate::pack::Pack;
 use crate::pack::file::{remove_retired, sync_dir};
 use crate::pack::record::{PACK_HEADER_BYTES, RECORD_HEADER_BYTES, Record};
 use crate::pack::scan::{Found, Scan};
+use crate::pack::{Pack, numbers};
 use crate::{BlockError, CheckedFile, Overlay};
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -20,8 +19,8 @@ use std::sync::Arc;
 use stead_runtime::{Buffers, Space};
 
 /// The name of the index in the state directory.
-const INDEX: &str = "blocks.redb";
-/// The number of existing packs per directory that are reused for appends.
+pub(super) const INDEX: &str = "blocks.redb";
+/// The number of existing packs that are reused for appends.
 const SPARES: usize = 2;
 const PACK_BYTES_MAX: u64 = 2 << 30;
 /// Idle buffers for large blocks that are kept.
@@ -44,29 +43,24 @@ pub(super) fn open(
         sync_dir(parent)?;
     }
     options.pack_bytes = options.pack_bytes.min(PACK_BYTES_MAX);
-    let dirs = Dirs::open(packs_dir, &options)?;
-    let packs = open_packs(&dirs, options.read_only)?;
+    let packs = open_packs(packs_dir, options.read_only)?;
     let index_path = state_dir.join(INDEX);
-    let (index, covered) = open_index(&dirs, &index_path, &packs, &options)?;
-    let supplies = supplies(&dirs)?;
-    let away = covered.iter().filter(|(number, _)| !packs.contains_key(number) && dirs.is_offline(**number));
-    let offline_covered = away.map(|(number, end)| (*number, *end)).collect();
+    let (index, covered) = open_index(packs_dir, &index_path, &packs, &options)?;
     let inner = Inner {
-        lanes: (0..=dirs.all.len()).map(|_| Mutex::new(Lane::default())).collect(),
-        dirs,
+        dir: packs_dir.to_owned(),
+        slot: 0,
+        lanes: Default::default(),
         index_path,
         options,
         index_space: space.clone(),
         space,
         packs: RwLock::new(packs.iter().map(|(number, pack)| (*number, pack.clone())).collect()),
-        supply: supplies.into_iter().map(Mutex::new).collect(),
+        supply: Mutex::new(Supply { spare: Vec::new(), next: last_number(packs_dir)? + 1 }),
         key_locks: KeyLocks::default(),
         index,
         syncer: Default::default(),
-        losses: Default::default(),
         has_compacted: Default::default(),
         pack_faults: Default::default(),
-        offline_covered: Mutex::new(offline_covered),
         flushing: Mutex::new(()),
         flush_requested: Default::default(),
         unindexed: Default::default(),
@@ -79,23 +73,18 @@ pub(super) fn open(
     Ok(inner)
 }
 
-/// The number of each directory's next new pack.
-fn supplies(dirs: &Dirs) -> Result<Vec<Supply>, BlockError> {
-    let mut used = Vec::new();
+/// The highest number of any file of a pack, or 0.
+pub(super) fn last_number(dir: &Path) -> Result<u32, BlockError> {
+    let mut last = 0;
     for extension in ["pack", "gone", "dead"] {
-        used.extend(dirs.numbers(extension)?.into_iter().map(|(number, _)| number));
+        last = numbers(dir, extension)?.into_iter().fold(last, u32::max);
     }
-    let next = (0..dirs.all.len()).map(|at| Supply { spare: Vec::new(), next: dirs.first_number(at, &used) });
-    Ok(next.collect())
+    Ok(last)
 }
 
-fn open_packs(dirs: &Dirs, read_only: bool) -> Result<BTreeMap<u32, Arc<Pack>>, BlockError> {
+fn open_packs(dir: &Path, read_only: bool) -> Result<BTreeMap<u32, Arc<Pack>>, BlockError> {
     let mut packs = BTreeMap::new();
-    for (number, dir) in dirs.numbers("pack")? {
-        if packs.contains_key(&number) {
-            tracing::error!(pack = number, dir = %dir.display(), "ignoring a pack with a duplicate number");
-            continue;
-        }
+    for number in numbers(dir, "pack")? {
         if let Some((pack, bad_copies)) = Pack::open(dir, number, read_only)? {
             if bad_copies > 0 {
                 tracing::warn!(pack = number, bad_copies, "copies of the pack's header are damaged");
@@ -108,7 +97,7 @@ fn open_packs(dirs: &Dirs, read_only: bool) -> Result<BTreeMap<u32, Arc<Pack>>, 
 
 /// Opens the index, or creates a new one if it is unusable.
 fn open_index(
-    dirs: &Dirs,
+    dir: &Path,
     path: &Path,
     packs: &BTreeMap<u32, Arc<Pack>>,
     options: &LocalOptions,
@@ -120,16 +109,22 @@ fn open_index(
     } else {
         open_db(path, options.cache_bytes)
     };
+    let path = (!options.read_only).then_some(path);
     match opened {
-        Ok((db, totals, covered)) => {
-            let there = [dirs.numbers("pack")?, dirs.numbers("gone")?].concat();
-            let there: HashSet<u32> = there.into_iter().map(|(number, _)| number).collect();
-            let lacks = |number: &&u32| !there.contains(number) && !dirs.is_offline(**number);
-            let missing: Vec<&u32> = covered.keys().filter(lacks).collect();
+        Ok((db, totals, mut covered)) => {
+            let present: HashSet<u32> =
+                numbers(dir, "pack")?.into_iter().chain(numbers(dir, "gone")?).collect();
+            let missing: Vec<u32> = covered.keys().copied().filter(|pack| !present.contains(pack)).collect();
             if missing.is_empty() && (!fresh || packs.is_empty()) {
                 return Ok((Index::new(db, totals), covered));
             }
-            if !missing.is_empty() {
+            if slots::is_shared(&covered, &present) {
+                covered.retain(|pack, _| present.contains(pack));
+                match slots::extract(&db, &covered, path, options.cache_bytes) {
+                    Ok((db, totals)) => return Ok((Index::new(db, totals), covered)),
+                    Err(error) => tracing::warn!(%error, "cannot split the block index; rebuilding it"),
+                }
+            } else if !missing.is_empty() {
                 tracing::error!(?missing, "packs are missing; their blocks are lost on this node");
             }
         }
@@ -142,7 +137,6 @@ fn open_index(
         .iter()
         .map(|(number, pack)| Ok((*number, Covered { pack: pack.len()?, dead: pack.dead_len()? })));
     let mut ends = ends.collect::<Result<BTreeMap<_, _>, BlockError>>()?;
-    let path = (!options.read_only).then_some(path);
     let (db, totals) = rebuild(path, packs, &mut ends, options.cache_bytes, true)?;
     Ok((Index::new(db, totals), ends))
 }
@@ -168,10 +162,10 @@ impl Inner {
                 pack.set_truncated_from(from);
             }
         }
-        let retired = self.dirs.numbers("gone")?;
+        let retired = numbers(&self.dir, "gone")?;
         if !retired.is_empty() && !self.options.read_only {
-            for (number, dir) in &retired {
-                match Pack::open_retired(dir, *number) {
+            for number in &retired {
+                match Pack::open_retired(&self.dir, *number) {
                     Ok(Some(pack)) => self.rescue(&pack)?,
                     Ok(None) => {}
                     Err(error) => {
@@ -182,15 +176,11 @@ impl Inner {
             // All that lived in them was copied, durably, before they were retired; the index on disk must
             // say so too before they go.
             self.flush()?;
-            retired.into_iter().try_for_each(|(number, dir)| remove_retired(dir, number))?;
+            retired.into_iter().try_for_each(|number| remove_retired(&self.dir, number))?;
         }
-        let with_room = ends.into_iter().filter(|(_, end)| *end < self.options.pack_bytes);
-        for (pack, end) in with_room {
-            let at = self.extra_directory(&pack).unwrap_or(0);
-            let spare = &mut self.supply[at].lock().spare;
-            spare.push((pack, end));
-            spare.drain(..spare.len().saturating_sub(SPARES));
-        }
+        ends.retain(|(_, end)| *end < self.options.pack_bytes);
+        ends.drain(..ends.len().saturating_sub(SPARES));
+        self.supply.lock().spare.extend(ends);
         Ok(())
     }
 

@@ -5,11 +5,9 @@ use crate::BlockError;
 use crate::backend::BlockInfo;
 use crate::index::Loc;
 use crate::key::Key;
-use crate::pack::Pack;
 use crate::pack::file::data_of;
 use crate::pack::record::{RECORD_HEADER_BYTES, RecordError};
 use bytes::Bytes;
-use std::sync::Arc;
 
 /// Data from this size on is read into buffers that are used again.
 const POOLED_FROM: u32 = 64 * 1024;
@@ -24,30 +22,8 @@ impl Inner {
     pub(super) fn info(&self, loc: &Loc) -> Option<BlockInfo> {
         let pack = self.pack(loc.pack).filter(|_| !loc.bad)?;
         let condition = pack.condition();
-        let readable = !condition.overwritten && self.reaches(&pack, loc.end());
+        let readable = !condition.overwritten && pack.len().is_ok_and(|len| loc.end() <= len);
         readable.then_some(BlockInfo { size: loc.len.into(), at_risk: condition.unlinked })
-    }
-
-    /// Whether a pack's file has at least `end` bytes.
-    fn reaches(&self, pack: &Arc<Pack>, end: u64) -> bool {
-        let Some(at) = self.extra_directory(pack) else {
-            return pack.len().is_ok_and(|len| end <= len);
-        };
-        let dir = &self.dirs.all[at];
-        let truncated = pack.condition().truncated;
-        let known = dir.recent(|recent| recent.pack_lengths.get(&pack.number()).copied());
-        if !truncated && known.is_some_and(|len| end <= len) {
-            return true;
-        }
-        match self.query_pack(pack, Pack::len) {
-            Ok(Ok(len)) => {
-                dir.recent(|recent| recent.pack_lengths.insert(pack.number(), len));
-                end <= len
-            }
-            Ok(Err(_)) => false,
-            // A stall is not a loss, so the last inspection decides.
-            Err(_) => !truncated,
-        }
     }
 
     pub(super) fn read(&self, key: &Key) -> Result<Bytes, BlockError> {

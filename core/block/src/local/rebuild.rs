@@ -14,7 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// Entries gathered before they are written; in key order they share pages.
-const BATCH: usize = 256 * 1024;
+pub(super) const BATCH: usize = 256 * 1024;
 
 struct Build<'a> {
     db: Db,
@@ -25,7 +25,7 @@ struct Build<'a> {
     mark_copies: bool,
 }
 
-fn failed(e: redb::Error) -> BlockError {
+pub(super) fn failed(e: redb::Error) -> BlockError {
     match e {
         redb::Error::Io(e) => BlockError::io("rebuilding the block index", e),
         e => BlockError::io("rebuilding the block index", io::Error::other(e.to_string())),
@@ -62,12 +62,19 @@ pub(super) fn rebuild(
         pack.sync()?;
     }
     db.write(&batch, totals, ends).map_err(failed)?;
-    if let (Some(path), Some(fresh)) = (path, fresh) {
-        remove_index(path)?;
-        CheckedFile::rename(&fresh, path).map_err(|e| BlockError::io("replacing the block index", e))?;
-    }
+    install(fresh.as_deref(), path)?;
     tracing::info!(blocks = totals.blocks, "the block index was rebuilt");
     Ok((db, totals))
+}
+
+/// Replaces the index at `path` with the complete one at `fresh`. An index in memory has neither.
+pub(super) fn install(fresh: Option<&Path>, path: Option<&Path>) -> Result<(), BlockError> {
+    let Some((fresh, path)) = fresh.zip(path) else {
+        return Ok(());
+    };
+
+    remove_index(path)?;
+    CheckedFile::rename(fresh, path).map_err(|e| BlockError::io("replacing the block index", e))
 }
 
 impl Build<'_> {
@@ -149,8 +156,6 @@ impl Inner {
         let packs = self.packs.read().iter().map(|(number, pack)| (*number, pack.clone())).collect();
         let path = (!self.options.read_only).then_some(self.index_path.as_path());
         let (db, totals) = rebuild(path, &packs, &mut ends, self.options.cache_bytes, false)?;
-        // The new index does not cover offline packs.
-        self.offline_covered.lock().clear();
         for (key, loc) in self.index.install(db, totals)? {
             self.mark_dead(loc.pack, &[(loc.offset, key.cid())])?;
         }

@@ -1,4 +1,4 @@
-//! Moves the live records of a pack, for GC and for draining a directory.
+//! Moves the live records of a pack into other packs.
 
 use super::Inner;
 use super::append::{Incoming, Size};
@@ -9,13 +9,9 @@ use crate::pack::Pack;
 use crate::pack::record::PACK_HEADER_BYTES;
 use crate::pack::scan::{Found, Scan};
 use std::collections::HashMap;
-use std::path::PathBuf;
-use std::sync::atomic::Ordering;
 
 /// A pack that was retired after its live records were copied.
 pub(super) struct Moved {
-    /// The directory of its file.
-    pub dir: PathBuf,
     /// Its size in bytes.
     pub size: u64,
     /// Bytes of the copies.
@@ -30,14 +26,13 @@ impl Inner {
             return Ok(None);
         };
         self.close_pack(number);
-        let Some(copied) = self.copy_live(&pack, PACK_HEADER_BYTES, Size::Large)? else {
+        let Some(copied) = self.copy_live(&pack, PACK_HEADER_BYTES)? else {
             return Ok(None);
         };
         let size = pack.len()?;
         pack.retire()?;
         self.packs.write().remove(&number);
-        let dir = pack.dir().to_owned();
-        Ok(Some(Moved { dir, size, copied }))
+        Ok(Some(Moved { size, copied }))
     }
 
     /// Stores the blocks of a retired pack that no other pack has intact, in case a disk lost copies that it reported
@@ -63,9 +58,8 @@ impl Inner {
 
     /// Durably copies the live records at or after offset `from` into other packs, keeping their timestamps.
     /// Returns the bytes copied, or `None` if a live record is unreadable and the range must be kept.
-    pub(super) fn copy_live(&self, pack: &Pack, from: u64, to: Size) -> Result<Option<u64>, BlockError> {
+    pub(super) fn copy_live(&self, pack: &Pack, from: u64) -> Result<Option<u64>, BlockError> {
         let (mut copied, mut damaged) = (0, false);
-        let losses = self.losses.load(Ordering::Acquire);
         let mut scan = Scan::new(pack, from, pack.len()?);
         while let Some(found) = scan.next() {
             let Found::Record { offset, record, whole } = found? else {
@@ -85,11 +79,10 @@ impl Inner {
             }
             let (bytes, seconds) = (scan.data(&record), loc.seconds);
             let incoming = Incoming { key, bytes, data_crc: record.data_crc, seconds, old: Some(loc) };
-            self.append_claimed(to, &[incoming])?;
+            self.append_claimed(Size::Large, &[incoming])?;
             copied += record.bytes();
         }
         self.sync()?;
-        self.check_no_loss_since(losses)?;
         self.inspect(pack, false);
         if damaged || pack.is_corrupt() {
             // The scan misses a record whose header is damaged or unreadable, but the index may know of it.

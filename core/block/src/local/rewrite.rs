@@ -37,7 +37,7 @@ impl PackStore {
 impl Inner {
     /// Returns `false` if a damaged block that the index still lists keeps the pack.
     fn rewrite(&self, pack: &Pack, nothing_lost: bool) -> Result<bool, BlockError> {
-        if !self.dirs.admits(pack.len()?, &self.space) {
+        if !self.space.admits(pack.len()?) {
             return Err(BlockError::Full);
         }
         if nothing_lost && pack.is_corrupt() {

@@ -10,17 +10,16 @@
 //!
 //! A step returns at least as much space as it used. The pack format is unchanged, and sparse files are not needed.
 
-use super::append::Size;
+use super::Inner;
 use super::sync::FLUSH_MARGIN_BYTES;
-use super::{DirectoryState, Inner};
+use crate::BlockError;
 use crate::key::Key;
 use crate::pack::Pack;
-use crate::pack::record::{PACK_HEADER_BYTES, RECORD_HEADER_BYTES};
+use crate::pack::record::PACK_HEADER_BYTES;
 use crate::pack::scan::{Found, Scan};
-use crate::{BlockError, MAX_BLOCK_BYTES};
 use std::ops::Range;
+use stead_runtime::free_bytes;
 
-const MAX_RECORD_BYTES: u64 = (MAX_BLOCK_BYTES + RECORD_HEADER_BYTES) as u64;
 /// A pack of full size takes at least this many steps, however large the reserve is.
 const MIN_STEPS: u64 = 8;
 
@@ -35,13 +34,14 @@ impl Inner {
             if len <= floor {
                 return Ok(());
             }
-            let (directory, space) = self.destination(pack);
+            // Half of the free space is left for the log and the index.
+            let space = free_bytes(&self.dir).unwrap_or(0).saturating_sub(FLUSH_MARGIN_BYTES) / 2;
             self.take_step(&mut live, space);
             let cut = live.last().map_or(floor, |record| record.end);
             if cut == len {
                 return Err(BlockError::Full);
             }
-            let Some(copied) = self.copy_live(pack, cut, Size::Into(directory))? else {
+            let Some(copied) = self.copy_live(pack, cut)? else {
                 return Ok(());
             };
             self.flush()?;
@@ -64,18 +64,6 @@ impl Inner {
             }
         }
         Ok(live)
-    }
-
-    /// The directory for the next step's copies, and the space that they may use. Prefers the pack's own disk,
-    /// which gets the space back. Half of the free space is left for the log and the index.
-    fn destination(&self, pack: &Pack) -> (usize, u64) {
-        let directories = self.dirs.all.iter().enumerate();
-        let usable = directories.filter(|(_, dir)| dir.state() == DirectoryState::InUse);
-        let ranked = usable.map(|(at, dir)| {
-            let space = dir.free().saturating_sub(FLUSH_MARGIN_BYTES) / 2;
-            (dir.path == pack.dir() && space >= MAX_RECORD_BYTES, space, at)
-        });
-        ranked.max().map_or((0, 0), |(_, space, at)| (at, space))
     }
 
     /// Removes the records for one step from the end of `live`.

@@ -1,6 +1,6 @@
 //! Group commit of packs, and background writes of the index.
 
-use super::{DirectoryState, Inner};
+use super::Inner;
 use crate::BlockError;
 use crate::index::Covered;
 use crate::pack::Pack;
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use stead_runtime::{TaskKind, free_bytes};
+use stead_runtime::TaskKind;
 
 /// The index is written once this many changes are pending.
 const FLUSH_CHANGES: usize = 64 * 1024;
@@ -85,15 +85,6 @@ impl Syncer {
     }
 }
 
-fn measure(packs: &[Arc<Pack>]) -> Result<BTreeMap<u32, Covered>, BlockError> {
-    let mut lengths = BTreeMap::new();
-    for pack in packs {
-        let covered = Covered { pack: pack.len()?, dead: pack.dead_len()? };
-        lengths.insert(pack.number(), covered);
-    }
-    Ok(lengths)
-}
-
 impl Inner {
     /// Makes all that was appended or marked dead before this call durable.
     pub(super) fn sync(&self) -> Result<(), BlockError> {
@@ -102,34 +93,17 @@ impl Inner {
         }
         self.syncer.run(|| {
             let packs: Vec<Arc<Pack>> = self.packs.read().values().cloned().collect();
-            for pack in packs {
-                match (pack.sync(), self.extra_directory(&pack)) {
-                    // The loss count fails the writes to that directory. All others continue.
-                    (Err(error @ BlockError::Io { .. }), Some(at)) => self.lose_directory(at, &error),
-                    (synced, _) => synced?,
-                }
-            }
-            Ok(())
+            packs.iter().try_for_each(|pack| pack.sync())
         })
     }
 
     /// Calls `act` with the end of each pack, while appends are blocked.
     fn covering<T>(&self, act: impl FnOnce(BTreeMap<u32, Covered>) -> T) -> Result<T, BlockError> {
-        // Detect a stall before taking the lanes, which every write needs.
-        for dir in &self.dirs.all[1..] {
-            if dir.state() == DirectoryState::InUse {
-                dir.measure(free_bytes)?;
-            }
-        }
         let lanes: Vec<_> = self.lanes.iter().map(|lane| lane.lock()).collect();
         let packs = self.packs.read();
         let mut covered = BTreeMap::new();
-        for (at, dir) in self.dirs.all.iter().enumerate() {
-            let is_here = |pack: &&Arc<Pack>| self.extra_directory(pack).unwrap_or(0) == at;
-            let own = Vec::from_iter(packs.values().filter(is_here).cloned());
-            if !own.is_empty() {
-                covered.extend(dir.query(move || measure(&own))??);
-            }
+        for (number, pack) in packs.iter() {
+            covered.insert(*number, Covered { pack: pack.len()?, dead: pack.dead_len()? });
         }
         drop(packs);
         for (active, end) in lanes.iter().filter_map(|lane| lane.active.as_ref()) {
@@ -179,7 +153,6 @@ impl Inner {
             for (number, end) in &mut covered {
                 end.pack = end.pack.max(self.pack(*number).map_or(0, |pack| pack.expected_len()));
             }
-            covered.extend(self.offline_covered.lock().iter().map(|(number, end)| (*number, *end)));
             self.index.freeze(covered)
         })?;
         // The index must never list a record that is not durable.

@@ -5,7 +5,6 @@ mod backends;
 mod collect;
 mod common;
 mod damage;
-mod directories;
 mod local;
 mod pack_faults;
 mod power_cut;

@@ -114,23 +114,3 @@ fn a_pack_restored_in_place_counts_again() {
     fs::write(pack, saved).unwrap();
     assert!(store.packs().unwrap().check_packs().is_empty() && store.contains(&blocks[3].cid));
 }
-
-#[test]
-fn writes_avoid_the_mount_point_of_a_detached_disk() {
-    let dirs = Dirs::new(1 << 30);
-    let disks = [dirs.root.path().join("disk")];
-    let store = dirs.open_with(dirs.root.path(), &disks).unwrap();
-    let blocks: Vec<_> = (0..40).map(|seed| block(seed, 1000)).collect();
-    let upload = |blocks: &[Block]| {
-        let mut writer = store.writer();
-        blocks.iter().for_each(|block| writer.write_blocking(block).unwrap());
-        drop(writer.finish_blocking().unwrap());
-    };
-    upload(&blocks[..20]);
-    fs::remove_dir_all(&disks[0]).unwrap();
-    fs::create_dir(&disks[0]).unwrap();
-    upload(&blocks[20..]);
-    assert_eq!(store.packs().unwrap().recover_unlinked_packs().unwrap().len(), 1);
-    assert_eq!(fs::read_dir(&disks[0]).unwrap().count(), 0);
-    assert_readable(&restart(&dirs, store), &blocks);
-}

@@ -128,7 +128,7 @@ async fn collect_bucket(
 async fn empty_disk(node: NodeRef, JsonBody(request): JsonBody<wire::EmptyDisk>) -> Response {
     steps::respond(|progress| async move {
         node.running()?;
-        disks::empty(&node.read.store, &request.path, progress).await
+        disks::empty(Arc::clone(&node), request.path, progress).await
     })
 }
 

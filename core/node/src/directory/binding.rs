@@ -1,9 +1,11 @@
 //! Binds storage outside the data directory to that one data directory.
 //!
-//! A copy of a data directory still points at the original's disks, through `storage.blocks` or a symbolic link. Its
-//! log lacks newer objects, so its garbage collector would delete their blocks. Each external directory therefore
-//! records its owner and a generation, which increases at every start and clean stop. The data directory records the
-//! generation first, so a disk that is ahead of it proves that another copy has used the disk.
+//! A copy of a data directory still points at the original's disks, through symbolic links. Its log lacks newer
+//! objects, so its garbage collector would delete their blocks. Each external directory therefore records its owner
+//! and a generation, which increases at every start and clean stop. The data directory records the generation first,
+//! so a disk that is ahead of it proves that another copy has used the disk.
+//!
+//! The disks of a pool have labels instead. A directory of `storage.blocks` has such a record until its migration.
 
 use super::write_private;
 use serde::de::DeserializeOwned;
@@ -15,14 +17,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use stead_module::Failure;
 use stead_module::codes;
-use stead_runtime::{Mirror, Rng};
+use stead_runtime::{Mirror, Rng, durable};
 
 /// In the data directory: the generation of each external directory, by its id.
 const GENERATIONS: &str = "disks.json";
 /// In each external directory: an [`Owner`].
 const OWNER: &str = "stead-owner.json";
-/// The block store's marker. A mount point without it has no disk mounted.
-pub(crate) const STORE_MARKER: &str = "stead-blocks.json";
 /// Subdirectories that operators move to another disk and link back.
 const LINKABLE: [&str; 4] = ["blocks", "log", "raft", "state"];
 
@@ -54,23 +54,23 @@ pub struct Binding {
     data: PathBuf,
     /// Not canonical, because the mirror recognizes a file by the path that the directory was opened with.
     generations_file: PathBuf,
-    blocks: Vec<PathBuf>,
+    external: Vec<PathBuf>,
     locks: BTreeMap<PathBuf, File>,
 }
 
 impl Binding {
     /// Checks ownership and locks the directories that exist. Writes nothing.
-    pub fn acquire(data: &Path, blocks: &[PathBuf]) -> Result<Self, Failure> {
-        check(data, blocks)?;
-        Self::locked(data, blocks)
+    pub fn acquire(data: &Path) -> Result<Self, Failure> {
+        check(data)?;
+        Self::locked(data, linked(data))
     }
 
-    /// Locks the directories whatever their generation, unless their owner still exists.
-    pub fn take_over(data: &Path, blocks: &[PathBuf]) -> Result<Self, Failure> {
-        let binding = Self::locked(data, blocks)?;
-        for path in external(data, blocks) {
+    /// Locks the linked directories and `others` whatever their generation, unless their owner still exists.
+    pub fn take_over(data: &Path, others: &[PathBuf]) -> Result<Self, Failure> {
+        let binding = Self::locked(data, [&linked(data), others].concat())?;
+        for path in &binding.external {
             if let Ok(owner) = read::<Owner>(&path.join(OWNER))
-                && !owner.is_copied_to(&path)
+                && !owner.is_copied_to(path)
                 && owner.exists_apart_from(data)
             {
                 let message = format!("{} still exists and owns {}", owner.data, path.display());
@@ -82,11 +82,11 @@ impl Binding {
         Ok(binding)
     }
 
-    fn locked(data: &Path, blocks: &[PathBuf]) -> Result<Self, Failure> {
+    fn locked(data: &Path, external: Vec<PathBuf>) -> Result<Self, Failure> {
         let mut binding = Self {
             data: canonical(data),
             generations_file: data.join(GENERATIONS),
-            blocks: blocks.to_vec(),
+            external,
             locks: BTreeMap::new(),
         };
         binding.lock()?;
@@ -95,7 +95,7 @@ impl Binding {
 
     fn lock(&mut self) -> Result<(), Failure> {
         let own = canonical(&self.data.join("blocks"));
-        for path in external(&self.data, &self.blocks).into_iter().chain([own]) {
+        for path in self.external.iter().cloned().chain([own]) {
             if self.locks.contains_key(&path) {
                 continue;
             }
@@ -120,7 +120,7 @@ impl Binding {
     /// accepted the directories. A full or failing disk keeps its generation and does not stop the node.
     pub fn advance(&mut self, mirror: &Mirror, running: bool) -> Result<Vec<PathBuf>, Failure> {
         self.lock()?;
-        let mut bound = external(&self.data, &self.blocks);
+        let mut bound = self.external.clone();
         bound.retain(|path| {
             let warn = |error: &io::Error| {
                 tracing::warn!(path = %path.display(), %error, "cannot record the owner of the directory");
@@ -156,10 +156,15 @@ impl Binding {
     }
 }
 
-/// Fails if an external directory belongs to another data directory, or to a newer state of this one.
-pub fn check(data: &Path, blocks: &[PathBuf]) -> Result<(), Failure> {
+/// Fails if a linked directory belongs to another data directory, or to a newer state of this one.
+pub fn check(data: &Path) -> Result<(), Failure> {
+    check_directories(data, &linked(data))
+}
+
+/// Like [`check`], for the directories at these canonical paths.
+pub fn check_directories(data: &Path, paths: &[PathBuf]) -> Result<(), Failure> {
     let known = generations(data);
-    for path in external(data, blocks) {
+    for path in paths {
         let refuse = |reason: &str| {
             Failure::new(codes::DISK_OWNER, format!("cannot use {}: {reason}", path.display()))
         };
@@ -178,17 +183,16 @@ pub fn check(data: &Path, blocks: &[PathBuf]) -> Result<(), Failure> {
             return Err(refuse("it is an older copy of the disk that this node used last")
                 .next("mount the current disk; if it is lost, run `stead disk claim`, then `stead scrub`"));
         }
-        if let Some(reason) = owner.conflict(data, &path, expected.max) {
+        if let Some(reason) = owner.conflict(data, path, expected.max) {
             return Err(refuse(&reason));
         }
     }
     Ok(())
 }
 
-/// Removes the owner record from a directory that the node no longer uses.
-pub fn release(path: &Path) {
-    // A record that remains is ignored, because the block store's marker is gone.
-    let _ = fs::remove_file(path.join(OWNER));
+/// Removes the owner record from a directory that has become a disk of the pool.
+pub fn release(path: &Path) -> io::Result<()> {
+    durable::remove_if_present(&Mirror::NONE, &path.join(OWNER))
 }
 
 impl Owner {
@@ -230,11 +234,10 @@ impl Owner {
 }
 
 /// Canonical paths of the directories that a copy of `data` would share with it.
-fn external(data: &Path, blocks: &[PathBuf]) -> Vec<PathBuf> {
+fn linked(data: &Path) -> Vec<PathBuf> {
     let data = canonical(data);
     let linked = LINKABLE.iter().map(|name| canonical(&data.join(name)));
-    let mounted = blocks.iter().filter(|path| fs::read(path.join(STORE_MARKER)).is_ok());
-    linked.filter(|path| !path.starts_with(&data)).chain(mounted.map(|path| canonical(path))).collect()
+    linked.filter(|path| !path.starts_with(&data)).collect()
 }
 
 fn identity(path: &Path) -> Option<(u64, u64)> {

@@ -4,7 +4,7 @@ use crate::doctor::{fail, ok, warn};
 use crate::state::NodeState;
 use stead_block::{BlockStore, DirectoryState, PackStore};
 use stead_client::wire::{Availability, Check, DamagedBlock, ReferenceReport};
-use stead_client::wire::{DiskPool, DiskRole, PoolDisk, PoolDiskState};
+use stead_client::wire::{DiskPool, PoolDisk, PoolDiskState};
 use stead_module::text::{count, size};
 
 /// Names of the checks that report the cluster-wide reference check.
@@ -17,9 +17,9 @@ const REPAIR_PACKS: &str = "check the disk and upload any lost objects again; th
 
 /// Whether every configured block directory is usable. The `blocks` check reports the effect on data.
 pub(super) fn disks(node: &NodeState, pool: &DiskPool) -> Check {
-    let Some(packs) = node.read.store.packs() else {
+    if node.read.store.packs().is_none() {
         return backend(&node.read.store);
-    };
+    }
     if let Err(error) = node.read.store.check_writable() {
         return fail(
             "disks",
@@ -28,37 +28,19 @@ pub(super) fn disks(node: &NodeState, pool: &DiskPool) -> Check {
         );
     }
     if node.disks.is_active() {
-        return pool_disks(node, pool);
+        return pool_disks(pool);
     }
-    let open = packs.directories();
-    let configured = &node.live.initial().storage.blocks;
-    let problems: Vec<String> = configured
-        .iter()
-        .filter_map(|path| {
-            let problem = match open.iter().find(|dir| dir.path == *path).map(|dir| dir.state) {
-                Some(DirectoryState::Failed) => "has failed",
-                Some(DirectoryState::Offline) => "is offline",
-                Some(_) if !path.is_dir() => "no longer exists",
-                Some(_) => return None,
-                None => "is not in use",
-            };
-            Some(format!("{} {problem}", path.display()))
-        })
-        .collect();
-    if problems.is_empty() {
-        let total = configured.len() + 1;
-        return ok("disks", format!("{total}/{total} block directories online"));
+
+    // There are several only in an offline check of a node that has not migrated `storage.blocks` yet.
+    let directories = node.read.store.directories();
+    match directories.iter().find(|directory| directory.state == DirectoryState::Offline) {
+        Some(offline) => warn("disks", format!("{} is offline", offline.path.display()), "mount the disk"),
+        None => ok("disks", format!("{0}/{0} block directories online", directories.len())),
     }
-    let next = "mount the disk and restart the node; if the disk is permanently lost, remove it from storage.blocks first";
-    warn("disks", problems.join(", "), next)
 }
 
-fn pool_disks(node: &NodeState, pool: &DiskPool) -> Check {
-    let configured = &node.live.initial().storage.blocks;
-    let mut disks: Vec<_> = pool.disks.iter().collect();
-    // A lost directory stops counting once it has been removed from the setting.
-    disks
-        .retain(|disk| disk.role != DiskRole::Unprotected || configured.contains(&disk.path.as_str().into()));
+fn pool_disks(pool: &DiskPool) -> Check {
+    let disks = &pool.disks;
     let problem = |disk: &PoolDisk| {
         let state = match disk.state {
             PoolDiskState::Online | PoolDiskState::Draining => return None,
@@ -66,9 +48,10 @@ fn pool_disks(node: &NodeState, pool: &DiskPool) -> Check {
             PoolDiskState::Stalled => "is stalled",
             PoolDiskState::Failed => "has failed",
         };
-        Some(format!("{} {state} ({})", disk.path, disk.problem.as_deref().unwrap_or("storage.blocks")))
+        let cause = disk.problem.as_ref().map(|problem| format!(" ({problem})")).unwrap_or_default();
+        Some(format!("{} {state}{cause}", disk.path))
     };
-    let problems: Vec<_> = disks.iter().copied().filter_map(problem).collect();
+    let problems: Vec<_> = disks.iter().filter_map(problem).collect();
     match problems.is_empty() {
         true => ok("disks", format!("{0}/{0} disks online", disks.len())),
         false => {

@@ -8,7 +8,8 @@ use stead_module::settings;
 settings! {
     /// Disks and memory.
     pub struct Storage in "storage" {
-        /// Additional block directories, one per disk ([reliability.md](reliability.md#several-disks)).
+        /// Directories that join the disk pool at the start, one per disk. A new pool has no parity
+        /// ([reliability.md](reliability.md#several-disks)).
         local blocks: Vec<PathBuf> = Vec::new(), format("list of up to 64 absolute paths");
         /// This node's capacity, which determines its share of the replicas. 0 uses the size of the file systems that
         /// hold its blocks.

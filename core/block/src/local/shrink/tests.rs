@@ -1,6 +1,7 @@
 //! Incremental compaction, forced by a reserve larger than the disk. Real full disks are in `tests/cluster`.
 
 use super::*;
+use crate::pack::record::RECORD_HEADER_BYTES;
 use crate::{Block, BlockStore, CollectOptions, CollectReport, LocalOptions, ScrubOptions};
 use std::path::Path;
 use std::time::Duration;
@@ -75,7 +76,7 @@ fn a_crash_after_any_phase_loses_nothing_and_compaction_resumes() {
         inner.close_pack(1);
         let (pack, cut) = (inner.pack(1).unwrap(), PACK_HEADER_BYTES + 31 * RECORD);
         let phases: [&dyn Fn() -> Result<(), BlockError>; 5] = [
-            &|| inner.copy_live(&pack, cut, Size::Into(0)).map(drop),
+            &|| inner.copy_live(&pack, cut).map(drop),
             &|| inner.flush(),
             &|| pack.prepare_shrink(cut),
             &|| inner.truncate_tail(&pack, cut),

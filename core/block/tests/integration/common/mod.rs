@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use stead_block::{Block, BlockError, BlockStore, LocalOptions};
+use stead_block::{Block, BlockStore, LocalOptions};
 use stead_runtime::{Clock, ManualTime, Rng, Space};
 
 pub struct Dirs {
@@ -33,25 +33,14 @@ impl Dirs {
 
     /// Opens a copy of the directories.
     pub fn open_in(&self, root: &Path) -> BlockStore {
-        self.open_with(root, &[]).unwrap()
-    }
-
-    /// Opens with more directories of packs.
-    pub fn open_with(&self, root: &Path, more: &[PathBuf]) -> Result<BlockStore, BlockError> {
-        self.open_as(root, more, 1)
-    }
-
-    /// As another node would, where the seed is another.
-    pub fn open_as(&self, root: &Path, more: &[PathBuf], seed: u64) -> Result<BlockStore, BlockError> {
         let options = LocalOptions {
-            more: more.to_vec(),
             pack_bytes: self.pack_bytes,
             cache_bytes: 256 * 1024,
             clock: Clock::from_source(self.time.clone()),
-            rng: Rng::seeded(seed),
+            rng: Rng::seeded(1),
             ..LocalOptions::default()
         };
-        BlockStore::open(&root.join("blocks"), &root.join("state"), options, Space::new(root, 0))
+        BlockStore::open(&root.join("blocks"), &root.join("state"), options, Space::new(root, 0)).unwrap()
     }
 
     pub fn remove_index(&self) {
