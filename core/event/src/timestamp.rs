@@ -4,6 +4,7 @@ use jiff::SignedDuration;
 use jiff::civil::{DateTime, datetime};
 use jiff::fmt::temporal::Pieces;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use std::borrow::Cow;
 use std::fmt;
 use std::str::FromStr;
 use std::time::{Duration, SystemTime};
@@ -108,11 +109,12 @@ pub fn parse_rfc3339(text: &str) -> Result<i128, TimestampError> {
 
     // A leap second becomes the last nanosecond before it, so that it keeps its order.
     let normalized = match local.get(17..19) {
-        Some("60") => format!("{}59.999999999{offset}", &local[..17]),
-        _ => format!("{local}{offset}"),
+        Some("60") => Cow::Owned(format!("{}59.999999999{offset}", &local[..17])),
+        _ if surplus.is_empty() => Cow::Borrowed(text),
+        _ => Cow::Owned(format!("{local}{offset}")),
     };
 
-    let pieces = Pieces::parse(&normalized).map_err(|_| TimestampError)?;
+    let pieces = Pieces::parse(normalized.as_bytes()).map_err(|_| TimestampError)?;
     let time = pieces.time().ok_or(TimestampError)?;
     let offset = pieces.to_numeric_offset().ok_or(TimestampError)?;
     let utc = DateTime::from_parts(pieces.date(), time)
