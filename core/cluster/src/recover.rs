@@ -12,7 +12,7 @@ use crate::wal::Wal;
 use openraft::Membership;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use stead_runtime::durable::sync_dir;
+use stead_runtime::{Mirror, durable};
 use tokio::sync::oneshot;
 
 /// The marker file.
@@ -26,14 +26,11 @@ fn path(dir: &Path) -> PathBuf {
 ///
 /// # Errors
 /// Where the Raft directory cannot be written.
-pub fn decide_to_recover(dir: &Path) -> Result<(), ClusterError> {
+pub fn decide_to_recover(dir: &Path, mirror: &Mirror) -> Result<(), ClusterError> {
     let path = path(dir);
-    let failed = |what: &str| ClusterError::io(format!("cannot {what} {}", path.display()));
-    std::fs::write(&path, b"go on alone\n").map_err(failed("write"))?;
-    let written = std::fs::File::open(&path).and_then(|file| file.sync_all());
-    written.map_err(failed("sync"))?;
-    sync_dir(dir).map_err(failed("sync the directory of"))?;
-    Quarantine::clear(dir).map_err(ClusterError::io("cannot remove the quarantine marker"))
+    durable::replace(mirror, &path, durable::DEFAULT, b"go on alone\n")
+        .map_err(ClusterError::io(format!("cannot write {}", path.display())))?;
+    Quarantine::clear(dir, mirror).map_err(ClusterError::io("cannot remove the quarantine marker"))
 }
 
 /// Makes this node the only member, if that was decided. Nothing of what it has is lost.
@@ -65,7 +62,7 @@ pub(crate) async fn recover(options: &ClusterOptions, wal: &Wal) -> Result<(), C
     append.map_err(failed())?;
     let written = written.await.map_err(std::io::Error::other);
     written.and_then(|result| result).map_err(failed())?;
-    stead_runtime::durable::remove_if_present(&options.mirror, &path)
+    durable::remove_if_present(&options.mirror, &path)
         .map_err(ClusterError::io(format!("cannot remove {}", path.display())))?;
     tracing::warn!(entry = next, "recovered as a single-node cluster; other nodes must join again");
     Ok(())

@@ -31,6 +31,7 @@ pub use inventory::{Active, Owner, inventory};
 pub use recovery::{Sealed, Takeover};
 pub use rpc::Journals;
 pub use salvage::adopt_replicas;
+pub use segments::{intact_journal_bytes, record_lost_segment};
 pub use takeover::{Attachment, Ownership, Resource, WriterStatus};
 pub use writer::Writer;
 

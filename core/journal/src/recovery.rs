@@ -110,7 +110,7 @@ impl Journals {
             return Ok(records);
         };
         let problem = format!(
-            "cannot read journal record {reached} from node {}: {} of {} writes since the last checkpoint cannot be replayed",
+            "cannot read journal record {reached} from node {}: up to {} of {} writes since the last checkpoint cannot be replayed",
             node.short(),
             end - reached,
             end - checkpoint

@@ -64,7 +64,7 @@ impl Replica {
     pub fn create(dir: &Path, mirror: &Mirror) -> io::Result<()> {
         // The module's directory and `journal` may be new as well.
         create_dir_all(dir, 0o700, 3)?;
-        mirror.replaced(dir)
+        mirror.created(dir)
     }
 
     /// Opens an existing replica, and drops a torn tail.
@@ -75,10 +75,10 @@ impl Replica {
             tracing::error!(?dir, "a journal replica is damaged");
         } else if let Some(&first) = segments.starts.last() {
             let (file, used) = (File::options().write(true).open(segments.path(first))?, extent.bytes as u64);
-            file.set_len(used)?;
             // The previous process may have been killed before its sync.
-            file.sync_all()?;
-            mirror.truncated(&segments.path(first), used);
+            mirror.truncate(&segments.path(first), used, || {
+                file.set_len(used).and_then(|()| file.sync_all())
+            })?;
             tail = Some(Tail { path: segments.path(first), file, used, length: used });
         }
         sync_dir(&dir)?;
@@ -190,7 +190,7 @@ impl Replica {
         let file = File::create(self.segments.path(first))?;
         self.end = first;
         sync_dir(&self.segments.dir)?;
-        self.mirror.replaced(&self.segments.path(first))?;
+        self.mirror.created(&self.segments.path(first))?;
         self.segments.starts.push(first);
         self.segments.starts.dedup();
         self.tail = Some(Tail { path: self.segments.path(first), file, used: 0, length: 0 });
@@ -211,7 +211,7 @@ impl Replica {
             tail.file.write_all_at(&padding, used)?;
             tail.length = used + padding.len() as u64;
         }
-        self.mirror.written(&tail.path, tail.used, &[frames, &padding], || tail.file.sync_data())?;
+        self.mirror.appended(&tail.path, tail.used, (frames, &padding), || tail.file.sync_data())?;
         tail.used = used;
         Ok(())
     }
@@ -224,7 +224,7 @@ impl Replica {
             }
             File::create(self.segments.dir.join(SEALED_FILE))?.sync_all()?;
             sync_dir(&self.segments.dir)?;
-            self.mirror.replaced(&self.segments.dir.join(SEALED_FILE))?;
+            self.mirror.created(&self.segments.dir.join(SEALED_FILE))?;
             self.sealed = true;
         }
         Ok(self.end)
@@ -237,7 +237,6 @@ impl Replica {
 
     pub fn remove(&mut self) -> io::Result<()> {
         self.sealed = true;
-        self.mirror.removed(&self.segments.dir);
-        fs::remove_dir_all(&self.segments.dir)
+        self.mirror.remove(&self.segments.dir, || fs::remove_dir_all(&self.segments.dir))
     }
 }

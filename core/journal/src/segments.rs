@@ -1,4 +1,4 @@
-//! Reads the files of a replica, and tells a torn tail from damage. Nothing here changes a file, and all of it blocks.
+//! Reads the files of a replica, and tells a torn tail from damage. All of it blocks.
 //!
 //! Each segment is named after the sequence number of its first frame. The *watermark* is the replica's end after its last
 //! sync. It is not synced itself, so it may be too low after a power cut, but it is never too high.
@@ -7,6 +7,7 @@ use crate::frame;
 use bytes::Bytes;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
+use stead_runtime::{Mirror, durable};
 
 /// The extension carries the format version.
 const EXTENSION: &str = ".v1";
@@ -56,6 +57,24 @@ impl Extent {
 
 pub(crate) fn encode_watermark(end: u64) -> Bytes {
     frame::encode(0, &[&end.to_le_bytes()])
+}
+
+/// The number of bytes before the first damaged or incomplete frame of the segment that starts at `first`.
+pub fn intact_journal_bytes(first: u64, segment: Bytes) -> usize {
+    frame::split(segment, first).map(|frame| frame.len()).sum()
+}
+
+/// Makes the replica in `dir` refuse to replay without the segment that starts at `first`, which had `length` bytes and
+/// is damaged or missing. A copy of a replica has no watermark, so it would otherwise just look shorter.
+pub fn record_lost_segment(dir: &Path, first: u64, length: u64) -> io::Result<()> {
+    let segments = Segments::list(dir)?;
+    if segments.watermark()?.is_some_and(|end| end > first) || segments.starts.last() > Some(&first) {
+        return Ok(());
+    }
+
+    // The number of records is unknown. A watermark that is too low could hide their loss behind a checkpoint.
+    let end = first + length / (frame::HEADER_BYTES as u64 + 1);
+    durable::replace(&Mirror::NONE, &dir.join(WATERMARK_FILE), durable::DEFAULT, &encode_watermark(end))
 }
 
 impl Segments {

@@ -67,5 +67,5 @@ pub use memory::MemoryLog;
 pub use seal::{SealCandidate, compress, install_sealed, unsealed};
 pub use segment::{Damage, DamageKind, LogPoint, SegmentError, SegmentOptions, sealed_file};
 pub use tail::{Line, Tail};
-pub use verify::{Salvage, Verified, VerifyError, longest_valid, scan, verify};
+pub use verify::{Salvage, Verified, VerifyError, intact_lines, longest_valid, scan, verify};
 pub use writer::SegmentWriter;

@@ -7,12 +7,12 @@ use crate::SegmentError;
 use crate::frames::{FrameWriter, SealedFile, SealedStream};
 use crate::lines::{LineStream, sealed_error};
 use crate::segment::{self, Damage, DamageKind, SegmentFile, open_path, sealed_path, sync_dir, tenant_dir};
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read};
 use std::path::{Path, PathBuf};
 use stead_event::event::line_cid;
 use stead_event::{ChainError, ChainHead, Cid, Event, Position, Tenant};
-use stead_runtime::Mirror;
+use stead_runtime::{Mirror, durable};
 
 /// A rotated segment that is not compressed yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -120,9 +120,8 @@ pub fn install_sealed(
     let dir = candidate.path.parent().unwrap_or(Path::new("."));
     let target = sealed_path(dir, candidate.first);
     same_lines(candidate, compressed)?;
-    fs::rename(compressed, &target).map_err(SegmentError::io("rename", compressed))?;
-    sync_dir(dir)?;
-    mirror.replaced(&target).map_err(SegmentError::io("copy", &target))?;
+    let renamed = File::open(compressed).and_then(|file| durable::rename(mirror, &file, compressed, &target));
+    renamed.map_err(SegmentError::io("rename", compressed))?;
     segment::remove(&open_path(dir, candidate.first), mirror)?;
     sync_dir(dir)?;
     Ok(target)

@@ -179,7 +179,7 @@ pub(crate) fn sealed_path(dir: &Path, first: Position) -> PathBuf {
     dir.join(format!("{first:020}.jsonl.zst"))
 }
 
-fn parse_name(name: &str) -> Option<(Position, bool)> {
+pub(crate) fn parse_name(name: &str) -> Option<(Position, bool)> {
     let (digits, sealed) = match name.strip_suffix(".jsonl.zst") {
         Some(digits) => (digits, true),
         None => (name.strip_suffix(".jsonl")?, false),

@@ -101,6 +101,26 @@ pub fn longest_valid(
     }
 }
 
+/// The number of intact lines at the beginning of one segment file, which may be sealed. It trusts the first line's link.
+pub fn intact_lines(path: &Path) -> u64 {
+    let name = path.file_name().and_then(|name| name.to_str());
+    let Some((first, sealed)) = name.and_then(segment::parse_name) else {
+        return 0;
+    };
+
+    let files = vec![SegmentFile { first, path: path.to_owned(), sealed }];
+    let start = LogPoint { segment: first.max(1), ..LogPoint::default() };
+    let mut lines = 0;
+    let result = Walk::new(path, files, start, None).run(&mut |_, _, _| {
+        lines += 1;
+        ControlFlow::Continue(())
+    });
+    if let Err(error) = result {
+        tracing::debug!(%error, lines, "a segment is not intact to its end");
+    }
+    lines
+}
+
 /// A line that links to its predecessor, and waits for its successor to confirm it.
 struct Unconfirmed {
     event: Event,

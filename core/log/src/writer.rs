@@ -296,12 +296,11 @@ fn set_aside_after(dir: &Path, segment: Position, mirror: &Mirror) -> Result<(),
     for file in segment::list(dir)?.iter().filter(|file| file.first > segment) {
         for path in [open_path(dir, file.first), sealed_path(dir, file.first)] {
             let aside = path.with_added_extension("cut");
-            match fs::rename(&path, &aside) {
+            match mirror.remove(&path, || fs::rename(&path, &aside)) {
                 Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
                 Err(e) => return Err(SegmentError::io("rename", &path)(e)),
                 Ok(()) => tracing::info!(path = %aside.display(), "an uncommitted segment was set aside"),
             }
-            mirror.removed(&path);
         }
     }
     Ok(())
@@ -341,8 +340,8 @@ fn open_at(
     // A sealed form of this segment would be outdated.
     segment::remove(&sealed, mirror)?;
     if length > at.offset {
-        file.set_len(at.offset).map_err(SegmentError::io("truncate", &plain))?;
-        mirror.truncated(&plain, at.offset);
+        let truncated = mirror.truncate(&plain, at.offset, || file.set_len(at.offset));
+        truncated.map_err(SegmentError::io("truncate", &plain))?;
     }
     Ok(Some(file))
 }

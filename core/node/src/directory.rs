@@ -57,10 +57,20 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// Opens `path` and locks it, making it where it does not exist.
+    /// Opens and locks `path`, and creates it if necessary. A directory with a pool is repaired from its copies.
     pub fn create_or_open(path: &Path) -> Result<Self, Failure> {
         restoring::check_finished(path)?;
-        Self::prepare(path)
+        if !crate::disks::has_register(path) {
+            return Self::prepare(path);
+        }
+
+        check_owner(path)?;
+        check_writable(path)?;
+        let lock = lock(path)?;
+        let mirror = Mirror::new(path);
+        crate::disks::repair_directory(path, &mirror)?;
+        read_format(path)?;
+        Ok(Self { path: path.to_owned(), mirror, fresh: false, _lock: Some(lock) })
     }
 
     fn prepare(path: &Path) -> Result<Self, Failure> {
@@ -210,7 +220,8 @@ pub fn is_stead(path: &Path) -> Result<bool, Failure> {
             let message = format!("this user cannot access {}: {e}", path.display());
             Err(Failure::new(codes::OWNER, message))
         }
-        Err(_) => Ok(false),
+        // A start restores the missing file.
+        Err(_) => Ok(crate::disks::has_register(path)),
     }
 }
 

@@ -42,10 +42,12 @@ pub fn hold(data: &Path) -> Result<Directory, Failure> {
 
 /// Makes the next start form a single-node cluster.
 pub fn decide(held: &Directory) -> Result<(), Failure> {
+    crate::disks::repair_directory(held.path(), held.mirror())?;
+
     let marker = held.path().join(stead_module::stores::REWOUND_FILE);
     crate::directory::write_private(held.mirror(), &marker, b"")
         .map_err(|error| Failure::io(marker.display(), &error))?;
-    stead_cluster::decide_to_recover(&held.path().join("raft")).map_err(members::failure)
+    stead_cluster::decide_to_recover(&held.path().join("raft"), held.mirror()).map_err(members::failure)
 }
 
 /// Finds the data that would be lost. `progress` receives the checked and the total number of versions.

@@ -247,13 +247,13 @@ async fn recover_packs(node: &NodeState, found: &mut wire::Scrubbed) {
     }
 }
 
-/// Replaces truncated packs and packs with damage outside any block. Returns whether it replaced one.
+/// Replaces truncated and damaged packs. Returns whether it replaced one.
 async fn rewrite_packs(node: &NodeState, found: &mut wire::Scrubbed, nothing_lost: bool) -> bool {
     let Some(packs) = node.read.store.packs().cloned() else {
         return false;
     };
-    let unnamed = found.damaged.iter().filter(|damage| damage.cid.is_none());
-    let numbers: Vec<u32> = unnamed.map(|damage| damage.pack).collect();
+    // A block that was repaired leaves a gap, which the next scrub would report.
+    let numbers: Vec<u32> = found.damaged.iter().map(|damage| damage.pack).collect();
     let rewritten = blocking(move || packs.rewrite_damaged_packs(&numbers, nothing_lost)).await;
     found.recovered_packs.extend(rewritten.iter().map(|path| path.display().to_string()));
     !rewritten.is_empty()
@@ -289,7 +289,16 @@ fn add(node: &NodeState, found: &mut wire::Scrubbed, report: ScrubReport) {
 async fn finish(node: &NodeState, mut found: wire::Scrubbed) -> Result<wire::Scrubbed, ApiError> {
     let is_intact = node.running.is_some() && found.complete;
     if is_intact {
-        // This comes first, because damaged log segments are rebuilt from blocks.
+        let disks = node.disks.clone();
+        let replicas = blocking(move || disks.scrub_replicas()).await;
+        let replicas = replicas.map_err(|error| {
+            ObjectError::Internal(format!("cannot verify the copies of the log: {error}"))
+        })?;
+        if !replicas.repaired.is_empty() {
+            node.read.tail.tenants().iter().for_each(|tenant| node.read.tail.reopen(tenant));
+        }
+
+        // This precedes healing, because damaged log segments are rebuilt from blocks.
         if let Err(error) = health::repair_from_backups(node).await {
             tracing::warn!(%error, "cannot check for blocks to fetch from backups");
         }
@@ -307,16 +316,14 @@ async fn finish(node: &NodeState, mut found: wire::Scrubbed) -> Result<wire::Scr
             healed.lost.iter().map(|(path, why)| wire::LostSegment { file: name(path), why: why.clone() });
         found.segments = healed.segments;
         found.lost = lost.collect();
-        found.restored = healed.restored.iter().map(name).collect();
+        found.restored = replicas.repaired.iter().chain(&healed.restored).map(name).collect();
         node.reverify_logs(!found.lost.is_empty()).await;
-        if found.lost.is_empty() {
-            let disks = node.disks.clone();
-            let copies = blocking(move || disks.scrub_copies()).await;
-            let copies = copies.map_err(|error| {
-                ObjectError::Internal(format!("cannot verify the copies of the log: {error}"))
-            })?;
-            found.restored.extend(copies.iter().map(name));
-        }
+
+        // Healing reports the sealed segments.
+        let lost =
+            replicas.lost.iter().filter(|path| path.extension().is_none_or(|extension| extension != "zst"));
+        let why = "no disk has an intact copy";
+        found.lost.extend(lost.map(|path| wire::LostSegment { file: name(path), why: why.into() }));
     }
     if found.complete {
         journals::verify(node, &mut found).await?;
@@ -338,6 +345,8 @@ async fn finish(node: &NodeState, mut found: wire::Scrubbed) -> Result<wire::Scr
     }
     overview::scrubbed(node, &found);
     if is_intact {
+        let disks = node.disks.clone();
+        blocking(move || disks.forget_repairs()).await;
         node.scrubs.kept().end(node.read.now(), found.clone());
         node.scrubs.save().await;
     }

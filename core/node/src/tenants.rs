@@ -143,8 +143,8 @@ impl Tenants {
         if path.exists() {
             let mirror = context.mirror.clone();
             blocking(move || {
-                mirror.removed(&path);
-                std::fs::remove_dir_all(&path).map_err(|error| Failure::io(path.display(), &error))
+                let removed = mirror.remove(&path, || std::fs::remove_dir_all(&path));
+                removed.map_err(|error| Failure::io(path.display(), &error))
             })
             .await?;
         }

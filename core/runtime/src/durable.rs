@@ -71,9 +71,7 @@ pub fn replace_with(
 /// Syncs `file`, which is at `from`, and renames it durably.
 pub fn rename(mirror: &Mirror, file: &File, from: &Path, to: &Path) -> io::Result<()> {
     file.sync_all()?;
-    fs::rename(from, to)?;
-    sync_parent(to)?;
-    mirror.replaced(to)
+    mirror.replace(from, to, || fs::rename(from, to).and_then(|()| sync_parent(to)))
 }
 
 /// Creates a directory and its missing parents, and makes the last `levels` names of its path durable.
@@ -98,12 +96,10 @@ pub fn sync_dir(directory: &Path) -> io::Result<()> {
 
 /// Removes a file. Its absence is not an error.
 pub fn remove_if_present(mirror: &Mirror, path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        result => result?,
-    }
-    mirror.removed(path);
-    Ok(())
+    mirror.remove(path, || match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    })
 }
 
 #[cfg(test)]

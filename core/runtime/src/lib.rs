@@ -8,6 +8,7 @@
 mod adjustable;
 mod backoff;
 mod buffers;
+pub mod checked_json;
 mod clock;
 pub mod device;
 pub mod durable;

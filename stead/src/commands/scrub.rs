@@ -94,14 +94,7 @@ fn print_files(report: &Scrubbed) {
         }
     }
     for file in &report.restored {
-        let source = if file.contains("/stead-disk/") {
-            "the data directory"
-        } else if file.contains(".jsonl") || file.ends_with(".zst") {
-            "its blocks"
-        } else {
-            "its writer's memory"
-        };
-        output::line(format_args!("fixed {file} was damaged and has been restored from {source}"));
+        output::line(format_args!("fixed {file} was damaged and has been restored"));
     }
     for lost in &report.lost {
         output::line(format_args!("fail  {} is damaged: {}", lost.file, lost.why));

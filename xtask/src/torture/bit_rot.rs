@@ -225,7 +225,7 @@ fn sealed_segment(prepared: &mut Prepared) -> Outcome {
         segment(prepared, &file, offset)?;
         let server = start(prepared)?;
         let scrubbed = stead(prepared, &["scrub"])?;
-        if !scrubbed.contains("restored from its blocks") || std::fs::read(&file)? != good {
+        if !scrubbed.contains("has been restored") || std::fs::read(&file)? != good {
             return Err(format!("not restored from its blocks: {scrubbed}").into());
         }
         stead(prepared, &["log", "verify"])?;

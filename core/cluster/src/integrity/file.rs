@@ -33,10 +33,11 @@ pub(super) fn save(mirror: &Mirror, path: &Path, value: &impl Serialize) -> io::
 }
 
 pub(super) fn write_synced(mirror: &Mirror, path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = fs::File::create(path)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    mirror.replaced(path)
+    mirror.write(path, || {
+        let mut file = fs::File::create(path)?;
+        file.write_all(bytes)?;
+        file.sync_all()
+    })
 }
 
 #[cfg(test)]

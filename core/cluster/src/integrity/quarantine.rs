@@ -7,7 +7,7 @@ use crate::reports::QuarantineKind;
 use std::path::Path;
 use std::{fmt, fs, io};
 use stead_runtime::Mirror;
-use stead_runtime::durable::sync_dir;
+use stead_runtime::durable::{remove_if_present, sync_dir};
 
 /// Marker files in the Raft directory. The name holds the kind, so an empty file on a full disk still counts.
 const MARKERS: [(QuarantineKind, &str); 2] =
@@ -37,9 +37,9 @@ impl Quarantine {
     }
 
     /// Removes the markers, once the operator has chosen this directory to found a new cluster.
-    pub(crate) fn clear(dir: &Path) -> io::Result<()> {
-        let paths = MARKERS.into_iter().map(|(_, name)| dir.join(name));
-        paths.filter(|path| path.exists()).try_for_each(fs::remove_file)?;
+    pub(crate) fn clear(dir: &Path, mirror: &Mirror) -> io::Result<()> {
+        let mut paths = MARKERS.into_iter().map(|(_, name)| dir.join(name));
+        paths.try_for_each(|path| remove_if_present(mirror, &path))?;
         sync_dir(dir)
     }
 }

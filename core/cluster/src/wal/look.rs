@@ -1,10 +1,13 @@
 //! The log of a node that does not run, as its next start will find it. Changes no file.
 
+use super::record::{self, Parsed};
 use super::state::State;
 use super::{WalOptions, missing, read_from, recover};
 use crate::error::ClusterError;
-use crate::types::{Entry, LogId, Vote};
+use crate::types::{Entry, LogId, Payload, Vote};
 use std::io;
+use std::path::Path;
+use stead_event::Timestamp;
 
 /// A log that is only read.
 pub(crate) struct ReadOnlyWal(State);
@@ -36,7 +39,7 @@ impl ReadOnlyWal {
     }
 
     /// The entries from index `from` on, of which one at a time is in memory. Blocking.
-    pub fn entries(&self, from: u64) -> impl Iterator<Item = io::Result<Entry>> {
+    pub fn entries(&self, from: u64) -> impl DoubleEndedIterator<Item = io::Result<Entry>> {
         (from.max(self.0.first())..self.0.end()).map(move |index| self.entry(index))
     }
 
@@ -47,4 +50,26 @@ impl ReadOnlyWal {
         let segment = segment.ok_or_else(|| missing(index))?;
         read_from(&segment.file, &segment.path, at, index)
     }
+}
+
+/// The number of bytes before the first damaged or incomplete record of the segment `number`.
+pub fn intact_wal_bytes(number: u64, segment: &[u8]) -> usize {
+    let mut offset = 0;
+    while let Parsed::Record(header) = record::read(&segment[offset..], number) {
+        offset += record::span(header.length as usize);
+    }
+    offset
+}
+
+/// The time of the last event in the write-ahead log in `dir`, unless all were purged. Blocking.
+pub fn last_wal_event(dir: &Path) -> io::Result<Option<Timestamp>> {
+    let log = ReadOnlyWal::open(&crate::last_known::options(dir, None)).map_err(io::Error::other)?;
+    for entry in log.entries(0).rev() {
+        let Payload::Normal(batch) = entry?.payload else { continue };
+        let appends = batch.take().map_err(io::Error::other)?;
+        if let Some(time) = appends.iter().flat_map(|append| &append.events).map(|draft| draft.at).max() {
+            return Ok(Some(time));
+        }
+    }
+    Ok(None)
 }

@@ -14,6 +14,7 @@ use crate::error::ClusterError;
 use crate::types::{FOUNDER, LogId, Vote, log_id, term};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use stead_runtime::durable::remove_if_present;
 
 /// The first segment is small, so that the first start does not wait for zeros to be written.
 const FIRST_SEGMENT_BYTES: u64 = 1024 * 1024;
@@ -124,7 +125,7 @@ fn read(segment: &Segment, bytes: &mut [u8], offset: u64) -> Result<(), ClusterE
 fn drop_unneeded(segments: Vec<Segment>, options: &WalOptions) -> Result<Vec<Segment>, ClusterError> {
     let needed = unneeded(&segments, options)?;
     for old in &segments[..needed] {
-        std::fs::remove_file(&old.path)
+        remove_if_present(&options.mirror, &old.path)
             .map_err(ClusterError::io(format!("cannot remove {}", old.path.display())))?;
     }
     Ok(segments.into_iter().skip(needed).collect())
@@ -365,7 +366,7 @@ fn tail(
         } else if active.is_some() && active == at.checked_sub(1) && segment.size == options.segment_bytes {
             spare = Some(segment);
         } else {
-            std::fs::remove_file(&segment.path)
+            remove_if_present(&options.mirror, &segment.path)
                 .map_err(ClusterError::io(format!("cannot remove {}", segment.path.display())))?;
         }
     }

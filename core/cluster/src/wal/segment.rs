@@ -9,7 +9,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use stead_runtime::Mirror;
-use stead_runtime::durable::sync_dir;
+use stead_runtime::durable::{remove_if_present, sync_dir};
 
 /// One segment file.
 #[derive(Clone, Debug)]
@@ -54,12 +54,14 @@ pub fn create(dir: &Path, mirror: &Mirror, number: u64, size: u64, step: u64) ->
     let path = path(dir, number);
     let made = fill(&path, size, step).and_then(|file| {
         sync_dir(dir)?;
-        mirror.replaced(&path)?;
+        mirror.created(&path)?;
         Ok(file)
     });
-    if made.is_err() {
-        // Free the space allocated so far, because the disk is probably full.
-        let _ = std::fs::remove_file(&path);
+    // Free the space allocated so far, because the disk is probably full.
+    if made.is_err()
+        && let Err(error) = remove_if_present(mirror, &path)
+    {
+        tracing::warn!(file = %path.display(), %error, "cannot remove an incomplete segment");
     }
     Ok(Segment { number, path, file: Arc::new(made?), size, last_index: None })
 }

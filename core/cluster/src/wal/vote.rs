@@ -91,8 +91,9 @@ impl VoteFile {
         let crc = checksum(&bytes[..SLOT - 8]);
         bytes[SLOT - 8..].copy_from_slice(&crc.to_le_bytes());
         let offset = (sequence % 2) * STRIDE;
-        self.file.write_all_at(&bytes, offset)?;
-        mirror.written(&self.path, offset, &[&bytes], || self.file.sync_data())?;
+        mirror.write(&self.path, || {
+            self.file.write_all_at(&bytes, offset).and_then(|()| self.file.sync_data())
+        })?;
         self.sequence = sequence;
         Ok(())
     }

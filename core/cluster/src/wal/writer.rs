@@ -304,8 +304,8 @@ impl Writer {
         // On a full disk the whole is done again: what a failed sync has dropped from the cache is rewritten.
         self.when_room(|this| {
             this.active.file.write_all_at(&this.buffer, this.offset)?;
-            this.mirror
-                .written(&this.active.path, this.offset, &[&this.buffer], || this.active.file.sync_data())
+            let sync = || this.active.file.sync_data();
+            this.mirror.appended(&this.active.path, this.offset, (&this.buffer, &[]), sync)
         })?;
         let micros = begun.elapsed().as_micros() as u64;
         self.metrics.syncs.fetch_add(1, Ordering::Relaxed);
@@ -350,9 +350,8 @@ impl Writer {
         // The first segment is small, and replacing it must not use up the space that GC has just freed.
         if next.size > self.active.size {
             next.size = self.active.size;
-            next.file.set_len(next.size)?;
-            next.file.sync_all()?;
-            self.mirror.truncated(&next.path, next.size);
+            let truncate = || next.file.set_len(next.size).and_then(|()| next.file.sync_all());
+            self.mirror.truncate(&next.path, next.size, truncate)?;
         }
         drop(operation);
         self.spare = Some(next);

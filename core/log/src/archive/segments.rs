@@ -49,7 +49,6 @@ pub fn remove_archived(tail: &Tail, mirror: &Mirror) -> Result<usize, SegmentErr
     // In this order, a crash leaves no gap in a log.
     paths.sort();
     for path in &paths {
-        mirror.removed(path);
         segment::remove(path, mirror)?;
         segment::sync_dir(path.parent().unwrap_or(tail.dir()))?;
     }

@@ -1,18 +1,28 @@
 //! Keeps a copy of the data directory on as many other physical disks as the parity requires.
 //!
-//! A copy is built in a new directory, and counts once the register names it. The earlier one is deleted after that.
+//! A copy is built and verified in a new directory, and counts once the register names it. Earlier ones are deleted only
+//! after that, also on a full disk.
 
 use super::Disks;
 use super::member::Member;
-use super::register::{COPIES, OUTDATED, ROOT, copy_path};
+use super::register::{COPIES, Entry, ROOT, copy_path};
+use super::replicas::{self, Replica, Role};
 use std::cmp::Reverse;
-use std::path::Path;
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 use stead_runtime::Clock;
 use stead_runtime::durable::sync_parent;
 use stead_runtime::mirror::Target;
+
+/// The extensions of a copy's directory. The first marks it on a disk that may be too full for a new label.
+const OUTDATED: &str = "outdated";
+const INCOMPLETE: &str = "new";
+const DELETED: &str = "deleted";
+/// A copy whose keys differ from the data directory's, without a checksum that says which are right.
+const KEPT: &str = "kept";
 
 /// Each attempt pauses writes briefly, so a disk that keeps failing must not be tried often.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
@@ -21,7 +31,7 @@ impl Disks {
     /// The caller holds `upkeep`.
     pub(super) fn keep_copies(self: &Arc<Self>) {
         let register = self.register.lock().clone();
-        let entry = |member: &Member| register.disks.iter().find(|entry| entry.id == member.id);
+        let entry = |member: &Member| register.entry(&member.id);
         let mut members = self.members();
         members.sort_by_cached_key(|member| {
             let was_current = entry(member).is_some_and(|entry| entry.is_current);
@@ -34,7 +44,7 @@ impl Disks {
             let Some(entry) = entry(member) else { continue };
             let devices = member.live.lock().devices.clone();
             let is_eligible = wanted > 0 && member.is_in_use() && taken.is_disjoint(&devices);
-            if is_eligible && (member.has_copy() || self.try_copy(member, entry.copy)) {
+            if is_eligible && (member.has_copy() || self.try_copy(member)) {
                 wanted -= 1;
                 taken.extend(devices);
             } else {
@@ -42,62 +52,127 @@ impl Disks {
             }
         }
         for (member, entry) in others {
-            if member.has_copy() && wanted == 0 {
-                member.retire_copy("it is no longer needed");
-            } else if !member.has_copy() && entry.is_current {
+            if !member.has_copy() && entry.is_current {
                 // It was current until this start.
                 self.mark_outdated(member, entry.copy);
             }
-            if wanted == 0 && entry.copy != 0 && member.is_in_use() {
-                self.record_copy(member, 0, || false);
-                delete_copies(member, 0);
+            if wanted == 0 && (member.has_copy() || entry.copy != 0 && member.is_in_use()) {
+                self.drop_surplus(member);
             }
         }
     }
 
-    fn try_copy(self: &Arc<Self>, member: &Arc<Member>, previous: u64) -> bool {
+    /// Gives up a copy that is no longer needed, once the other replicas have all that it has.
+    fn drop_surplus(&self, member: &Member) {
+        if member.live.lock().last_drop_failure.is_some_and(|at| at.elapsed() < RETRY_INTERVAL) {
+            return;
+        }
+        if let Err(error) = self.scrub_replicas() {
+            tracing::warn!(path = %member.path.display(), %error, "keeping a copy of the log: cannot verify the others");
+            member.live.lock().last_drop_failure = Some(Clock::system().instant());
+            return;
+        }
+
+        member.retire_copy("it is no longer needed");
+        if member.is_in_use() {
+            self.record_copy(member, 0, || false);
+            delete_copies(member, 0);
+        }
+    }
+
+    fn try_copy(self: &Arc<Self>, member: &Arc<Member>) -> bool {
         if member.live.lock().last_copy_attempt.is_some_and(|at| at.elapsed() < RETRY_INTERVAL) {
             return false;
         }
+
         let path = member.path.display();
-        let result = self.copy(member, previous);
-        match &result {
-            Ok(_) => tracing::info!(%path, "copied the log and the keys to a disk"),
-            Err(error) => tracing::warn!(%path, %error, "cannot copy the log and the keys to a disk"),
+        let number = self.register.lock().revision + 1;
+        let is_leftover =
+            move |copy: &Path| has_extension(copy, &[INCOMPLETE, DELETED]) || number_of(copy) == Some(number);
+        delete(member, is_leftover);
+        match self.copy(member, number) {
+            Ok(()) => {
+                tracing::info!(%path, "copied the log and the keys to a disk");
+                self.delete_earlier(member, number);
+            }
+            Err(error) => {
+                tracing::warn!(%path, %error, "cannot copy the log and the keys to a disk");
+                delete(member, is_leftover);
+            }
         }
+
         member.live.lock().last_copy_attempt = Some(Clock::system().instant());
-        let kept = match result {
-            Ok(number) => number,
-            // The previous copy is about to become outdated, and the next attempt needs its space.
-            Err(error) if error.kind() == io::ErrorKind::StorageFull => 0,
-            Err(_) => previous,
-        };
-        delete_copies(member, kept);
         member.has_copy()
     }
 
-    /// Returns the number of the new copy.
-    fn copy(self: &Arc<Self>, member: &Arc<Member>, previous: u64) -> io::Result<u64> {
-        let number = self.register.lock().revision + 1;
-        delete_copies(member, previous);
-        let previous = member.run(move |disk| {
-            let new = copy_path(disk, number);
-            fs::create_dir(&new)?;
-            sync_parent(&new)?;
-            let old = copy_path(disk, previous);
-            Ok([old.with_extension(OUTDATED), old].into_iter().find(|path| path.is_dir()))
+    fn copy(self: &Arc<Self>, member: &Arc<Member>, number: u64) -> io::Result<()> {
+        let replicas = self.replicas()?;
+        let path = copy_path(&member.path, number);
+        let new = Replica::open(path.with_extension(INCOMPLETE), member.owner.clone(), Role::Current);
+        member.run(move |disk| {
+            let new = copy_path(disk, number).with_extension(INCOMPLETE);
+            // The directory of all copies may have been deleted. The disk's own never is created here.
+            match fs::create_dir(disk.join(ROOT).join(COPIES)) {
+                Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+                _ => fs::create_dir(&new)?,
+            }
+            sync_parent(&new)
         })?;
+
+        let position = self.register.lock().position.unwrap_or(0);
+        let (paused, mut manifest) = replicas::fill(&self.mirror, &replicas, &new)?;
+        manifest.position = manifest.position.max(position);
+        member.run(move |disk| {
+            let complete = copy_path(disk, number);
+            fs::rename(complete.with_extension(INCOMPLETE), &complete)?;
+            sync_parent(&complete)
+        })?;
+
         let disks = Arc::downgrade(self);
         let holder = Arc::downgrade(member);
-        let target = Target::new(copy_path(&member.path, number), member.owner.clone(), move || {
+        let target = Target::new(path, member.owner.clone(), move || {
             if let Some((disks, member)) = disks.upgrade().zip(holder.upgrade()) {
                 disks.mark_outdated(&member, number);
             }
         });
-        self.mirror.attach(&target, previous.as_deref())?;
+        paused.resume(manifest, Some(&target));
+        target.check()?;
+
+        member.live.lock().copy = Some(target.clone());
         self.record_copy(member, number, || target.is_current());
-        member.live.lock().copy = Some(target);
-        Ok(number)
+        Ok(())
+    }
+
+    /// The data directory of the running node, and then the copies on the open disks.
+    pub(super) fn replicas(&self) -> io::Result<Vec<Replica>> {
+        // Nothing may be restored into a bare mount point, or copied from one.
+        if !super::has_register(&self.data) {
+            return Err(io::Error::other(format!("{} is no longer the data directory", self.data.display())));
+        }
+
+        let register = self.register.lock().clone();
+        let mut replicas = vec![Replica::original(&self.data)];
+        for member in self.members().iter().filter(|member| member.disk().is_some()) {
+            let current = register.entry(&member.id).filter(|_| member.has_copy());
+            replicas.extend(copies_on(member, current));
+        }
+        Ok(replicas)
+    }
+
+    fn delete_earlier(&self, member: &Member, number: u64) {
+        let manifest = self.mirror.manifest().unwrap_or_default();
+        for copy in copies_on(member, None) {
+            if has_extension(&copy.root, &[KEPT]) || !replicas::has_other_keys(&copy, &manifest) {
+                continue;
+            }
+
+            let kept = copy.root.with_extension(KEPT);
+            tracing::error!(path = %kept.display(), "keeping a copy whose keys differ from those in the data directory");
+            if let Err(error) = member.run(move |_| fs::rename(&copy.root, &kept)) {
+                return tracing::warn!(%error, "cannot rename that copy");
+            }
+        }
+        delete_copies(member, number);
     }
 
     /// `is_current` runs under the register's lock, so a concurrent failure is either seen or recorded afterwards.
@@ -123,21 +198,54 @@ impl Disks {
     }
 }
 
+fn has_extension(copy: &Path, extensions: &[&str]) -> bool {
+    copy.extension().and_then(OsStr::to_str).is_some_and(|extension| extensions.contains(&extension))
+}
+
+/// The number in the name of a copy's directory.
+pub(super) fn number_of(copy: &Path) -> Option<u64> {
+    copy.file_stem()?.to_str()?.parse().ok()
+}
+
+fn list(disk: &Path) -> io::Result<Vec<PathBuf>> {
+    match fs::read_dir(disk.join(ROOT).join(COPIES)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        entries => entries?.map(|entry| Ok(entry?.path())).collect(),
+    }
+}
+
+/// The complete copies on a disk. Only the one that `current` names is current.
+pub(super) fn copies_on(member: &Member, current: Option<&Entry>) -> Vec<Replica> {
+    let mut paths = member.run(list).unwrap_or_else(|error| {
+        tracing::warn!(path = %member.path.display(), %error, "cannot list the copies of the log on a disk");
+        Vec::new()
+    });
+    paths.retain(|path| !has_extension(path, &[INCOMPLETE, DELETED]));
+
+    let open = |path: PathBuf| {
+        let is_current = current.is_some_and(|entry| path == copy_path(&member.path, entry.copy));
+        Replica::open(path, member.owner.clone(), if is_current { Role::Current } else { Role::Outdated })
+    };
+    paths.into_iter().map(open).collect()
+}
+
 /// Deletes all copies on a disk except `kept`.
 pub(super) fn delete_copies(member: &Member, kept: u64) {
+    delete(member, move |copy| number_of(copy) != Some(kept) && !has_extension(copy, &[KEPT]));
+}
+
+fn delete(member: &Member, is_doomed: impl Fn(&Path) -> bool + Send + 'static) {
     let delete = move |disk: &Path| {
-        for entry in fs::read_dir(disk.join(ROOT).join(COPIES))? {
-            let path = entry?.path();
-            if path.with_extension("") != copy_path(disk, kept) {
-                // A partly deleted copy must not have a name that recovery looks for.
-                let doomed = path.with_extension("deleted");
-                fs::rename(&path, &doomed)?;
-                sync_parent(&doomed)?;
-                fs::remove_dir_all(doomed)?;
-            }
+        for path in list(disk)?.into_iter().filter(|path| is_doomed(path)) {
+            // A partly deleted copy must not have a name that recovery looks for.
+            let doomed = path.with_extension(DELETED);
+            fs::rename(&path, &doomed)?;
+            sync_parent(&doomed)?;
+            fs::remove_dir_all(doomed)?;
         }
         Ok(())
     };
+
     // Another disk may have been mounted in its place.
     let result = member.inspect().and_then(|found| found.map_or(Ok(()), |_| member.run(delete)));
     if let Err(error) = result {

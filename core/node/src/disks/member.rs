@@ -37,6 +37,7 @@ pub(super) struct Live {
     /// Its copy of the data directory.
     pub copy: Option<Arc<Target>>,
     pub last_copy_attempt: Option<Instant>,
+    pub last_drop_failure: Option<Instant>,
 }
 
 #[derive(Clone, Copy, PartialEq)]

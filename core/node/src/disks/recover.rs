@@ -1,94 +1,40 @@
 //! Gives the disks of a stopped node to another data directory.
 
+use super::copies::number_of;
 use super::member::{Member, STALL_LIMIT};
-use super::register::{BLOCKS, Entry, Label, OUTDATED, ROOT, Register, copy_path};
+use super::register::{BLOCKS, Label, ROOT, Register};
+use super::replicas::{self, Comparison, Replica, Role};
+use super::survey::{Survey, label_at};
 use crate::directory::{self, Directory};
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
+use std::ops::ControlFlow;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use stead_event::{Position, Timestamp};
 use stead_module::{Failure, codes};
-use stead_runtime::Mirror;
 use stead_runtime::owner::Owner;
-use stead_runtime::{durable, mirror};
 
-/// The mounted disks of a pool, locked, and the latest register on them.
-struct Found {
-    register: Register,
-    locked: Vec<(String, File)>,
+/// The most directories beside the named disk that are searched for other disks.
+const MAX_NEIGHBOURS: usize = 1000;
+
+/// The result of [`recover`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Recovered {
+    /// The disk with the newest copy.
+    pub disk: PathBuf,
+    /// The time of the last event. `None` if no event is readable.
+    pub last_event: Option<Timestamp>,
+    /// The reason why later writes may be missing, which `force` has overridden.
+    pub doubt: Option<String>,
 }
 
-impl Found {
-    /// `moved` is the id of a disk that may have a new path.
-    fn search(mut register: Register, moved: Option<(&str, &Path)>) -> Result<Self, Failure> {
-        let locate = |register: &mut Register| {
-            if let Some((id, path)) = moved {
-                register.move_disk(id, path);
-            }
-            register.follow_swaps();
-        };
-        locate(&mut register);
-        let mut locked = Vec::new();
-        let mut tried = Vec::new();
-        loop {
-            let Some(entry) = register.disks.iter().find(|entry| !tried.contains(&entry.id)) else {
-                return Ok(Self { register, locked });
-            };
-            tried.push(entry.id.clone());
-            let member = Member::new(&entry.id, &entry.path);
-            let opened = member.run(|disk| File::open(disk.join(ROOT).join(BLOCKS)));
-            // An unreadable disk counts as missing.
-            let (Ok(Some((label, _))), Ok(packs)) = (member.inspect(), opened) else {
-                continue;
-            };
-            packs.try_lock().map_err(|error| {
-                Failure::new(codes::LOCKED, format!("{} is in use: {error}", member.path.display()))
-                    .next("stop the node that uses it")
-            })?;
-            locked.push((label.id, packs));
-            if label.register.revision > register.revision {
-                register = label.register;
-                locate(&mut register);
-            }
-        }
-    }
-
-    fn disks(&self, mounted: bool) -> impl Iterator<Item = &Entry> {
-        let disks = self.register.disks.iter();
-        disks.filter(move |entry| self.locked.iter().any(|(id, _)| *id == entry.id) == mounted)
-    }
-
-    /// The disk with the latest copy of the data directory, that copy, and whether it has every acknowledged write.
-    fn latest_copy(&self) -> Option<(PathBuf, PathBuf, bool)> {
-        // The disks that are missing could have outlived these, and then only they would know of later writes.
-        let is_certain = self.disks(false).count() < self.register.parity.into();
-        let copies = self.disks(true).flat_map(|entry| {
-            let copy = copy_path(&entry.path, entry.copy);
-            [(false, entry, copy.with_extension(OUTDATED)), (entry.is_current, entry, copy)]
-        });
-        let existing = copies.filter(|(.., copy)| copy.is_dir());
-        let (is_current, entry, copy) =
-            existing.max_by_key(|(is_current, entry, _)| (*is_current, entry.copy))?;
-        Some((entry.path.clone(), copy, is_current && is_certain))
-    }
-
-    fn give_to(&mut self, data: &Path) -> io::Result<()> {
-        self.register.take_over(data)?;
-        for entry in self.disks(true) {
-            let label = Label { id: entry.id.clone(), register: self.register.clone() };
-            if let Err(error) = label.write(&entry.path) {
-                tracing::warn!(path = %entry.path.display(), %error, "cannot update the label of a disk");
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Rebuilds a lost data directory from the disks that were added with `stead disk add`, and returns the disk that it
-/// was copied from. `disk` is any one of them, and `data` must be new or empty. Blocking.
+/// Rebuilds a lost data directory from the disks that were added with `stead disk add`. `disk` is any one of them, and
+/// `data` must be new or empty. Blocking.
 ///
-/// With `force`, it accepts a copy that may lack the latest writes.
-pub fn recover(data: &Path, disk: &Path, force: bool) -> Result<PathBuf, Failure> {
+/// With `force`, it accepts a copy that may be outdated or damaged.
+pub fn recover(data: &Path, disk: &Path, force: bool) -> Result<Recovered, Failure> {
     let path = disk.to_owned();
     let read = Owner::new(STALL_LIMIT).run(move || Ok((Label::read(&path)?, path.canonicalize()?)));
     let (label, disk) =
@@ -97,71 +43,202 @@ pub fn recover(data: &Path, disk: &Path, force: bool) -> Result<PathBuf, Failure
         Failure::new(codes::NO_DIRECTORY, format!("{} is not a disk of a Stead node", disk.display()))
             .next("mount the node's disks at their previous paths, and name one of them")
     })?;
-    let mut found = Found::search(label.register, Some((&label.id, &disk)))?;
-    let missing: Vec<_> = found.disks(false).map(|entry| entry.path.display().to_string()).collect();
-    let refuse = |problem: &str| match missing.is_empty() {
-        true => Failure::new(codes::CONFLICT, problem),
-        false => Failure::new(codes::CONFLICT, format!("{problem}; not mounted: {}", missing.join(", "))),
+
+    // If the named disk has writes that an earlier recovery missed, the operator is asking for those.
+    let is_successor = |other: &Register| other.pool == label.register.pool && !other.is_ahead(&label);
+    let first = neighbours(&disk).filter(is_successor).fold(label.register.clone(), |newest, other| {
+        if other.is_newer_than(&newest) { other } else { newest }
+    });
+    let mut survey = Survey::search(first, Some((&disk, &label)), is_successor);
+    let _locks = lock(&survey)?;
+
+    let missing: Vec<_> = survey.missing().map(|entry| entry.path.display().to_string()).collect();
+    let not_mounted = (!missing.is_empty()).then(|| format!("not mounted: {}", missing.join(", ")));
+    let (copies, is_current) = newest_first(survey.copies());
+    let Some(newest) = copies.first() else {
+        let message = ["no disk has a copy of the log".to_owned()].into_iter().chain(not_mounted);
+        return Err(Failure::new(codes::CONFLICT, message.collect::<Vec<_>>().join("; "))
+            .next("mount all disks at their previous paths, or restore a backup"));
     };
-    let (source, copy, is_current) = found.latest_copy().ok_or_else(|| {
-        refuse("no disk has a copy of the log")
-            .next("mount all disks at their previous paths, or restore a backup")
-    })?;
-    if !is_current && !force {
-        return Err(refuse("the copy of the log may lack the latest writes")
-            .next("mount all disks at their previous paths; if they are lost, run `stead disk recover --force DISK`"));
+
+    let failed = |error| Failure::io(format_args!("cannot recover {}", newest.root.display()), &error);
+    let comparison = Comparison::new(&copies, true).map_err(failed)?;
+    let defect = match is_current {
+        true => defect(&survey, newest, &comparison),
+        false => Some("the node stopped updating it".to_owned()),
+    };
+    let is_forked = survey.mounted.values().any(|other| other.register.is_ahead(&label));
+    let fork = is_forked.then(|| "an earlier recovery continued without this disk".to_owned());
+    let doubts: Vec<_> = defect.iter().cloned().chain(fork).chain(not_mounted).collect();
+    let doubt = (!doubts.is_empty()).then(|| doubts.join("; "));
+    if let Some(doubt) = doubt.as_ref().filter(|_| !force) {
+        return Err(refusal(doubt, last_event(&newest.root)));
     }
+
     let directory = Directory::begin_restore(data)?;
-    let mut fill = || {
-        copy_files(&copy, data)?;
-        if !is_current {
-            directory::write_private(&Mirror::NONE, &data.join(stead_module::stores::REWOUND_FILE), b"")?;
-        }
-        found.give_to(data)
-    };
-    fill().map_err(|error| {
-        Failure::io(format_args!("cannot copy {} to {}", copy.display(), data.display()), &error)
-    })?;
+    write(&survey, &comparison, &directory, doubt.is_some()).map_err(failed)?;
+    if defect.is_some() {
+        survey.register.disks.iter_mut().for_each(|entry| entry.is_current = false);
+    }
+    give_to(&mut survey, data, defect.is_none()).map_err(failed)?;
     directory.finish_restore()?;
-    Ok(source)
+
+    let source = survey.mounted.keys().find(|path| newest.root.starts_with(path.join(ROOT)));
+    Ok(Recovered { disk: source.cloned().unwrap_or(disk), last_event: last_event(data), doubt })
 }
 
-fn copy_files(from: &Path, data: &Path) -> io::Result<()> {
-    for name in mirror::essential_files(from)? {
-        let source = from.join(&name);
-        let target = data.join(&name);
-        if source.is_dir() {
-            DirBuilder::new().recursive(true).mode(0o700).create(&target)?;
-            durable::sync_parent(&target)?;
+fn refusal(doubt: &str, last_event: Option<Timestamp>) -> Failure {
+    let time = last_event.map_or_else(|| "an unknown time".to_owned(), |time| time.to_string());
+    let message =
+        format!("the copy of the log may lack the latest writes: {doubt}; its last event is from {time}");
+    Failure::new(codes::CONFLICT, message).next(
+        "mount all disks at their previous paths; to accept this copy, run `stead disk recover --force DISK`",
+    )
+}
+
+/// The registers on the disks beside `disk`. A disk that was offline does not know those that were added meanwhile.
+fn neighbours(disk: &Path) -> impl Iterator<Item = Register> {
+    let entries = disk.parent().and_then(|parent| fs::read_dir(parent).ok()).into_iter().flatten().flatten();
+    entries.take(MAX_NEIGHBOURS).filter_map(|entry| {
+        let label = label_at(&entry.path())?;
+        // An image of a disk is not at the path that it has recorded.
+        (label.register.entry(&label.id)?.path == entry.path()).then_some(label.register)
+    })
+}
+
+fn lock(survey: &Survey) -> Result<Vec<File>, Failure> {
+    let mut locks = Vec::new();
+    for (path, label) in &survey.mounted {
+        // No node can be using a disk whose packs cannot be opened.
+        let Ok(packs) = Member::new(&label.id, path).run(|disk| File::open(disk.join(ROOT).join(BLOCKS)))
+        else {
             continue;
-        }
-        // The operator has prepared settings for the new system.
-        if name == Path::new(crate::settings::FILE) && fs::exists(&target)? {
-            continue;
-        }
-        durable::replace_with(&Mirror::NONE, &target, durable::PRIVATE, |file| {
-            io::copy(&mut File::open(source)?, file).map(drop)
+        };
+        packs.try_lock().map_err(|error| {
+            Failure::new(codes::LOCKED, format!("{} is in use: {error}", path.display()))
+                .next("stop the node that uses it")
         })?;
+        locks.push(packs);
+    }
+    Ok(locks)
+}
+
+/// Sorts the copies, and returns whether one is current. Otherwise the newest takes that role.
+fn newest_first(mut copies: Vec<Replica>) -> (Vec<Replica>, bool) {
+    copies.sort_by_key(|copy| {
+        std::cmp::Reverse((copy.role == Role::Current, copy.position(), number_of(&copy.root)))
+    });
+    let is_current = copies.first().is_some_and(|copy| copy.role == Role::Current);
+    if let Some(newest) = copies.first_mut() {
+        newest.role = Role::Current;
+    }
+    (copies, is_current)
+}
+
+/// The reason why the current copies may not be complete.
+fn defect(survey: &Survey, newest: &Replica, comparison: &Comparison) -> Option<String> {
+    let had_manifest = survey.register.disks.iter().any(|entry| entry.is_current && entry.position > 0);
+    if had_manifest && newest.manifest.is_none() {
+        return Some("its checksums are damaged or missing".to_owned());
+    }
+
+    let name = comparison.damaged.first().map(PathBuf::as_path).or_else(|| comparison.may_lack_records())?;
+    Some(format!("its {} is damaged or missing", name.display()))
+}
+
+fn write(
+    survey: &Survey,
+    comparison: &Comparison,
+    directory: &Directory,
+    may_be_rewound: bool,
+) -> io::Result<()> {
+    let data = directory.path();
+    let mut new = Replica::original(data);
+    new.role = Role::Current;
+    let (mut manifest, _) = comparison.write_to(&new)?;
+    manifest.position = manifest.position.max(survey.register.position.unwrap_or(0));
+    directory.mirror().pause()?.resume(manifest, None);
+
+    if may_be_rewound {
+        directory::write_private(directory.mirror(), &data.join(stead_module::stores::REWOUND_FILE), b"")?;
     }
     Ok(())
 }
 
-/// Makes a moved or copied data directory the owner of its pool, and returns the disks.
-pub(super) fn claim(data: &Path) -> Result<Vec<PathBuf>, Failure> {
-    let Some(register) = Register::read(data)? else {
+/// Labels the mounted disks for `data`, except those that may have further writes. Returns the labelled disks.
+fn give_to(survey: &mut Survey, data: &Path, was_complete: bool) -> io::Result<Vec<PathBuf>> {
+    survey.mounted.retain(|_, label| !survey.register.is_ahead(label));
+    for entry in &mut survey.register.disks {
+        entry.is_current &= survey.mounted.contains_key(&entry.path);
+    }
+    survey.register.take_over(data, &Vec::from_iter(survey.mounted.values()), was_complete)?;
+
+    for (path, label) in &survey.mounted {
+        let label = Label { id: label.id.clone(), register: survey.register.clone() };
+        if let Err(error) = label.write(path) {
+            tracing::warn!(path = %path.display(), %error, "cannot update the label of a disk");
+        }
+    }
+    Ok(survey.mounted.keys().cloned().collect())
+}
+
+/// The time of the last event in a replica.
+fn last_event(root: &Path) -> Option<Timestamp> {
+    match stead_cluster::last_wal_event(&root.join("raft")) {
+        Ok(Some(time)) => return Some(time),
+        Ok(None) => {}
+        Err(error) => tracing::warn!(%error, "cannot read the last event of the write-ahead log"),
+    }
+
+    let log = root.join("log");
+    let last = |entry: fs::DirEntry| {
+        let tenant = entry.file_name().to_str()?.parse().ok()?;
+        let head =
+            stead_log::scan(&log, &tenant, Position::MAX, &mut |_, _| ControlFlow::Continue(())).ok()?;
+        let mut time = None;
+        let mut remember = |event: &stead_event::Event, _: &[u8]| {
+            time = Some(event.at);
+            ControlFlow::Continue(())
+        };
+        stead_log::scan(&log, &tenant, head.seq, &mut remember).ok()?;
+        time
+    };
+    fs::read_dir(&log).ok()?.flatten().filter_map(last).max()
+}
+
+/// Makes a moved, copied or damaged data directory the owner of its pool, and returns the disks.
+pub(super) fn claim(directory: &Directory) -> Result<Vec<PathBuf>, Failure> {
+    let data = directory.path();
+    let Some(own) = Register::read(data)? else {
         return Ok(Vec::new());
     };
-    let generation = register.generation;
-    let mut found = Found::search(register, None)?;
+    let mut survey = Survey::search(own.clone(), None, |other| other.pool == own.pool);
+    let _locks = lock(&survey)?;
+
     // A copy that was made while the node ran has the current generation, but not the latest writes.
-    let may_be_older = found.register.running || found.register.generation > generation;
-    if may_be_older && found.latest_copy().is_some_and(|(.., is_current)| is_current) {
+    let is_foreign = survey.is_copy(data) || !own.has_same_owner(&survey.register);
+    let may_be_older = is_foreign && (survey.register.running || survey.is_rolled_back());
+    if may_be_older && survey.copies().iter().any(|copy| copy.role == Role::Current) {
         return Err(Failure::new(
             codes::DISK_OWNER,
             "the disks may have a newer copy of this data directory",
         )
         .next("run `stead up --from-disk DISK` with an empty data directory, which loses no writes"));
     }
-    found.give_to(data).map_err(|error| Failure::io(data.display(), &error))?;
-    Ok(found.disks(true).map(|entry| entry.path.clone()).collect())
+
+    // Without parity, the original is the only replica of the log.
+    let is_owner = |path: &&PathBuf| {
+        super::has_register(path) && path.metadata().is_ok_and(|found| found.ino() == survey.register.inode)
+    };
+    if let Some(original) = survey.register.data.as_ref().filter(is_owner)
+        && survey.is_copy(data)
+        && survey.register.parity == 0
+    {
+        let message = format!("{} still exists and owns the disks", original.display());
+        return Err(Failure::new(codes::DISK_OWNER, message)
+            .next("start that directory instead; if it is unusable, rename it and repeat the command"));
+    }
+
+    let is_complete = replicas::repair(&survey, data, directory.mirror(), true)?;
+    give_to(&mut survey, data, is_complete).map_err(|error| Failure::io(data.display(), &error))
 }

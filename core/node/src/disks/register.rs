@@ -1,14 +1,12 @@
-//! The list of a pool's disks. The data directory and every disk have a copy.
+//! The list of a pool's disks. The data directory and every disk have it twice, so that one damaged file hides no disk.
 
-use super::member::Member;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use stead_module::files::write_private;
 use stead_module::{Failure, codes};
-use stead_runtime::Mirror;
+use stead_runtime::checked_json;
 
 /// In the data directory: the [`Register`].
 pub(super) const FILE: &str = "pool.json";
@@ -18,8 +16,8 @@ pub(super) const ROOT: &str = "stead-disk";
 pub(super) const LABEL: &str = "disk.json";
 pub(super) const BLOCKS: &str = "blocks";
 pub(super) const COPIES: &str = "data";
-/// Marks an outdated copy on a disk that may be too full for a new label.
-pub(super) const OUTDATED: &str = "outdated";
+/// The extension of the second file of a register or a label.
+const SPARE: &str = "spare.json";
 /// More starts and changes than an abandoned data directory can catch up with.
 const TAKEOVER_STEP: u64 = 1 << 32;
 
@@ -32,6 +30,10 @@ pub(super) struct Register {
     pub generation: u64,
     /// Increases at each write. The highest tells which copies are current.
     pub revision: u64,
+    /// The position that the data directory's manifest has reached. `None` from a release without manifests and checksums.
+    pub position: Option<u64>,
+    /// The path of the data directory when it last ran.
+    pub data: Option<PathBuf>,
     /// The inode of the data directory. A rename keeps it and a copy does not.
     pub inode: u64,
     /// False after a clean stop.
@@ -40,9 +42,28 @@ pub(super) struct Register {
     pub disks: Vec<Entry>,
     /// The missing disk that was forgotten last. An interrupted command can name it again.
     pub forgotten: Option<PathBuf>,
+    /// Added directories on the system disk. They store nothing, and only lift that disk's limit.
+    #[serde(default)]
+    pub system_directories: Vec<PathBuf>,
+    /// Oldest first.
+    #[serde(default)]
+    pub takeovers: Vec<Takeover>,
 }
 
-#[derive(Clone, Serialize, Deserialize)]
+/// A recovery or a claim, and what it knew.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Takeover {
+    /// Random.
+    id: String,
+    /// The revision that it continued from.
+    revision: u64,
+    /// Whether it had a current and intact replica.
+    was_complete: bool,
+    /// The ids of the disks that it has compared. A full disk cannot record the takeover itself.
+    disks: Vec<String>,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct Entry {
     /// Random.
     pub id: String,
@@ -51,22 +72,45 @@ pub(super) struct Entry {
     pub copy: u64,
     /// Whether that copy has every acknowledged write.
     pub is_current: bool,
+    /// The position that the manifest of that copy has reached.
+    #[serde(default)]
+    pub position: u64,
 }
 
 /// Identifies a disk. A mount point without it has no disk mounted.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Label {
     pub id: String,
     pub register: Register,
 }
 
-fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
-    match std::fs::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        bytes => serde_json::from_slice(&bytes?).map(Some).map_err(|error| {
-            io::Error::new(io::ErrorKind::InvalidData, format!("{} is damaged: {error}", path.display()))
-        }),
+/// Whether a data directory has a pool. It does not depend on any one file.
+pub fn has_register(data: &Path) -> bool {
+    let path = data.join(FILE);
+    path.exists() || path.with_extension(SPARE).exists()
+}
+
+/// Reads the newer of the two files that is intact.
+fn read<T: DeserializeOwned>(path: &Path, register: fn(&T) -> &Register) -> io::Result<Option<T>> {
+    let read = |path: &Path| checked_json::read(path, |value: &T| register(value).position.is_none());
+    match (read(path), read(&path.with_extension(SPARE))) {
+        (Ok(Some(main)), Ok(Some(spare))) if register(&spare).is_newer_than(register(&main)) => {
+            Ok(Some(spare))
+        }
+        (Ok(Some(intact)), _) | (_, Ok(Some(intact))) => Ok(Some(intact)),
+        (Err(error), _) | (_, Err(error)) => Err(error),
+        (Ok(None), Ok(None)) => Ok(None),
     }
+}
+
+fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
+    checked_json::write(path, value)?;
+
+    let spare = path.with_extension(SPARE);
+    if let Err(error) = checked_json::write(&spare, value) {
+        tracing::warn!(file = %spare.display(), %error, "cannot update a spare file");
+    }
+    Ok(())
 }
 
 pub(super) fn copy_path(disk: &Path, number: u64) -> PathBuf {
@@ -75,18 +119,18 @@ pub(super) fn copy_path(disk: &Path, number: u64) -> PathBuf {
 
 impl Label {
     pub fn read(disk: &Path) -> io::Result<Option<Self>> {
-        read(&disk.join(ROOT).join(LABEL))
+        read(&disk.join(ROOT).join(LABEL), |label: &Self| &label.register)
     }
 
     pub fn write(&self, disk: &Path) -> io::Result<()> {
-        write_private(&Mirror::NONE, &disk.join(ROOT).join(LABEL), &serde_json::to_vec_pretty(self)?)
+        write(&disk.join(ROOT).join(LABEL), self)
     }
 }
 
 impl Register {
     pub fn read(data: &Path) -> Result<Option<Self>, Failure> {
         let path = data.join(FILE);
-        let reason = match read(&path) {
+        let reason = match read(&path, |register: &Self| register) {
             Ok(None) if crate::directory::has_pool(data) => "it is missing".to_owned(),
             Ok(register) => return Ok(register),
             Err(error) => error.to_string(),
@@ -96,27 +140,27 @@ impl Register {
     }
 
     pub fn write(&self, data: &Path) -> io::Result<()> {
-        // A mirrored write could wait for `saving`, which the caller holds. The disks get the register in their labels.
-        write_private(&Mirror::NONE, &data.join(FILE), &serde_json::to_vec_pretty(self)?)
+        write(&data.join(FILE), self)
     }
 
-    /// Corrects the paths of disks that have exchanged their mount points, as disks that are mounted by device name do.
-    pub fn follow_swaps(&mut self) {
-        let mounted_at = |entry: &Entry| {
-            // The caller's own inspection reports an unreadable disk.
-            let label = Member::new(&entry.id, &entry.path).run(Label::read).ok()??;
-            Some((label.id, entry.path.clone()))
-        };
-        let mounted: Vec<_> = self.disks.iter().filter_map(mounted_at).collect();
-        for (id, path) in &mounted {
-            if !self
-                .disks
-                .iter()
-                .any(|entry| entry.id == *id && mounted.contains(&(id.clone(), entry.path.clone())))
-            {
-                self.move_disk(id, path);
-            }
-        }
+    pub fn entry(&self, id: &str) -> Option<&Entry> {
+        self.disks.iter().find(|entry| entry.id == id)
+    }
+
+    /// Two registers of one revision differ only if one without a checksum is damaged. The higher parity deletes nothing.
+    pub fn is_newer_than(&self, other: &Self) -> bool {
+        let rank = |register: &Self| (register.revision, register.position.is_some(), register.parity);
+        rank(self) > rank(other)
+    }
+
+    /// Whether one data directory wrote both registers.
+    pub fn has_same_owner(&self, other: &Self) -> bool {
+        // Takeovers by earlier releases show only in the generation.
+        let takeovers = |register: &Self| register.generation / TAKEOVER_STEP;
+        self.pool == other.pool
+            && self.inode == other.inode
+            && self.takeovers == other.takeovers
+            && takeovers(self) == takeovers(other)
     }
 
     /// Gives a disk a new path. A disk that had that path takes the old one.
@@ -131,20 +175,51 @@ impl Register {
     }
 
     /// Makes `data` the only data directory that may use the disks, once they have been labelled again.
-    pub fn take_over(&mut self, data: &Path) -> io::Result<()> {
-        self.generation += TAKEOVER_STEP;
-        self.revision += TAKEOVER_STEP;
+    pub fn take_over(&mut self, data: &Path, mounted: &[&Label], was_complete: bool) -> io::Result<()> {
+        let id = super::request::random_id();
+        let disks = mounted.iter().map(|label| label.id.clone()).collect();
+        self.takeovers.push(Takeover { id, revision: self.revision, was_complete, disks });
+
+        let newest = mounted.iter().map(|label| label.register.revision).max().unwrap_or(0);
+        self.revision = self.revision.max(newest) + TAKEOVER_STEP;
+        // No generation exceeds the revision that it was written in.
+        self.generation = self.revision;
+        self.position.get_or_insert(0);
+        self.data = Some(std::path::absolute(data)?);
         self.inode = data.metadata()?.ino();
         self.write(data)
     }
 
-    /// Fails if a newer data directory has used the disk. This one's GC would delete the newer blocks.
-    pub fn check_owner(&self, disk: &Path, label: &Label) -> Result<(), Failure> {
-        if label.register.generation <= self.generation {
-            return Ok(());
-        }
-        let message = format!("a newer copy of this data directory has used {}", disk.display());
-        Err(Failure::new(codes::DISK_OWNER, message)
-            .next("start that copy, or run `stead up --from-disk DISK` with an empty data directory"))
+    /// Whether a disk missed a takeover, and may have writes that the takeover did not get.
+    pub fn is_ahead(&self, label: &Label) -> bool {
+        let mut missed = self.takeovers.iter().filter(|takeover| {
+            !takeover.disks.contains(&label.id) && !label.register.takeovers.contains(takeover)
+        });
+        let has_copy = label.register.entry(&label.id).is_some_and(|entry| entry.is_current);
+        missed
+            .any(|takeover| label.register.revision > takeover.revision || has_copy && !takeover.was_complete)
     }
+
+    /// Fails if the disk may have writes that this data directory lacks. Using it would delete them.
+    pub fn check_owner(&self, disk: &Path, label: &Label) -> Result<(), Failure> {
+        let disk = disk.display();
+        if self.is_ahead(label) {
+            let message =
+                format!("{disk} may have writes that the last recovery missed, so it is kept unchanged");
+            return Err(Failure::new(codes::DISK_OWNER, message).next(format!(
+                "to return to them, stop the node and run `stead disk recover --force {disk}` with an empty data \
+                 directory; to discard them, run `stead disk add --force {disk}`"
+            )));
+        }
+        if label.register.generation > self.generation {
+            return Err(newer_owner(&disk));
+        }
+        Ok(())
+    }
+}
+
+/// The error for a data directory that is older than a disk.
+pub(super) fn newer_owner(disk: &dyn std::fmt::Display) -> Failure {
+    Failure::new(codes::DISK_OWNER, format!("a newer copy of this data directory has used {disk}"))
+        .next("start that copy, or run `stead up --from-disk DISK` with an empty data directory")
 }

@@ -1,64 +1,94 @@
-//! Verifies the sealed log segments in the copies of the data directory. A start renews all other files.
+//! Verifies every essential file in the data directory and in its current copies, and repairs them from each other.
 
 use super::Disks;
-use super::member::Member;
-use super::register::copy_path;
-use std::fs::File;
-use std::io::{self, Read, Seek};
+use super::register::ROOT;
+use super::replicas::{Checked, Role, check_file};
+use crate::directory::write_private;
+use crate::doctor::warn;
+use std::io;
 use std::path::{Path, PathBuf};
-use stead_runtime::mirror;
+use stead_client::wire::Check;
+use stead_module::health::with_names;
+use stead_module::text::count;
+use stead_runtime::{Mirror, durable};
 
-const CHUNK_BYTES: u64 = 2 << 20;
+const REPAIRED_FILE: &str = "pool.repaired.json";
+const EXAMPLES: usize = 3;
+
+/// The files that a scrub found damaged.
+#[derive(Default)]
+pub(crate) struct Findings {
+    pub repaired: Vec<PathBuf>,
+    /// Files that no replica has intact.
+    pub lost: Vec<PathBuf>,
+}
 
 impl Disks {
-    /// Rewrites the copies that differ, and returns them. The caller has verified the originals. Blocking.
-    pub(crate) fn scrub_copies(&self) -> io::Result<Vec<PathBuf>> {
-        let mut restored = Vec::new();
-        for member in self.members().iter().filter(|member| member.has_copy()) {
-            let register = self.register.lock().clone();
-            let Some(entry) = register.disks.iter().find(|entry| entry.id == member.id) else {
-                continue;
-            };
-            for name in mirror::essential_files(&self.data)? {
-                let original = self.data.join(&name);
-                // Sealing deletes the plain segment after it has written the copies.
-                let is_sealed =
-                    mirror::is_sealed_segment(&name) && !original.with_extension("").try_exists()?;
-                let copy = copy_path(&member.path, entry.copy).join(&name);
-                if is_sealed && !is_equal(&original, member, &copy)? {
-                    self.mirror.replaced(&original)?;
-                    // A failed write has retired the copy, which the health checks report.
-                    if !member.has_copy() {
-                        break;
+    /// Blocking. It finds nothing on a node that has never had a copy.
+    pub(crate) fn scrub_replicas(&self) -> io::Result<Findings> {
+        let mut findings = Findings::default();
+        let Some(manifest) = self.mirror.manifest() else {
+            return Ok(findings);
+        };
+
+        let replicas = self.replicas()?;
+        for replica in replicas.iter().filter(|replica| replica.role != Role::Outdated) {
+            let holder =
+                self.members().into_iter().find(|member| replica.root.starts_with(member.path.join(ROOT)));
+            let target = holder.as_ref().map(|member| member.live.lock().copy.clone());
+            // A copy that was retired meanwhile is outdated, not damaged.
+            let is_current =
+                || target.as_ref().is_none_or(|copy| copy.as_ref().is_some_and(|copy| copy.is_current()));
+
+            for (name, listed) in manifest.files.iter().take_while(|_| is_current()) {
+                let path = replica.root.join(name);
+                match (check_file(&self.mirror, &replicas, replica, (name, *listed), is_current), &holder) {
+                    (Ok(Checked::Intact), _) => {}
+                    (Ok(Checked::Repaired), _) => {
+                        tracing::warn!(file = %path.display(), "restored a file from another replica");
+                        findings.repaired.push(path);
                     }
-                    restored.push(copy);
+                    (Ok(Checked::Lost), _) => findings.lost.push(path),
+                    // The health checks report the missing copy, and the node makes a new one.
+                    (Err(error), Some(member)) => member.retire_copy(&error.to_string()),
+                    (Err(error), None) => return Err(error),
                 }
             }
         }
-        Ok(restored)
+
+        // Rewriting the manifests, the register and the labels repairs them.
+        let paused = self.mirror.pause()?;
+        paused.resume(self.mirror.manifest().unwrap_or(manifest), None);
+        self.record(|_| {});
+        Ok(findings)
+    }
+
+    /// Ends the warning about the last start. Call it after a scrub has verified everything else.
+    pub(crate) fn forget_repairs(&self) {
+        if let Err(error) = durable::remove_if_present(&Mirror::NONE, &self.data.join(REPAIRED_FILE)) {
+            tracing::warn!(%error, "cannot remove the list of repaired files");
+        }
+    }
+
+    /// A warning if a start has found damaged files, because the system disk may be failing.
+    pub(crate) fn check_repairs(&self) -> Option<Check> {
+        let names: Vec<String> = crate::state_file::read_json(&self.data.join(REPAIRED_FILE))?;
+        let total = names.len() as u64;
+        let summary =
+            format!("a start restored {} in the data directory from the pool", count(total, "file"));
+        let message = with_names(summary, names.into_iter().take(EXAMPLES), total);
+        Some(warn(
+            "replicas",
+            message,
+            "check the system disk, then run `stead scrub`, which ends this warning",
+        ))
     }
 }
 
-/// An unreadable copy counts as different.
-fn is_equal(original: &Path, member: &Member, copy: &Path) -> io::Result<bool> {
-    let mut offset = 0;
-    loop {
-        let expected = read_chunk(original, offset)?;
-        let copy = copy.to_owned();
-        if !member.run(move |_| read_chunk(&copy, offset)).is_ok_and(|found| found == expected) {
-            return Ok(false);
-        }
-        if expected.is_empty() {
-            return Ok(true);
-        }
-        offset += CHUNK_BYTES;
+/// Records the files that a start has restored, for [`Disks::check_repairs`].
+pub(super) fn remember_repairs(data: &Path, names: &[PathBuf]) {
+    let write = || write_private(&Mirror::NONE, &data.join(REPAIRED_FILE), &serde_json::to_vec(names)?);
+    if let Err(error) = write() {
+        tracing::warn!(%error, "cannot record the list of repaired files");
     }
-}
-
-fn read_chunk(path: &Path, offset: u64) -> io::Result<Vec<u8>> {
-    let mut file = File::open(path)?;
-    file.seek(io::SeekFrom::Start(offset))?;
-    let mut chunk = Vec::new();
-    file.take(CHUNK_BYTES).read_to_end(&mut chunk)?;
-    Ok(chunk)
 }

@@ -7,9 +7,33 @@ use std::{fs, io};
 /// Directories whose whole content is essential.
 const TREES: [&str; 5] = ["raft", "journal", "counters", "unfinished-restores", "upgrade-keys"];
 /// Files at the top that describe one run or one disk. All others are copied, so that a new key file is never missed.
-const TRANSIENT: [&str; 6] = ["lock", "ballast", "pool", "file-verifiers", "recent-log", "outage"];
+const TRANSIENT: [&str; 8] =
+    ["lock", "ballast", "pool", "file-verifiers", "recent-log", "outage", "handover", "restore"];
 /// A larger file at the top is the operator's, such as a GeoIP database.
 const MAX_TOP_FILE_BYTES: u64 = 16 << 20;
+
+/// How the node changes an essential file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Growth {
+    /// It replaces the whole file.
+    None,
+    /// It appends lines, and reports them before it relies on them.
+    Lines,
+    /// It writes consecutive records with checksums, which padding may follow.
+    Records,
+}
+
+impl Growth {
+    /// The growth of a file, by its path in the data directory.
+    pub fn of(name: &Path) -> Self {
+        match name.extension().and_then(|extension| extension.to_str()) {
+            _ if name.iter().count() == 1 => Self::None,
+            Some("jsonl") => Self::Lines,
+            Some("wal" | "v1") => Self::Records,
+            _ => Self::None,
+        }
+    }
+}
 
 /// Whether a file or directory, relative to the data directory, belongs in a copy.
 pub(super) fn is_essential(name: &Path) -> bool {
@@ -19,7 +43,11 @@ pub(super) fn is_essential(name: &Path) -> bool {
 
 fn matches(parts: &[&str]) -> bool {
     match parts {
-        [.., file] if file.ends_with(".tmp") || file.starts_with(".tmp") => false,
+        [.., file] if file.ends_with(".tmp") || file.starts_with(".tmp") || file.ends_with(".damaged") => {
+            false
+        }
+        // It describes the disk that a linked directory is on.
+        [.., "stead-owner.json"] => false,
         [] | ["log", _] | ["blocks", "directories.json"] => true,
         ["tenants", _, rest @ ..] => matches(rest),
         ["log", _, file] => file.ends_with(".jsonl") || file.ends_with(".jsonl.zst"),
@@ -66,16 +94,6 @@ fn list(root: &Path, directory: &Path, names: &mut BTreeSet<PathBuf>) -> io::Res
         match listed {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             result => result?,
-        }
-    }
-    Ok(())
-}
-
-/// Fails if the data directory was deleted or unmounted. Its copy must not replace a good one.
-pub(super) fn check_complete(root: &Path) -> io::Result<()> {
-    for name in ["node.key", "raft", "log"] {
-        if !root.join(name).try_exists()? {
-            return Err(io::Error::other(format!("{name} is missing from the data directory")));
         }
     }
     Ok(())

@@ -1,5 +1,6 @@
 //! Writes to one copy, through the owner of its disk.
 
+use super::Manifest;
 use crate::durable::{PRIVATE, sync_parent};
 use crate::owner::Owner;
 use bytes::Bytes;
@@ -28,7 +29,7 @@ pub(super) enum Change {
     Write { offset: u64, bytes: Bytes },
     Truncate(u64),
     RenameFrom(PathBuf),
-    LinkFrom(PathBuf),
+    Manifest(Arc<Manifest>),
     Remove,
 }
 
@@ -66,14 +67,6 @@ impl Target {
             (self.on_retire)();
         });
     }
-
-    /// Takes a file from an earlier copy. Returns `false` if it must be copied instead.
-    pub(super) fn link(&self, previous: &Path, name: &Path) -> bool {
-        let change = Change::LinkFrom(previous.join(name));
-        let root = self.root.clone();
-        let name = name.to_owned();
-        self.owner.run(move || change.make(&root, &name)).is_ok()
-    }
 }
 
 impl Change {
@@ -100,10 +93,7 @@ impl Change {
                 create_directories(root, parent)?;
                 options.create(true).open(&path)?;
             }
-            Self::LinkFrom(original) => {
-                create_directories(root, parent)?;
-                fs::hard_link(original, &path)?;
-            }
+            Self::Manifest(manifest) => return manifest.write(root),
             Self::RenameFrom(old) => fs::rename(root.join(old), &path)?,
             Self::Remove if path.is_dir() => fs::remove_dir_all(&path)?,
             Self::Remove => fs::remove_file(&path)?,
@@ -151,33 +141,22 @@ pub(super) fn apply<T>(
     result
 }
 
-/// Replaces a file atomically, or creates a directory.
-pub(super) fn send_file(targets: &[Arc<Target>], source: &Path, name: &Path) -> io::Result<()> {
-    if targets.is_empty() {
-        return Ok(());
-    }
-    if source.is_dir() {
-        return apply(targets, name, Change::CreateDirectory, || Ok(()));
-    }
-    let temporary = name.with_added_extension("tmp");
-    send_tail(targets, source, &temporary, 0)?;
-    apply(targets, name, Change::RenameFrom(temporary), || Ok(()))
-}
-
-/// Copies a file from `offset` to its end.
+/// Copies a file from `offset` to its end, and returns that end.
 pub(super) fn send_tail(
     targets: &[Arc<Target>],
     source: &Path,
     name: &Path,
     mut offset: u64,
-) -> io::Result<()> {
-    if targets.is_empty() {
-        return Ok(());
-    }
+) -> io::Result<u64> {
     let mut file = File::open(source)?;
-    if file.metadata()?.len() < offset {
+    let end = file.metadata()?.len();
+    if end < offset {
         return Err(io::Error::other(format!("{} was truncated", source.display())));
     }
+    if targets.is_empty() {
+        return Ok(end);
+    }
+
     file.seek(io::SeekFrom::Start(offset))?;
     if offset == 0 {
         apply(targets, name, Change::CreateFile, || ());
@@ -186,7 +165,7 @@ pub(super) fn send_tail(
         let mut chunk = Vec::new();
         let length = (&file).take(CHUNK_BYTES).read_to_end(&mut chunk)?;
         if length == 0 {
-            return apply(targets, name, Change::Truncate(offset), || Ok(()));
+            return apply(targets, name, Change::Truncate(offset), || Ok(offset));
         }
         let bytes = chunk.into();
         apply(targets, name, Change::Write { offset, bytes }, || ());

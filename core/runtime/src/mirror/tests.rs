@@ -1,123 +1,140 @@
 //! Copies of a small data directory.
 
 use super::*;
-use crate::durable;
 use crate::owner::Owner;
-use std::fs;
-use std::os::unix::fs::{FileExt, MetadataExt};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::os::unix::fs::FileExt;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tempfile::{TempDir, tempdir};
 
-const ESSENTIAL: [&str; 6] = [
-    "node.key",
-    "raft/1.wal",
-    "log/applied",
-    "log/main/1.jsonl.zst",
-    "log/main/9.jsonl",
-    "tenants/acme/journal/db/1/0.v1",
-];
-const OTHER: [&str; 5] = ["lock", "pool.json", "state/views.redb", "blocks/1.pack", "journal/db/1/synced"];
+struct Pair {
+    data: TempDir,
+    copy: TempDir,
+    mirror: Mirror,
+    retired: Arc<AtomicBool>,
+}
 
-fn data_directory() -> TempDir {
-    let data = tempdir().unwrap();
-    for name in ESSENTIAL.iter().chain(&OTHER) {
-        let path = data.path().join(name);
+impl Pair {
+    fn new() -> Self {
+        let data = tempdir().unwrap();
+        let copy = tempdir().unwrap();
+        let mirror = Mirror::new(data.path());
+        let retired = Arc::new(AtomicBool::new(false));
+
+        let flag = retired.clone();
+        let on_retire = move || flag.store(true, Ordering::SeqCst);
+        let target = Target::new(copy.path().into(), Owner::new(Duration::MAX), on_retire);
+        mirror.pause().unwrap().resume(Manifest::default(), Some(&target));
+        Self { data, copy, mirror, retired }
+    }
+
+    fn put(&self, name: &str, bytes: &[u8]) -> PathBuf {
+        let path = self.data.path().join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
-        fs::write(path, name).unwrap();
+        durable::replace(&self.mirror, &path, durable::PRIVATE, bytes).unwrap();
+        path
     }
-    data
-}
 
-fn attach(mirror: &Mirror, previous: Option<&Path>) -> io::Result<(TempDir, Arc<AtomicBool>)> {
-    let copy = tempdir()?;
-    let retired = Arc::new(AtomicBool::new(false));
-    let flag = retired.clone();
-    let on_retire = move || flag.store(true, Ordering::SeqCst);
-    mirror.attach(&Target::new(copy.path().into(), Owner::new(Duration::MAX), on_retire), previous)?;
-    Ok((copy, retired))
-}
+    /// Checks that both replicas have the same manifest, and that it covers exactly these bytes of these files.
+    fn assert_holds(&self, files: &[(&str, &[u8])]) {
+        let listed = |(name, bytes): &(&str, &[u8])| {
+            let mut sum = Sum::default();
+            sum.extend(bytes);
+            (PathBuf::from(name), Listed::File(sum))
+        };
+        let expected =
+            Manifest { position: self.mirror.position(), files: files.iter().map(listed).collect() };
 
-fn content(root: &TempDir) -> Vec<(Option<Vec<u8>>, PathBuf)> {
-    let names = essential_files(root.path()).unwrap().into_iter();
-    names.map(|name| (fs::read(root.path().join(&name)).ok(), name)).collect()
-}
-
-#[test]
-fn a_copy_has_only_the_essential_files_and_reuses_sealed_segments() {
-    let data = data_directory();
-    let mirror = Mirror::new(data.path());
-    let (first, _) = attach(&mirror, None).unwrap();
-    let (second, _) = attach(&mirror, Some(first.path())).unwrap();
-    for name in ESSENTIAL {
-        let path = second.path().join(name);
-        assert_eq!(fs::read_to_string(&path).unwrap(), name);
-        assert_eq!(path.metadata().unwrap().nlink() == 2, name.ends_with("zst"));
-    }
-    assert!(OTHER.iter().all(|name| !second.path().join(name).exists()));
-}
-
-#[test]
-fn copies_that_are_attached_during_writes_miss_nothing() {
-    let data = data_directory();
-    let mirror = Mirror::new(data.path());
-    let copies = std::thread::scope(|scope| {
-        let attaching = scope.spawn(|| [(); 3].map(|()| attach(&mirror, None).unwrap().0));
-        let path = data.path().join("raft/1.wal");
-        let wal = fs::File::options().write(true).open(&path).unwrap();
-        for round in (0u64..).take_while(|round| *round < 5 || !attaching.is_finished()) {
-            let bytes = round.to_le_bytes();
-            wal.write_all_at(&bytes, round * 8).unwrap();
-            mirror.written(&path, round * 8, &[&bytes], || Ok(())).unwrap();
-            durable::replace(&mirror, &data.path().join((round + 1).to_string()), 0o600, &bytes).unwrap();
-            durable::remove_if_present(&mirror, &data.path().join(round.to_string())).unwrap();
+        for root in [self.data.path(), self.copy.path()] {
+            assert_eq!(Manifest::read(root).unwrap().unwrap(), expected);
+            for (name, bytes) in files {
+                assert!(fs::read(root.join(name)).unwrap().starts_with(bytes), "{name}");
+            }
         }
-        attaching.join().unwrap()
-    });
-    for copy in &copies {
-        assert_eq!(content(copy), content(&data));
     }
+}
+
+#[test]
+fn only_essential_files_are_copied_and_listed() {
+    let pair = Pair::new();
+    let essential = ["node.key", "log/applied", "log/main/1.jsonl.zst", "tenants/acme/journal/db/1/sealed"];
+    let other = ["lock", "pool.json", "keyring.damaged", "state/views.redb", "journal/db/1/synced"];
+    for name in essential.iter().chain(&other) {
+        pair.put(name, b"content");
+    }
+
+    pair.assert_holds(&essential.map(|name| (name, &b"content"[..])));
+    assert!(other.iter().all(|name| !pair.copy.path().join(name).exists()));
+}
+
+#[test]
+fn the_manifest_follows_each_kind_of_change() {
+    let pair = Pair::new();
+    let wal = pair.put("raft/1.wal", &[0; 64]);
+    let file = fs::File::options().write(true).open(&wal).unwrap();
+    for (offset, records) in [(0, b"one"), (3, b"two"), (3, b"TWO")] {
+        file.write_all_at(records, offset).unwrap();
+        pair.mirror.appended(&wal, offset, (records, &[0; 4]), unchanged).unwrap();
+    }
+
+    let log = pair.put("log/main/1.jsonl", b"a\n");
+    fs::write(&log, b"a\nb\nc\n").unwrap();
+    pair.mirror.changed_from(&log, 2).unwrap();
+    pair.mirror.truncate(&log, 4, || fs::File::options().write(true).open(&log)?.set_len(4)).unwrap();
+
+    let vote = pair.put("raft/vote", b"old");
+    pair.mirror.write(&vote, || fs::write(&vote, b"new")).unwrap();
+
+    let journal = pair.put("journal/db/1/sealed", b"").with_file_name("");
+    pair.mirror.remove(&journal, || fs::remove_dir_all(&journal)).unwrap();
+
+    pair.assert_holds(&[("raft/1.wal", b"oneTWO"), ("log/main/1.jsonl", b"a\nb\n"), ("raft/vote", b"new")]);
+    assert!(!pair.copy.path().join("journal/db/1").exists());
+}
+
+#[test]
+fn damage_to_the_original_reaches_neither_the_copy_nor_the_manifest() {
+    let pair = Pair::new();
+    let log = pair.put("log/main/1.jsonl", b"a\n");
+    fs::write(&log, b"X\nb\n").unwrap();
+    pair.mirror.changed_from(&log, 2).unwrap();
+
+    let mut intact = Sum::default();
+    intact.extend(b"a\nb\n");
+    assert_eq!(pair.mirror.manifest().unwrap().files[Path::new("log/main/1.jsonl")], Listed::File(intact));
+
+    fs::remove_file(&log).unwrap();
+    assert!(pair.mirror.changed_from(&log, 0).is_err());
+    assert!(!pair.retired.load(Ordering::SeqCst));
+    assert_eq!(fs::read(pair.copy.path().join("log/main/1.jsonl")).unwrap(), b"a\nb\n");
 }
 
 #[test]
 fn a_missing_copy_is_retired_and_not_created_again() {
-    let data = data_directory();
-    let mirror = Mirror::new(data.path());
-    let (copy, retired) = attach(&mirror, None).unwrap();
-    fs::remove_dir_all(&copy).unwrap();
-    durable::replace(&mirror, &data.path().join("log/applied"), 0o600, b"new").unwrap();
-    assert!(retired.load(Ordering::SeqCst));
-    assert!(!copy.path().exists());
-}
+    let pair = Pair::new();
+    fs::remove_dir_all(&pair.copy).unwrap();
+    pair.put("log/applied", b"new");
 
-#[test]
-fn losing_the_original_does_not_harm_the_copy() {
-    let data = data_directory();
-    let mirror = Mirror::new(data.path());
-    let (copy, retired) = attach(&mirror, None).unwrap();
-    let before = content(&copy);
-    fs::remove_dir_all(data.path().join("log")).unwrap();
-    assert!(mirror.changed_from(&data.path().join("log/main/9.jsonl"), 0).is_err());
-    assert!(attach(&mirror, None).is_err());
-    assert!(!retired.load(Ordering::SeqCst));
-    assert_eq!(content(&copy), before);
+    assert!(pair.retired.load(Ordering::SeqCst));
+    assert!(!pair.copy.path().exists());
 }
 
 #[test]
 fn a_detached_copy_stays_current_and_receives_no_changes() {
-    let data = data_directory();
-    let mirror = Mirror::new(data.path());
-    let (copy, retired) = attach(&mirror, None).unwrap();
-    let before = content(&copy);
+    let pair = Pair::new();
+    pair.mirror.detach_all();
+    pair.put("log/applied", b"new");
 
-    mirror.clone().detach_all();
-    durable::replace(&mirror, &data.path().join("log/applied"), 0o600, b"new").unwrap();
-
-    assert!(!retired.load(Ordering::SeqCst));
-    assert_eq!(content(&copy), before);
+    assert!(!pair.retired.load(Ordering::SeqCst));
+    assert!(essential_files(pair.copy.path()).unwrap().is_empty());
+    assert!(Manifest::read(pair.copy.path()).unwrap().unwrap().position < pair.mirror.position());
 }
 
 #[test]
-fn a_copy_cannot_be_attached_without_a_mirror() {
-    assert!(attach(&Mirror::NONE, None).is_err());
+fn a_directory_without_copies_has_no_manifest() {
+    let data = tempdir().unwrap();
+    durable::replace(&Mirror::new(data.path()), &data.path().join("node.key"), 0o600, b"key").unwrap();
+
+    assert_eq!(fs::read_dir(&data).unwrap().count(), 1);
+    assert!(Mirror::NONE.pause().is_err());
 }

@@ -180,7 +180,8 @@ pub fn install_checkpoint(views: &Views, store: &BlockStore, record: &Record) ->
     let file = archive::write(&log, record, store.file_blocks(record.root, record.size), &mirror)
         .map_err(unreadable)?;
     if !is_sufficient(&file, &views.shared.modules) {
-        std::fs::remove_file(file.path()).map_err(ViewError::io("remove", file.path()))?;
+        stead_runtime::durable::remove_if_present(&mirror, file.path())
+            .map_err(ViewError::io("remove", file.path()))?;
         return Err(unreadable(file.invalid("another release made it; upgrade all members")));
     }
     // A repair of the views holds this lock while it reads the segments.

@@ -52,8 +52,7 @@ pub fn remove_purged_logs(views: &Views) -> Result<Vec<Tenant>, ViewError> {
     drop(core);
     for tenant in &tenants {
         let path = log.join(tenant.as_str());
-        mirror.removed(&path);
-        std::fs::remove_dir_all(&path).map_err(ViewError::io("remove", &path))?;
+        mirror.remove(&path, || std::fs::remove_dir_all(&path)).map_err(ViewError::io("remove", &path))?;
     }
     durable::sync_dir(&log).map_err(ViewError::io("sync", &log))?;
     Ok(tenants)
