@@ -56,6 +56,8 @@ pub enum DiskRole {
     System,
     /// Added with `stead disk add`.
     Pool,
+    /// Listed in `storage.blocks` on a node of release 1d823f41, which stores each block once.
+    Unprotected,
 }
 
 /// Whether a node can use a disk.

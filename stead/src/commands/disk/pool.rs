@@ -131,6 +131,7 @@ fn status_row(disk: &PoolDisk) -> Vec<String> {
     let role = match disk.role {
         DiskRole::System => "system",
         DiskRole::Pool => "pool",
+        DiskRole::Unprotected => "unprotected",
     };
     // An unreachable disk has no known size.
     let space = |bytes: u64| match disk.total_bytes {
