@@ -374,12 +374,13 @@ def test_a_removal_without_room_keeps_the_disk(cluster, disks):
     node = start(new_node(cluster, disks, 120))
     large = disks.new("large", 400)
     node.run("disk", "add", large)
-    objects = put(node, {"video": os.urandom(20 * MIB)})
     node.run("disk", "add", "--parity", "0")
-    objects |= put(node, {str(number): os.urandom(30 * MIB) for number in range(4)})
+    objects = put(node, {str(number): os.urandom(30 * MIB) for number in range(4)})
 
     assert "stays in use" in refused(node, "disk", "remove", large)
     assert members(node)[large]["state"] == "online"
+    # The blocks that were copied to the system disk are removed again.
+    wait_for(lambda: shutil.disk_usage(node.data).free > 50 * MIB)
     verify(node, objects)
 
 
@@ -449,9 +450,9 @@ def test_blocks_leave_a_directory_on_the_system_disk(cluster, disks):
     wait_protected(node)
 
     disks.new(directory)
-    verify(restart_without(node, others[0]), objects)
     node.run("disk", "remove", directory)
     assert set(members(node)) == set(others)
+    verify(restart_without(node, others[0]), objects)
 
 
 def test_disks_may_exchange_their_mount_points(node, disks, pool):
@@ -506,7 +507,10 @@ def test_parity_2_survives_two_failures(node, disks, pool, second_loss):
     node.kill()
     unmount(lost)
     if second_loss == "system":
-        recover(node, disks, other)
+        disks.swap(node.data)
+        # The node cannot know that the missing disk has no later writes.
+        node.run("disk", "recover", "--force", other)
+        node.start()
     else:
         restart_without(node, other)
     verify(node, objects)
