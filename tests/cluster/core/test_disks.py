@@ -149,6 +149,15 @@ def run_without_second_disk(alone, paths, objects):
     return fresh
 
 
+def test_a_new_disk_that_is_unmounted_while_the_node_runs_hides_no_writes(alone, paths):
+    objects = some(4)
+    with unmounted(alone, Path(paths[1])):
+        wait_for(lambda: states(alone)["disk2"] == "away")
+        put_all(alone, objects)
+        assert alone.stop() == 0
+    check_all(alone.start(), objects)
+
+
 def test_in_a_cluster_what_was_on_a_lost_disk_comes_from_the_others(cluster, tmp_path, paths):
     first = cluster.new()
     name_disks(first, *paths)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from guest import run_guest
-from nodes import BINARY, wait_for
+from nodes import BINARY
 from pools import unmount
 from servers import free_port, running
 from storage import check, wait_check
@@ -28,8 +28,7 @@ def test_encryption_is_information_unless_it_is_required(cluster, paths):  # noq
     node, disk = cluster.found(), paths[0]
     node.stop()
     Path(node.data, "stead.toml").write_text(f'[storage]\nblocks = ["{disk}"]\n')
-    node.start()
-    wait_for(lambda: node.json("doctor")["health"] == "healthy")
+    wait_check(node.start(), "blocks", "ok")
     online = encryption(node.json("doctor"))
     assert list(online) == ["encryption", f"encryption {disk}", "encryption swap"]
     assert {one["verdict"] for one in online.values()} == {"ok"}

@@ -20,7 +20,7 @@ const MAX_BATCH_BYTES: u64 = 4 << 30;
 /// A disk is low on space below this multiple of the reserve.
 const LOW_SPACE_RESERVES: u64 = 8;
 /// Garbage threshold for packs on a disk that is low on space.
-const LOW_SPACE_PERCENT: u8 = 5;
+pub(super) const LOW_SPACE_PERCENT: u8 = 5;
 /// Free space required in addition to a whole-pack copy.
 const MARGIN_BYTES: u64 = 16 << 20;
 

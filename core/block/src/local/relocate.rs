@@ -9,6 +9,7 @@ use crate::pack::Pack;
 use crate::pack::record::PACK_HEADER_BYTES;
 use crate::pack::scan::{Found, Scan};
 use std::collections::HashMap;
+use stead_event::cids;
 
 /// A pack that was retired after its live records were copied.
 pub(super) struct Moved {
@@ -73,7 +74,9 @@ impl Inner {
             let Some(loc) = self.index.lookup(&key)?.filter(lives) else {
                 continue;
             };
-            if !whole {
+            // A copy of wrong bytes with a valid checksum would count as intact again. Shards have no hash of their own.
+            let is_wrong = loc.bad && !key.is_shard() && !cids::verify(&record.cid, scan.data(&record));
+            if !whole || is_wrong {
                 tracing::error!(cid = %record.cid, pack = pack.number(), offset, "keeping a pack that contains a damaged block");
                 return Ok(None);
             }

@@ -10,18 +10,60 @@
 //!
 //! A step returns at least as much space as it used. The pack format is unchanged, and sparse files are not needed.
 
-use super::Inner;
+use super::compact::LOW_SPACE_PERCENT;
+use super::sweep::{LiveBytes, count_live};
 use super::sync::FLUSH_MARGIN_BYTES;
-use crate::BlockError;
+use super::{Inner, PackStore};
 use crate::key::Key;
 use crate::pack::Pack;
 use crate::pack::record::PACK_HEADER_BYTES;
 use crate::pack::scan::{Found, Scan};
+use crate::{BlockError, MAX_BLOCK_BYTES};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use stead_runtime::free_bytes;
 
 /// A pack of full size takes at least this many steps, however large the reserve is.
 const MIN_STEPS: u64 = 8;
+/// The free space with which a step can copy a record of any size.
+const WORKING_BYTES: u64 = FLUSH_MARGIN_BYTES + 2 * (MAX_BLOCK_BYTES as u64 + 4096);
+
+impl PackStore {
+    /// If the disk is too full for a step, returns the last live records of the pack with the most garbage, last one
+    /// first. Once they are removed, truncating that pack frees enough space for further steps.
+    pub(crate) fn records_blocking_compaction(&self) -> Result<Vec<Key>, BlockError> {
+        let inner = &self.0;
+        if inner.space.has(WORKING_BYTES) {
+            return Ok(Vec::new());
+        }
+
+        let _exclusive = inner.maintenance.lock();
+        let ends = inner.prepare_sweep(false)?;
+        let mut live = LiveBytes::new();
+        inner.index.walk(None, &mut |_, loc| {
+            count_live(&mut live, loc);
+            true
+        })?;
+
+        let garbage =
+            |pack: u32, end: u64| end.saturating_sub(PACK_HEADER_BYTES + live.get(&pack).unwrap_or(&0));
+        let candidates = ends
+            .into_iter()
+            .filter(|(pack, end)| garbage(*pack, *end) * 100 > end * u64::from(LOW_SPACE_PERCENT));
+        let Some((pack, end)) = candidates.max_by_key(|(pack, end)| garbage(*pack, *end)) else {
+            return Ok(Vec::new());
+        };
+
+        let mut tail = BTreeMap::new();
+        inner.index.walk(None, &mut |key, loc| {
+            if loc.pack == pack && loc.end() + WORKING_BYTES > end {
+                tail.insert(loc.offset, key);
+            }
+            true
+        })?;
+        Ok(tail.into_values().rev().collect())
+    }
+}
 
 impl Inner {
     /// Shrinks a closed pack as far as possible, and adds each step's net gain to `freed`.

@@ -2,7 +2,7 @@
 
 use super::plan::Piece;
 use super::watch::watched;
-use super::{Layout, Pool};
+use super::{Layout, Pass, Pool, Repair};
 use crate::backend::{Key, Sweep};
 use crate::index::Loc;
 use crate::{BlockError, CollectOptions, CollectReport};
@@ -72,7 +72,14 @@ impl Pool {
             page = layout.list(Some(last), PAGE_KEYS)?;
         }
         sweep.release_marks();
-        let compacted = layout.compact(sweep.options, sweep.is_reclaiming())?;
+        let relieve = |position| {
+            if !sweep.options.dry_run
+                && let Err(error) = self.relieve(&layout, position)
+            {
+                tracing::warn!(%error, "cannot make room for the compaction of a full disk");
+            }
+        };
+        let compacted = layout.compact_after(relieve, sweep.options, sweep.is_reclaiming())?;
         sweep.report.packs_removed = compacted.packs_removed;
         sweep.report.freed_bytes = compacted.freed_bytes;
         if sweep.options.dry_run {
@@ -80,6 +87,28 @@ impl Pool {
             sweep.report.freed_bytes += sweep.report.deleted_bytes;
         }
         Ok(())
+    }
+
+    /// Compaction copies within a disk. If another program has filled one, a few pieces must first move to other disks.
+    fn relieve(&self, layout: &Layout, position: usize) -> Result<(), BlockError> {
+        let disk = &layout.disks[position];
+        let packs = disk.packs.clone();
+        let records = watched(&disk.owner, &disk.path, move || packs.records_blocking_compaction(), || {})?;
+        if records.is_empty() {
+            return Ok(());
+        }
+
+        // The same program may have filled the others since they were measured.
+        for disk in layout.disks.iter().filter(|disk| disk.is_in_use()) {
+            let measure = disk.start(|disk| {
+                disk.measure();
+                Ok(())
+            });
+            measure.wait()?;
+        }
+
+        let blocks: Vec<Key> = records.into_iter().map(Key::of_block).collect();
+        self.repair_blocks(&blocks, Repair::Relieve(position), 0, &mut Pass::default())
     }
 }
 
@@ -90,9 +119,21 @@ impl Layout {
         options: &CollectOptions,
         is_reclaiming: bool,
     ) -> Result<CollectReport, BlockError> {
+        self.compact_after(|_| {}, options, is_reclaiming)
+    }
+
+    /// Calls `prepare` with the position of each disk before it compacts that disk.
+    fn compact_after(
+        &self,
+        prepare: impl Fn(usize),
+        options: &CollectOptions,
+        is_reclaiming: bool,
+    ) -> Result<CollectReport, BlockError> {
         let mut sum = CollectReport::default();
         let mut failure = None;
-        for disk in self.disks.iter().filter(|disk| disk.is_in_use()) {
+        for (position, disk) in self.disks.iter().enumerate().filter(|(_, disk)| disk.is_in_use()) {
+            prepare(position);
+
             let target = disk.clone();
             let mut options = options.clone();
             if disk.is_vacating() {

@@ -28,6 +28,8 @@ pub enum Repair {
     Rebuild,
     /// It also moves pieces from nearly full disks to much emptier ones.
     Rebalance,
+    /// It moves pieces off the disk at this position, which is too full to compact. It may use the other disks' reserves.
+    Relieve(usize),
 }
 
 /// The decision about one block.
@@ -209,7 +211,9 @@ impl Layout {
         let is_vacating = plan.iter().any(|piece| self.disks[piece.disk].is_vacating());
         let may_vacate = mode != Repair::Protect && planner.sites[SYSTEM].room >= kept_room;
         let is_unprotected = spare(&planner.current(block)) < Some(self.parity);
-        if is_vacating && may_vacate {
+        if let Repair::Relieve(full) = mode {
+            plan = plan_without(self.planner(true), [full], block, plan);
+        } else if is_vacating && may_vacate {
             let vacating = (0..self.disks.len()).filter(|disk| self.disks[*disk].is_vacating());
             plan = plan_without(planner, vacating, block, plan);
         } else if mode == Repair::Rebalance

@@ -2,7 +2,7 @@
 //!
 //! A directory that an earlier release used is migrated in these steps. The next start repeats an interrupted one.
 //!
-//! 1. The register lists it, also if its disk is not mounted. From here on, earlier releases refuse the data directory.
+//! 1. The register lists it, also if its disk is not mounted.
 //! 2. It gets its own part of the block index.
 //! 3. Once it is mounted, its packs are renamed, it gets a label, and it loses its marker.
 
