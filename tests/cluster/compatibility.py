@@ -17,6 +17,7 @@ from databases import now, sql
 from information import add_schema
 from nbd import FUA, connect, fill
 from nodes import BINARY, Node
+from pools import Disks
 from shares import mounted
 
 FIXTURES = Path(__file__).parent.parent / "compat"
@@ -272,11 +273,17 @@ def record(name, node):
         populate_compute(node)
     elif name.startswith("bindings"):
         populate_bindings(node)
+    elif name.startswith("backup-parity"):
+        populate(node)
+        with Disks(Path(node.data).parent) as disks:
+            node.run("disk", "add", "--parity", "2", *disks.several(3))
+            node.run("backup", "create", f"{directory}.backup")
     else:
         populate(node)
     if name.startswith("backup"):
         directory += ".backup"
-        node.run("backup", "create", directory)
+        if not os.path.exists(directory):
+            node.run("backup", "create", directory)
     assert name.startswith("journals") or node.stop() == 0
     with tarfile.open(FIXTURES / f"{name}.tar.xz", "w:xz") as archive:
         archive.add(directory, ".", filter=lambda entry: None if entry.name.endswith(("/ballast", ".log")) else entry)

@@ -240,6 +240,7 @@ impl Job<'_> {
     /// Returns the parity of the pool, which may also come from `storage.blocks` or from an earlier attempt. Blocking.
     fn add_disks(&self, ambient: &Ambient) -> Result<Option<u8>, Failure> {
         if !self.options.disks.is_empty() {
+            ambient.disks.require_mounted(&self.options.disks)?;
             ambient.disks.add_offline(&self.options.disks, self.wanted_parity()?)?;
         }
         require_all_disks(ambient)?;

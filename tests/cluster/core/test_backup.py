@@ -16,12 +16,20 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 from nodes import wait_for
+from pools import Disks
 from test_disks import MIB, check_all, name_disks, put_all, some
 
 
 @pytest.fixture
 def backup(tmp_path):
     return tmp_path / "backup"
+
+
+@pytest.fixture
+def disks(cluster):
+    with Disks(cluster.directory) as disks:
+        yield disks
+        cluster.end()
 
 
 @pytest.fixture
@@ -204,8 +212,8 @@ def test_a_damaged_cluster_saves_the_rest_and_fails(cluster, node, backup):
     check_all(restored(cluster, backup, "--allow-incomplete"), objects)
 
 
-def test_a_restore_keeps_retention_but_not_the_original_disks(cluster, backup, tmp_path):
-    node, disk = empty_node(cluster), tmp_path / "disk"
+def test_a_restore_keeps_retention_but_not_the_original_disks(cluster, disks, backup):
+    node, disk = empty_node(cluster), disks.new("disk")
     name_disks(node, disk)
     with open(f"{node.data}/stead.toml", "a") as settings:
         settings.write("[gc]\nretention_days = 3650\n")
@@ -223,7 +231,7 @@ def test_a_restore_keeps_retention_but_not_the_original_disks(cluster, backup, t
     copy = empty_node(cluster)
     name_disks(copy, disk)
     assert "another node" in refused(copy, "backup", "restore", backup)
-    name_disks(copy, tmp_path / "new-disk")
+    name_disks(copy, disks.new("new-disk"))
     copy.run("backup", "restore", backup)
     check_all(copy.start(), objects)
     assert "retention_days = 3650" in Path(copy.data, "stead.toml").read_text()

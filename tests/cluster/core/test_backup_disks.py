@@ -7,9 +7,10 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from nodes import wait_for
+from nodes import Node, wait_for
 from pools import Disks, new_node, unmounted, wait_protected
 from storage import MIB
+from test_compatibility import check_sample_data, unpack
 
 FILES = 24
 FILE_MIB = 4
@@ -127,7 +128,7 @@ def test_the_parity_is_the_recorded_one_and_refusals_change_nothing(cluster, dis
         (flags([*pool, cluster.directory / "absent"]), "absent"),
         (flags([*pool, settings]), "not a directory"),
         (flags([*pool, pool[0]]), "twice"),
-        (flags([*pool, node.data]), "inside the data directory"),
+        (flags([*pool, node.data]), "on the system disk"),
         (flags([*pool, used]), "another node"),
         (flags([*pool, backup]), "is inside"),
     ]:
@@ -144,9 +145,25 @@ def test_the_parity_is_the_recorded_one_and_refusals_change_nothing(cluster, dis
     lower = new_node(cluster, disks)
     assert lower.json("backup", "restore", backup, "--disk", disks.new("single"), "--parity", "1")["parity"] == 1
 
+    bare_mount_point = disks.new("system") / "bare"
+    bare_mount_point.mkdir()
+    absent = Node(bare_mount_point.with_name("data"), 0)
+    options = flags([bare_mount_point, disks.new("mounted")])
+    assert "on the system disk" in refused(absent, "backup", "restore", backup, *options, "--parity", "1")
+    assert not Path(absent.data).exists() and is_empty(bare_mount_point)
+
     plain = new_node(cluster, disks)
     assert "now unprotected" in plain.run("backup", "restore", backup).stderr
     check(plain.start(), objects)
+
+
+@pytest.mark.parametrize(("fixture", "parity"), [("backup-1", 1), ("backup-parity-2", 2)])
+def test_a_stored_backup_restores_into_a_pool_with_its_parity(cluster, disks, backup, fixture, parity):
+    unpack(fixture, backup)
+    node = new_node(cluster, disks)
+    assert node.json("backup", "restore", backup, *flags(disks.several(3)))["parity"] == parity
+    check_sample_data(node.start())
+    wait_protected(node, parity)
 
 
 def test_an_interrupted_restore_counts_what_it_has_copied(cluster, disks, backup):

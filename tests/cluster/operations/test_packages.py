@@ -99,7 +99,7 @@ def test_tarball_service_with_its_own_directories(machine):
     machine.shell(f"stead service install --listen {machine.address}:7300 --writable /mnt/disk --name '{name}'")
     assert machine.shell("systemd-analyze verify --man=no stead.service 2>&1") == ""
     assert (data / "name").read_text().strip() == name
-    assert (machine.root / "mnt/disk/stead-disk/disk.json").exists()
+    assert "/mnt/disk" in machine.shell("stead disk status")
     store_object(machine.address, json.loads((data / "root.json").read_text()))
 
     working = unit.read_text()
