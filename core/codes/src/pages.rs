@@ -41,8 +41,9 @@ pages! {
     KEY_FILE = 8: "The node's key is missing or damaged",
         "node.key, secret.key or keyring is missing, has the wrong permissions or is invalid. A new key would change \
          the node's identity.",
-        "Put the file back with mode 0600. Other members and restored backups have the same secret.key, \
-         keyring and root.json. Without node.key, replace the member or see the last-resort start in `stead explain 32`.";
+        "Put the file back with mode 0600. A start takes it from the disk pool if all disks are mounted. Other members \
+         and restored backups have the same secret.key, keyring and root.json. Without node.key, replace the member \
+         or see the last-resort start in `stead explain 32`.";
     SOCKET = 9: "Cannot create the control socket",
         "The socket in the data directory could not be bound. Usually its path exceeds 107 bytes, or the \
          file system does not support sockets.",
@@ -54,11 +55,11 @@ pages! {
          and run `stead approve CODE --instead-of NODE`. If no quorum is left, stop all nodes and run \
          `stead cluster recover` on the one whose data you keep.";
     DISK_OWNER = 15: "A disk belongs to another copy of this node",
-        "A directory in storage.blocks, or behind a symbolic link in the data directory, is bound to another \
+        "A pool disk, or a directory behind a symbolic link in the data directory, is bound to another \
          copy of the data directory. Garbage collection by this copy would delete the other one's objects.",
         "Start the original; test restores with `stead backup restore`. To move a node, stop it, move the \
-         directory and leave no copy at the old path. If the original is lost, `stead disk claim` \
-         accepts this copy and gives up all newer objects.";
+         directory and leave no copy at the old path. If the original is lost, `stead up --from-disk DISK` recovers it \
+         from a pool with parity. `stead disk claim` accepts this copy and gives up all newer objects.";
     BACKUP_REFUSED = 16: "The backup directory cannot be used",
         "The directory is not a backup, is in use, has a newer format or holds the backup of another cluster. \
          Nothing was changed.",
@@ -88,7 +89,8 @@ pages! {
         "A log segment failed verification: a line is modified, missing or out of order. The message gives \
          the segment and position. Other segments remain readable.",
         "If the node still runs, try `stead backup create DIR` before stopping it; `stead scrub` repairs sealed \
-         segments. Otherwise replace a cluster member (`stead approve CODE --instead-of NODE`). On a single node, \
+         segments. With a disk pool, mount all disks and start again, or run `stead up --from-disk DISK` with an \
+         empty data directory. Otherwise replace a cluster member (`stead approve CODE --instead-of NODE`). On a single node, \
          export objects with `stead cp -r`, which works offline, and run `stead backup restore`. If only the end \
          of the log is missing, you can instead copy log/, blocks/, journal/, tenants/, secret.key, \
          keyring, root.json and any stead.toml \
@@ -96,7 +98,8 @@ pages! {
     RAFT_DAMAGED = 32: "The write-ahead log is damaged",
         "Entries written to raft/ since the last checkpoint are missing or corrupt. The node refuses to start, \
          because it would lose acknowledged writes.",
-        "Keep this directory; `stead cp -r` exports its objects offline. If other members have a quorum, join with \
+        "Keep this directory; `stead cp -r` exports its objects offline. With a disk pool, mount all disks and start \
+         again, or run `stead up --from-disk DISK` with an empty data directory. If other members have a quorum, join with \
          an empty directory and run `stead approve CODE --instead-of NODE`. Otherwise copy log/, blocks/, \
          secret.key, keyring, root.json and any stead.toml to an empty directory and run `stead up` on it (last-resort \
          start), or run `stead backup restore`.";
