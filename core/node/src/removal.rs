@@ -137,6 +137,11 @@ async fn check(
     let next = format!("start any offline nodes, and run `stead node drain {label}` first; {force_hint}");
     refuse_if_any(state, caller, losses, &problem, &next)?;
 
+    // The assessment can take hours, in which an offline member may return and accept writes.
+    let objection = match objection {
+        None => wait_until_settled(state, &member.node).await?.1,
+        objection => objection,
+    };
     match objection {
         Some(why) => Err(api_error(why).next(force_hint)),
         None => Ok(membership),

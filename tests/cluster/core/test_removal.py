@@ -56,7 +56,9 @@ def read_error(node):
     ids=["drain-remote", "drain-local", "remove"],
 )
 def test_a_damaged_replica_is_repaired_from_the_leaving_node(cluster, command, caller, damage):
-    nodes = {name: cluster.add("--name", name) for name in ("old", "new")}
+    # Only a drain moves the vote away from the founder.
+    order = ("old", "new") if command == "drain" else ("new", "old")
+    nodes = {name: cluster.add("--name", name) for name in order}
     body = store_everywhere(cluster)
     change(nodes["new"], body, damage)
 
@@ -121,6 +123,22 @@ def test_an_offline_node_with_the_last_intact_replica_needs_force(cluster):
     new.wait_ready()
     assert names(a) == ["a", "b", "new"]
     assert wait_for(lambda: read_error(a)[:2] == (500, "STEAD-0033"))
+
+
+def test_surplus_replicas_do_not_replace_an_offline_owner(cluster):
+    cluster.settings = "[copies]\nevery_seconds = 2\n"
+    a, _, old = (cluster.add("--name", name) for name in ("a", "b", "old"))
+    cluster.settle()
+    put_all(a, bytes_of(12))
+    wait_level(cluster, 3 * 36)
+
+    old.stop()
+    wait_offline(a)
+    assert a.json("node", "remove", "old", "--dry-run")["losses"] == []
+
+    a.run("bucket", "set", "box", "--copies", "1")
+    wait_for(lambda: a.json("node", "remove", "old", "--dry-run")["losses"])
+    assert "bucket/box" in refused(a, "node", "remove", "old")
 
 
 @pytest.fixture

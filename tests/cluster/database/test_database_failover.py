@@ -119,16 +119,17 @@ def test_a_drained_primary_hands_over(cluster):
 
 def test_a_cluster_stop_lets_the_primary_write_its_final_checkpoint(three):
     leader = three.leader()
-    create(leader)
+    create(next(node for node in three.nodes if node is not leader))
     sql(leader, "db", "insert into t values (1)")
 
     leader.run("cluster", "stop")
     for node in three.nodes:
         assert node.process.wait(timeout=60) == 0, node.log()
-    assert "no final checkpoint" not in leader.log() and "timed out" not in leader.log()
+        assert "no final checkpoint" not in node.log()
 
+    # The final checkpoint detaches the database from its journal.
     start_all(three.nodes)
-    assert primary(leader) is None
+    assert replicas(leader) == 0
     assert sql(leader, "db", COUNT) == [[1]]
 
 

@@ -44,13 +44,17 @@ impl Consensus {
         self.request_stop();
     }
 
+    pub(crate) fn is_cluster_stopping(&self) -> bool {
+        self.stop.is_cluster_wide.load(Ordering::SeqCst)
+    }
+
     pub(crate) fn has_stopped_modules(&self) -> bool {
         self.stop.modules_stopped.load(Ordering::SeqCst)
     }
 
     pub(crate) async fn wait_for_stopping_peers(&self) {
         self.stop.modules_stopped.store(true, Ordering::SeqCst);
-        if !self.stop.is_cluster_wide.load(Ordering::SeqCst) {
+        if !self.is_cluster_stopping() {
             return;
         }
 

@@ -219,6 +219,11 @@ impl Membership {
             if self.consensus.alone() || self.consensus.quarantine().is_some() {
                 return;
             }
+            // Every successor is stopping too, and an election would only delay the final checkpoints.
+            if self.consensus.is_cluster_stopping() {
+                return;
+            }
+
             let handed = tokio::time::timeout(HAND_OVER, self.step_down()).await;
             if !matches!(handed, Ok(Ok(()))) {
                 tracing::debug!("the leadership transfer did not complete before shutdown");

@@ -92,13 +92,22 @@ impl Verifier {
         let mut replicas = self.read_remaining(cids).await;
 
         self.unaffected.clear();
-        if let Some(placement) = self.raft.block_placement().filter(|_| self.is_leaving_online) {
-            self.repair(cids, &placement, &mut replicas).await;
+        let placement = self.raft.block_placement();
+        if let Some(placement) = placement.as_ref().filter(|_| self.is_leaving_online) {
+            self.repair(cids, placement, &mut replicas).await;
         }
 
         self.totals.blocks += cids.len() as u64;
         (self.progress)(wire::Progress { done: self.totals.blocks, total: 0 });
-        (0..cids.len()).map(|index| intact_count(&replicas, index)).collect()
+
+        // If only the leaving member owns a block, the other replicas are surplus. Their nodes drop them as soon as
+        // that member confirms its own, which may happen between this check and the removal.
+        let is_surplus = |cid: &Cid| {
+            let owners = placement.as_ref().map(|placement| placement.owners(cid));
+            owners.is_some_and(|owners| owners == std::slice::from_ref(&self.leaving))
+        };
+        let count = |(index, cid)| if is_surplus(cid) { 0 } else { intact_count(&replicas, index) };
+        cids.iter().enumerate().map(count).collect()
     }
 
     async fn read_remaining(&mut self, cids: &[Cid]) -> Replicas {

@@ -127,7 +127,7 @@ pub(super) async fn verify_blocks(
     let losses = describe(lost, |tally| {
         let others = if tally.is_certain { "other" } else { "other online" };
         format!(
-            "blocks that no {others} node has (keep the disks of {} for `stead disk import`)",
+            "blocks that no {others} node keeps (save the disks of {} for `stead disk import`)",
             member.label
         )
     });
