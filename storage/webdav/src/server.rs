@@ -176,6 +176,17 @@ impl Server {
                 });
                 StreamBody::new(body.chain(end).map_ok(Frame::data)).boxed_unsync()
             })),
+            None if method == "GET" && response.status().is_success() => {
+                // The first read precedes the headers, so that its error can still become a status.
+                let (head, mut body) = response.into_parts();
+                let first = body.next().await;
+                if let (Some(Err(_)), Some(failure)) = (&first, session.0.failure.get()) {
+                    return Err(failure.clone());
+                }
+
+                let frames = stream::iter(first).chain(body).map_ok(Frame::data);
+                Ok(Response::from_parts(head, StreamBody::new(frames).boxed_unsync()))
+            }
             None => Ok(response.map(BodyExt::boxed_unsync)),
         }
     }

@@ -8,6 +8,7 @@ import time
 import pytest
 from botocore.exceptions import ClientError
 from nodes import wait_for
+from shares import Dav
 from storage import refused
 from test_copies import QUICK, bytes_of, check_all, put_all, wait_level
 from test_full import fill, on_disks
@@ -95,7 +96,7 @@ def test_a_removal_after_a_drain_reads_only_new_blocks(cluster):
 
 
 def test_an_offline_node_with_the_last_intact_replica_needs_force(cluster):
-    a, b, old = (cluster.add("--name", name) for name in ("a", "b", "old"))
+    a, b, old = (cluster.add("--name", name, "--enable", "webdav") for name in ("a", "b", "old"))
     cluster.settle()
     body = store_everywhere(cluster)
     old.stop()
@@ -118,11 +119,14 @@ def test_an_offline_node_with_the_last_intact_replica_needs_force(cluster):
     status, code, message = read_error(a)
     assert (status, code) == (503, "STEAD-0052") and "start the offline node old" in message
     assert "start the offline node old" in refused(b, "cat", "box/photo")
+    reply = Dav(a)("GET", "/box/photo")
+    assert reply.status == 503 and b"start the offline node old" in reply.body
 
     assert "bucket/box" in a.run(*replace, "--force").stderr
     new.wait_ready()
     assert names(a) == ["a", "b", "new"]
     assert wait_for(lambda: read_error(a)[:2] == (500, "STEAD-0033"))
+    assert Dav(a)("GET", "/box/photo").status == 500
 
 
 def test_surplus_replicas_do_not_replace_an_offline_owner(cluster):
