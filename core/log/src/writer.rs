@@ -11,6 +11,7 @@ use crate::{Draft, LogPoint, SegmentError, SegmentOptions};
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{BufWriter, Write};
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use stead_event::event::line_cid;
@@ -40,8 +41,8 @@ pub struct SegmentWriter {
     file: Option<(Position, File)>,
     /// Earlier files that have unsynced writes.
     unsynced: Vec<File>,
-    /// The lowest offset of each segment that was written since the last sync.
-    written_from: BTreeMap<Position, u64>,
+    /// The bytes of each segment that were written since the last sync.
+    written: BTreeMap<Position, Range<u64>>,
     /// The current file has bytes that are not synced.
     dirty: bool,
     /// The directory has unsynced changes.
@@ -75,7 +76,7 @@ impl SegmentWriter {
             pending: Vec::new(),
             file: None,
             unsynced: Vec::new(),
-            written_from: BTreeMap::new(),
+            written: BTreeMap::new(),
             dirty: true,
             dir_dirty: false,
             sync_failed: false,
@@ -175,8 +176,8 @@ impl SegmentWriter {
             }
             let Some((_, file)) = &self.file else { break };
             self.dirty = true;
-            let lowest = self.written_from.entry(segment).or_insert(start);
-            *lowest = start.min(*lowest);
+            let lowest = self.written.get(&segment).map_or(start, |earlier| earlier.start.min(start));
+            self.written.insert(segment, lowest..start + self.pending[0].bytes.len() as u64);
             let path = || open_path(&self.dir, segment);
             file.write_all_at(&self.pending[0].bytes, start)
                 .map_err(|e| SegmentError::io("write", &path())(e))?;
@@ -224,7 +225,8 @@ impl SegmentWriter {
             Some(first) => LogPoint { segment: first.segment, offset: first.start, ..to },
             None => to,
         };
-        self.written_from.retain(|segment, start| (*segment, *start) < (at.segment, at.offset));
+        self.written.retain(|segment, range| (*segment, range.start) < (at.segment, at.offset));
+        self.written.entry(at.segment).and_modify(|range| range.end = range.end.min(at.offset));
         self.drop_segments_after(at.segment)?;
         // A file that was just rotated may have unsynced lines.
         self.unsynced.extend(self.file.take().map(|(_, old)| old));
@@ -275,8 +277,16 @@ impl SegmentWriter {
         if self.dir_dirty {
             sync_dir(&self.dir)?;
         }
-        for (segment, start) in std::mem::take(&mut self.written_from) {
-            match self.mirror.changed_from(&open_path(&self.dir, segment), start) {
+        for (segment, range) in std::mem::take(&mut self.written) {
+            // Writes to a file that was replaced still succeed, but a restart would not find them.
+            let path = open_path(&self.dir, segment);
+            if path.metadata().is_ok_and(|file| file.len() < range.end) {
+                let replaced =
+                    std::io::Error::other("the segment was replaced or truncated while it was open");
+                return Err(SegmentError::io("sync", &path)(replaced));
+            }
+
+            match self.mirror.changed_from(&path, range.start) {
                 // Sealing has replaced the segment, in the copies too.
                 Err(error)
                     if error.kind() == std::io::ErrorKind::NotFound

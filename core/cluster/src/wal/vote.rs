@@ -17,9 +17,8 @@ const STRIDE: u64 = 4096;
 const MAGIC: [u8; 4] = *b"SVOT";
 const VERSION: u16 = 1;
 
-/// The open vote file.
+/// The vote file. Each save opens it by its path, because a scrub may have restored it since.
 pub struct VoteFile {
-    file: File,
     path: PathBuf,
     sequence: u64,
 }
@@ -58,7 +57,7 @@ impl VoteFile {
             }));
         }
         let sequence = newest.as_ref().map_or(0, |(sequence, _)| *sequence);
-        Ok((Self { file, path, sequence }, newest.map(|(_, vote)| vote)))
+        Ok((Self { path, sequence }, newest.map(|(_, vote)| vote)))
     }
 
     /// Reads `<dir>/vote` without changing it. `None` if it has no valid vote.
@@ -92,7 +91,14 @@ impl VoteFile {
         bytes[SLOT - 8..].copy_from_slice(&crc.to_le_bytes());
         let offset = (sequence % 2) * STRIDE;
         mirror.write(&self.path, || {
-            self.file.write_all_at(&bytes, offset).and_then(|()| self.file.sync_data())
+            let file = OpenOptions::new().write(true).create(true).truncate(false).open(&self.path)?;
+            let is_lost = file.metadata()?.len() < 2 * STRIDE;
+            if is_lost {
+                file.set_len(2 * STRIDE)?;
+                stead_runtime::durable::sync_parent(&self.path)?;
+            }
+            file.write_all_at(&bytes, offset)?;
+            file.sync_data()
         })?;
         self.sequence = sequence;
         Ok(())
@@ -160,6 +166,16 @@ mod tests {
 
     fn vote(term: u64) -> Vote {
         Vote::new(term, 1)
+    }
+
+    #[test]
+    fn a_vote_is_saved_although_the_file_was_deleted() {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut file, _) = VoteFile::open(dir.path()).unwrap();
+        std::fs::remove_file(dir.path().join("vote")).unwrap();
+
+        file.save(&vote(2), &Mirror::NONE).unwrap();
+        assert_eq!(VoteFile::look(dir.path()).unwrap(), Some(vote(2)));
     }
 
     #[test]

@@ -288,3 +288,19 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_sync_fails_if_the_open_segment_was_replaced() {
+    let dir = tempfile::tempdir().unwrap();
+    let end = *write(dir.path(), 3, 1 << 20).last().unwrap();
+    let mut writer = crate::common::writer(dir.path(), end, 1 << 20);
+
+    let segment = &files(dir.path())[0];
+    let content = std::fs::read(segment).unwrap();
+    std::fs::remove_file(segment).unwrap();
+    std::fs::write(segment, content).unwrap();
+
+    writer.push(crate::common::draft(4, "late"), &crate::common::node()).unwrap();
+    let error = writer.sync().unwrap_err().to_string();
+    assert!(error.contains("was replaced or truncated"), "{error}");
+}
