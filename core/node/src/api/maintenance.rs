@@ -47,6 +47,7 @@ pub(super) fn routes() -> Vec<Route> {
             .takes::<wire::Collect>()
             .steps::<BucketCollected>(),
         post("/api/v1/disks/empty", "upkeep", "Moves all blocks off a disk", empty_disk)
+            .reserved()
             .allow_stale()
             .takes::<wire::EmptyDisk>()
             .steps::<wire::EmptiedDisk>(),
