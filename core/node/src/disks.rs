@@ -5,6 +5,7 @@ mod copies;
 mod empty;
 mod generations;
 mod guard;
+pub(crate) mod keys;
 mod manager;
 mod member;
 mod metrics;

@@ -137,6 +137,7 @@ fn local_checks(node: &NodeState) -> Vec<(Code, Check)> {
     checks.extend(storage::packs(node).map(|check| (codes::BLOCK_DAMAGED, check)));
     checks.extend(storage::redundancy(node).map(|check| (codes::REDUCED_REDUNDANCY, check)));
     checks.extend(protection::checks(node, &pool));
+    checks.extend(crate::disks::keys::check(node).map(|check| (codes::KEY_FILE, check)));
     checks.extend(node.disks.check_repairs().map(|check| (codes::LOG_DAMAGED, check)));
     checks.extend(crate::links::check(node).map(|check| (codes::LINK_DOWN, check)));
     checks.extend(cluster::releases(node).map(|check| (codes::CLUSTER, check)));

@@ -86,9 +86,13 @@ pub(super) async fn open_engine(
         tasks: ambient.tasks.clone(),
     };
     let schemas = crate::module_state::writable_schemas(registry, data, &ambient.mirror)?;
-    blocking(move || Engine::open(options, store, schemas))
-        .await
-        .map_err(|error| engine_failure(data, &error))
+    let disks = ambient.disks.clone();
+    let open = move || {
+        let open = || Engine::open(options.clone(), store.clone(), schemas.clone());
+        // A start checks only the size of sealed segments, but a rebuild of the views reads them.
+        open().or_else(|error| if disks.repair_all_files() { open() } else { Err(error) })
+    };
+    blocking(open).await.map_err(|error| engine_failure(data, &error))
 }
 
 /// The error for a log or views that cannot be opened.

@@ -322,7 +322,8 @@ async fn finish(node: &NodeState, mut found: wire::Scrubbed) -> Result<wire::Scr
         // Healing reports the sealed segments.
         let lost =
             replicas.lost.iter().filter(|path| path.extension().is_none_or(|extension| extension != "zst"));
-        let why = "no disk has an intact copy";
+        let why =
+            "no mounted disk has an intact copy; `stead disk claim` on the stopped node accepts the damage";
         found.lost.extend(lost.map(|path| wire::LostSegment { file: name(path), why: why.into() }));
     }
     if found.complete {

@@ -134,7 +134,7 @@ and exits with 1 if blocks are still missing. You can repeat it.")]
         #[arg(value_name = "DIR")]
         path: String,
     },
-    /// Take over the disks of a node whose data directory is lost
+    /// Give the disks to a data directory that was moved, copied or damaged
     #[command(after_help = "\
 Example:
   stead disk claim --data /var/lib/stead

@@ -46,6 +46,11 @@ impl Disks {
         }
         self.refresh();
         let change = self.validate(request)?;
+        if !change.force {
+            let new = change.add.iter().filter(|new| new.needs_label);
+            new.map(|new| &new.path).try_for_each(|path| self.refuse_root(path))?;
+        }
+
         let gives_up_copies = change.remove.is_some() || change.parity < change.previous_parity;
         if gives_up_copies && !change.force {
             self.verify_remaining(&pool, &change, check_references, proceed)?;

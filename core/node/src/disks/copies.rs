@@ -21,15 +21,22 @@ use stead_runtime::mirror::Target;
 const OUTDATED: &str = "outdated";
 const INCOMPLETE: &str = "new";
 const DELETED: &str = "deleted";
-/// A copy whose keys differ from the data directory's, without a checksum that says which are right.
-const KEPT: &str = "kept";
 
 /// Each attempt pauses writes briefly, so a disk that keeps failing must not be tried often.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+/// Each attempt to drop a copy reads the whole log.
+const DROP_INTERVAL: Duration = Duration::from_secs(3600);
 
 impl Disks {
-    /// The caller holds `upkeep`.
+    /// Makes the missing copies, and drops the surplus ones. The caller holds `upkeep`.
     pub(super) fn keep_copies(self: &Arc<Self>) {
+        for member in self.make_copies() {
+            self.drop_surplus(&member);
+        }
+    }
+
+    /// Returns the disks whose copies are no longer needed. The caller holds `upkeep`.
+    pub(super) fn make_copies(self: &Arc<Self>) -> Vec<Arc<Member>> {
         let register = self.register.lock().clone();
         let entry = |member: &Member| register.entry(&member.id);
         let mut members = self.members();
@@ -51,23 +58,26 @@ impl Disks {
                 others.push((member, entry));
             }
         }
+
+        let mut surplus = Vec::new();
         for (member, entry) in others {
             if !member.has_copy() && entry.is_current {
                 // It was current until this start.
                 self.mark_outdated(member, entry.copy);
             }
             if wanted == 0 && (member.has_copy() || entry.copy != 0 && member.is_in_use()) {
-                self.drop_surplus(member);
+                surplus.push(member.clone());
             }
         }
+        surplus
     }
 
     /// Gives up a copy that is no longer needed, once the other replicas have all that it has.
     fn drop_surplus(&self, member: &Member) {
-        if member.live.lock().last_drop_failure.is_some_and(|at| at.elapsed() < RETRY_INTERVAL) {
+        if member.live.lock().last_drop_failure.is_some_and(|at| at.elapsed() < DROP_INTERVAL) {
             return;
         }
-        if let Err(error) = self.scrub_replicas() {
+        if let Err(error) = self.verify_without(member) {
             tracing::warn!(path = %member.path.display(), %error, "keeping a copy of the log: cannot verify the others");
             member.live.lock().last_drop_failure = Some(Clock::system().instant());
             return;
@@ -77,6 +87,20 @@ impl Disks {
         if member.is_in_use() {
             self.record_copy(member, 0, || false);
             delete_copies(member, 0);
+        }
+    }
+
+    fn verify_without(&self, leaving: &Member) -> io::Result<()> {
+        if let Some(file) = self.scrub_replicas()?.lost.first() {
+            return Err(io::Error::other(format!("{} is damaged", file.display())));
+        }
+
+        // The scrub retires a copy that it cannot repair.
+        let copies =
+            self.members().iter().filter(|member| member.id != leaving.id && member.has_copy()).count();
+        match copies >= self.register.lock().parity.into() {
+            true => Ok(()),
+            false => Err(io::Error::other("another copy has failed")),
         }
     }
 
@@ -93,7 +117,7 @@ impl Disks {
         match self.copy(member, number) {
             Ok(()) => {
                 tracing::info!(%path, "copied the log and the keys to a disk");
-                self.delete_earlier(member, number);
+                delete_copies(member, number);
             }
             Err(error) => {
                 tracing::warn!(%path, %error, "cannot copy the log and the keys to a disk");
@@ -107,6 +131,8 @@ impl Disks {
 
     fn copy(self: &Arc<Self>, member: &Arc<Member>, number: u64) -> io::Result<()> {
         let replicas = self.replicas()?;
+        super::keys::save_other_versions(&self.mirror, &replicas)?;
+
         let path = copy_path(&member.path, number);
         let new = Replica::open(path.with_extension(INCOMPLETE), member.owner.clone(), Role::Current);
         member.run(move |disk| {
@@ -157,22 +183,6 @@ impl Disks {
             replicas.extend(copies_on(member, current));
         }
         Ok(replicas)
-    }
-
-    fn delete_earlier(&self, member: &Member, number: u64) {
-        let manifest = self.mirror.manifest().unwrap_or_default();
-        for copy in copies_on(member, None) {
-            if has_extension(&copy.root, &[KEPT]) || !replicas::has_other_keys(&copy, &manifest) {
-                continue;
-            }
-
-            let kept = copy.root.with_extension(KEPT);
-            tracing::error!(path = %kept.display(), "keeping a copy whose keys differ from those in the data directory");
-            if let Err(error) = member.run(move |_| fs::rename(&copy.root, &kept)) {
-                return tracing::warn!(%error, "cannot rename that copy");
-            }
-        }
-        delete_copies(member, number);
     }
 
     /// `is_current` runs under the register's lock, so a concurrent failure is either seen or recorded afterwards.
@@ -231,7 +241,7 @@ pub(super) fn copies_on(member: &Member, current: Option<&Entry>) -> Vec<Replica
 
 /// Deletes all copies on a disk except `kept`.
 pub(super) fn delete_copies(member: &Member, kept: u64) {
-    delete(member, move |copy| number_of(copy) != Some(kept) && !has_extension(copy, &[KEPT]));
+    delete(member, move |copy| number_of(copy) != Some(kept));
 }
 
 fn delete(member: &Member, is_doomed: impl Fn(&Path) -> bool + Send + 'static) {

@@ -12,7 +12,8 @@ impl Disks {
         if self.is_active() {
             let mut is_copying = self.upkeep.lock();
             *is_copying = true;
-            self.keep_copies();
+            // Dropping a surplus copy reads the whole log, so it waits until the node runs.
+            self.make_copies();
             drop(is_copying);
 
             self.advance(true);

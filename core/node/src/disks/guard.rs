@@ -25,6 +25,13 @@ impl Disks {
         check_references: CheckReferences<'_>,
         proceed: &mut dyn FnMut(u64, u64) -> bool,
     ) -> Result<(), Failure> {
+        // The disk is unused, but it may have the only copy of another history.
+        if let Some(old) = &change.remove
+            && let Ok(Some((label, _))) = old.inspect()
+        {
+            self.register.lock().check_owner(&old.path, &label)?;
+        }
+
         let offline = offline_disks(pool);
         let leaving = change.remove.as_ref().map(|old| old.path.as_path());
         if !self.with_progress(proceed, |proceed| pool.verify(leaving, proceed))? {

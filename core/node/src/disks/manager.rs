@@ -147,7 +147,7 @@ impl Disks {
         self.register
             .lock()
             .check_owner(&member.path, &label)
-            .map_err(|failure| io::Error::other(failure.message))?;
+            .map_err(|failure| io::Error::other(format!("{}; {}", failure.message, failure.next)))?;
         let is_unwritable = mount.is_read_only && !read_only;
         match member.disk() {
             // Its blocks can still be read.

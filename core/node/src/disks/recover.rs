@@ -57,8 +57,11 @@ pub fn recover(data: &Path, disk: &Path, force: bool) -> Result<Recovered, Failu
     let (copies, is_current) = newest_first(survey.copies());
     let Some(newest) = copies.first() else {
         let message = ["no disk has a copy of the log".to_owned()].into_iter().chain(not_mounted);
-        return Err(Failure::new(codes::CONFLICT, message.collect::<Vec<_>>().join("; "))
-            .next("mount all disks at their previous paths, or restore a backup"));
+        let next = match survey.register.parity {
+            0 => "restore a backup; a pool without parity keeps the log only in the data directory",
+            _ => "mount all disks at their previous paths, or restore a backup",
+        };
+        return Err(Failure::new(codes::CONFLICT, message.collect::<Vec<_>>().join("; ")).next(next));
     };
 
     let failed = |error| Failure::io(format_args!("cannot recover {}", newest.root.display()), &error);
@@ -68,11 +71,14 @@ pub fn recover(data: &Path, disk: &Path, force: bool) -> Result<Recovered, Failu
         false => Some("the node stopped updating it".to_owned()),
     };
     let is_forked = survey.mounted.values().any(|other| other.register.is_ahead(&label));
-    let fork = is_forked.then(|| "an earlier recovery continued without this disk".to_owned());
+    let fork = is_forked.then(|| {
+        "an earlier recovery continued without this disk, and its disks will stay unchanged and unused"
+            .to_owned()
+    });
     let doubts: Vec<_> = defect.iter().cloned().chain(fork).chain(not_mounted).collect();
     let doubt = (!doubts.is_empty()).then(|| doubts.join("; "));
     if let Some(doubt) = doubt.as_ref().filter(|_| !force) {
-        return Err(refusal(doubt, last_event(&newest.root)));
+        return Err(refusal(doubt, last_event(&newest.root), missing.is_empty()));
     }
 
     let directory = Directory::begin_restore(data)?;
@@ -87,13 +93,13 @@ pub fn recover(data: &Path, disk: &Path, force: bool) -> Result<Recovered, Failu
     Ok(Recovered { disk: source.cloned().unwrap_or(disk), last_event: last_event(data), doubt })
 }
 
-fn refusal(doubt: &str, last_event: Option<Timestamp>) -> Failure {
+fn refusal(doubt: &str, last_event: Option<Timestamp>, are_all_mounted: bool) -> Failure {
     let time = last_event.map_or_else(|| "an unknown time".to_owned(), |time| time.to_string());
     let message =
         format!("the copy of the log may lack the latest writes: {doubt}; its last event is from {time}");
-    Failure::new(codes::CONFLICT, message).next(
-        "mount all disks at their previous paths; to accept this copy, run `stead disk recover --force DISK`",
-    )
+    let mount = if are_all_mounted { "" } else { "mount all disks at their previous paths; " };
+    Failure::new(codes::CONFLICT, message)
+        .next(format!("{mount}to accept this copy, run `stead disk recover --force DISK`"))
 }
 
 /// The registers on the disks beside `disk`. A disk that was offline does not know those that were added meanwhile.
@@ -167,11 +173,14 @@ fn write(
 
 /// Labels the mounted disks for `data`, except those that may have further writes. Returns the labelled disks.
 fn give_to(survey: &mut Survey, data: &Path, was_complete: bool) -> io::Result<Vec<PathBuf>> {
-    survey.mounted.retain(|_, label| !survey.register.is_ahead(label));
+    let newest = survey.mounted.values().map(|label| label.register.revision).max().unwrap_or(0);
+    let register = &survey.register;
+    survey.mounted.retain(|path, label| register.check_owner(path, label).is_ok());
     for entry in &mut survey.register.disks {
         entry.is_current &= survey.mounted.contains_key(&entry.path);
     }
-    survey.register.take_over(data, &Vec::from_iter(survey.mounted.values()), was_complete)?;
+    let compared = survey.mounted.values().map(|label| label.id.clone()).collect();
+    survey.register.take_over(data, compared, newest, was_complete)?;
 
     for (path, label) in &survey.mounted {
         let label = Label { id: label.id.clone(), register: survey.register.clone() };
@@ -212,7 +221,9 @@ pub(super) fn claim(directory: &Directory) -> Result<Vec<PathBuf>, Failure> {
     let Some(own) = Register::read(data)? else {
         return Ok(Vec::new());
     };
-    let mut survey = Survey::search(own.clone(), None, |other| other.pool == own.pool);
+    // If a recovery has missed writes of this directory, the operator is asking for those.
+    let is_successor = |other: &Register| other.pool == own.pool && !own.is_missed_by(other);
+    let mut survey = Survey::search(own.clone(), None, is_successor);
     let _locks = lock(&survey)?;
 
     // A copy that was made while the node ran has the current generation, but not the latest writes.

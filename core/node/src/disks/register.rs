@@ -174,13 +174,18 @@ impl Register {
         }
     }
 
-    /// Makes `data` the only data directory that may use the disks, once they have been labelled again.
-    pub fn take_over(&mut self, data: &Path, mounted: &[&Label], was_complete: bool) -> io::Result<()> {
+    /// Makes `data` the only data directory that may use the disks, once they have been labelled again. `disks` are the
+    /// ids of those that were compared, and `newest` is the highest revision on any mounted one.
+    pub fn take_over(
+        &mut self,
+        data: &Path,
+        disks: Vec<String>,
+        newest: u64,
+        was_complete: bool,
+    ) -> io::Result<()> {
         let id = super::request::random_id();
-        let disks = mounted.iter().map(|label| label.id.clone()).collect();
         self.takeovers.push(Takeover { id, revision: self.revision, was_complete, disks });
 
-        let newest = mounted.iter().map(|label| label.register.revision).max().unwrap_or(0);
         self.revision = self.revision.max(newest) + TAKEOVER_STEP;
         // No generation exceeds the revision that it was written in.
         self.generation = self.revision;
@@ -200,12 +205,19 @@ impl Register {
             .any(|takeover| label.register.revision > takeover.revision || has_copy && !takeover.was_complete)
     }
 
+    /// Whether `other` comes from a takeover that missed writes which this register knows.
+    pub fn is_missed_by(&self, other: &Self) -> bool {
+        let mut unknown = other.takeovers.iter().filter(|takeover| !self.takeovers.contains(takeover));
+        unknown.any(|takeover| self.revision > takeover.revision)
+    }
+
     /// Fails if the disk may have writes that this data directory lacks. Using it would delete them.
     pub fn check_owner(&self, disk: &Path, label: &Label) -> Result<(), Failure> {
         let disk = disk.display();
         if self.is_ahead(label) {
-            let message =
-                format!("{disk} may have writes that the last recovery missed, so it is kept unchanged");
+            let message = format!(
+                "{disk} may have writes that the last recovery or claim missed, so it is kept unchanged"
+            );
             return Err(Failure::new(codes::DISK_OWNER, message).next(format!(
                 "to return to them, stop the node and run `stead disk recover --force {disk}` with an empty data \
                  directory; to discard them, run `stead disk add --force {disk}`"
@@ -221,5 +233,8 @@ impl Register {
 /// The error for a data directory that is older than a disk.
 pub(super) fn newer_owner(disk: &dyn std::fmt::Display) -> Failure {
     Failure::new(codes::DISK_OWNER, format!("a newer copy of this data directory has used {disk}"))
-        .next("start that copy, or run `stead up --from-disk DISK` with an empty data directory")
+        .next(
+            "start that copy, or run `stead up --from-disk DISK` with an empty data directory; without parity, run \
+             `stead disk claim`",
+        )
 }

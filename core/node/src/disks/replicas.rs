@@ -14,15 +14,15 @@ mod versions;
 pub(super) use compare::Comparison;
 pub(super) use fill::fill;
 pub(super) use replica::{Replica, Role};
+pub(super) use versions::KEYS;
 
 use super::survey::Survey;
-use crate::directory::{NODE_KEY, SECRET_KEY};
 use replica::Content;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 use stead_module::{Failure, codes};
-use stead_runtime::Mirror;
-use stead_runtime::mirror::{Growth, Listed, Manifest};
+use stead_runtime::mirror::{Growth, Listed};
+use stead_runtime::{Mirror, Space};
 
 /// Repairs a locked data directory from the copies on its pool, if it has one. The copies stay unchanged.
 ///
@@ -49,17 +49,19 @@ pub(super) fn repair(
     accept_loss: bool,
 ) -> Result<bool, Failure> {
     let failed = |error| Failure::io(format_args!("cannot repair {} from its pool", data.display()), &error);
-    let mut original = Replica::original(data);
-    let had_manifest = original.manifest.is_some();
-    if survey.register.position.is_none() || original.position() < survey.register.position {
-        // It was rolled back, or an earlier release has changed the files since.
-        original.manifest = None;
-    }
-    let mut replicas = vec![original];
+    let mut replicas = vec![Replica::original(data)];
     replicas.extend(survey.copies());
 
-    let copies = || replicas.iter().filter(|replica| replica.role == Role::Current);
-    let newest_copy = copies().filter_map(Replica::position).max();
+    let copies = replicas.iter().filter(|replica| replica.role == Role::Current);
+    let newest_copy = copies.filter_map(Replica::position).max();
+    let original = &mut replicas[0];
+    let had_manifest = original.manifest.is_some();
+    // An outdated manifest must not be the newest one. An earlier release changes the files without updating it.
+    let is_outdated = original.position() < survey.register.position;
+    if survey.register.position.is_none() || is_outdated && original.position() >= newest_copy {
+        original.manifest = None;
+    }
+
     if newest_copy.is_none() && !accept_loss {
         survey.require_current(data)?;
     }
@@ -67,19 +69,20 @@ pub(super) fn repair(
         return Ok(survey.register.parity == 0);
     }
 
-    // The views are rebuilt from sealed segments. Only a start that failed leaves the original ahead of its copies.
-    let is_thorough = !data.join("state/views.redb").exists()
-        || survey.is_rolled_back()
-        || newest_copy.is_some() && replicas[0].position() > newest_copy;
-    let comparison = Comparison::new(&replicas, is_thorough).map_err(failed)?;
+    let comparison = Comparison::new(&replicas, survey.is_rolled_back()).map_err(failed)?;
     if !accept_loss {
         check_repairable(survey, data, &comparison)?;
     }
     for name in &comparison.damaged {
-        tracing::error!(file = %data.join(name).display(), "no replica has an intact copy of a file");
+        tracing::error!(file = %data.join(name).display(), "no replica has a verified copy of a file");
     }
 
+    // Restoring a missing file takes space.
+    crate::ballast::release_if_full(data, &Space::new(data, 0));
     let (mut manifest, repaired) = comparison.write_to(&replicas[0]).map_err(failed)?;
+    if !accept_loss {
+        comparison.keep_checksums(&mut manifest);
+    }
     if !repaired.is_empty() {
         super::scrub::remember_repairs(data, &repaired);
     }
@@ -89,16 +92,27 @@ pub(super) fn repair(
 }
 
 fn check_repairable(survey: &Survey, data: &Path, comparison: &Comparison) -> Result<(), Failure> {
+    let accept = "if it is lost, `stead disk claim` accepts the damage";
+    if let Some(error) = &comparison.read_error {
+        let message = format!("a file in {} is damaged, and its copy is unreadable: {error}", data.display());
+        return Err(
+            Failure::new(codes::START, message).next(format!("check that disk and start again; {accept}"))
+        );
+    }
+
     let missing = survey.missing().find(|entry| entry.is_current);
-    let damaged = || comparison.damaged.iter().map(PathBuf::as_path);
+    // The vote is overwritten before the manifest, and has checksums of its own.
+    let damaged =
+        || comparison.damaged.iter().map(PathBuf::as_path).filter(|name| !name.ends_with("raft/vote"));
     if let Some(disk) = missing
         && let Some(name) = damaged().next().or_else(|| comparison.may_lack_records())
     {
         let file = data.join(name);
         let message =
             format!("{} is damaged, and its copy on {} is not mounted", file.display(), disk.path.display());
-        return Err(Failure::new(codes::START, message)
-            .next("mount that disk and start again; if it is lost, `stead disk claim` accepts the damage"));
+        return Err(
+            Failure::new(codes::START, message).next(format!("mount that disk and start again; {accept}"))
+        );
     }
 
     match damaged().find(|name| versions::is_key(name)) {
@@ -106,21 +120,12 @@ fn check_repairable(survey: &Survey, data: &Path, comparison: &Comparison) -> Re
             let message =
                 format!("{} is damaged, or differs from the pool's copy", data.join(name).display());
             Err(Failure::new(codes::KEY_FILE, message).next(
-                "copy the file from another member or a restored backup; `stead up --from-disk DISK` with an empty \
-                 data directory takes the pool's copy, and `stead disk claim` accepts this one",
+                "put the file back from stead-disk/data on a pool disk, from another member or from a restored \
+                 backup; `stead disk claim` starts with this one, and keeps the other versions",
             ))
         }
         None => Ok(()),
     }
-}
-
-/// Whether a copy has other keys than those of `manifest`, and no checksums that tell which are right.
-pub(super) fn has_other_keys(copy: &Replica, manifest: &Manifest) -> bool {
-    [NODE_KEY, SECRET_KEY].iter().map(Path::new).any(|name| {
-        let sum = manifest.files.get(name).and_then(Listed::sum);
-        let is_vouched_for = copy.listed(name).and_then(|listed| listed.sum()) == sum;
-        !is_vouched_for && copy.size(name).is_some() && sum.is_some_and(|sum| !copy.begins_with(name, sum))
-    })
 }
 
 /// The state of one replica's file while the node runs.

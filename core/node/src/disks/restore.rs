@@ -12,7 +12,7 @@ impl Disks {
         // Adding the disks reports a path that cannot be examined.
         let is_bare = |path: &&PathBuf| self.is_on_system_disk(&Member::new("", path)).unwrap_or(false);
         let Some(path) = paths.iter().filter(|path| path.is_dir()).find(is_bare) else {
-            return Ok(());
+            return paths.iter().filter(|path| path.is_dir()).try_for_each(|path| self.refuse_root(path));
         };
 
         let message = format!("{} is on the system disk, so its own disk is not mounted", path.display());

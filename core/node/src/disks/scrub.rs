@@ -63,6 +63,20 @@ impl Disks {
         Ok(findings)
     }
 
+    /// Scrubs the replicas during a start, and returns whether that repaired a file. Blocking.
+    pub(crate) fn repair_all_files(&self) -> bool {
+        let findings = self.scrub_replicas().unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot compare the data directory with its copies");
+            Findings::default()
+        });
+
+        let has_repaired = !findings.repaired.is_empty();
+        if has_repaired {
+            remember_repairs(&self.data, &findings.repaired);
+        }
+        has_repaired
+    }
+
     /// Ends the warning about the last start. Call it after a scrub has verified everything else.
     pub(crate) fn forget_repairs(&self) {
         if let Err(error) = durable::remove_if_present(&Mirror::NONE, &self.data.join(REPAIRED_FILE)) {

@@ -70,7 +70,18 @@ impl Survey {
         };
         let survey = Self::search(own.clone(), None, |other| own.has_same_owner(other));
         if let Some(path) = survey.disk_beyond(survey.register.generation) {
-            return Err(newer_owner(&path.display()));
+            if !own.is_missed_by(&survey.mounted[path].register) {
+                return Err(newer_owner(&path.display()));
+            }
+
+            let message = format!(
+                "a recovery has taken over {}, but may have missed writes that are in {}",
+                path.display(),
+                data.display()
+            );
+            return Err(Failure::new(codes::DISK_OWNER, message).next(
+                "keep this directory; `stead disk claim` continues with it, and leaves that disk unchanged and unused",
+            ));
         }
 
         if survey.is_copy(data) && !read_only && !survey.register.disks.is_empty() {

@@ -11,6 +11,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::{fs, io};
 use stead_block::Pool;
+use stead_module::{Failure, codes};
 use stead_runtime::device;
 
 impl Disks {
@@ -28,6 +29,23 @@ impl Disks {
             }
         }
         Ok(false)
+    }
+
+    /// Refuses a directory on the root file system if the data directory is on another disk. It would store blocks, and
+    /// is probably a bare mount point.
+    pub(super) fn refuse_root(&self, path: &Path) -> Result<(), Failure> {
+        let member = Member::new("", path);
+        let is_on_root = member.run(|path| Ok(path.metadata()?.dev() == fs::metadata("/")?.dev()));
+        let is_bare = is_on_root.and_then(|is_on_root| Ok(is_on_root && !self.is_on_system_disk(&member)?));
+        if !is_bare.map_err(|error| Failure::io(path.display(), &error))? {
+            return Ok(());
+        }
+
+        let message =
+            format!("{} is on the root file system, so a later mount would hide its data", path.display());
+        Err(Failure::new(codes::INVALID, message).next(
+            "mount its disk first; to store blocks on the root file system, run `stead disk add --force`",
+        ))
     }
 
     /// Turns the members that a complete repair pass has left empty into paths, and returns whether there was one.

@@ -28,6 +28,9 @@ pub(crate) fn spawn(ambient: &Ambient, node: Arc<NodeState>) {
     ambient.until_stopped("disk-generation", advance_generations(node.clone()));
     ambient.until_stopped("disk-probe", async move {
         node.disks.activated().await;
+        let checked = node.clone();
+        blocking(move || super::keys::confirm(&checked)).await;
+
         let update_metrics = super::metrics::register(&node.read.metrics);
         loop {
             let node = node.clone();

@@ -1,7 +1,7 @@
 //! Compares all replicas of a stopped node, and writes the result to a data directory.
 
 use super::replica::{Content, Replica, Role};
-use super::versions::{self, Version, holders, intact, is_editable, unverified, with_records};
+use super::versions::{self, Version, holders, intact_for_certain, is_editable, unverified, with_records};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,6 +18,8 @@ pub struct Comparison<'a> {
     files: BTreeMap<PathBuf, Version<'a>>,
     /// The files that no replica has intact.
     pub damaged: Vec<PathBuf>,
+    /// The first error of a copy that may have one of those intact.
+    pub read_error: Option<io::Error>,
 }
 
 impl<'a> Comparison<'a> {
@@ -27,8 +29,14 @@ impl<'a> Comparison<'a> {
         let manifest = current()
             .filter_map(|replica| replica.manifest.as_ref())
             .max_by_key(|manifest| manifest.position);
-        let mut comparison =
-            Self { replicas, manifest, is_thorough, files: BTreeMap::new(), damaged: Vec::new() };
+        let mut comparison = Self {
+            replicas,
+            manifest,
+            is_thorough,
+            files: BTreeMap::new(),
+            damaged: Vec::new(),
+            read_error: None,
+        };
 
         let mut names: BTreeSet<_> =
             manifest.iter().flat_map(|manifest| manifest.files.keys().cloned()).collect();
@@ -78,7 +86,7 @@ impl<'a> Comparison<'a> {
             let own = unverified(std::slice::from_ref(original), name, true).map(|(version, _)| version);
             let is_unchanged =
                 own.as_ref().map(|own| own.listed.sum()) == original.listed(name).map(|own| own.sum());
-            let is_lost = own.is_none() && versions::is_settings(name) && original.size(name).is_none();
+            let is_lost = versions::is_required(name) && original.size(name).unwrap_or(0) == 0;
             // An unchanged file is outdated if the data directory was rolled back.
             if !is_unchanged && !is_lost {
                 return own;
@@ -94,10 +102,11 @@ impl<'a> Comparison<'a> {
         if is_disputed || listed.is_some() {
             self.damaged.push(name.to_owned());
         }
+
+        // A key that may be wrong must give way if the operator puts the right one back.
         let (mut version, _) = found?;
-        if let Some(listed) = listed.filter(|_| is_sealed_segment(name)) {
-            // A scrub restores it from its blocks.
-            version.listed = listed;
+        if versions::is_key(name) && (is_disputed || listed.is_some()) {
+            version.listed = Listed::Editable(version.listed.sum()?);
         }
         Some(version)
     }
@@ -106,7 +115,7 @@ impl<'a> Comparison<'a> {
         self.replicas.first().filter(|replica| replica.role == Role::Original)
     }
 
-    fn verified(&self, name: &Path, listed: Listed, sum: Sum) -> Option<Version<'a>> {
+    fn verified(&mut self, name: &Path, listed: Listed, sum: Sum) -> Option<Version<'a>> {
         if let Some(original) = self.original() {
             let size = original.size(name);
             if is_sealed_segment(name) && !self.is_thorough && size == Some(sum.length) {
@@ -119,7 +128,10 @@ impl<'a> Comparison<'a> {
             }
         }
 
-        let content = intact(self.replicas, name, sum)?;
+        let content = intact_for_certain(self.replicas, name, sum).unwrap_or_else(|error| {
+            self.read_error.get_or_insert(error);
+            None
+        })?;
         let holders = holders(self.replicas, name);
         match Growth::of(name) {
             Growth::None => Some(Version { listed, content }),
@@ -184,6 +196,23 @@ impl<'a> Comparison<'a> {
 
         manifest.position = self.replicas.iter().filter_map(Replica::position).max().unwrap_or(0);
         Ok((manifest, repaired))
+    }
+
+    /// Puts the checksums of the damaged files back into a new manifest, so that a disk which returns or a log segment's
+    /// blocks can still repair them. That is impossible for a file that the node continues from another length.
+    pub fn keep_checksums(&self, manifest: &mut Manifest) {
+        for name in &self.damaged {
+            let Some(listed) = self.listed(name) else { continue };
+            let length = |listed: &Listed| listed.sum().map(|sum| sum.length);
+            let is_repairable = match Growth::of(name) {
+                Growth::None => true,
+                Growth::Lines => manifest.files.get(name).and_then(length) >= length(&listed),
+                Growth::Records => false,
+            };
+            if is_repairable {
+                manifest.files.insert(name.clone(), listed);
+            }
+        }
     }
 
     /// A crash also leaves replicas different, but only in their last records or before a rename.

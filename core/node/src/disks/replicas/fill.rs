@@ -1,7 +1,7 @@
 //! Fills a new copy while the node runs, with verified content from any replica.
 
 use super::replica::{Content, Replica};
-use super::versions::{intact, is_editable, unverified};
+use super::versions::{intact_for_certain, is_editable, unverified};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -68,7 +68,7 @@ fn list_new_files(data: &Replica, manifest: &mut Manifest) -> io::Result<()> {
             manifest.files.insert(name, version.listed);
         } else if !is_editable {
             return Err(io::Error::other(format!("cannot read {}", data.root.join(name).display())));
-        } else if !super::versions::is_settings(&name) {
+        } else if !super::versions::is_required(&name) {
             manifest.files.remove(&name);
         }
     }
@@ -77,7 +77,7 @@ fn list_new_files(data: &Replica, manifest: &mut Manifest) -> io::Result<()> {
 
 fn place(replicas: &[Replica], new: &Replica, name: &Path, sum: Sum) -> io::Result<()> {
     let data = &replicas[0];
-    let earlier = || replicas.iter().filter(|replica| replica.root.parent() == new.root.parent());
+    let earlier = || replicas[1..].iter().filter(|replica| replica.root.parent() == new.root.parent());
     // A file system without hard links gets a second file.
     let link = |earlier: &Replica| new.link(name, earlier).is_ok();
 
@@ -89,7 +89,7 @@ fn place(replicas: &[Replica], new: &Replica, name: &Path, sum: Sum) -> io::Resu
         return Ok(());
     }
 
-    let Some(mut content) = intact(replicas, name, sum) else {
+    let Some(mut content) = intact_for_certain(replicas, name, sum)? else {
         tracing::error!(file = %data.root.join(name).display(), "no replica has an intact copy of a file");
         return data.file(name).map_or(Ok(()), |content| new.write(name, &content, true));
     };

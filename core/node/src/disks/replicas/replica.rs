@@ -93,6 +93,18 @@ impl Replica {
         Some(Content::default().followed_by(self, name, self.size(name)?))
     }
 
+    /// Fails if the disk returns an error for a file. It may then be intact, unlike one that is missing or differs.
+    pub fn check_readable(&self, name: &Path) -> io::Result<()> {
+        let size = self.run(name, |path| Ok(path.metadata()?.len()));
+        match size.and_then(|size| Content::default().followed_by(self, name, size).sum()) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                let path = self.root.join(name);
+                Err(io::Error::new(error.kind(), format!("cannot read {}: {error}", path.display())))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Whether this replica's file begins with the bytes of `sum`.
     pub fn begins_with(&self, name: &Path, sum: Sum) -> bool {
         self.size(name).is_some() && Content::default().followed_by(self, name, sum.length).matches(sum)

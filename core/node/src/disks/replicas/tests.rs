@@ -1,6 +1,7 @@
 //! Compares replicas in plain directories. tests/cluster/core/test_replicas.py does so with running nodes.
 
 use super::*;
+use crate::directory::SECRET_KEY;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use stead_runtime::mirror::{Target, essential_files};
@@ -198,5 +199,7 @@ fn keys_that_differ_without_a_checksum_are_disputed() {
 
     let comparison = Comparison::new(&all, true).unwrap();
     assert_eq!(comparison.damaged, [Path::new(SECRET_KEY)]);
-    assert!(has_other_keys(&all[1], &comparison.write_to(&all[0]).unwrap().0));
+
+    let (manifest, _) = comparison.write_to(&all[0]).unwrap();
+    assert!(matches!(manifest.files[Path::new(SECRET_KEY)], Listed::Editable(_)));
 }

@@ -2,12 +2,13 @@
 
 use super::replica::{Content, Replica, Role};
 use crate::directory::{NODE_KEY, ROOT_FILE, SECRET_KEY};
+use std::io;
 use std::path::Path;
 use stead_auth::keyring;
 use stead_runtime::mirror::{Growth, Listed, Sum};
 
 /// A node must not run with a damaged one of these, because it would seal new secrets with it or drop old ones.
-const KEYS: [&str; 4] = [NODE_KEY, SECRET_KEY, ROOT_FILE, keyring::FILE];
+pub const KEYS: [&str; 4] = [NODE_KEY, SECRET_KEY, ROOT_FILE, keyring::FILE];
 /// The other files at the top that are known to be the node's. Any further one is, once the node has written it.
 const NODE_FILES: [&str; 8] =
     ["format", "cluster.json", "disks.json", "restored", "mesh-port", "drill", "tls.json", "alerts.json"];
@@ -31,8 +32,9 @@ pub fn is_key(name: &Path) -> bool {
     is_among(name, &KEYS)
 }
 
-pub fn is_settings(name: &Path) -> bool {
-    is_among(name, &SETTINGS)
+/// Whether a file comes back if it is deleted or emptied, although it is editable.
+pub fn is_required(name: &Path) -> bool {
+    is_among(name, &SETTINGS) || is_key(name)
 }
 
 /// Whether the data directory's version of a file is right, whatever its checksum.
@@ -40,7 +42,7 @@ pub fn is_editable(name: &Path, listed: Option<Listed>) -> bool {
     match listed {
         Some(Listed::Directory) => false,
         Some(Listed::Editable(_)) => true,
-        Some(Listed::File(_)) => is_settings(name),
+        Some(Listed::File(_)) => is_among(name, &SETTINGS),
         None if name.iter().count() == 1 => !is_key(name) && !is_among(name, &NODE_FILES),
         None => !name.iter().any(|part| is_among(Path::new(part), &NODE_TREES)),
     }
@@ -65,6 +67,22 @@ pub fn intact<'a>(replicas: &'a [Replica], name: &Path, sum: Sum) -> Option<Cont
     });
 
     whole.chain(joined).find(|content| content.matches(sum))
+}
+
+/// Like [`intact`], but `None` proves that no copy has those bytes.
+pub fn intact_for_certain<'a>(
+    replicas: &'a [Replica],
+    name: &Path,
+    sum: Sum,
+) -> io::Result<Option<Content<'a>>> {
+    if let Some(content) = intact(replicas, name, sum) {
+        return Ok(Some(content));
+    }
+
+    // A read may have failed only once.
+    let mut copies = replicas.iter().filter(|replica| replica.role != Role::Original);
+    copies.try_for_each(|copy| copy.check_readable(name))?;
+    Ok(intact(replicas, name, sum))
 }
 
 /// The replicas that have received every change, and have the file.
