@@ -14,6 +14,11 @@ from kinds.pinned_pool import POOL, POOL_KINDS
 from kinds.services import Apps, MirrorFleet
 from kinds.variants import VARIANTS
 from pools import unmount
+from test_backup_disks import (
+    backup,
+    disks,
+    test_a_stored_backup_restores_into_a_pool_with_its_parity,
+)
 from test_compatibility import (
     test_a_backup_of_format_1_restores_whole,
     test_a_data_directory_of_format_1_opens_whole,
@@ -35,10 +40,12 @@ from test_disk_migration import (
 )
 from test_matrix import MODULES, SEPARATE_KINDS, SEPARATE_OPTIONS, TIMEOUT, start
 from test_offsite import test_the_first_format_of_encrypted_backups_restores
+from test_replicas import test_the_recorded_replicas_open
 
 COVERED = """
 accounts-2 backup-1 backup-1d823f41 bindings-2 cluster-1d823f41 cluster-2bb81c58 cluster-5e0e1292 compute-2 data-1 extents-2
-files-2 information-2 journals-2 node-1d823f41 node-2bb81c58 pool-1d823f41 blocks-1d823f41
+files-2 information-2 journals-2 node-1d823f41 node-2bb81c58 pool-1d823f41 blocks-1d823f41 backup-parity-2
+replicas-3
 """
 # The mirror module needs openat2, which QEMU 7.2 does not implement.
 EMULATED_MODULES = [word.replace("mirror,", "") for word in MODULES]
