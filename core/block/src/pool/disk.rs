@@ -142,10 +142,10 @@ impl Disk {
         }
     }
 
-    /// Whether the record is a shard. The system disk can have blocks with the same codecs from before the pool.
+    /// Whether the record is a shard. A disk can have blocks with the same codecs from before the pool.
     pub(super) fn has_shard(&self, key: &Key) -> Result<bool, BlockError> {
-        if !key.is_shard() || !self.is_system {
-            return Ok(key.is_shard());
+        if !key.is_shard() {
+            return Ok(false);
         }
         let record = self.packs.record(key)?;
         Ok(record.is_some_and(|(loc, _)| Code::of_shard(loc.len as usize).is_some()))

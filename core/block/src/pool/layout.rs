@@ -92,13 +92,8 @@ impl Layout {
                     true => (Some((Code::COPIES, 0)), loc.len.into()),
                     false => (Code::of_shard(loc.len as usize), LEAF_BYTES as u64),
                 };
-                let Some((code, index)) = form else {
-                    if disk.is_system {
-                        // See `Disk::has_shard`.
-                        continue;
-                    }
-                    return Err(BlockError::damaged(block.cid(), "a shard has an unknown format"));
-                };
+                // See `Disk::has_shard`.
+                let Some((code, index)) = form else { continue };
                 stored.size = size;
                 stored.stored_at = stored.stored_at.max(loc.seconds.into());
                 stored.pieces.push((Piece { disk: position, key, code, index }, state));

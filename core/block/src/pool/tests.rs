@@ -403,3 +403,18 @@ fn only_a_pool_refuses_imports_with_the_codec_of_shards() {
     machine.store.check_codec(&ordinary).unwrap();
     assert!(machine.store.check_codec(&reserved).is_err());
 }
+
+#[test]
+fn an_older_block_with_the_codec_of_shards_stays_readable_on_any_disk() {
+    let root = tempfile::tempdir().unwrap();
+    let mut machine = Machine::start(root.path());
+    machine.attach(&[1, 2], 0, 1);
+    let old = block(1, 200_000);
+    let key = Key::of(&old.cid).unwrap().with_codec(code::SLOTS[0]);
+    machine.open[&1].packs.put(&[(key, &old.bytes)], 0).unwrap();
+    assert!(machine.store.read(&key.cid()).unwrap() == old.bytes);
+
+    machine.pool.repair(Repair::Rebuild, &mut |_, _| true).unwrap().unwrap();
+    machine.attach(&[2], 1, 1);
+    assert!(machine.store.read(&key.cid()).unwrap() == old.bytes);
+}

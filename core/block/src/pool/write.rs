@@ -16,7 +16,8 @@ impl Layout {
         bytes: &Bytes,
         plan: &[Piece],
     ) -> Result<Vec<(usize, BlockError)>, BlockError> {
-        if block.key.is_shard() {
+        // A block from before the pool can still move.
+        if block.key.is_shard() && block.pieces.is_empty() {
             return Err(BlockError::Unsupported(block.key.cid()));
         }
         let encoded = plan.first().ok_or(BlockError::Full)?.code.encode(bytes)?;
