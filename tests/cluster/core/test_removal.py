@@ -8,6 +8,7 @@ import time
 import pytest
 from botocore.exceptions import ClientError
 from nodes import wait_for
+from pools import Disks, unmounted
 from shares import Dav
 from storage import refused
 from test_copies import QUICK, bytes_of, check_all, put_all, wait_level
@@ -127,6 +128,28 @@ def test_an_offline_node_with_the_last_intact_replica_needs_force(cluster):
     assert names(a) == ["a", "b", "new"]
     assert wait_for(lambda: read_error(a)[:2] == (500, "STEAD-0033"))
     assert Dav(a)("GET", "/box/photo").status == 500
+
+
+def test_a_node_with_an_offline_disk_is_not_drained_or_removed(cluster):
+    with Disks(cluster.directory) as disks:
+        old = cluster.add("--name", "old")
+        disk = disks.new("disk")
+        old.run("disk", "add", disk, "--parity", "0")
+        objects = {"film": os.urandom(3 << 20)}
+        put_all(old, objects)
+        assert old.stop() == 0
+
+        with unmounted(old, disk):
+            old.start()
+            new = cluster.add("--name", "new")
+            assert "bucket/box" in refused(new, "node", "remove", "old")
+            error = old.run("node", "drain", "old", check=False, limit=180)
+            assert error.returncode == 1 and "bucket/box" in error.stderr, error.stderr
+
+        wait_for(lambda: old.run("node", "drain", "old", check=False, limit=180).returncode == 0)
+        new.run("node", "remove", "old")
+        old.kill()
+        check_all(new, objects)
 
 
 def test_surplus_replicas_do_not_replace_an_offline_owner(cluster):

@@ -30,7 +30,7 @@ impl BlockStore {
     }
 
     /// Reports a block as unavailable, not damaged, if an offline disk may have it.
-    fn explain(&self, cid: &Cid, error: BlockError) -> BlockError {
+    pub fn explain(&self, cid: &Cid, error: BlockError) -> BlockError {
         match self.pool() {
             Some(pool) => pool.explain(cid, error),
             None => error,

@@ -279,6 +279,8 @@ pub(crate) enum Reply {
     Ages(Vec<(Cid, u64)>),
     /// Whether each requested block is stored, in order.
     Has(Vec<bool>),
+    /// A `ReadBack` has failed. `Refused` would look like a release that lacks the request.
+    Unreadable(String),
     ModulesStopped(bool),
     Copies(RepairProgress),
     /// Age in seconds; `None` without uploads.

@@ -105,6 +105,14 @@ impl Replication {
         let started = Instant::now();
         let mut intact = Vec::new();
         for (cid, is_present) in names.iter().zip(present) {
+            // A block on an offline disk is not known to be missing.
+            if !is_present
+                && let error = store.explain(cid, BlockError::NotFound(*cid))
+                && error.is_unavailable()
+            {
+                return Err(error);
+            }
+
             intact.push(is_present && (covered.contains(cid) || self.check_block(store, cid)?));
             if started.elapsed() >= READ_SLICE {
                 break;
@@ -151,6 +159,7 @@ impl Replication {
         let mesh = self.consensus.mesh().map_err(io::Error::other)?;
         match mesh.request(node, &Request::ReadBack(names.to_vec()), REQUEST_TIMEOUT).await {
             Ok(Reply::Has(intact)) => Ok(intact),
+            Ok(Reply::Unreadable(reason)) => Err(io::Error::other(reason)),
             Ok(other) => Err(other.unexpected()),
             // Release 1d823f41 lacks the request, and its index alone proves nothing.
             Err(MeshError::Refused { .. }) => download_and_check(&mesh, node, names).await,

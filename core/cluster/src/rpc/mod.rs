@@ -172,7 +172,10 @@ impl RpcHandler {
                 let found = RPC_THREADS.run(move || store.has_each(&cids)).await;
                 Reply::Has(found.map_err(io::Error::other)?)
             }
-            Request::ReadBack(names) => Reply::Has(membership.replication.read_back_local(names).await?),
+            Request::ReadBack(names) => match membership.replication.read_back_local(names).await {
+                Ok(intact) => Reply::Has(intact),
+                Err(error) => Reply::Unreadable(error.to_string()),
+            },
             Request::ReadBackPass(duration) => {
                 membership.replication.handle_pass(duration);
                 Reply::Done

@@ -29,6 +29,7 @@ pub(crate) async fn visit_dependents(
     without_member.locator.verifier = Some(verifier);
 
     let mut already_lost = 0;
+    let mut has_seen_all = true;
     let mut next = Some(ReferenceCursor::default());
     while let Some(cursor) = next {
         let views = node.read.views.clone();
@@ -40,10 +41,15 @@ pub(crate) async fn visit_dependents(
             continue;
         }
 
+        // The walk cannot reach the blocks below one that is unreadable.
+        has_seen_all &= after.iter().all(|state| *state < Availability::Unverified);
+
         // Keeping the member would not help a reference that is lost with it too.
         let before = with_member.check(&page).await?;
+        let may_have_more =
+            without_member.locator.verifier.as_ref().is_some_and(Verifier::has_leaving_failed);
         for (index, (reference, _)) in page.into_iter().enumerate() {
-            if before[index] == Availability::Lost {
+            if before[index] == Availability::Lost && !may_have_more {
                 already_lost += 1;
             } else if after[index] >= Availability::Degraded {
                 visit(reference, after[index]);
@@ -52,7 +58,7 @@ pub(crate) async fn visit_dependents(
     }
 
     let (totals, failure) = match without_member.locator.verifier {
-        Some(verifier) => verifier.finish().await,
+        Some(verifier) => verifier.finish(has_seen_all).await,
         None => Default::default(),
     };
     Ok((VerifiedReplicas { already_lost, ..totals }, failure))

@@ -18,6 +18,8 @@ pub(crate) struct Verifier {
     leaving: NodeId,
     /// Whether the leaving member can still be a source.
     is_leaving_online: bool,
+    /// Whether the leaving member has failed to say what it has, as it does with an offline disk.
+    has_leaving_failed: bool,
     /// The other online data nodes. A node is dropped after its first failure.
     remaining: Vec<NodeId>,
     /// Whether every other data node has answered so far.
@@ -43,6 +45,7 @@ impl Verifier {
             raft,
             leaving: leaving.node.clone(),
             is_leaving_online: is_online(leaving),
+            has_leaving_failed: false,
             is_complete: others.clone().all(is_online),
             remaining: others.filter(|member| is_online(member)).map(|member| member.node.clone()).collect(),
             retired: retired.map(|member| member.node.clone()).collect(),
@@ -64,9 +67,9 @@ impl Verifier {
         self.started = Instant::now();
     }
 
-    /// Ends a pass that covered every reference. Also returns the first failure of a member.
-    pub(super) async fn finish(self) -> (wire::VerifiedReplicas, Option<String>) {
-        for node in &self.remaining {
+    /// Ends the pass, which later ones may rely on if it `has_seen_all` blocks. Also returns the first failure of a member.
+    pub(super) async fn finish(self, has_seen_all: bool) -> (wire::VerifiedReplicas, Option<String>) {
+        for node in self.remaining.iter().filter(|_| has_seen_all) {
             if let Err(error) = self.raft.report_read_back(node, Some(self.started.elapsed())).await {
                 tracing::info!(%node, %error, "cannot record a verification; the next one reads all replicas");
             }
@@ -76,6 +79,10 @@ impl Verifier {
 
     pub(super) fn is_complete(&self) -> bool {
         self.is_complete
+    }
+
+    pub(super) fn has_leaving_failed(&self) -> bool {
+        self.has_leaving_failed
     }
 
     pub(super) fn is_retired(&self, node: &NodeId) -> bool {
@@ -134,7 +141,8 @@ impl Verifier {
                 self.unaffected.extend(lacking.map(|(cid, _)| cid));
             }
             Err(error) => {
-                tracing::warn!(node = %self.leaving, %error, "cannot read the replicas of a leaving node");
+                self.record_failure(&self.leaving.clone(), "read", &error);
+                self.has_leaving_failed = true;
                 self.is_leaving_online = false;
                 return;
             }
