@@ -19,13 +19,13 @@ pub fn check(record: &Path, data: &Path) -> Result<(), Failure> {
     let exists = |path: &Path| {
         path.try_exists().map_err(|error| Failure::io(format_args!("cannot read {}", path.display()), &error))
     };
-    if !exists(record)? {
-        return Ok(());
-    }
     for name in CLUSTER_FILES {
         if exists(&data.join(name))? {
             return Ok(());
         }
+    }
+    if !exists(record)? {
+        return Ok(());
     }
 
     let message = format!(

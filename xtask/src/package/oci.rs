@@ -139,9 +139,9 @@ fn layer(package: &Package) -> Outcome<PathBuf> {
     let archive = package.work.join("layer.tar");
     package.tar(&archive, &root, &["."], 0)?;
     let writable = [DATA, RECORD_DIRECTORY].map(|path| path.trim_start_matches('/'));
-    for path in writable {
-        create(path, 0o700)?;
-    }
+    create(writable[0], 0o700)?;
+    // A container that runs as another user must see whether the record exists.
+    create(writable[1], 0o755)?;
     package.tar(&archive, &root, &writable, UID)?;
     Ok(archive)
 }

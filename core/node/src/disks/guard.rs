@@ -34,6 +34,11 @@ impl Disks {
 
         let offline = offline_disks(pool);
         let leaving = change.remove.as_ref().map(|old| old.path.as_path());
+        // The change would forget that disk without moving its blocks.
+        if change.is_offline && !offline.iter().any(|path| Some(path.as_path()) == leaving) {
+            return Err(disks_changed());
+        }
+
         if !self.with_progress(proceed, |proceed| pool.verify(leaving, proceed))? {
             return Err(super::change::stopping());
         }
@@ -58,8 +63,7 @@ impl Disks {
         let version = pool.version();
         let report = check_references()?;
         if pool.version() != version || offline_disks(pool) != offline {
-            let message = "nothing was changed, because a disk failed or returned during the check";
-            return Err(Failure::new(codes::UNAVAILABLE, message).next("repeat the command"));
+            return Err(disks_changed());
         }
         require_readable(&report, &offline)
     }
@@ -89,6 +93,14 @@ impl Disks {
             "see `stead disk status`; replace any failed disk, add a disk, or free space and run `stead gc`",
         ))
     }
+}
+
+fn disks_changed() -> Failure {
+    Failure::new(
+        codes::UNAVAILABLE,
+        "nothing was changed, because a disk failed or returned during the check",
+    )
+    .next("repeat the command")
 }
 
 fn offline_disks(pool: &Pool) -> Vec<PathBuf> {

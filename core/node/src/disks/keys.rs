@@ -13,10 +13,6 @@ use stead_client::wire::Check;
 use stead_runtime::Mirror;
 use stead_runtime::mirror::{Listed, Manifest};
 
-fn other_path(data: &Path, key: &str, number: usize) -> PathBuf {
-    data.join(format!("{key}.other-{number}"))
-}
-
 /// Saves such versions in the data directory, before a new copy replaces them. `replicas` begins with that directory.
 pub(super) fn save_other_versions(mirror: &Mirror, replicas: &[Replica]) -> io::Result<()> {
     let data = &replicas[0];
@@ -46,7 +42,7 @@ fn may_be_right(copy: &Replica, key: &str, manifest: &Manifest) -> bool {
 }
 
 fn save(data: &Path, key: &str, content: &[u8]) -> io::Result<()> {
-    let mut paths = (1..).map(|number| other_path(data, key, number));
+    let mut paths = (1..).map(|number| data.join(format!("{key}.other-{number}")));
     let is_usable = |path: &PathBuf| fs::read(path).ok().is_none_or(|saved| saved == content);
     let path = paths.find(is_usable).expect("a directory has a finite number of files");
 
@@ -75,7 +71,13 @@ pub(super) fn confirm(node: &NodeState) {
 
 /// A warning while the data directory has another version of a key.
 pub(crate) fn check(node: &NodeState) -> Option<Check> {
-    let path = KEYS.iter().map(|key| other_path(&node.data, key, 1)).find(|path| path.exists())?;
+    let is_other = |path: &PathBuf| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        name.split_once(".other-").is_some_and(|(key, _)| KEYS.contains(&key))
+    };
+    let entries = fs::read_dir(&node.data).ok().filter(|_| node.disks.is_active())?;
+    let path = entries.flatten().map(|entry| entry.path()).filter(is_other).min()?;
+
     let next = "if `stead doctor` calls the key damaged, stop the node and put that file in its place; otherwise delete it";
     Some(warn(
         "other keys",

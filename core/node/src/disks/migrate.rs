@@ -96,8 +96,13 @@ impl Survey {
             split_index(&self.data, &self.register);
         }
         for found in self.found.iter().filter(|found| found.marker.is_some()) {
-            if let Some(entry) = found.entry(&self.register) {
-                found.convert(entry.id.clone(), &self.register)?;
+            let Some(entry) = found.entry(&self.register) else { continue };
+            // A full or read-only disk gets no label, so it is offline until a later start migrates it.
+            if let Err(failure) = found.convert(entry.id.clone(), &self.register) {
+                if ![codes::DISK_FULL, codes::READ_ONLY].into_iter().any(|code| failure.is(code)) {
+                    return Err(failure);
+                }
+                tracing::error!(error = failure.message, "starting without a disk of storage.blocks");
             }
         }
         Ok(())
@@ -144,7 +149,11 @@ impl Survey {
         }
         if !new.is_empty() {
             let parity = disks.register.lock().parity;
-            disks.add_offline(&new, parity).map_err(|failure| Failure {
+            let mounted = new.iter().try_for_each(|path| disks.refuse_root(path)).map_err(|failure| {
+                failure
+                    .next("mount its disk; or delete it from the setting, and run `stead disk add --force`")
+            });
+            mounted.and_then(|()| disks.add_offline(&new, parity)).map_err(|failure| Failure {
                 code: codes::SETTINGS.to_string(),
                 message: format!("storage.blocks: {}", failure.message),
                 ..failure

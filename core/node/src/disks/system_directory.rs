@@ -15,15 +15,14 @@ use stead_module::{Failure, codes};
 use stead_runtime::device;
 
 impl Disks {
-    /// Another partition of the system disk does not count, because the data directory cannot use its space. The root
-    /// file system does, because mount points are on it.
+    /// Another partition of the system disk does not count, because the data directory cannot use its space.
     pub(super) fn is_on_system_disk(&self, member: &Member) -> io::Result<bool> {
         if member.run(device::physical)?.is_disjoint(&self.system_devices()) {
             return Ok(false);
         }
 
         let file_system = member.run(|path| Ok(path.metadata()?.dev()))?;
-        for path in [self.data.as_path(), &self.data.join("blocks"), Path::new("/")] {
+        for path in [self.data.as_path(), &self.data.join("blocks")] {
             if path.metadata()?.dev() == file_system {
                 return Ok(true);
             }
@@ -31,7 +30,7 @@ impl Disks {
         Ok(false)
     }
 
-    /// Refuses a directory on the root file system if the data directory is on another disk. It would store blocks, and
+    /// Refuses a directory on the root file system if the data directory is on another one. It would store blocks, and
     /// is probably a bare mount point.
     pub(super) fn refuse_root(&self, path: &Path) -> Result<(), Failure> {
         let member = Member::new("", path);

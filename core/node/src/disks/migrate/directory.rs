@@ -10,7 +10,7 @@ use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use stead_module::Failure;
+use stead_module::{Failure, codes};
 use stead_runtime::owner::Owner;
 use stead_runtime::{Mirror, durable};
 
@@ -82,8 +82,13 @@ impl Found {
         });
 
         let path = self.path.display();
-        converted
-            .map_err(|error| Failure::io(format_args!("cannot migrate {path} to the disk pool"), &error))?;
+        converted.map_err(|error| {
+            let failure = Failure::io(format_args!("cannot migrate {path} to the disk pool"), &error);
+            match error.kind() {
+                io::ErrorKind::ReadOnlyFilesystem => Failure::new(codes::READ_ONLY, failure.message),
+                _ => failure,
+            }
+        })?;
         tracing::info!(%path, "migrated a directory of storage.blocks to the disk pool");
         Ok(())
     }
