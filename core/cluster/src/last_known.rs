@@ -6,8 +6,9 @@ use crate::types::{LogId, Member, Payload, term};
 use crate::wal::{ReadOnlyWal, WalOptions};
 use openraft::Membership;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::io;
 use std::path::Path;
-use stead_event::{Cid, EventId, NodeId, Tenant};
+use stead_event::{Cid, EventId, NodeId, Tenant, Timestamp};
 use stead_log::{Append, Marker};
 use stead_runtime::Mirror;
 use stead_runtime::{Clock, Tasks};
@@ -100,6 +101,19 @@ pub(crate) fn with_members(
     };
     let records = membership.iter().flat_map(|membership| membership.nodes());
     Ok((known, records.map(|(number, member)| (*number, member.clone())).collect()))
+}
+
+/// The time of the last event in the write-ahead log in `dir`, unless all were purged. Blocking.
+pub fn last_wal_event(dir: &Path) -> io::Result<Option<Timestamp>> {
+    let log = ReadOnlyWal::open(&options(dir, None)).map_err(io::Error::other)?;
+    for entry in log.entries(0).rev() {
+        let Payload::Normal(batch) = entry?.payload else { continue };
+        let appends = batch.take().map_err(io::Error::other)?;
+        if let Some(time) = appends.iter().flat_map(|append| &append.events).map(|draft| draft.at).max() {
+            return Ok(Some(time));
+        }
+    }
+    Ok(None)
 }
 
 pub(crate) fn options(dir: &Path, durable: Option<LogId>) -> WalOptions {

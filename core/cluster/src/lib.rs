@@ -60,7 +60,7 @@ pub use inspect::{BlockPlacement, StoppedNode};
 pub use integrity::Quarantine;
 pub use introduction::{NotFound, find_at};
 pub use join::{JoinOptions, Joined, PendingJoin, join};
-pub use last_known::{KnownMember, LastKnown, UnappliedWal, last_known};
+pub use last_known::{KnownMember, LastKnown, UnappliedWal, last_known, last_wal_event};
 pub use membership::{NodeStatus, PeerHandler, RequiredFeatures, Survival};
 pub use mesh::{
     Adapter, AdapterSource, Guest, GuestHandler, GuestStream, LinkState, LinkStatus, Relay, RelayError,
@@ -74,7 +74,7 @@ pub use replication::WakeHandler;
 pub use reports::{QuarantineKind, RepairProgress};
 pub use ticket::{Ticket, TicketError};
 pub use types::FOUNDER;
-pub use wal::{intact_wal_bytes, last_wal_event};
+pub use wal::intact_wal_bytes;
 pub use wal_coverage::WalCoverage;
 
 /// The default log filter for dependencies. `openraft` warns about an offline node on every heartbeat, and `iroh`

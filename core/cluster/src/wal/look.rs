@@ -4,10 +4,8 @@ use super::record::{self, Parsed};
 use super::state::State;
 use super::{WalOptions, missing, read_from, recover};
 use crate::error::ClusterError;
-use crate::types::{Entry, LogId, Payload, Vote};
+use crate::types::{Entry, LogId, Vote};
 use std::io;
-use std::path::Path;
-use stead_event::Timestamp;
 
 /// A log that is only read.
 pub(crate) struct ReadOnlyWal(State);
@@ -59,17 +57,4 @@ pub fn intact_wal_bytes(number: u64, segment: &[u8]) -> usize {
         offset += record::span(header.length as usize);
     }
     offset
-}
-
-/// The time of the last event in the write-ahead log in `dir`, unless all were purged. Blocking.
-pub fn last_wal_event(dir: &Path) -> io::Result<Option<Timestamp>> {
-    let log = ReadOnlyWal::open(&crate::last_known::options(dir, None)).map_err(io::Error::other)?;
-    for entry in log.entries(0).rev() {
-        let Payload::Normal(batch) = entry?.payload else { continue };
-        let appends = batch.take().map_err(io::Error::other)?;
-        if let Some(time) = appends.iter().flat_map(|append| &append.events).map(|draft| draft.at).max() {
-            return Ok(Some(time));
-        }
-    }
-    Ok(None)
 }

@@ -18,7 +18,7 @@ mod vote;
 mod writer;
 
 pub(crate) use look::ReadOnlyWal;
-pub use look::{intact_wal_bytes, last_wal_event};
+pub use look::intact_wal_bytes;
 
 use crate::error::{ClusterError, Damage};
 use crate::io_timer::IoTimer;
