@@ -173,6 +173,8 @@ def test_scrub_recovers_packs_that_were_deleted_while_open(node):
 
 def test_a_missing_disk_is_critical_until_its_data_is_replaced(cluster, paths):  # noqa: F811
     node = cluster.new()
+    # A pool leaves part of the system disk free, which the machine's own disk may not have.
+    node.data = f"{paths[1]}/data"
     name_disks(node, paths[0])
     cluster.nodes.append(node.start())
     node.s3().create_bucket(Bucket="box")

@@ -193,11 +193,22 @@ def harm_replicas(site, holders, images):
             print(harm(rng, disk, roots[disk] / name, images.get(disk, [])))
 
 
+def run_when_ready(node, *command):
+    """A node finds a damaged index only when it reads it, and refuses some commands until it has rebuilt it."""
+
+    def attempt():
+        done = node.run(*command, check=False)
+        assert done.returncode == 0 or "STEAD-0034" in done.stderr, (command, done.stdout, done.stderr)
+        return done.returncode == 0
+
+    wait_for(attempt)
+
+
 def change_disks(site, round):
     old = site.rng.choice(site.pool)
     new = site.disks.new(f"new{round}")
     print("replace", old)
-    site.node.run("disk", "replace", old, new)
+    run_when_ready(site.node, "disk", "replace", old, new)
     site.pool[site.pool.index(old)] = new
 
 
@@ -240,7 +251,7 @@ def test_any_file_on_any_disk_may_be_damaged_deleted_or_rolled_back(cluster, dis
 
         # The first scrub reports what it repairs.
         node.run("scrub", check=False)
-        node.run("scrub")
+        run_when_ready(node, "scrub")
         wait_protected(node, site.parity)
 
     node.kill()
