@@ -7,16 +7,22 @@ use std::path::{Path, PathBuf};
 use stead_module::{Failure, codes};
 
 impl Disks {
-    /// Refuses directories on the system disk. They would store nothing, and are probably bare mount points.
+    /// Refuses directories on the system disk or the root file system, which are probably bare mount points.
     pub fn require_mounted(&self, paths: &[PathBuf]) -> Result<(), Failure> {
         // Adding the disks reports a path that cannot be examined.
-        let is_bare = |path: &&PathBuf| self.is_on_system_disk(&Member::new("", path)).unwrap_or(false);
-        let Some(path) = paths.iter().filter(|path| path.is_dir()).find(is_bare) else {
-            return paths.iter().filter(|path| path.is_dir()).try_for_each(|path| self.refuse_root(path));
-        };
+        for path in paths.iter().filter(|path| path.is_dir()) {
+            let place = if self.is_on_system_disk(&Member::new("", path)).unwrap_or(false) {
+                "the system disk"
+            } else if self.refuse_root(path).is_err_and(|failure| failure.is(codes::INVALID)) {
+                "the root file system"
+            } else {
+                continue;
+            };
 
-        let message = format!("{} is on the system disk, so its own disk is not mounted", path.display());
-        Err(Failure::new(codes::INVALID, message).next("mount the disk, or omit that --disk"))
+            let message = format!("{} is on {place}, so its own disk is not mounted", path.display());
+            return Err(Failure::new(codes::INVALID, message).next("mount the disk, or omit that --disk"));
+        }
+        Ok(())
     }
 }
 
