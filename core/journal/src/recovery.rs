@@ -17,6 +17,8 @@ pub struct Takeover {
     pub writer_unreachable: bool,
     /// Proceed without a quorum, which can lose flushed records.
     pub accept_loss: bool,
+    /// The attachment comes from a backup, which holds no journals. No quorum is needed, and nothing is lost.
+    pub is_restored: bool,
 }
 
 /// A journal whose writer can no longer flush.
@@ -63,7 +65,7 @@ impl Journals {
                 Err(error) => errors.push(format!("node {}: {error}", node.short())),
             }
         }
-        let required = if takeover.accept_loss { 0 } else { journal.read_quorum() };
+        let required = if takeover.accept_loss || takeover.is_restored { 0 } else { journal.read_quorum() };
         let Some(spare) = ends.len().checked_sub(required) else {
             return Err(JournalError::Unavailable(format!(
                 "{} of {required} required journal replicas are available ({})",
@@ -71,7 +73,7 @@ impl Journals {
                 errors.join("; ")
             )));
         };
-        if ends.len() < journal.read_quorum() {
+        if ends.len() < journal.read_quorum() && !takeover.is_restored {
             tracing::warn!(
                 journal = journal.id,
                 ?errors,

@@ -127,8 +127,8 @@ impl Journals {
                     let options = Takeover {
                         writer_stopped: status == WriterStatus::Stopped,
                         writer_unreachable: status == WriterStatus::Unknown,
-                        // A backup holds no journals.
-                        accept_loss: force || attachment.position <= self.restored_at,
+                        accept_loss: force,
+                        is_restored: attachment.position <= self.restored_at,
                     };
                     Step::Seal(attachment, options, Instant::now() + self.lease)
                 }

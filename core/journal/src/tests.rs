@@ -15,7 +15,8 @@ use std::time::Duration;
 use stead_event::NodeId;
 use stead_runtime::{Clock, ManualTime, Rng, Space, Tasks};
 
-const STOPPED: Takeover = Takeover { writer_stopped: true, writer_unreachable: false, accept_loss: false };
+const STOPPED: Takeover =
+    Takeover { writer_stopped: true, writer_unreachable: false, accept_loss: false, is_restored: false };
 
 fn id(node: usize) -> NodeId {
     NodeId(node.to_string().repeat(64))

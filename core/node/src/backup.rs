@@ -70,7 +70,7 @@ pub fn open_directory(dir: &Path, data: &Path, is_new: bool) -> Result<Repositor
         let next = "mount the backup disk; to begin a new backup there, such as on another disk, add --new";
         return Err(Failure::new(codes::BACKUP_REFUSED, message).next(next));
     }
-    // In a script, the option would otherwise turn the check off for good.
+    // In a script, the option would otherwise turn the check off permanently.
     if has_backup && is_new {
         let message = format!("{shown} already holds a backup");
         return Err(Failure::new(codes::BACKUP_REFUSED, message).next("omit --new to add a snapshot to it"));

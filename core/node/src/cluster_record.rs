@@ -3,6 +3,7 @@
 //! The record is a file outside the data directory. Only its existence counts, so damage cannot lift the protection.
 
 use crate::directory::{Directory, write_private};
+use crate::disks::has_register;
 use std::io;
 use std::path::Path;
 use stead_module::failure::USAGE;
@@ -11,8 +12,8 @@ use stead_runtime::Mirror;
 
 const TEXT: &str = "This service has had a cluster. While this file exists, it does not create another.\n";
 
-/// With one of these, a start continues a cluster, or reports what the data directory lacks.
-const CLUSTER_FILES: [&str; 5] = ["raft", "log", "cluster.json", "pool.json", Directory::RESTORE_MARKER];
+/// With one of these or a pool, a start continues a cluster, or reports what the data directory lacks.
+const CLUSTER_FILES: [&str; 4] = ["raft", "log", "cluster.json", Directory::RESTORE_MARKER];
 
 /// Fails if `record` exists, and a start on `data` would create a cluster. Changes nothing.
 pub fn check(record: &Path, data: &Path) -> Result<(), Failure> {
@@ -24,7 +25,7 @@ pub fn check(record: &Path, data: &Path) -> Result<(), Failure> {
             return Ok(());
         }
     }
-    if !exists(record)? {
+    if has_register(data) || !exists(record)? {
         return Ok(());
     }
 

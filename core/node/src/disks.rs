@@ -27,6 +27,7 @@ pub use migrate::claim;
 pub use recover::{Recovered, recover};
 pub use register::has_register;
 pub(crate) use replicas::repair_directory;
+pub(crate) use request::DEFAULT_PARITY;
 pub use restore::pool_directories;
 pub(crate) use restore::{pool_directory, recorded_parity};
 pub(crate) use worker::spawn;

@@ -1,7 +1,7 @@
 //! Opens the block store, the log with its views, and consensus. Each error names its cause and the next step.
 
 use super::Ambient;
-use crate::disks::migrate::Survey;
+use crate::disks::migrate::Migration;
 use crate::settings::Settings;
 use std::path::Path;
 use std::sync::Arc;
@@ -43,9 +43,9 @@ pub(super) async fn open_store(
     };
 
     blocking(move || {
-        let mut survey = Survey::new(&data, &named)?;
+        let mut migration = Migration::new(&data, &named)?;
         if !read_only {
-            survey.migrate(&disks)?;
+            migration.migrate(&disks)?;
         }
 
         let clock = options.clock.clone();
@@ -57,9 +57,9 @@ pub(super) async fn open_store(
         disks.open(&pool, read_only)?;
 
         if read_only {
-            survey.open_in_place(&pool)?;
+            migration.open_in_place(&pool)?;
         } else {
-            survey.join(&disks)?;
+            migration.join(&disks)?;
         }
         Ok(BlockStore::new(pool, clock))
     })

@@ -11,7 +11,7 @@ use super::{Ambient, Builder};
 use crate::config::{self, Live, Schema};
 use crate::directory::binding::Binding;
 use crate::directory::{self, Directory, NODE_KEY, ROOT_FILE, SECRET_KEY, node_id};
-use crate::disks::{self, recorded_parity};
+use crate::disks::{self, DEFAULT_PARITY, recorded_parity};
 use crate::settings::{self, Settings};
 use space::Room;
 use std::collections::BTreeMap;
@@ -42,8 +42,6 @@ const FILES: [(&str, &str); 5] = [
 
 /// The entry in [`Snapshot::files`] with the parity of the node's pool. Nodes without a pool and older releases omit it.
 const PARITY: &str = "pool-parity";
-/// As in `stead disk add`.
-const DEFAULT_PARITY: u8 = 1;
 
 /// Reads the key and settings files for a backup, and the parity of the pool.
 pub fn node_files(data: &Path, registry: &Registry) -> Result<BTreeMap<String, String>, Failure> {

@@ -140,8 +140,10 @@ Example:
   stead disk claim --data /var/lib/stead
 
 Run it on a stopped copy of the data directory, and only if the original is
-gone. Garbage collection then deletes the blocks of all objects that were
-written after the copy was made. The command also accepts a damaged file that no
-mounted disk can repair.")]
-    Claim,
+gone. The command also accepts a damaged file that no mounted disk can repair.")]
+    Claim {
+        /// Accept a copy that may be older than the pool; objects written after it was made are lost
+        #[arg(long)]
+        force: bool,
+    },
 }

@@ -33,7 +33,7 @@ pub(super) async fn disk(global: &Global, command: DiskCommand) -> Result<u8, Fa
         DiskCommand::List => list(global).await,
         DiskCommand::Empty { path } => leave(global, path).await,
         DiskCommand::Import { path } => import(global, path).await,
-        DiskCommand::Claim => claim(global).await,
+        DiskCommand::Claim { force } => claim(global, force).await,
     }
 }
 
@@ -67,10 +67,10 @@ fn print_import(imported: &ImportedBlocks) {
     }
 }
 
-async fn claim(global: &Global) -> Result<u8, Failure> {
+async fn claim(global: &Global, force: bool) -> Result<u8, Failure> {
     let data = local_directory(global)?;
     crate::service::run_as_owner(&data)?;
-    let claimed = stead_node::disks::claim(&data, &crate::modules::registry()?).await?;
+    let claimed = stead_node::disks::claim(&data, &crate::modules::registry()?, force).await?;
     let paths: Vec<_> = claimed.iter().map(|path| path.display().to_string()).collect();
     if global.json {
         output::json(&serde_json::json!({ "claimed": paths }));

@@ -176,7 +176,8 @@ def test_a_copy_from_before_the_migration_needs_a_claim(cluster, node, paths):
     assert "older copy" in refused(copy, "scrub")
 
     shutil.rmtree(node.data)
-    assert len(copy.json("disk", "claim")["claimed"]) == len(paths)
+    assert "--force" in refused(copy, "disk", "claim")
+    assert len(copy.json("disk", "claim", "--force")["claimed"]) == len(paths)
     check_migrated(copy.start(), paths)
 
 

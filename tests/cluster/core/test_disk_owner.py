@@ -62,7 +62,8 @@ def test_a_copy_of_a_running_node_replaces_it_only_after_a_claim(cluster, node, 
     shutil.rmtree(node.data)
     os.rename(copy.data, node.data)
     assert "stead disk claim" in refused(node, *UP)
-    assert len(node.json("disk", "claim")["claimed"]) == 1
+    assert "--force" in refused(node, "disk", "claim")
+    assert len(node.json("disk", "claim", "--force")["claimed"]) == 1
     check_all(node.start(), OBJECTS)
 
 

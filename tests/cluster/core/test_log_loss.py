@@ -111,7 +111,7 @@ def test_last_resort_start_with_an_external_disk(cluster, paths):  # noqa: F811
     copy = last_resort_copy(cluster, node)
     assert "disk claim" in refusal(copy)
     os.rename(node.data, f"{node.data}.damaged")
-    copy.run("disk", "claim")
+    copy.run("disk", "claim", "--force")
     assert read(copy.start()) == OBJECTS
 
 

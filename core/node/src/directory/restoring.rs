@@ -25,7 +25,7 @@ impl Directory {
     }
 
     /// Whether `path` holds an unfinished restore.
-    pub(crate) fn is_restoring(path: &Path) -> bool {
+    pub fn is_restoring(path: &Path) -> bool {
         path.join(Self::RESTORE_MARKER).exists()
     }
 

@@ -6,7 +6,7 @@
 use super::Disks;
 use super::member::Member;
 use super::register::{COPIES, Entry, ROOT, copy_path};
-use super::replicas::{self, Replica, Role};
+use super::replicas::{self, Replica, Role, number_in_name};
 use std::cmp::Reverse;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -111,8 +111,9 @@ impl Disks {
 
         let path = member.path.display();
         let number = self.register.lock().revision + 1;
-        let is_leftover =
-            move |copy: &Path| has_extension(copy, &[INCOMPLETE, DELETED]) || number_of(copy) == Some(number);
+        let is_leftover = move |copy: &Path| {
+            has_extension(copy, &[INCOMPLETE, DELETED]) || number_in_name(copy) == Some(number)
+        };
         delete(member, is_leftover);
         match self.copy(member, number) {
             Ok(()) => {
@@ -134,7 +135,7 @@ impl Disks {
         super::keys::save_other_versions(&self.mirror, &replicas)?;
 
         let path = copy_path(&member.path, number);
-        let new = Replica::open(path.with_extension(INCOMPLETE), member.owner.clone(), Role::Current);
+        let new = Replica::open(path.with_extension(INCOMPLETE), member.owner.clone(), Role::New);
         member.run(move |disk| {
             let new = copy_path(disk, number).with_extension(INCOMPLETE);
             // The directory of all copies may have been deleted. The disk's own never is created here.
@@ -212,11 +213,6 @@ fn has_extension(copy: &Path, extensions: &[&str]) -> bool {
     copy.extension().and_then(OsStr::to_str).is_some_and(|extension| extensions.contains(&extension))
 }
 
-/// The number in the name of a copy's directory.
-pub(super) fn number_of(copy: &Path) -> Option<u64> {
-    copy.file_stem()?.to_str()?.parse().ok()
-}
-
 fn list(disk: &Path) -> io::Result<Vec<PathBuf>> {
     match fs::read_dir(disk.join(ROOT).join(COPIES)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
@@ -241,7 +237,7 @@ pub(super) fn copies_on(member: &Member, current: Option<&Entry>) -> Vec<Replica
 
 /// Deletes all copies on a disk except `kept`.
 pub(super) fn delete_copies(member: &Member, kept: u64) {
-    delete(member, move |copy| number_of(copy) != Some(kept));
+    delete(member, move |copy| number_in_name(copy) != Some(kept));
 }
 
 fn delete(member: &Member, is_doomed: impl Fn(&Path) -> bool + Send + 'static) {

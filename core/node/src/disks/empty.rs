@@ -48,6 +48,17 @@ pub(crate) async fn empty(
 
     let request =
         ChangeDisks { remove: Some(directory.path.display().to_string()), ..ChangeDisks::default() };
-    super::change(node, request, progress).await?;
+    super::change(node, request, progress).await.map_err(point_to_remove)?;
     Ok(EmptiedDisk { moved: directory.packs, bytes: directory.bytes, stuck: 0 })
+}
+
+/// The advice of a refused removal may name options that `disk empty` does not have.
+fn point_to_remove(error: ApiError) -> ApiError {
+    let advice = &error.body.next;
+    if !["--force", "--parity"].iter().any(|option| advice.contains(option)) {
+        return error;
+    }
+
+    let advice = format!("{advice} (an option of `stead disk remove`)");
+    error.next(advice)
 }

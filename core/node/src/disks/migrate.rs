@@ -26,11 +26,11 @@ use std::sync::Arc;
 use stead_block::PackStore;
 use stead_module::{Failure, codes};
 use stead_runtime::durable::sync_parent;
-pub(crate) use survey::Survey;
+pub(crate) use survey::Migration;
 
 /// Fails unless the data directory may use the directories in `named`. Writes nothing.
 pub(crate) fn check(data: &Path, named: &[PathBuf]) -> Result<(), Failure> {
-    Survey::new(data, named)?.check()
+    Migration::new(data, named)?.check()
 }
 
 /// The id of a migrated disk ends in its slot, so that its marker identifies it when it is mounted later.
@@ -65,7 +65,7 @@ pub(super) fn convert_returned(disks: &Disks, path: &Path) -> Result<(), Failure
     found.convert(id, &register)
 }
 
-impl Survey {
+impl Migration {
     /// Migrates the directories of earlier releases. Call it before the block store opens.
     pub fn migrate(&mut self, disks: &Disks) -> Result<(), Failure> {
         self.check()?;

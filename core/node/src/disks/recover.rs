@@ -1,9 +1,8 @@
 //! Gives the disks of a stopped node to another data directory.
 
-use super::copies::number_of;
 use super::member::{Member, STALL_LIMIT};
 use super::register::{BLOCKS, Label, ROOT, Register};
-use super::replicas::{self, Comparison, Replica, Role};
+use super::replicas::{self, Comparison, Replica, Role, number_in_name};
 use super::survey::{Survey, label_at};
 use crate::directory::{self, Directory};
 use std::fs::{self, File};
@@ -132,7 +131,7 @@ fn lock(survey: &Survey) -> Result<Vec<File>, Failure> {
 /// Sorts the copies, and returns whether one is current. Otherwise the newest takes that role.
 fn newest_first(mut copies: Vec<Replica>) -> (Vec<Replica>, bool) {
     copies.sort_by_key(|copy| {
-        std::cmp::Reverse((copy.role == Role::Current, copy.position(), number_of(&copy.root)))
+        std::cmp::Reverse((copy.role == Role::Current, copy.position(), number_in_name(&copy.root)))
     });
     let is_current = copies.first().is_some_and(|copy| copy.role == Role::Current);
     if let Some(newest) = copies.first_mut() {
@@ -159,8 +158,7 @@ fn write(
     may_be_rewound: bool,
 ) -> io::Result<()> {
     let data = directory.path();
-    let mut new = Replica::original(data);
-    new.role = Role::Current;
+    let new = Replica::open(data.to_owned(), Owner::new(STALL_LIMIT), Role::New);
     let (mut manifest, _) = comparison.write_to(&new)?;
     manifest.position = manifest.position.max(survey.register.position.unwrap_or(0));
     directory.mirror().pause()?.resume(manifest, None);
@@ -216,7 +214,9 @@ fn last_event(root: &Path) -> Option<Timestamp> {
 }
 
 /// Makes a moved, copied or damaged data directory the owner of its pool, and returns the disks.
-pub(super) fn claim(directory: &Directory) -> Result<Vec<PathBuf>, Failure> {
+///
+/// With `force`, it accepts a directory that may lack the latest writes.
+pub(super) fn claim(directory: &Directory, force: bool) -> Result<Vec<PathBuf>, Failure> {
     let data = directory.path();
     let Some(own) = Register::read(data)? else {
         return Ok(Vec::new());
@@ -229,7 +229,8 @@ pub(super) fn claim(directory: &Directory) -> Result<Vec<PathBuf>, Failure> {
     // A copy that was made while the node ran has the current generation, but not the latest writes.
     let is_foreign = survey.is_copy(data) || !own.has_same_owner(&survey.register);
     let may_be_older = is_foreign && (survey.register.running || survey.is_rolled_back());
-    if may_be_older && survey.copies().iter().any(|copy| copy.role == Role::Current) {
+    let has_current_copy = survey.copies().iter().any(|copy| copy.role == Role::Current);
+    if may_be_older && has_current_copy {
         return Err(Failure::new(
             codes::DISK_OWNER,
             "the disks may have a newer copy of this data directory",
@@ -248,6 +249,15 @@ pub(super) fn claim(directory: &Directory) -> Result<Vec<PathBuf>, Failure> {
         let message = format!("{} still exists and owns the disks", original.display());
         return Err(Failure::new(codes::DISK_OWNER, message)
             .next("start that directory instead; if it is unusable, rename it and repeat the command"));
+    }
+
+    // Nothing can bring the directory up to date, and its GC would delete the newer blocks.
+    if (may_be_older || survey.is_rolled_back()) && !has_current_copy && !force {
+        let message =
+            format!("{} may be older than its disks, so later objects would be lost", data.display());
+        return Err(Failure::new(codes::DISK_OWNER, message).next(
+            "use the newest copy of the data directory; to accept the loss, run `stead disk claim --force`",
+        ));
     }
 
     let is_complete = replicas::repair(&survey, data, directory.mirror(), true)?;

@@ -14,7 +14,7 @@ mod versions;
 pub(super) use compare::Comparison;
 pub(super) use fill::fill;
 pub(super) use replica::{Replica, Role};
-pub(super) use versions::KEYS;
+pub(super) use versions::{KEYS, number_in_name};
 
 use super::survey::Survey;
 use replica::Content;
@@ -148,8 +148,7 @@ pub(super) fn check_file(
 ) -> io::Result<Checked> {
     let is_original = replica.role == Role::Original;
     let is_whole = Growth::of(name) == Growth::None;
-    // The operator restores lost keys by appending them.
-    let may_be_longer = !is_whole || is_original && name == Path::new(stead_auth::keyring::FILE);
+    let may_be_longer = !is_whole || is_original && versions::may_be_appended_to(name);
     let is_intact = |listed: Listed| match listed.sum() {
         None => replica.is_directory(name),
         Some(_) if is_original && versions::is_editable(name, Some(listed)) => true,

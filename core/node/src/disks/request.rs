@@ -15,6 +15,8 @@ use stead_runtime::Rng;
 use stead_runtime::device;
 use stead_runtime::owner::Owner;
 
+/// The parity of a new pool.
+pub(crate) const DEFAULT_PARITY: u8 = 1;
 const MAX_DISKS: usize = 64;
 const UNUSABLE_PATH: &str = "name a mounted directory that the node's user can write to; the systemd service \
                              needs it below /mnt/stead, or in --writable";
@@ -54,7 +56,7 @@ impl Disks {
         let members = self.members();
         let register = self.register.lock().clone();
         let is_new_pool = members.is_empty() && register.system_directories.is_empty();
-        let current_parity = if is_new_pool { 1 } else { register.parity };
+        let current_parity = if is_new_pool { DEFAULT_PARITY } else { register.parity };
         let parity = request.parity.unwrap_or(current_parity);
         if parity > MAX_PARITY {
             return Err(refuse(format!("the parity must be between 0 and {MAX_PARITY}")));

@@ -1,8 +1,9 @@
-//! What backups and restores need to know about the pool of a data directory. All functions block.
+//! Pool queries for backups and restores. All functions block.
 
 use super::Disks;
 use super::member::Member;
 use super::register::{ROOT, Register};
+use super::system_directory::is_on_root;
 use std::path::{Path, PathBuf};
 use stead_module::{Failure, codes};
 
@@ -11,9 +12,10 @@ impl Disks {
     pub fn require_mounted(&self, paths: &[PathBuf]) -> Result<(), Failure> {
         // Adding the disks reports a path that cannot be examined.
         for path in paths.iter().filter(|path| path.is_dir()) {
-            let place = if self.is_on_system_disk(&Member::new("", path)).unwrap_or(false) {
+            let member = Member::new("", path);
+            let place = if self.is_on_system_disk(&member).unwrap_or(false) {
                 "the system disk"
-            } else if self.refuse_root(path).is_err_and(|failure| failure.is(codes::INVALID)) {
+            } else if is_on_root(&member).unwrap_or(false) {
                 "the root file system"
             } else {
                 continue;

@@ -1,8 +1,7 @@
 //! Verifies every essential file in the data directory and in its current copies, and repairs them from each other.
 
-use super::Disks;
-use super::register::ROOT;
 use super::replicas::{Checked, Role, check_file};
+use super::{Disks, pool_directory};
 use crate::directory::write_private;
 use crate::doctor::warn;
 use std::io;
@@ -33,8 +32,10 @@ impl Disks {
 
         let replicas = self.replicas()?;
         for replica in replicas.iter().filter(|replica| replica.role != Role::Outdated) {
-            let holder =
-                self.members().into_iter().find(|member| replica.root.starts_with(member.path.join(ROOT)));
+            let holder = self
+                .members()
+                .into_iter()
+                .find(|member| replica.root.starts_with(pool_directory(&member.path)));
             let target = holder.as_ref().map(|member| member.live.lock().copy.clone());
             // A copy that was retired meanwhile is outdated, not damaged.
             let is_current =

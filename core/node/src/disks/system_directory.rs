@@ -34,8 +34,8 @@ impl Disks {
     /// is probably a bare mount point.
     pub(super) fn refuse_root(&self, path: &Path) -> Result<(), Failure> {
         let member = Member::new("", path);
-        let is_on_root = member.run(|path| Ok(path.metadata()?.dev() == fs::metadata("/")?.dev()));
-        let is_bare = is_on_root.and_then(|is_on_root| Ok(is_on_root && !self.is_on_system_disk(&member)?));
+        let is_bare =
+            is_on_root(&member).and_then(|is_on_root| Ok(is_on_root && !self.is_on_system_disk(&member)?));
         if !is_bare.map_err(|error| Failure::io(path.display(), &error))? {
             return Ok(());
         }
@@ -77,6 +77,10 @@ impl Disks {
         }
         Ok(has_released)
     }
+}
+
+pub(super) fn is_on_root(member: &Member) -> io::Result<bool> {
+    member.run(|path| Ok(path.metadata()?.dev() == fs::metadata("/")?.dev()))
 }
 
 fn delete_files(member: &Member) -> io::Result<()> {

@@ -6,6 +6,7 @@ use crate::failure::{self, Failure};
 use crate::{output, service};
 use std::path::{Path, PathBuf};
 use stead_cli::progress;
+use stead_node::directory::Directory;
 use stead_node::disks::{Recovered, has_register};
 
 pub(super) async fn recover(global: &Global, disk: String, force: bool) -> Result<u8, Failure> {
@@ -34,8 +35,7 @@ pub(super) async fn recover(global: &Global, disk: String, force: bool) -> Resul
 
 /// `up --from-disk`. Only the first start recovers, so the option can stay in a unit or a script.
 pub async fn recover_if_needed(global: &Global, data: &Path, disk: &str) -> Result<(), Failure> {
-    let is_unfinished = data.join("restore.incomplete").exists();
-    if has_register(data) && !is_unfinished {
+    if has_register(data) && !Directory::is_restoring(data) {
         tracing::info!("ignoring --from-disk: the data directory already has a disk pool");
         return Ok(());
     }

@@ -1,6 +1,6 @@
 //! `stead disk claim`, for the pool, for linked directories, and for directories that are still to be migrated.
 
-use super::Survey;
+use super::Migration;
 use crate::config::Live;
 use crate::directory::Directory;
 use crate::directory::binding::{self, Binding};
@@ -11,26 +11,28 @@ use stead_module::{Failure, Registry};
 use stead_runtime::blocking;
 
 /// Makes a stopped node the owner of its external directories, and returns them.
-pub async fn claim(data: &Path, registry: &Registry) -> Result<Vec<PathBuf>, Failure> {
+///
+/// With `force`, it accepts a data directory that may be older than its pool.
+pub async fn claim(data: &Path, registry: &Registry, force: bool) -> Result<Vec<PathBuf>, Failure> {
     let directory = Directory::open(data)?;
     let named = Live::load(data, registry, &[])?.initial().storage.blocks.clone();
 
     blocking(move || {
         let data = directory.path();
-        let mut survey = Survey::new(data, &named)?;
-        let mut binding = Binding::take_over(data, &survey.marked())?;
+        let mut migration = Migration::new(data, &named)?;
+        let mut binding = Binding::take_over(data, &migration.marked())?;
 
-        let is_adopted = survey.adopt_register();
-        let previous = survey.register.disks.clone();
-        if survey.follow_moves()? || is_adopted {
+        let is_adopted = migration.adopt_register();
+        let previous = migration.register.disks.clone();
+        if migration.follow_moves()? || is_adopted {
             // The original loses nothing to a copy that has its own copies of all disks.
             let is_copied = |entry: &Entry| previous.iter().all(|old| old.path != entry.path);
-            if survey.register.disks.iter().all(is_copied) {
-                survey.register.data = None;
+            if migration.register.disks.iter().all(is_copied) {
+                migration.register.data = None;
             }
-            survey.register.write(data).map_err(|error| Failure::io(data.display(), &error))?;
+            migration.register.write(data).map_err(|error| Failure::io(data.display(), &error))?;
         }
-        let mut claimed = recover::claim(&directory)?;
+        let mut claimed = recover::claim(&directory, force)?;
         claimed.extend(binding.advance(directory.mirror(), false)?);
 
         binding::check(data)?;
@@ -40,7 +42,7 @@ pub async fn claim(data: &Path, registry: &Registry) -> Result<Vec<PathBuf>, Fai
     .await
 }
 
-impl Survey {
+impl Migration {
     /// Takes the register from the disks if the data directory has none: it is a copy from before the migration, or
     /// has only `log/` and `blocks/`. Returns whether it did.
     fn adopt_register(&mut self) -> bool {

@@ -12,7 +12,7 @@ use stead_module::{Failure, codes};
 use stead_runtime::owner::Owner;
 
 /// The directories of `storage.blocks`, as they are before the block store opens.
-pub(crate) struct Survey {
+pub(crate) struct Migration {
     pub(super) data: PathBuf,
     pub(super) named: Vec<PathBuf>,
     pub(super) record: Record,
@@ -28,7 +28,7 @@ fn refuse(found: &Found, reason: &str) -> Failure {
         .next("list each directory once; it must be new or belong to this node")
 }
 
-impl Survey {
+impl Migration {
     /// Fails if a directory has the marker of another node, or is there twice.
     pub fn new(data: &Path, named: &[PathBuf]) -> Result<Self, Failure> {
         let record = Record::read(data)?;

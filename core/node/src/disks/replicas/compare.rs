@@ -5,7 +5,6 @@ use super::versions::{self, Version, holders, intact_for_certain, is_editable, u
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use stead_auth::keyring;
 use stead_runtime::mirror::{Growth, Listed, Manifest, Sum, is_sealed_segment};
 
 /// The newest state that the replicas can provide.
@@ -121,8 +120,9 @@ impl<'a> Comparison<'a> {
             if is_sealed_segment(name) && !self.is_thorough && size == Some(sum.length) {
                 return Some(Version { listed, content: original.file(name)? });
             }
-            // The operator restores lost keys by appending them.
-            if name == Path::new(keyring::FILE) && size > Some(sum.length) && original.begins_with(name, sum)
+            if versions::may_be_appended_to(name)
+                && size > Some(sum.length)
+                && original.begins_with(name, sum)
             {
                 return unverified(std::slice::from_ref(original), name, false).map(|(version, _)| version);
             }
@@ -135,13 +135,12 @@ impl<'a> Comparison<'a> {
         let holders = holders(self.replicas, name);
         match Growth::of(name) {
             Growth::None => Some(Version { listed, content }),
-            Growth::Lines => {
-                let rest = holders.first();
-                let content = rest
-                    .into_iter()
-                    .fold(content, |content, (replica, size)| content.followed_by(replica, name, *size));
-                Some(Version { listed, content })
-            }
+            Growth::Lines => match holders.first() {
+                Some((replica, size)) => {
+                    Some(Version { listed, content: content.followed_by(replica, name, *size) })
+                }
+                None => Some(Version { listed, content }),
+            },
             // Only a current replica can have the records since the manifest was written. A segment that is still being
             // created has none.
             Growth::Records if holders.is_empty() => {
@@ -169,7 +168,7 @@ impl<'a> Comparison<'a> {
         let mut repaired = Vec::new();
         for (name, Version { listed, content }) in &self.files {
             manifest.files.insert(name.clone(), *listed);
-            let is_new = data.role != Role::Original;
+            let is_new = data.role == Role::New;
             if *listed == Listed::Directory {
                 data.create_directory(name)?;
             } else if is_new && name == Path::new(crate::settings::FILE) && data.size(name).is_some() {
@@ -229,7 +228,7 @@ impl<'a> Comparison<'a> {
             self.damaged.iter().filter(|name| name.extension().is_some_and(|extension| extension == "v1"))
         {
             let length = self.listed(name).and_then(|listed| listed.sum()).map_or(0, |sum| sum.length);
-            if let Some((journal, first)) = name.parent().zip(versions::segment_number(name)) {
+            if let Some((journal, first)) = name.parent().zip(versions::number_in_name(name)) {
                 stead_journal::record_lost_segment(&data.join(journal), first, length)?;
             }
         }

@@ -29,6 +29,8 @@ pub enum Role {
     Current,
     /// A copy that provides only bytes that match a newer manifest.
     Outdated,
+    /// An empty directory that is being filled from the others.
+    New,
 }
 
 /// The content of a file, as consecutive ranges of that file in any replicas.

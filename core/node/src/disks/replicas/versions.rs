@@ -32,6 +32,11 @@ pub fn is_key(name: &Path) -> bool {
     is_among(name, &KEYS)
 }
 
+/// Whether the data directory's file may be longer than its checksum. The operator restores lost keys by appending them.
+pub fn may_be_appended_to(name: &Path) -> bool {
+    name == Path::new(keyring::FILE)
+}
+
 /// Whether a file comes back if it is deleted or emptied, although it is editable.
 pub fn is_required(name: &Path) -> bool {
     is_among(name, &SETTINGS) || is_key(name)
@@ -91,8 +96,8 @@ pub fn holders<'a>(replicas: &'a [Replica], name: &Path) -> Vec<(&'a Replica, u6
     current.filter_map(|replica| Some((replica, replica.size(name)?))).collect()
 }
 
-/// The number that a segment is named after.
-pub fn segment_number(name: &Path) -> Option<u64> {
+/// The number that a segment or a copy's directory is named after.
+pub fn number_in_name(name: &Path) -> Option<u64> {
     name.file_stem()?.to_str()?.parse().ok()
 }
 
@@ -102,7 +107,7 @@ pub fn with_records<'a>(
     name: &Path,
     mut content: Content<'a>,
 ) -> Option<Version<'a>> {
-    let number = segment_number(name)?;
+    let number = number_in_name(name)?;
     let intact_bytes = |bytes: Vec<u8>| match name.extension().is_some_and(|extension| extension == "wal") {
         true => stead_cluster::intact_wal_bytes(number, &bytes) as u64,
         false => stead_journal::intact_journal_bytes(number, bytes.into()) as u64,
@@ -138,7 +143,7 @@ pub fn unverified<'a>(
     is_editable: bool,
 ) -> Option<(Version<'a>, bool)> {
     let holders = holders(replicas, name);
-    if Growth::of(name) == Growth::Records && segment_number(name).is_some() && !holders.is_empty() {
+    if Growth::of(name) == Growth::Records && number_in_name(name).is_some() && !holders.is_empty() {
         return Some((with_records(replicas, name, Content::default())?, true));
     }
 
@@ -154,7 +159,7 @@ pub fn unverified<'a>(
     }
 
     let (first, first_sum, _) = *versions.first()?;
-    let is_appended = |sum: Sum| name == Path::new(keyring::FILE) && first.begins_with(name, sum);
+    let is_appended = |sum: Sum| may_be_appended_to(name) && first.begins_with(name, sum);
     let is_agreed = versions.iter().all(|(_, sum, _)| *sum == first_sum || is_appended(*sum));
     if !is_agreed && name.starts_with("log") {
         let lines = |replica: &Replica| stead_log::intact_lines(&replica.root.join(name));
