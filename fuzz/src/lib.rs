@@ -42,6 +42,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("document", Bytes(stead_documents::fuzz)),
     ("document_filter", Bytes(stead_models::fuzz_filter)),
     ("event_line", Bytes(event_line::run)),
+    ("file_name", Bytes(stead_files::fuzz_name)),
     ("forwarded_headers", Bytes(forwarded_headers::run)),
     ("gguf_header", Bytes(stead_inference::gguf::fuzz)),
     ("image_tags", Text(stead_images::fuzz_tags)),
@@ -74,6 +75,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("units", Text(stead_units::fuzz)),
     ("video_date", Bytes(stead_thumbnails::fuzz_date)),
     ("wav_header", Bytes(stead_media::fuzz_wav)),
+    ("windows_acl", Bytes(stead_files::fuzz_windows_acl)),
 ];
 
 impl Target {

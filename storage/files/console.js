@@ -60,8 +60,8 @@ async function smbCard(page) {
 /** @param {Page} page */
 async function nfsCard(page) {
   const { ask, button, card, checkbox, cidText, confirmButton, field, form, get, h, notice, path, query, remove, picker, table, words } = page.kit;
-  /** @type {{endpoint?: string, exports: Export[]}} */
-  const { endpoint, exports } = page.endpoints.nfs ? await get(path('exports'), page.signal) : { exports: [] };
+  /** @type {{endpoint?: string, locks?: boolean, exports: Export[]}} */
+  const { endpoint, locks, exports } = page.endpoints.nfs ? await get(path('exports'), page.signal) : { exports: [] };
   const add = () => form('New NFS export', [
     picker('Bucket', 'bucket', page.buckets),
     field('Allowed networks', 'allow', { required: true, placeholder: '192.168.1.0/24' }, 'Addresses or networks, separated by commas.'),
@@ -74,7 +74,7 @@ async function nfsCard(page) {
   const { host, port } = address(endpoint ?? '');
   const rows = exports.flatMap(({ bucket, rules }) => rules.map(({ network, read_only, root_squash }) => [
     bucket, network, `${access(read_only)}${root_squash ? '' : ', trusts root'}`,
-    cidText(`mount -t nfs -o vers=3,tcp,nolock,nosuid,nodev,port=${port},mountport=${port} ${host}:/${bucket} /mnt`, `mount command of ${bucket}`),
+    cidText(`mount -t nfs -o vers=3,tcp,${locks ? '' : 'nolock,'}nosuid,nodev,port=${port},mountport=${port} ${host}:/${bucket} /mnt`, `mount command of ${bucket}`),
     confirmButton('Remove', `export of ${bucket} to ${network}`, 'Its clients lose access. The files stay in the bucket.',
       () => remove(path('exports', bucket) + query({ allow: network })).then(page.refresh))]));
   return card('NFS exports', tools(page, 'nfs', 'NFS', button('New export', add)), h('div', { class: 'stack' }, reachability(page, 'NFS', endpoint),

@@ -54,9 +54,10 @@ function compare(page, snapshot) {
 async function restore({ kit: { many, path, post, toast } }, { bucket, name }, request, status) {
   let [after, changed] = [/** @type {string | null} */ (null), 0];
   do {
-    /** @type {Diff & {unreadable?: string}} */
+    /** @type {Diff & {unreadable?: string, closed?: string[]}} */
     const page = await post(path('snapshots', bucket, name, 'restore'), { ...request, after });
     if (page.unreadable) toast(`${page.unreadable} is unreadable in the snapshot`, { bad: true, next: 'Restore it from a backup.' });
+    if (page.closed) toast(`${many(page.closed.length, 'file')} restored with narrower permissions, including ${page.closed[0]}`, { next: 'Nobody gains access by a restore. `stead reopen` gives files their saved permissions.' });
     [after, changed] = [page.next, changed + page.changes.length];
     status.textContent = `${many(changed, 'file')} done. Keep this page open.`;
   } while (after);

@@ -105,6 +105,7 @@ def asked(home, upload):
         ("POST", "/api/v1/copy"): ("", {"source_bucket": home, "source_key": "k", **place}),
         ("POST", "/api/v1/move"): ("", {"bucket": home, "from": "k", "to": "moved"}),
         ("POST", "/api/v1/erase"): ("", {"bucket": home, "keys": ["gone"]}),
+        ("POST", "/api/v1/reopen"): ("", {"bucket": home, "path": "k"}),
         ("POST", "/api/v1/transfer"): ("", {"bucket": home, "from": "k", "to_bucket": home, "to": "copied"}),
         ("POST", "/api/v1/undelete"): ("", {"bucket": home, "key": "gone"}),
         ("POST", "/api/v1/presign"): ("", place),

@@ -23,6 +23,7 @@ from test_compatibility import (
     test_a_backup_of_format_1_restores_whole,
     test_a_data_directory_of_format_1_opens_whole,
     test_accounts_and_tenants_of_format_2_open_whole,
+    test_an_optional_ca_and_its_prepared_replacement_open_whole,
     test_databases_volumes_and_journals_of_format_2_open_whole,
     test_ended_bindings_and_webhook_owners_of_format_2_open_whole,
     test_extents_and_redirects_of_format_2_open_whole,
@@ -38,6 +39,10 @@ from test_disk_migration import (
     paths,
     test_storage_blocks_of_1d823f41_becomes_a_pool,
 )
+from test_grants import (
+    test_the_keys_of_1d823f41_are_bound_to_what_they_reach,
+    test_the_recorded_grants_open,
+)
 from test_matrix import MODULES, SEPARATE_KINDS, SEPARATE_OPTIONS, TIMEOUT, start
 from test_offsite import test_the_first_format_of_encrypted_backups_restores
 from test_replicas import test_the_recorded_replicas_open
@@ -45,7 +50,7 @@ from test_replicas import test_the_recorded_replicas_open
 COVERED = """
 accounts-2 backup-1 backup-1d823f41 bindings-2 cluster-1d823f41 cluster-2bb81c58 cluster-5e0e1292 compute-2 data-1 extents-2
 files-2 information-2 journals-2 node-1d823f41 node-2bb81c58 pool-1d823f41 blocks-1d823f41 backup-parity-2
-replicas-3
+replicas-3 tls-2 keys-1d823f41 grants-3
 """
 # The mirror module needs openat2, which QEMU 7.2 does not implement.
 EMULATED_MODULES = [word.replace("mirror,", "") for word in MODULES]

@@ -14,6 +14,7 @@ from pathlib import Path
 import resp
 from accounts import enrol, ok, own_key, person, piped, policy, s3
 from databases import now, sql
+from grants import populate_grants, populate_keys
 from information import add_schema
 from nbd import FUA, connect, fill
 from nodes import BINARY, Node
@@ -255,6 +256,21 @@ def populate_bindings(node):
     ok(node, session, "PUT", "subscriptions/hook", {"source": "orders", "webhook": "http://127.0.0.1:9/"})
 
 
+def populate_tls(node):
+    """A node with TLS joins a cluster without it, and prepares a new CA. Needs a network namespace of its own."""
+    person(node, "ana")
+    node.run("user", "reset-password", "ana")
+
+    other = Node(f"{node.data}-other", 2).start("--join", node.ticket(), "--web-listen", "0.0.0.0:0", wait=False)
+    try:
+        node.run("approve", other.wait_code())
+        next_ca = other.wait_ready().json("tls", "replace-ca")["next_ca"]
+        Path(node.data, "next-ca.pem").write_text(next_ca)
+        node.run("node", "remove", other.status()["node"][:16], "--force")
+    finally:
+        other.end()
+
+
 def record(name, node):
     if name.startswith("interface"):
         (FIXTURES / f"{name}.txt").write_text("\n".join(sorted(set(interface_with_modules(node)))) + "\n")
@@ -273,6 +289,12 @@ def record(name, node):
         populate_compute(node)
     elif name.startswith("bindings"):
         populate_bindings(node)
+    elif name.startswith("keys"):
+        populate_keys(node)
+    elif name.startswith("grants"):
+        populate_grants(node)
+    elif name.startswith("tls"):
+        populate_tls(node)
     elif name.startswith("backup-parity"):
         populate(node)
         with Disks(Path(node.data).parent) as disks:

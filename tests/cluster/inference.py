@@ -8,7 +8,6 @@ import threading
 import types
 from pathlib import Path
 
-from access import fetch
 
 
 def tiny_model(weights=b""):
@@ -47,8 +46,7 @@ def state(node, name):
 
 def metric(node, line_start):
     """The value of one series, or 0."""
-    with fetch(node.ready["endpoints"]["api"] + "/metrics") as response:
-        lines = response.read().decode().splitlines()
+    lines = node.metrics().splitlines()
     return sum(float(line.split()[-1]) for line in lines if line.startswith(line_start))
 
 

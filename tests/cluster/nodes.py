@@ -9,13 +9,13 @@ import http.client
 import json
 import os
 import queue
+import re
 import signal
 import socket
 import subprocess
 import sys
 import threading
 import time
-import urllib.request
 
 import boto3
 from botocore.config import Config
@@ -46,6 +46,8 @@ class Node:
         self.prefix = []
         # `None` leaves it to the node.
         self.listen = "127.0.0.1:0"
+        # Whether a node beyond loopback gets `--tls off`, unless the test configures TLS. Most tests use plain HTTP.
+        self.plaintext = True
         self.process = None
         self.ready = None
         self.code = None
@@ -57,7 +59,7 @@ class Node:
         """Starts the process; with `wait`, returns when it is ready."""
         log = open(f"{self.data}.log", "ab")
         listen = ["--listen", self.listen] if self.listen else []
-        line = [*self.prefix, self.binary, command, "--data", self.data, *listen, "--json", *more]
+        line = [*self.prefix, self.binary, command, "--data", self.data, *listen, *self._tls_options(more), "--json", *more]
         self.process = subprocess.Popen(line, stdout=subprocess.PIPE, stderr=log, text=True)
         log.close()
         self._lines = queue.Queue()
@@ -65,6 +67,21 @@ class Node:
         if wait:
             self.wait_ready()
         return self
+
+    def uses_tls(self):
+        """Whether the node's next start uses TLS by default."""
+        return os.path.exists(f"{self.data}/tls.json")
+
+    def _tls_options(self, options):
+        settings = ""
+        with contextlib.suppress(OSError), open(f"{self.data}/stead.toml", errors="replace") as file:
+            settings = file.read()
+
+        addresses = [self.listen] if self.listen else []
+        addresses += re.findall(r"""^listen = ["'](.*?)["']""", settings, re.MULTILINE)
+        is_reachable = not all(address.startswith(("127.", "localhost", "[::1]")) for address in addresses)
+        is_configured = "[tls]" in settings or self.uses_tls() or any(str(option).startswith("--tls") for option in options)
+        return ["--tls", "off"] if self.plaintext and is_reachable and not is_configured else []
 
     @staticmethod
     def _read(stream, lines):
@@ -195,10 +212,13 @@ class Node:
             ),
         )
 
+    def metrics(self):
+        """All metrics, including those that an anonymous client does not get."""
+        return self._get_from_socket("/metrics").decode()
+
     def mesh(self, metric):
         """A `stead_mesh_` metric of the ways to other nodes, by their keys."""
-        with urllib.request.urlopen(f"{self.ready['endpoints']['api']}/metrics", timeout=PATIENCE) as answer:
-            lines = answer.read().decode().splitlines()
+        lines = self.metrics().splitlines()
         found = {}
         for line in lines:
             if line.startswith(f"stead_mesh_{metric}{{"):
@@ -253,6 +273,7 @@ class Cluster:
             return self.found(*more)
         member = approve_at or self.nodes[0]
         node = self.new()
+        node.plaintext = not self.nodes[0].uses_tls()
         node.start("--join", self.nodes[0].ticket(), *more, wait=False)
         self.nodes.append(node)
         member.run("approve", node.wait_code(), *approval)

@@ -91,7 +91,7 @@ class GuestNode:
         guest.run(f"mkdir -p -m 700 {self.data}; cat >{self.data}/stead.toml <<'END'\n{settings}\nEND\n")
 
     def start(self, options=""):
-        up = f"{BINARY} up --json --data {self.data} --name {self.name} --listen {ADDRESS}:{self.port} {options}"
+        up = f"{BINARY} up --json --data {self.data} --name {self.name} --listen {ADDRESS}:{self.port} --tls off {options}"
         self.pid = self.guest.run(f": >{self.data}.out; setsid {up} >>{self.data}.out 2>/dev/console & echo $!")
 
     def wait_line(self, key):

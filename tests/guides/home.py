@@ -180,6 +180,7 @@ class Home:
         machine = self.machine(name)
         node = machine.node = Node(machine.data, name)
         first = self.machine(NAMES[0])
+        node.plaintext = False
         node.listen = "127.0.0.1:7300" if alone else f"{machine.address}:7300"
         if machine is first:
             node.start("--name", name)

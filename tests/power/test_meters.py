@@ -9,7 +9,6 @@ import socket
 import sys
 import tempfile
 import threading
-import urllib.request
 
 import pytest
 
@@ -150,8 +149,7 @@ def test_nothing_is_asked_where_nothing_is_named(tmp_path):
         status = node.status()
         assert "power" not in status
         assert "power" not in {task["name"] for task in status["tasks"]}
-        with urllib.request.urlopen(node.ready["endpoints"]["api"] + "/metrics", timeout=10) as answer:
-            assert "stead_power_watts{" not in answer.read().decode()
+        assert "stead_power_watts{" not in node.metrics()
     finally:
         cluster.end()
 

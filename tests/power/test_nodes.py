@@ -5,7 +5,6 @@ import shutil
 import sys
 import tempfile
 import time
-import urllib.request
 
 import pytest
 
@@ -52,8 +51,7 @@ def is_fed_by(node, supply, seconds=25):
 
 
 def metrics(node):
-    with urllib.request.urlopen(node.ready["endpoints"]["api"] + "/metrics", timeout=10) as answer:
-        return answer.read().decode()
+    return node.metrics()
 
 
 def ended(node):

@@ -386,7 +386,9 @@ def said_of(node, hook, wanted):
 
 
 def metrics(node):
-    with urllib.request.urlopen(f"{node.api}/metrics", timeout=30) as answer:
+    root = json.loads((node.data / "root.json").read_text())
+    headers = {"authorization": f"Bearer {root['access_key']}:{root['secret_key']}"}
+    with urllib.request.urlopen(urllib.request.Request(f"{node.api}/metrics", headers=headers), timeout=30) as answer:
         lines = answer.read().decode().splitlines()
     return {line.rsplit(" ", 1)[0]: float(line.rsplit(" ", 1)[1]) for line in lines if line.startswith("stead_webhook")}
 

@@ -13,6 +13,7 @@ use stead_module::api::{
     Access, ApiContext, ApiError, Endpoint, Json, JsonBody, Query, Service, State, get, post,
 };
 use stead_module::auth::Caller;
+use stead_scheduler::Scheduler;
 
 pub const PATH: &str = "/api/v1/builds";
 const TICKET_MICROS: i64 = 3_600_000_000;
@@ -35,6 +36,9 @@ pub struct Prepared {
     pub digest: Option<String>,
     /// Otherwise, the value for the `build.ticket` option of a job. It is valid for an hour.
     pub ticket: Option<String>,
+    /// Whether the job expects the encrypted context. It does not while a member runs an earlier release.
+    #[serde(default)]
+    pub is_encrypted: bool,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -65,6 +69,11 @@ fn check(request: &Request) -> Result<(), Failure> {
     let is_pair = |(name, value): (&String, &String)| {
         !name.is_empty() && !name.contains(['=', '\0']) && !value.contains('\0')
     };
+    if let Some(encrypted) = &request.encrypted_context {
+        encrypted.key().map_err(|error| invalid(error.to_string()))?;
+        check_digest(&encrypted.digest)?;
+    }
+
     let limits = &request.limits;
     let rules = [
         (request.secrets.keys().all(is_id), "a secret's id may have letters, digits and . _ -"),
@@ -140,11 +149,16 @@ async fn plan(
         json!([request.context, request.dockerfile, request.args, request.labels, architecture, bases]);
     let key = digest_of(inputs.to_string().as_bytes())
         .map_err(|error| Failure::io("cannot hash the build", &error))?;
-    let mut prepared = Prepared { key: key.clone(), architecture, digest: None, ticket: None };
+    let mut prepared =
+        Prepared { key: key.clone(), architecture, digest: None, ticket: None, is_encrypted: false };
     if !request.no_cache {
         prepared.digest = images.find_built(caller, &repository, &key, Some(&tag)).await?;
     }
     if prepared.digest.is_none() {
+        let scheduler = context.service::<Scheduler>()?;
+        prepared.is_encrypted = request.encrypted_context.is_some() && scheduler.is_upgraded().await;
+        request.encrypted_context.take_if(|_| !prepared.is_encrypted);
+
         let (context, expires_micros) = (context.read(), context.read().clock.now_micros() + TICKET_MICROS);
         let text = json!(Plan { request, repository, bases, key, expires_micros }).to_string();
         if text.len() > MAX_PLAN_BYTES {

@@ -39,6 +39,7 @@ pub async fn build(global: &Global, build: &Build, tag: &str, log: impl Fn(&str)
     let request = Request {
         tag: tag.clone(),
         context: context.digest.clone(),
+        encrypted_context: Some(context.encrypted.clone()),
         dockerfile: context.dockerfile,
         args: build.args.clone(),
         target: build.target.clone().unwrap_or_default(),
@@ -60,7 +61,11 @@ pub async fn build(global: &Global, build: &Build, tag: &str, log: impl Fn(&str)
         stead_cli::client::json_request(Method::PUT, remote.url(&name).with("dry_run", "true"), &job)?;
     remote.client.send(trial).await?;
     log(&format!("building {tag} in the job {name}, with a context of {}", size(context.bytes)));
-    store_blob(&remote.client, &context_repository(repository), &context.digest, context.archive).await?;
+    let (digest, archive) = match prepared.is_encrypted {
+        true => (context.encrypted.digest, context.encrypted_archive),
+        false => (context.digest, context.archive),
+    };
+    store_blob(&remote.client, &context_repository(repository), &digest, archive).await?;
     remote.put(&name, &job).await?;
     let outcome =
         timeout(plan::timeout(&build.limits) + SCHEDULING, Box::pin(follow(&remote, &name, &log))).await;

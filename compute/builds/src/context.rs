@@ -1,5 +1,6 @@
 //! Reads a build's files on the client. Nothing is written to their directory.
 
+use crate::encryption::EncryptedContext;
 use crate::{digest_of, invalid};
 use std::fs::File;
 use std::io::{self, Seek};
@@ -18,6 +19,9 @@ pub struct Context {
     pub archive: File,
     pub digest: String,
     pub bytes: u64,
+    pub encrypted: EncryptedContext,
+    /// A temporary file.
+    pub encrypted_archive: File,
 }
 
 /// Finds a file. If the build has a root, neither `..` nor a link leads out of it.
@@ -78,7 +82,10 @@ pub fn pack(build: &Build) -> Result<Context, Failure> {
         let bytes = archive.stream_position()?;
         archive.rewind()?;
         let digest = digest_of(&archive)?;
-        archive.rewind().map(|()| Context { dockerfile, archive, digest, bytes })
+        archive.rewind()?;
+
+        let (encrypted, encrypted_archive) = EncryptedContext::create(&archive)?;
+        Ok(Context { dockerfile, archive, digest, bytes, encrypted, encrypted_archive })
     };
     pack().map_err(unreadable)
 }

@@ -3,7 +3,7 @@
 //! 1. The client packs the context, and sends its digest and the Dockerfile to a node.
 //! 2. The node authorizes the build and pins its base images. It returns an earlier image with the same inputs, or else
 //!    a *ticket*: the sealed plan of the build.
-//! 3. The client uploads the context, and submits a job with the ticket.
+//! 3. The client uploads the encrypted context, and submits a job with the ticket.
 //! 4. The job's *runner* fetches the inputs, runs buildah in a container, and stores the image. The tag moves last.
 //!
 //! The runner has the node's authority, so it does only what the ticket says. The container has no credentials.
@@ -13,6 +13,7 @@ pub mod cli;
 mod client;
 mod context;
 mod driver;
+mod encryption;
 mod layout;
 mod plan;
 mod runner;

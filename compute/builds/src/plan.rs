@@ -1,5 +1,6 @@
 //! The description of a build, before and after a node has authorized it.
 
+use crate::encryption::EncryptedContext;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -19,6 +20,8 @@ pub struct Request {
     pub tag: String,
     /// The digest of the context, a tar archive. Store it in the repository `NAME/build-context` before the job starts.
     pub context: String,
+    /// The encrypted form of that archive. If the response has `is_encrypted`, store this one instead.
+    pub encrypted_context: Option<EncryptedContext>,
     /// The Dockerfile's text.
     pub dockerfile: String,
     /// The values of `ARG` instructions.

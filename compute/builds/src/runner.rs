@@ -3,12 +3,12 @@
 use crate::driver::Assignment;
 use crate::failed;
 use crate::layout::{self, BaseLayers};
-use crate::plan::{self, context_repository};
+use crate::plan::{self, Plan, context_repository};
 use crate::sandbox::{self, BASES, CONTEXT, RESULT};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use stead_cli::Global;
-use stead_cli::client::{Needs, find};
+use stead_cli::client::{Client, Needs, find};
 use stead_cli::output::{line, size};
 use stead_engine::{Container, Engine, Setup};
 use stead_module::Failure;
@@ -30,6 +30,18 @@ pub async fn run(global: &Global, file: &Path) -> Result<(), Failure> {
     }
 }
 
+async fn fetch_context(client: &Client, plan: &Plan, path: PathBuf) -> Result<(), Failure> {
+    let repository = context_repository(&plan.repository);
+    let digest = plan.request.context.clone();
+    let Some(encrypted) = plan.request.encrypted_context.clone() else {
+        return layout::download(client, &repository, &digest, &path).await;
+    };
+
+    layout::download(client, &repository, &encrypted.digest, &path).await?;
+    let decrypted = stead_runtime::blocking(move || encrypted.decrypt(&path, &digest)).await;
+    decrypted.map_err(|error| Failure::io("cannot decrypt the build context", &error))
+}
+
 async fn build(global: &Global, assignment: &Assignment, container: &Container) -> Result<(), Failure> {
     let (plan, unusable) = (&assignment.plan, |error| Failure::io("cannot run buildah", &error));
     container.mount(&Image::default()).await.map_err(unusable)?;
@@ -37,8 +49,7 @@ async fn build(global: &Global, assignment: &Assignment, container: &Container) 
     let disk_bytes = stead_runtime::free_bytes(&work).map_err(unusable)?;
     std::fs::create_dir_all(work.join("var")).map_err(unusable)?;
     let (client, mut known) = (find(global, Needs::Node).await?, BaseLayers::new());
-    let contexts = context_repository(&plan.repository);
-    layout::download(&client, &contexts, &plan.request.context, &work.join(CONTEXT)).await?;
+    fetch_context(&client, plan, work.join(CONTEXT)).await?;
     for (index, base) in plan.bases.values().enumerate() {
         line(format_args!("fetching {}", base.repository));
         layout::export(&client, base, &work.join(BASES).join(index.to_string()), &mut known).await?;

@@ -7,6 +7,7 @@ use stead_accounts::ModuleGrant;
 use stead_module::auth::Caller;
 use stead_module::auth::access::Operation;
 use stead_module::auth::role_decision;
+use stead_module::auth::scope::MODEL;
 
 /// The policy action. Its resource is the model's name.
 pub const INVOKE: &str = "models:Invoke";
@@ -14,7 +15,7 @@ pub const INVOKE: &str = "models:Invoke";
 impl Models {
     /// Returns the reason for the permission. A role that denies the action overrides the model's setting.
     pub fn authorize(&self, caller: &Caller, name: &str, model: &Model) -> Result<&'static str> {
-        self.decide(caller, name, model, caller.identity.may_read(name))
+        self.decide(caller, name, model, caller.identity.scope.reaches(MODEL, name))
     }
 
     /// For a request that another module makes with the caller's own data. A key's scope then limits only

@@ -97,7 +97,7 @@ fn authenticate(context: &ApiContext, request: &Parts) -> Result<(Caller, Option
     let key = bearer.map(|(_, key)| key).or_else(other).ok_or_else(refused)?;
     let (context, via) = (context.read(), request.extensions.get::<Via>().cloned().unwrap_or_default());
     let (caller, expiry) = match key.trim().split_once(':') {
-        Some((key, secret)) => match context.authenticate(key, secret, via) {
+        Some((key, secret)) => match context.authenticate(key, secret, via, conditions(request).secure) {
             Err(ObjectError::Denied { .. }) => return Err(refused()),
             caller => (caller?, None),
         },

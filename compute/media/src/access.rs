@@ -39,7 +39,7 @@ impl Mode {
 }
 
 impl Media {
-    /// Requires an administrator or a role. A key's scope names buckets, so it grants no share.
+    /// Requires an administrator or a role. A key's scope grants no share.
     pub fn authorize(&self, caller: &Caller, mode: Mode, name: &str) -> Result {
         let (who, context) = (&caller.identity, self.host.context());
         if !Permission::UseMedia.allows(who) {

@@ -72,6 +72,16 @@ impl Scheduler {
         control: Control,
         services: &[String],
     ) -> Result<(), Failure> {
+        if !matches!(control, Control::Stop) {
+            let state = self.current().await?;
+            let app = state.find(Kind::App, name)?;
+            for (_, service) in select(app, services)? {
+                for volume in &service.volumes {
+                    self.require_not_deleted(app, volume).await?;
+                }
+            }
+        }
+
         let change = self.change(caller, Kind::App, name, |state, workload, transaction| {
             let (data, key, selected) =
                 (state.data_of(Kind::App, name), key(Kind::App, name), select(workload, services)?);

@@ -1,13 +1,16 @@
-//! Ingress routes to LAN hosts, and the rule for sharing a host name.
+//! Ingress routes to LAN hosts, and the rules for taking a host name.
 
 use crate::service::require_administrator;
 use crate::{Scheduler, Snapshot};
 use serde::{Deserialize, Serialize};
-use stead_module::auth::Caller;
+use stead_module::auth::{Caller, Permission};
 use stead_module::net::client::TcpEndpoint;
 use stead_module::{Failure, codes};
 use stead_workload::{Kind, Revision, Service, Workload};
 use stead_workload::{Location, check_routes};
+
+/// The action that gives a workload a host name outside the cluster's. Its resource is that name.
+pub const CLAIM_NAME: &str = "dns:Write";
 
 /// A route to a server outside the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -66,7 +69,26 @@ fn locations<'a>(services: impl Iterator<Item = &'a Service>) -> Vec<Location> {
     routes.map(|route| route.location.clone()).collect()
 }
 
+/// Whether the cluster's DNS leads a name to the ingress even if no app has it.
+fn is_app_name(host: &str, cluster: &str) -> bool {
+    let labels = host.strip_suffix(cluster).and_then(|rest| rest.strip_suffix('.'));
+    labels.is_some_and(|labels| labels.rsplit('.').next() != Some("s3"))
+}
+
 impl Scheduler {
+    /// The cluster's DNS answers for every host name of a workload, so taking another domain's name redirects it.
+    fn authorize_host(&self, caller: &Caller, host: &str) -> Result<(), Failure> {
+        let host = host.to_ascii_lowercase();
+        let is_free = self.host.registry().cluster_name().is_some_and(|cluster| is_app_name(&host, &cluster));
+        if is_free || Permission::Action(CLAIM_NAME, &host).allows(&caller.identity) {
+            return Ok(());
+        }
+
+        let message = format!("the host name {host} needs an administrator, or {CLAIM_NAME} on that name");
+        Err(Failure::new(codes::ACCESS_DENIED, message)
+            .next("choose a name below the cluster's, or ask an administrator"))
+    }
+
     /// Routes on one host name share its cookies, so only an administrator may add one beside another's.
     pub(crate) fn check_shared_hosts(
         &self,
@@ -94,7 +116,25 @@ impl Scheduler {
             if others.iter().chain(&lan).any(|other| other.host == new.host) {
                 require_administrator(caller, &format!("another app or a LAN host uses {}", new.host))?;
             }
+            if own.iter().all(|old| old.host != new.host) {
+                self.authorize_host(caller, &new.host)?;
+            }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_app_name;
+
+    #[test]
+    fn only_names_below_the_clusters_are_free() {
+        for host in ["blog.nas.test", "a.b.nas.test", "s3.blog.nas.test"] {
+            assert!(is_app_name(host, "nas.test"), "{host}");
+        }
+        for host in ["nas.test", "othernas.test", "mail.example.org", "s3.nas.test", "box.s3.nas.test"] {
+            assert!(!is_app_name(host, "nas.test"), "{host}");
+        }
     }
 }

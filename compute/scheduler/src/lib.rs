@@ -28,6 +28,7 @@ pub mod managed;
 pub mod model_servers;
 mod monitor;
 mod moves;
+mod owned_volumes;
 mod procedure;
 mod resource;
 mod rollback;
@@ -150,6 +151,7 @@ impl Module for ComputeModule {
         .settings::<auto_update::Settings>()
         .state(state::schema())
         .routes([api::nodes_route(), assess::risks_route(), launcher::route()])
+        .declare(stead_module::accounts::PolicyActions(&[ingress::CLAIM_NAME]))
         .declare(stead_module::loss::Assessor(assess::losses))
         .declare(stead_cli::Commands::new(cli::run));
         PAGES.into_iter().fold(manifest, Manifest::error_page)

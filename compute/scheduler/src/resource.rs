@@ -50,6 +50,7 @@ pub fn declare(manifest: Manifest) -> Manifest {
                 ("updates-checked?error", "could not update {key}: {error}"),
                 ("updates-checked?available", "found newer images for {key}: {available}"),
                 ("updates-checked", "~checked {key} for updates"),
+                ("volume-used", "~mounted volume {volume} in {key}"),
                 ("removing", "deleted {key}"),
                 ("deleted", "~finished removing {key}"),
             ],

@@ -121,17 +121,25 @@ impl Snapshot {
 
 /// Refuses a caller whom only a role has admitted to the route.
 pub fn require_administrator(caller: &Caller, reason: &str) -> Result<(), Failure> {
+    require_host_access(&caller.identity, reason)
+}
+
+fn require_host_access(who: &Identity, reason: &str) -> Result<(), Failure> {
     let denied = || {
         Failure::new(codes::ACCESS_DENIED, format!("this needs an administrator, because {reason}"))
             .next("ask an administrator")
     };
-    Permission::AccessHost.allows(&caller.identity).then_some(()).ok_or_else(denied)
+    Permission::AccessHost.allows(who).then_some(()).ok_or_else(denied)
 }
 
 /// A workload that the caller may change or enter.
 pub fn check_access(caller: &Caller, workload: &Workload) -> Result<(), Failure> {
+    check_privileges(&caller.identity, workload)
+}
+
+pub fn check_privileges(who: &Identity, workload: &Workload) -> Result<(), Failure> {
     match workload.revisions.iter().any(|revision| revision.privileged) {
-        true => require_administrator(caller, &format!("{} {} has privileges", workload.kind, workload.name)),
+        true => require_host_access(who, &format!("{} {} has privileges", workload.kind, workload.name)),
         false => Ok(()),
     }
 }
@@ -172,6 +180,7 @@ impl Scheduler {
         host.spawn_on_leader("coordinator", move || coordinator::run(this.clone()));
         let this = scheduler.clone();
         host.provide(Arc::new(Reservations(Box::new(move |volume| this.user_of(volume)))));
+        host.provide::<Arc<dyn stead_module::owners::Owners>>(Arc::new(scheduler.clone()));
         monitor::register(&scheduler);
         // Containers may have outlived a start with other modules. If the listing fails, the agent retries it.
         let containers = Agent::engine(host).containers();

@@ -16,11 +16,17 @@ pub const WORKLOADS: Table<Workload> = Table::new("workloads");
 pub const PAYLOADS: Table<Payload> = Table::new("payloads");
 /// By [`key`], for the apps that have any.
 pub const APP_DATA: Table<AppData> = Table::new("app-data");
+/// By [`used_volume_key`], the volumes that an app has mounted since its installation.
+pub const USED_VOLUMES: Table<bool> = Table::new("used-volumes");
 /// One row, under [`SUBJECT`].
 pub const PEERS: Table<Vec<Peer>> = Table::new("peers");
 
 pub fn key(kind: Kind, name: &str) -> String {
     format!("{kind}/{name}")
+}
+
+pub fn used_volume_key(key: &str, volume: &str) -> String {
+    format!("{key}@{volume}")
 }
 
 /// The blocks of a revision.
@@ -85,6 +91,7 @@ stead_module::events! {
     /// Follows the event that makes the snapshot's revision current.
     "restore-requested" RestoreRequested { key: String, snapshot: DataSnapshot, replaced: u32 }
     "restored" Restored { key: String, saved: DataSnapshot }
+    "volume-used" VolumeUsed { key: String, volume: String }
     "removing" Removing { key: String }
     "deleted" Deleted { key: String }
     "peers-changed" PeersChanged { peers: Vec<Peer> }
@@ -232,6 +239,9 @@ pub fn schema() -> Schema {
         .on::<Restored>(|tables, event| {
             change(tables, &event.data.key, |_, data| data.restored(event.data.saved))
         })
+        .on::<VolumeUsed>(|tables, event| {
+            tables.put(&USED_VOLUMES, used_volume_key(&event.data.key, &event.data.volume), &true)
+        })
         .on::<Removing>(|tables, event| {
             change(tables, &event.data.key, |workload, _| workload.status.phase = Phase::Removing)
         })
@@ -240,6 +250,10 @@ pub fn schema() -> Schema {
                 change(tables, &event.data.key, |workload, data| data.uninstall(workload))?;
             }
             prune(tables, &event.data.key, &[])?;
+            let prefix = used_volume_key(&event.data.key, "");
+            for (row, _) in tables.scan(&USED_VOLUMES, prefix.as_bytes(), None, usize::MAX)? {
+                tables.remove(&USED_VOLUMES, row)?;
+            }
             tables.remove(&crate::auto_update::RUNS, &event.data.key)?;
             tables.remove(&WORKLOADS, event.data.key)
         })

@@ -8,8 +8,10 @@ mod shares;
 pub use rows::*;
 pub use shares::*;
 
+use crate::scope::KeyScope;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use stead_event::body::Scope;
 use stead_event::{Position, Tenant};
 use stead_view::Views;
 use stead_view::modules::{Reader, StateError, Table};
@@ -87,6 +89,20 @@ impl Directory {
     /// The position of a subject's last event.
     pub fn revision(&self, subject: &str) -> Result<Position, StateError> {
         self.0.revision(subject)
+    }
+
+    /// The position in the system log at which an account's password was last reset, or 0. Other passwords of the
+    /// account, such as the one for SMB, are valid only if they were set later.
+    pub fn last_password_reset(&self, account: &Account) -> Result<u64, StateError> {
+        self.revision(&format!("ticket/{}", account.reset_mark_id()))
+    }
+
+    /// The current limits of a key that was created with the scope `stored`.
+    pub fn key_scope(&self, access_key: &str, stored: &Scope) -> Result<KeyScope, StateError> {
+        Ok(match self.get::<KeyGrants>(access_key)? {
+            Some(row) => KeyScope::from(&Scope { read_only: stored.read_only, buckets: row.grants }),
+            None => KeyScope::from(stored),
+        })
     }
 
     /// The account that has a name now.

@@ -8,15 +8,15 @@ pub(crate) use caller::address;
 pub use caller::{Caller, Conditions, via};
 pub use credentials::Credentials;
 
-use crate::ObjectError;
 use crate::access::{ADMINISTRATOR, ANONYMOUS, ANONYMOUS_ID, Rights};
 use crate::directory::CredentialKind;
+use crate::scope::{BUCKET, KeyScope};
+use crate::{ObjectError, Permission};
 use caller::Origin;
 
 use std::fmt;
 use std::sync::Arc;
 use stead_codes::Code;
-use stead_event::body::Scope;
 use stead_event::{Position, Principal, Tenant, Timestamp};
 use stead_view::ViewError;
 use stead_view::modules::StateError;
@@ -33,12 +33,12 @@ pub struct Identity {
     /// 64 hexadecimal digits, S3's owner id.
     pub canonical_id: String,
     /// The limits of its key or token.
-    pub scope: Scope,
+    pub scope: KeyScope,
     kind: Kind,
     /// The name of its access key, even if a token acts under another name.
     user: String,
     /// The scope of its access key, before a token narrowed it.
-    key_scope: Scope,
+    key_scope: KeyScope,
     secret: String,
     tenant: Option<Tenant>,
     origin: Origin,
@@ -57,6 +57,10 @@ struct AccountDetails {
     permit: Option<Arc<str>>,
     /// Whether a role has allowed this request's route, and that route belongs to an outside module.
     delegated: bool,
+    /// Whether the service has already checked file permissions for the whole operation.
+    ignores_file_permissions: bool,
+    /// The folder of the share link through which a visitor uses this identity.
+    visited_folder: Option<Arc<str>>,
 }
 
 /// How a caller was authenticated.
@@ -83,10 +87,10 @@ impl Identity {
             principal: Principal(name.to_owned()),
             access_key: String::new(),
             canonical_id: String::new(),
-            scope: Scope::default(),
+            scope: KeyScope::default(),
             kind: Kind::Local,
             user: String::new(),
-            key_scope: Scope::default(),
+            key_scope: KeyScope::default(),
             secret: String::new(),
             tenant: None,
             origin: Origin::default(),
@@ -100,10 +104,10 @@ impl Identity {
             principal: Principal(ANONYMOUS.to_owned()),
             access_key: String::new(),
             canonical_id: ANONYMOUS_ID.to_owned(),
-            scope: Scope::default(),
+            scope: KeyScope::default(),
             kind: Kind::Anonymous,
             user: String::new(),
-            key_scope: Scope::default(),
+            key_scope: KeyScope::default(),
             secret: String::new(),
             tenant: None,
             origin: Origin::default(),
@@ -123,7 +127,7 @@ impl Identity {
 
     /// Whether its access key has a scope.
     pub fn is_restricted(&self) -> bool {
-        self.scope.read_only || !self.scope.buckets.is_empty()
+        self.scope.read_only || self.scope.has_grants()
     }
 
     /// Whether it administers its tenant, with a key that has no scope, or has opened the socket.
@@ -146,6 +150,23 @@ impl Identity {
         self.account.rights.as_deref()
     }
 
+    /// Whether it is anonymous, or an account without an administrator's reach. Service keys have no roles.
+    pub fn has_restricted_file_access(&self) -> bool {
+        (self.is_anonymous() || self.rights().is_some())
+            && !self.is_of_administrator()
+            && !Permission::AccessAllBuckets.allows(self)
+    }
+
+    /// Whether the [permissions of files](crate::access::files) apply to its requests.
+    pub fn obeys_file_permissions(&self) -> bool {
+        let is_bound = self.has_restricted_file_access() || self.visited_folder().is_some();
+        is_bound && !self.account.ignores_file_permissions
+    }
+
+    pub(crate) fn visited_folder(&self) -> Option<&str> {
+        self.account.visited_folder.as_deref()
+    }
+
     /// Whether it belongs to `main` or to no tenant. Only such a caller can be allowed to manage the cluster.
     pub fn is_in_main_tenant(&self) -> bool {
         self.tenant.as_ref().is_none_or(|tenant| tenant.as_str() == "main")
@@ -156,10 +177,9 @@ impl Identity {
         self.is_in_main_tenant() && (self.may_oversee() || self.role_allows("node:Read", ""))
     }
 
-    /// Whether its roles allow an action of a module, and its key is not limited to buckets.
+    /// Whether its roles allow an action of a module, and its key is not limited to resources.
     pub fn role_allows(&self, action: &str, resource: &str) -> bool {
-        self.scope.buckets.is_empty()
-            && self.rights().is_some_and(|rights| rights.allows(self, action, resource))
+        !self.scope.has_grants() && self.rights().is_some_and(|rights| rights.allows(self, action, resource))
     }
 
     /// Whether it comes straight from a sign-in, and so may change its own account.
@@ -179,18 +199,16 @@ impl Identity {
 
     /// Whether it may view the whole node. An administrator may, even with a read-only key.
     pub fn may_oversee(&self) -> bool {
-        self.is_local()
-            || self.account.delegated
-            || (self.is_of_administrator() && self.scope.buckets.is_empty())
+        self.is_local() || self.account.delegated || (self.is_of_administrator() && !self.scope.has_grants())
     }
 
     /// The scope of its access key, before a token narrowed it.
-    pub fn key_scope(&self) -> &Scope {
+    pub fn key_scope(&self) -> &KeyScope {
         &self.key_scope
     }
 
     /// A copy that is limited to `scope`, and that the log records as `name`.
-    pub(crate) fn narrowed(&self, name: &str, scope: Scope) -> Arc<Self> {
+    pub(crate) fn narrowed(&self, name: &str, scope: KeyScope) -> Arc<Self> {
         Arc::new(Self {
             principal: Principal(name.to_owned()),
             scope,
@@ -233,9 +251,9 @@ impl Identity {
         &self.secret
     }
 
-    /// Whether it may see `bucket`.
+    /// Whether its scope includes a bucket. For other kinds, see [`KeyScope::reaches`].
     pub fn may_read(&self, bucket: &str) -> bool {
-        self.scope.buckets.is_empty() || self.scope.buckets.iter().any(|b| b == bucket)
+        self.scope.reaches(BUCKET, bucket)
     }
 
     /// Whether its scope allows writes to `bucket`.
@@ -286,10 +304,10 @@ impl Identity {
             principal: Principal(id.to_owned()),
             access_key: String::new(),
             canonical_id: id.to_owned(),
-            scope: Scope::default(),
+            scope: KeyScope::default(),
             kind: Kind::Signed,
             user: id.to_owned(),
-            key_scope: Scope::default(),
+            key_scope: KeyScope::default(),
             secret: String::new(),
             tenant: None,
             origin: Origin::default(),

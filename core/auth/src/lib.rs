@@ -8,6 +8,8 @@ pub mod directory;
 mod error;
 pub mod identity;
 pub mod keyring;
+pub mod plaintext;
+pub mod scope;
 pub mod secrets;
 pub mod sigv2;
 pub mod throttle;

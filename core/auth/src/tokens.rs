@@ -5,6 +5,7 @@
 //! `token`.
 
 use crate::identity::CredentialError;
+use crate::scope::KeyScope;
 use crate::{Credentials, Identity};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
@@ -49,8 +50,8 @@ pub enum TokenError {
     /// The token's access key is no longer valid.
     #[error("the token is bound to an access key, and {0}")]
     Key(#[from] CredentialError),
-    /// The requested scope shares no bucket with the issuer's.
-    #[error("the token's scope includes no bucket that its issuer can access")]
+    /// The requested scope shares no resource with the issuer's.
+    #[error("the token's scope includes no resource that its issuer can access")]
     Scope,
 }
 
@@ -65,22 +66,6 @@ impl TokenError {
     }
 }
 
-/// The intersection of two scopes, or `None` if they share no bucket.
-fn narrower(a: &Scope, b: &Scope) -> Option<Scope> {
-    let read_only = a.read_only || b.read_only;
-    let buckets = match (a.buckets.as_slice(), b.buckets.as_slice()) {
-        ([], all) | (all, []) => all.to_vec(),
-        (a, b) => {
-            let common: Vec<_> = a.iter().filter(|name| b.contains(name)).cloned().collect();
-            if common.is_empty() {
-                return None;
-            }
-            common
-        }
-    };
-    Some(Scope { read_only, buckets })
-}
-
 /// Issues a token that acts as `name`, is bound to the access key of `maker`, and is valid until `expires`.
 pub fn issue(
     credentials: &Credentials,
@@ -89,10 +74,15 @@ pub fn issue(
     scope: &Scope,
     expires: Timestamp,
 ) -> Result<String, TokenError> {
+    // A bare name selects among the maker's grants. Without any, it is that of a bucket.
+    let scope = match maker.scope.has_grants() {
+        true => KeyScope::from(scope),
+        false => KeyScope::from(scope).with_buckets(),
+    };
     let claims = Claims {
         access_key: maker.access_key.clone(),
         name: name.to_owned(),
-        scope: narrower(&maker.scope, scope).ok_or(TokenError::Scope)?,
+        scope: maker.scope.intersect(&scope).ok_or(TokenError::Scope)?.stored(),
         expires: expires.as_micros(),
     };
     // Strings and numbers: JSON can hold them.
@@ -113,7 +103,7 @@ pub fn verify(
         return Err(TokenError::Expired(expires));
     }
     let key = credentials.find_in_any_tenant(&claims.access_key)?;
-    let scope = narrower(&key.scope, &claims.scope).ok_or(TokenError::Scope)?;
+    let scope = key.scope.intersect(&KeyScope::from(&claims.scope)).ok_or(TokenError::Scope)?;
     Ok((key.narrowed(&claims.name, scope), expires))
 }
 
@@ -135,26 +125,4 @@ fn verify_signature(credentials: &Credentials, token: &str) -> Result<Arc<Claims
     }
     let claims = BASE64.decode(claims).map_err(|_| TokenError::Forged)?;
     serde_json::from_slice(&claims).map(Arc::new).map_err(|_| TokenError::Forged)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn scope(read_only: bool, buckets: &[&str]) -> Scope {
-        Scope { read_only, buckets: buckets.iter().map(|name| (*name).to_owned()).collect() }
-    }
-
-    #[test]
-    fn a_scope_is_never_widened() {
-        let narrow = |a: &Scope, b: &Scope| narrower(a, b);
-        let all = scope(false, &[]);
-        assert_eq!(narrow(&all, &scope(true, &["a"])), Some(scope(true, &["a"])));
-        assert_eq!(narrow(&scope(true, &["a"]), &all), Some(scope(true, &["a"])));
-        assert_eq!(
-            narrow(&scope(false, &["a", "b"]), &scope(false, &["b", "c"])),
-            Some(scope(false, &["b"]))
-        );
-        assert_eq!(narrow(&scope(false, &["a"]), &scope(false, &["b"])), None);
-    }
 }

@@ -190,6 +190,22 @@ pub fn table(headings: &[&'static str], none: &'static str, rows: impl IntoItera
     table.print();
 }
 
+/// Names the `count` files that a restore has closed, given the first paths, and says how to reopen them.
+pub fn describe_closed(count: u64, paths: &[String]) -> String {
+    const MAX_NAMED: usize = 10;
+    let named = &paths[..paths.len().min(MAX_NAMED)];
+    let more = match count.saturating_sub(named.len() as u64) {
+        0 => String::new(),
+        rest => format!(" and {rest} more"),
+    };
+
+    format!(
+        "restored with narrower permissions, so that nobody gains access: {}{more}; \
+         `stead reopen PATH` gives a file or folder its saved permissions",
+        escape_line(&named.join(", "))
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -41,6 +41,7 @@ mod recover;
 mod replication;
 mod reports;
 mod rpc;
+mod sealing;
 mod store;
 #[cfg(test)]
 mod suite_tests;
@@ -72,6 +73,7 @@ pub use raft_log::{RaftLog, StartHooks, start};
 pub use recover::decide_to_recover;
 pub use replication::WakeHandler;
 pub use reports::{QuarantineKind, RepairProgress};
+pub use sealing::{SEALING_FEATURE, SealingKey};
 pub use ticket::{Ticket, TicketError};
 pub use types::FOUNDER;
 pub use wal::intact_wal_bytes;

@@ -5,6 +5,7 @@ use crate::integrity::Integrity;
 use crate::machine::{SnapshotContent, ViewExport};
 use crate::members::DriverState;
 use crate::mesh::{AdapterSource, Mesh, MeshError, Reply, Request, SnapshotOffer};
+use crate::sealing::SealingKey;
 use crate::types::{Member, TypeConfig, Vote, id_out};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
@@ -29,6 +30,9 @@ const ENTRIES: Duration = Duration::from_secs(10);
 /// Timeout of a snapshot, which may transfer the whole log.
 const SNAPSHOT: Duration = Duration::from_secs(24 * 3600);
 
+/// Returns the key if every member can open sealed blocks.
+type SealingSource = Box<dyn Fn() -> Option<SealingKey> + Send + Sync>;
+
 /// The mesh, once there is one: a node that is alone has none.
 #[derive(Clone, Default)]
 pub(crate) struct Link {
@@ -41,6 +45,7 @@ pub(crate) struct Link {
     heard: Arc<Mutex<BTreeSet<NodeId>>>,
     /// No Raft requests are sent, because this node gave up leadership and its disk is still stalled.
     muted: Arc<AtomicBool>,
+    sealing: Arc<OnceLock<SealingSource>>,
 }
 
 impl Link {
@@ -65,6 +70,16 @@ impl Link {
 
     pub fn get(&self) -> Option<&Arc<Mesh>> {
         self.mesh.get()
+    }
+
+    /// Call it once, before the mesh is set.
+    pub fn set_sealing(&self, source: SealingSource) {
+        self.sealing.get_or_init(|| source);
+    }
+
+    /// The key for blocks that go to a witness. `None` on a witness, and until an upgrade is complete.
+    pub fn sealing_key(&self) -> Option<SealingKey> {
+        self.sealing.get().and_then(|source| source())
     }
 
     pub fn set_muted(&self, muted: bool) {
@@ -112,7 +127,7 @@ impl RaftNetworkFactory<TypeConfig> for Link {
     type Network = Peer;
 
     async fn new_client(&mut self, _target: u64, member: &Member) -> Peer {
-        Peer { link: self.clone(), node: self.reachable(member) }
+        Peer { link: self.clone(), node: self.reachable(member), is_witness: member.witness }
     }
 }
 
@@ -139,6 +154,7 @@ impl Drop for SnapshotReceiver {
 pub(crate) struct Peer {
     link: Link,
     node: NodeId,
+    is_witness: bool,
 }
 
 fn unreachable(error: &(impl std::error::Error + 'static)) -> RPCError<TypeConfig> {
@@ -194,9 +210,15 @@ impl RaftNetworkV2<TypeConfig> for Peer {
 
     async fn append_entries(
         &mut self,
-        rpc: AppendEntriesRequest<TypeConfig>,
+        mut rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+        if self.is_witness
+            && let Some(key) = self.link.sealing_key()
+        {
+            rpc.entries = key.seal_entries(rpc.entries).await.map_err(|error| network(&error))?;
+        }
+
         let limit = if rpc.entries.is_empty() { SHORT } else { ENTRIES };
         let request = append_out(&rpc).map_err(|e| network(&e))?;
         match self.request(&Request::Append(request), limit).await? {

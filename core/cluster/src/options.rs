@@ -3,6 +3,7 @@
 use crate::endpoint::Endpoint;
 use crate::mesh::Relay;
 use crate::placement::ReplicationPolicy;
+use crate::sealing::SealingKey;
 use crate::ticket::Ticket;
 use crate::types::{FOUNDER, Member};
 use std::fmt;
@@ -49,6 +50,8 @@ pub struct ClusterOptions {
 pub struct PeerOptions {
     /// The node's secret key: its identity in the mesh.
     pub secret: [u8; 32],
+    /// Hides the content of entries from witnesses. A witness has none.
+    pub sealing_key: Option<SealingKey>,
     /// The UDP address of the mesh. Port zero picks a free port.
     pub listen: SocketAddr,
     /// The relay server for peers without a direct path.

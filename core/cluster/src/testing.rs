@@ -178,6 +178,7 @@ pub fn options_of_several(dir: &Path, member: bool) -> ClusterOptions {
     let store = BlockStore::open(&packs, &state, local, alone.space.clone()).expect("opens");
     let peers = PeerOptions {
         secret: [1; 32],
+        sealing_key: None,
         listen: "127.0.0.1:0".parse().expect("an address"),
         relay: None,
         member,

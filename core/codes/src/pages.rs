@@ -59,7 +59,7 @@ pages! {
          copy of the data directory. Garbage collection by this copy would delete the other one's objects.",
         "Start the original; test restores with `stead backup restore`. To move a node, stop it, move the \
          directory and leave no copy at the old path. If the original is lost, `stead up --from-disk DISK` recovers it \
-         from a pool with parity. `stead disk claim` accepts this copy and gives up all newer objects.";
+         from a pool with parity. `stead disk claim --force` accepts this copy and gives up all newer objects.";
     BACKUP_REFUSED = 16: "The backup directory cannot be used",
         "The directory is not a backup, is in use, has a newer format or holds the backup of another cluster. \
          Nothing was changed.",
@@ -79,7 +79,7 @@ pages! {
         "Mount the disk, and start the service again. If the data is lost, recover it from a pool disk with \
          `stead service install --from-disk DISK`, join again with `stead service install --join HOST`, or run \
          `stead backup restore`. To begin with an empty cluster, run `stead service uninstall` and install the \
-         service again. Without systemd, pass those options to `stead up`, or delete the record to begin anew.";
+         service again. Without systemd, pass those options to `stead up`, or delete the record to create a new cluster.";
     STATE_DAMAGED = 30: "The state database is damaged",
         "A page in state/ failed its checksum. No data is lost: the state database can be rebuilt from the \
          log and the blocks.",
@@ -336,6 +336,13 @@ pages! {
     NO_SUCH_LOCK = 127: "The lock is not held",
         "A lock exists only while a client holds it.",
         "`stead lock list` shows the held locks.";
+    FILE_IN_USE = 128: "The file is in use",
+        "Another client has the file open over SMB, or has locked it. Nothing was changed.",
+        "Retry after that client has closed the file, or save under another name.";
+    NAME_CONFLICT = 129: "A file and a folder cannot have the same name",
+        "The change would create a file beside a folder of the same name, or a folder beside such a file. \
+         File systems cannot show both. Nothing was changed.",
+        "Choose another name, or rename or delete the existing file or folder first.";
     FORGOTTEN = 150: "The requested history has expired",
         "Garbage collection removes overwritten and deleted objects after the retention period. The \
          requested time is older than that, so the result would be incomplete.",
@@ -369,6 +376,11 @@ pages! {
     TOKEN = 208: "Invalid token",
         "The token was modified or has expired, or the access key that issued it was revoked.",
         "Create a new token with POST /api/v1/tokens, or sign in again.";
+    PLAINTEXT = 209: "Password sent without TLS",
+        "The node accepts a password or secret from another machine only over TLS. Others on the network may have \
+         read one that was sent.",
+        "Run `stead config set tls.mode auto`, restart the node, and connect with TLS. On a network that you trust, \
+         start the node with `--tls off` instead.";
     INTERNAL = 299: "Internal error",
         "An unexpected error occurred. The message gives the details.",
         "Check the node's log. If the error persists, report it and include the message.";

@@ -115,6 +115,13 @@ pub enum Precondition {
         /// The segment's first position.
         first: Position,
     },
+    /// No current object has a key that starts with the prefix. Release 1d823f41 cannot decode it.
+    FolderAbsent {
+        /// The bucket.
+        bucket: String,
+        /// The folder, with its final slash.
+        prefix: String,
+    },
 }
 
 /// Events for one tenant, appended together or not at all.

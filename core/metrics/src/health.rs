@@ -22,6 +22,21 @@ impl Metrics {
     }
 }
 
+impl Health {
+    /// A copy in which the checks have the names that `audience` may see.
+    pub(super) fn seen_by(&self, audience: crate::Audience) -> Self {
+        let (checks, objects) = self.0.lock().clone();
+
+        let mut merged = BTreeMap::<String, u64>::new();
+        for (name, level) in checks {
+            let worst = merged.entry(audience.check_name(&name).to_owned()).or_default();
+            *worst = level.max(*worst);
+        }
+
+        Self(Mutex::new((merged, objects)).into())
+    }
+}
+
 impl Collector for Health {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
         let (checks, objects) = &*self.0.lock();

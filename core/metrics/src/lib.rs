@@ -1,5 +1,6 @@
 //! The node's metrics, in the Prometheus text format.
 
+mod audience;
 mod clock;
 mod health;
 mod links;
@@ -10,6 +11,7 @@ mod totals;
 mod transfers;
 mod webhooks;
 
+pub use audience::Audience;
 pub use links::Link;
 pub use mesh::Peer;
 pub use power::{PowerSample, UpsReading};
@@ -184,7 +186,6 @@ impl Metrics {
         inner.clock.register(&mut registry);
         inner.power.register(&mut registry);
         registry.register_collector(Box::new(inner.mesh.clone()));
-        registry.register_collector(Box::new(inner.health.clone()));
         inner.registry = registry;
         Self(Arc::new(inner))
     }
@@ -265,8 +266,8 @@ impl Metrics {
         self.0.refused.get_or_create(&GatewayLabel { gateway }).inc();
     }
 
-    /// Everything, in the OpenMetrics text form. Reads a few small files of `/proc`.
-    pub fn render(&self, context: &impl Source) -> String {
+    /// The series that `audience` may see, in the OpenMetrics text form. Reads a few small files of `/proc`.
+    pub fn render(&self, context: &impl Source, audience: Audience) -> String {
         let sample = context.sample();
         self.0.clock.update(&sample.clock);
         let gauges = &self.0.gauges;
@@ -278,13 +279,16 @@ impl Metrics {
             gauges.term.set(signed(term));
             gauges.wal_entries.set(signed(wal_entries));
         }
-        self.encode()
+        self.encode(audience)
     }
 
-    fn encode(&self) -> String {
+    fn encode(&self, audience: Audience) -> String {
+        let mut health = Registry::with_prefix("stead");
+        health.register_collector(Box::new(self.0.health.seen_by(audience)));
+
         let _whole_round = self.0.power.writing.lock();
         let mut text = String::with_capacity(16 << 10);
-        for registry in std::iter::once(&self.0.registry).chain(self.0.modules.lock().values()) {
+        for registry in [&self.0.registry, &health].into_iter().chain(self.0.modules.lock().values()) {
             let start = text.len();
             // One module's broken collector must not invalidate the whole response.
             if encode_registry(&mut text, registry).is_err() {
@@ -293,7 +297,7 @@ impl Metrics {
         }
         // Writing to a string cannot fail.
         let _ = encode_eof(&mut text);
-        text
+        text.split_inclusive('\n').filter(|line| audience.sees(line)).collect()
     }
 }
 
@@ -431,7 +435,7 @@ mod tests {
         metrics.set_mesh(Box::new(move || {
             vec![peer("attic", None), peer("shed", Some(Duration::from_millis(2)))]
         }));
-        let text = metrics.encode();
+        let text = metrics.encode(Audience::Administrator);
         for line in [
             "stead_requests_total{gateway=\"s3\",operation=\"GetObject\",status=\"200\"} 1",
             "stead_sent_bytes_total{gateway=\"s3\"} 4096",
@@ -457,11 +461,25 @@ mod tests {
             gets.inc_by(count);
             metrics.register("my-kv", |registry| registry.register("gets", "Reads", gets));
         }
-        let text = metrics.encode();
+        let text = metrics.encode(Audience::Administrator);
         assert!(text.ends_with("stead_my_kv_gets_total 2\n# EOF\n"), "{text}");
         assert_eq!(text.matches("stead_my_kv_gets_total").count(), 1);
         metrics.unregister("my-kv");
-        assert!(!metrics.encode().contains("my_kv"));
+        assert!(!metrics.encode(Audience::Administrator).contains("my_kv"));
+    }
+
+    #[test]
+    fn hidden_checks_report_their_worst_level() {
+        let metrics = Metrics::new();
+        let checks = [("disk", 0), ("smart /dev/sda", 1), ("store-clinic", 2), ("snapshots-clinic", 1)];
+        metrics.set_health(checks.map(|(name, level)| (name.to_owned(), level)).into(), BTreeMap::new());
+
+        let text = metrics.encode(Audience::Public);
+        for (check, level) in [("disk", 0), ("smart", 1), ("other", 2)] {
+            assert!(text.contains(&format!("stead_health_check{{check=\"{check}\"}} {level}\n")), "{text}");
+        }
+        assert!(!text.contains("clinic") && text.ends_with("# EOF\n"), "{text}");
+        assert!(metrics.encode(Audience::Administrator).contains("store-clinic"));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use crate::api::ApiContext;
 use crate::settings::{Effective, Section};
 use crate::standard_ports;
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 
 crate::settings! {
@@ -47,17 +47,44 @@ impl ClusterSettings {
 /// The name prefixes of interfaces that other machines cannot reach: aliases of loopback, tunnels and containers.
 const INTERNAL_INTERFACES: [&str; 4] = ["lo:", "stead", "stv", "docker"];
 
+/// An address for documentation (RFC 5737), which only a default route covers.
+const OUTSIDE_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(198, 51, 100, 1));
+
 /// The address that a module's listener is bound to.
 struct Bound(&'static str, SocketAddr);
 
+/// The address from which this machine would send to a destination.
+fn source_address(destination: IpAddr) -> Option<IpAddr> {
+    let any: IpAddr = match destination {
+        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    };
+
+    // Connecting a UDP socket selects a route, and sends nothing.
+    let socket = UdpSocket::bind((any, 0)).ok()?;
+    socket.connect((destination, 9)).ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}
+
+/// Whether a client is this machine, one of its containers, or a peer in one of Stead's encrypted tunnels.
+pub fn is_internal_client(client: IpAddr) -> bool {
+    let Some(source) = source_address(client) else {
+        return false;
+    };
+    if source == client {
+        return true;
+    }
+
+    // The routes of the overlay and the VPN have their source address on `lo`. So may the default route of a router.
+    let is_internal =
+        |name: &str| name == "lo" || INTERNAL_INTERFACES.iter().any(|prefix| name.starts_with(prefix));
+    let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
+    interfaces.iter().any(|interface| interface.ip() == source && is_internal(&interface.name))
+        && Some(source) != source_address(OUTSIDE_ADDRESS)
+}
+
 /// This machine's address in its main network: that of the default route, or else of the first network that is up.
 pub fn primary_address() -> Option<IpAddr> {
-    let routed = || {
-        // Connecting a UDP socket selects a route, and sends nothing.
-        let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
-        socket.connect((Ipv4Addr::new(198, 51, 100, 1), 9)).ok()?;
-        Some(socket.local_addr().ok()?.ip())
-    };
     let listed = || {
         let interfaces = if_addrs::get_if_addrs().ok()?.into_iter();
         let usable = interfaces.filter(|interface| {
@@ -67,7 +94,7 @@ pub fn primary_address() -> Option<IpAddr> {
         let best = usable.min_by_key(|interface| (!interface.is_oper_up(), interface.ip().is_ipv6()));
         best.map(|interface| interface.ip())
     };
-    routed().filter(|address| !address.is_loopback()).or_else(listed)
+    source_address(OUTSIDE_ADDRESS).filter(|address| !address.is_loopback()).or_else(listed)
 }
 
 /// Replaces the host of a URL if it is an IP address. A host name is the one that a certificate requires.

@@ -18,6 +18,11 @@ impl Host {
         request: &Parts,
         schemes: &[&str],
     ) -> Result<Option<Caller>, ObjectError> {
+        let via = via(self.name(), peer);
+        let conditions = conditions(request);
+        // This also refuses a request without credentials, because a challenge would make the client send them.
+        self.context().plaintext().check(&via, conditions.secure)?;
+
         let credentials = request.headers.get(AUTHORIZATION).and_then(|value| {
             let (scheme, text) = value.to_str().ok()?.split_once(' ')?;
             match scheme.to_ascii_lowercase().as_str() {
@@ -30,9 +35,9 @@ impl Host {
         };
         // The key may have been created or revoked on another node.
         self.context().caught_up().await?;
-        match self.context().authenticate(key, secret, via(self.name(), peer)) {
+        match self.context().authenticate(key, secret, via, conditions.secure) {
             Err(ObjectError::Denied { .. }) => Ok(None),
-            caller => Ok(Some(caller?.with_conditions(conditions(request)))),
+            caller => Ok(Some(caller?.with_conditions(conditions))),
         }
     }
 }

@@ -92,6 +92,8 @@ pub struct Kind {
     pub tables: &'static [(&'static str, Retained)],
     /// The paths of secret strings in its definition, such as `environment.*`.
     pub secrets: &'static [&'static str],
+    /// The keys that keep their value if a file omits them, even with `apply --prune`.
+    pub kept: &'static [&'static str],
     /// Its operations.
     pub resource: Arc<dyn Resource>,
 }
@@ -108,6 +110,7 @@ impl Kind {
             actions: None,
             tables: &[],
             secrets: &[],
+            kept: &[],
             resource: Arc::new(resource),
         }
     }
@@ -140,6 +143,12 @@ impl Kind {
     #[must_use]
     pub fn secrets(self, secrets: &'static [&'static str]) -> Self {
         Self { secrets, ..self }
+    }
+
+    /// Sets [`Self::kept`].
+    #[must_use]
+    pub fn kept(self, kept: &'static [&'static str]) -> Self {
+        Self { kept, ..self }
     }
 
     /// The parent kind and the key, if this is a part.
@@ -188,6 +197,11 @@ impl Item {
 pub trait Resource: Send + Sync {
     /// Lists the resources of a cluster or of a backup. It may block.
     fn list(&self, view: &View) -> Result<Vec<Item>>;
+
+    /// A resource whose name is `name`, or continues it with a slash. It may block.
+    fn first_at_or_below(&self, view: &View, name: &str) -> Result<Option<Item>> {
+        Ok(self.list(view)?.into_iter().find(|item| stead_auth::scope::is_at_or_below(&item.name, name)))
+    }
 
     /// Converts a definition from a file to the form that [`Self::list`] returns.
     fn normalize(&self, _definition: Value) -> Result<Value> {

@@ -151,6 +151,16 @@ impl Directory {
         self.path.join("raft").exists() || self.path.join("log").exists()
     }
 
+    /// Makes the node use TLS from now on, unless `tls.mode` is `off`.
+    pub(crate) fn default_to_tls(&self) -> Result<(), Failure> {
+        let path = self.path.join(stead_module::files::TLS_CACHE);
+        if path.exists() {
+            return Ok(());
+        }
+
+        write_private(&self.mirror, &path, b"").map_err(|error| Failure::io(path.display(), &error))
+    }
+
     /// The root credential, if the first start got as far as making one.
     pub fn root_credential(&self) -> Result<Option<RootCredential>, Failure> {
         read_root(&self.path)

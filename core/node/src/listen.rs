@@ -3,7 +3,7 @@
 use crate::config::{Listening, Live};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use stead_module::{Failure, Manifest, codes};
+use stead_module::{Failure, Manifest, Port, codes};
 use stead_net::Listener;
 use stead_net::tls::{Certificate, ServerTls};
 
@@ -38,11 +38,8 @@ impl Addresses {
         Some(SocketAddr::new(base.ip(), port))
     }
 
-    /// Binds the module's listener, if it declares one.
-    pub async fn bind(&self, module: &Manifest, live: &Live) -> Result<Option<Listener>, Failure> {
-        let Some(port) = module.port else {
-            return Ok(None);
-        };
+    /// The address of a module's listener, and whether an option of this start overrides its settings.
+    pub fn of(&self, module: &Manifest, port: Port, live: &Live) -> (SocketAddr, bool) {
         let setting = format!("{}.listen", module.name);
         // An optional module has no flag of its own, so its setting takes precedence over the base address.
         let derived = self.derived(port.number).filter(|_| module.always_on || !live.is_set(&setting));
@@ -52,14 +49,25 @@ impl Addresses {
             .or(everywhere.map(|ip| (ip, port.number).into()))
             .or_else(|| live.value(&setting))
             .unwrap_or((Ipv4Addr::LOCALHOST, port.number).into());
+
+        (address, overridden.is_some())
+    }
+
+    /// Binds the module's listener, if it declares one.
+    pub async fn bind(&self, module: &Manifest, live: &Live) -> Result<Option<Listener>, Failure> {
+        let Some(port) = module.port else {
+            return Ok(None);
+        };
+        let (address, is_overridden) = self.of(module, port, live);
+
         let proxies = live.initial().proxy.networks().map_err(|why| Failure::new(codes::SETTINGS, why))?;
         let listener = Listener::bind(address).await.map_err(|error| {
             Failure::new(codes::LISTEN, format!("cannot listen on {address} for {}: {error}", module.name))
         })?;
         live.listens(Listening {
-            setting,
+            setting: format!("{}.listen", module.name),
             at: listener.address().unwrap_or(address),
-            said: overridden.is_some(),
+            said: is_overridden,
         });
         Ok(Some(listener.behind(proxies)))
     }

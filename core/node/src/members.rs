@@ -219,8 +219,7 @@ pub(super) async fn join(
     directory.save_storage_key(&storage_key)?;
     directory.save_root_credential(&given.root)?;
     if given.tls && !witness {
-        let path = directory.path().join(TLS_CACHE);
-        write_private(directory.mirror(), &path, b"").map_err(|error| Failure::io(path.display(), &error))?;
+        directory.default_to_tls()?;
     }
     if given.settings.revision > 0 {
         let data = directory.path();

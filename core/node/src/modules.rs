@@ -74,6 +74,20 @@ impl Supervisor {
         })
     }
 
+    /// Whether other machines can reach an enabled module that supports TLS.
+    pub async fn listens_beyond_loopback(&self, registry: &Registry) -> bool {
+        let enabled: BTreeSet<String> = self.live.value("modules.enable").unwrap_or_default();
+        let slots = self.slots.lock().await;
+
+        slots.iter().zip(registry.manifests()).any(|(slot, manifest)| {
+            let is_enabled = slot.required || enabled.contains(manifest.name);
+            manifest.port.filter(|port| is_enabled && port.tls).is_some_and(|port| {
+                let (address, _) = self.addresses.of(manifest, port, &self.live);
+                !address.ip().to_canonical().is_loopback()
+            })
+        })
+    }
+
     /// Starts the enabled modules, and follows `modules.enable` from then on.
     pub async fn start(self: &Arc<Self>, core: &Arc<Core>) -> Result<(), Failure> {
         let failures = self.failures.clone();

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_auth::SecretBox;
 use stead_block::BlockStore;
-use stead_cluster::{Endpoint, FOUNDER, PeerOptions, RaftLog, Relay, Ticket};
+use stead_cluster::{Endpoint, FOUNDER, PeerOptions, RaftLog, Relay, SealingKey, Ticket};
 use stead_module::machine::SleepInhibitor;
 use stead_module::stores::MESH_PORT_FILE;
 use stead_module::{Core, Failure, Registry, Witness, codes};
@@ -60,8 +60,10 @@ struct Mesh {
 pub(crate) fn start(builder: Builder) -> BoxFuture<'static, Result<Node, Failure>> {
     Box::pin(async move {
         require_multi_thread()?;
+        // It outlasts an attempt, because only the second one of a joining node has the cluster's listen address.
+        let mut is_new = false;
         loop {
-            if let Some(node) = attempt(builder.clone()).await? {
+            if let Some(node) = attempt(builder.clone(), &mut is_new).await? {
                 return Ok(node);
             }
             tracing::info!("starting again with the cluster's shared settings");
@@ -70,10 +72,14 @@ pub(crate) fn start(builder: Builder) -> BoxFuture<'static, Result<Node, Failure
 }
 
 /// Returns `None`, before serving any client, if the start used outdated shared settings.
-async fn attempt(builder: Builder) -> Result<Option<Node>, Failure> {
+async fn attempt(builder: Builder, is_new: &mut bool) -> Result<Option<Node>, Failure> {
     let (startup, binding) = Startup::open(builder).await?;
     let socket = startup.bind_socket().await?;
+    *is_new |= !startup.directory.has_history() && startup.directory.root_credential()?.is_none();
     let mut mesh = startup.join().await?;
+    if *is_new {
+        startup.choose_transport().await?;
+    }
     let (guard, raft, context) = startup.start_log(binding, &mut mesh).await?;
 
     let live = startup.live.clone();
@@ -208,6 +214,15 @@ impl Startup {
         Ok(mesh)
     }
 
+    /// A new node that other machines can reach uses TLS. Later starts keep the transport, so that clients keep working.
+    async fn choose_transport(&self) -> Result<(), Failure> {
+        if directory::is_witness(self.data()) || !self.modules.listens_beyond_loopback(&self.registry).await {
+            return Ok(());
+        }
+
+        self.directory.default_to_tls()
+    }
+
     /// Opens the blocks and views, and starts consensus.
     async fn start_log(
         &self,
@@ -230,8 +245,10 @@ impl Startup {
         let (engine, views, tail) =
             open_engine(data, settings, ambient, &node, store.clone(), &self.registry).await?;
         let membership = mesh.membership.as_ref();
+        let sealing_key = SealingKey(secrets.sign("blocks for witnesses", b""));
         let peers = PeerOptions {
             secret: self.key.to_bytes(),
+            sealing_key: (!directory::is_witness(data)).then_some(sealing_key),
             listen: mesh.listen,
             relay: mesh.relay.clone(),
             member: membership.is_some(),

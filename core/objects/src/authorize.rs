@@ -10,7 +10,16 @@ use stead_event::Via;
 
 impl ReadContext {
     /// Verifies an access key of any tenant and its secret. The caller may be kept for a session: revocation still applies.
-    pub fn authenticate(&self, access_key: &str, secret: &str, via: Via) -> Result<Caller, ObjectError> {
+    ///
+    /// `secure` is whether the client uses TLS. Without it, the [plaintext policy](Self::plaintext) applies.
+    pub fn authenticate(
+        &self,
+        access_key: &str,
+        secret: &str,
+        via: Via,
+        secure: bool,
+    ) -> Result<Caller, ObjectError> {
+        self.plaintext().check(&via, secure)?;
         self.check_throttle(access_key, &via)?;
         let verified = self.credentials().verify(access_key, secret);
         if matches!(verified, Ok(_) | Err(ObjectError::Denied { .. })) {

@@ -1,5 +1,8 @@
 //! The contexts that services run in. A [`ReadContext`] has no log, so it cannot write. The node builds both.
 
+use crate::file_protocols::FileProtocols;
+use crate::log_index::LogIndex;
+use crate::restore::ListAudiences;
 use crate::stores::Stores;
 use crate::transfer::Budget;
 use crate::{ContentTypes, ObjectError, Peers};
@@ -9,6 +12,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock, Weak};
 use stead_auth::access::Access;
 use stead_auth::keyring::Keyring;
+use stead_auth::plaintext::PlaintextPolicy;
 use stead_auth::throttle::Throttle;
 use stead_auth::{Credentials, SecretBox};
 use stead_block::BlockStore;
@@ -110,8 +114,10 @@ struct Inner {
     stream_bytes: OnceLock<StreamBytes>,
     stores: OnceLock<Arc<dyn Stores>>,
     content_types: RwLock<Option<Weak<dyn ContentTypes>>>,
+    file_protocols: RwLock<Option<Weak<dyn FileProtocols>>>,
     credentials: Credentials,
     access: Access,
+    log_index: LogIndex,
     published: OnceLock<stead_view::published::Index>,
     peers: RwLock<Option<Arc<dyn Peers>>>,
 }
@@ -124,10 +130,12 @@ pub trait Reclaim: Send + Sync {
 
 /// The state that the contexts of all tenants share.
 struct Shared {
+    audiences: OnceLock<ListAudiences>,
     reclaim: OnceLock<Weak<dyn Reclaim>>,
     transfers: OnceLock<Budget>,
     keyring: Keyring,
     throttle: Throttle,
+    plaintext: PlaintextPolicy,
 }
 
 impl ReadContext {
@@ -139,10 +147,12 @@ impl ReadContext {
             .with_accounts(keyring.clone(), parts.clock.clone())
             .for_tenant(parts.tenant.clone());
         let shared = Shared {
+            audiences: OnceLock::new(),
             reclaim: OnceLock::new(),
             transfers: OnceLock::new(),
             keyring,
             throttle: Throttle::new(parts.clock.clone()),
+            plaintext: PlaintextPolicy::default(),
         };
         Self::assemble(parts, credentials, Arc::new(shared))
     }
@@ -187,6 +197,11 @@ impl ReadContext {
         &self.0.shared.throttle
     }
 
+    /// The rule for passwords and secrets that arrive without TLS.
+    pub fn plaintext(&self) -> &PlaintextPolicy {
+        &self.0.shared.plaintext
+    }
+
     /// The size of the tenant's databases, which their service keeps up to date.
     pub fn database_bytes(&self) -> &AtomicU64 {
         &self.0.database_bytes
@@ -210,8 +225,10 @@ impl ReadContext {
             stream_bytes: OnceLock::new(),
             stores: OnceLock::new(),
             content_types: RwLock::default(),
+            file_protocols: RwLock::default(),
             credentials,
             access,
+            log_index: LogIndex::default(),
             published: OnceLock::new(),
             peers: RwLock::default(),
         }))
@@ -268,9 +285,31 @@ impl ReadContext {
         self.0.content_types.read().as_ref()?.upgrade()
     }
 
+    /// Installs the source of open files and locks.
+    pub fn set_file_protocols(&self, protocols: Weak<dyn FileProtocols>) {
+        *self.0.file_protocols.write() = Some(protocols);
+    }
+
+    pub(crate) fn file_protocols(&self) -> Option<Arc<dyn FileProtocols>> {
+        self.0.file_protocols.read().as_ref()?.upgrade()
+    }
+
     /// The authorizer.
     pub fn access(&self) -> &Access {
         &self.0.access
+    }
+
+    /// Tells restores how to find the shares and links of any tenant. Only the first call has an effect.
+    pub fn set_audiences(&self, list: ListAudiences) {
+        self.0.shared.audiences.get_or_init(|| list);
+    }
+
+    pub(crate) fn audiences(&self) -> Option<ListAudiences> {
+        self.0.shared.audiences.get().copied()
+    }
+
+    pub(crate) fn log_index(&self) -> &LogIndex {
+        &self.0.log_index
     }
 
     /// The index of IPFS publications, if this node maintains one.

@@ -103,7 +103,7 @@ impl ReadContext {
             Ok(now) if keeps_rights(&now, who) => Ok(()),
             Ok(_) => Err(ObjectError::Denied {
                 who: who.principal.0.clone(),
-                what: "continue after a change of roles with access key".into(),
+                what: "continue after a change of roles or grants with access key".into(),
                 on: who.access_key.clone(),
             }),
             Err(CredentialError::View(error)) => Err((*error).into()),

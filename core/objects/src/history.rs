@@ -3,13 +3,14 @@
 //! Keys and objects are in different logs, and timestamps cannot order them reliably. The `key.created` event of a
 //! scoped key is therefore preceded, in the same append, by an `ext` event that records the data log's position.
 
-use crate::moves::is_withdrawn;
+use crate::moves::{is_withdrawn, withdrawn_through};
 use crate::{ObjectError, ReadContext};
 use ipld_core::ipld::Ipld;
 use stead_auth::Identity;
 use stead_auth::Permission;
 use stead_auth::access::{AccessRequest, Action, ObjectState};
-use stead_event::body::{Ext, Scope};
+use stead_auth::scope::KeyScope;
+use stead_event::body::Ext;
 use stead_event::{Body, Position, Tenant};
 use stead_view::ObjectRecord;
 
@@ -106,10 +107,14 @@ impl ReadContext {
                 });
             }
         }
-        if shared_since > 0 && is_withdrawn(self, request, record)? {
+        let is_out_of_reach = match shared_since {
+            0 => withdrawn_through(self, request, record.seq)? > 0,
+            _ => is_withdrawn(self, request, record)?,
+        };
+        if is_out_of_reach {
             return Err(ObjectError::Denied {
                 who: request.who.principal.0.clone(),
-                what: "read a file that was moved out of its share in".into(),
+                what: "read a file that was moved out of its reach in".into(),
                 on: request.bucket.to_owned(),
             });
         }
@@ -118,6 +123,17 @@ impl ReadContext {
         }
         if access.bucket(request.bucket)?.is_none() {
             return Ok(());
+        }
+        let key = request.key.unwrap_or_default();
+        if !access
+            .files(request.who, request.bucket)?
+            .map_or(Ok(true), |files| files.may_read_past(key, record))?
+        {
+            return Err(ObjectError::Denied {
+                who: request.who.principal.0.clone(),
+                what: "read the history of a closed file in".into(),
+                on: request.bucket.to_owned(),
+            });
         }
         let request = AccessRequest { object: ObjectState::Present(record), ..*request };
         access.check(&request)?;
@@ -139,7 +155,7 @@ impl ReadContext {
         if let Some(start) = who.history_start() {
             return Ok(start);
         }
-        if *who.key_scope() == Scope::default() {
+        if *who.key_scope() == KeyScope::default() {
             return Ok(0);
         }
         let key = self.views.keys()?.key(&who.access_key)?;

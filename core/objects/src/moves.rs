@@ -1,16 +1,19 @@
-//! Tells moves from deletions. In the log, a move is a copy that is followed by the deletion of its source.
+//! Tells moves from deletions. A move is a copy, and the same user's later deletion of its source.
 
+use crate::log_index::{Subject, log_error, split_source};
 use crate::{ObjectError, ReadContext};
 use std::collections::BTreeSet;
+use stead_auth::access::files::parent;
 use stead_auth::access::{AccessRequest, HOME_BUCKET};
 use stead_event::{Body, Cid, Event, Position};
-use stead_log::archive::read_kept;
+use stead_log::archive::line;
 use stead_view::{Names, ObjectRecord};
 
-/// S3 clients copy and delete in separate requests, so the copy may be this many events before the deletion.
-const MAX_COPY_DISTANCE: u64 = 64;
 /// Limits the work of following one file through its names.
 const MAX_MOVES: usize = 50;
+
+/// Whether somebody can still reach a file at this bucket and key.
+type Reach<'a> = &'a dyn Fn(&str, &str) -> Result<bool, ObjectError>;
 
 /// The destination of a move.
 pub struct Move {
@@ -45,7 +48,7 @@ pub fn renamed_to(
     let Some(marker) = states.iter().find(|state| state.marker) else {
         return Ok(None);
     };
-    let Some(to) = find_move(context, names, bucket, marker.seq, 1)? else {
+    let Some(to) = find_rename(context, names, bucket, marker.seq)? else {
         return Ok(None);
     };
     // A copy of an earlier version does not preserve the deleted content.
@@ -54,21 +57,31 @@ pub fn renamed_to(
     Ok((is_same_content && is_same_owner).then_some(to))
 }
 
-/// The position of the last move, from `since` on, that took the file at `ask.key` out of a recipient's reach.
+/// The position of the last move, from `since` on, that took the file at `ask.key` out of the caller's reach: out of its
+/// shares, or behind permissions that refuse it. The caller may not see the past states up to it.
 ///
-/// The recipient may not see the past states up to it. Returns 0 if there is no such move, or if the caller's access
-/// does not depend on a share.
+/// Returns 0 if there is no such move.
 pub fn withdrawn_through(
     context: &ReadContext,
     ask: &AccessRequest<'_>,
     since: Position,
 ) -> Result<Position, ObjectError> {
-    if context.access().check_key_history(ask)? == 0 {
+    let key = ask.key.unwrap_or_default();
+    let is_recipient = context.access().check_key_history(ask)? > 0;
+    // A home's owner gets back whatever others have moved out of it.
+    let is_in_home =
+        ask.who.folders().iter().any(|folder| folder.share.is_none() && folder.contains(ask.bucket, key));
+    if !is_recipient && (is_in_home || context.access().files(ask.who, ask.bucket)?.is_none()) {
         return Ok(0);
     }
+
     let names = context.views.names()?;
-    let states = names.versions(ask.bucket, ask.key.unwrap_or_default())?;
-    last_withdrawal(context, &names, ask, &states, since)
+    let states = names.versions(ask.bucket, key)?;
+    let reach = |bucket: &str, key: &str| match is_recipient {
+        true => can_reach(context, ask, bucket, key),
+        false => is_permitted(context, ask, bucket, key),
+    };
+    last_withdrawal(context, &names, (ask.bucket, key), &states, since, &reach)
 }
 
 /// Whether a state that `ask.key` once had was moved out of a recipient's reach, alone or with its folder.
@@ -78,29 +91,33 @@ pub(crate) fn is_withdrawn(
     record: &ObjectRecord,
 ) -> Result<bool, ObjectError> {
     let names = context.views.names()?;
-    let key = ask.key.unwrap_or_default();
+    let mut key = ask.key.unwrap_or_default().to_owned();
     let has_record = |states: &[ObjectRecord]| states.iter().any(|state| state.seq == record.seq);
-    let mut states = names.versions(ask.bucket, key)?;
+    let mut states = names.versions(ask.bucket, &key)?;
     if !has_record(&states) {
         // A renamed folder takes its history along.
-        let key = current_key(&names, ask.bucket, key, record.seq)?;
+        key = current_key(&names, ask.bucket, &key, record.seq)?;
         states = names.versions(ask.bucket, &key)?;
         if !has_record(&states) || !can_reach(context, ask, ask.bucket, &key)? {
             return Ok(true);
         }
     }
-    Ok(last_withdrawal(context, &names, ask, &states, record.seq)? > 0)
+
+    let reach = |bucket: &str, key: &str| can_reach(context, ask, bucket, key);
+    Ok(last_withdrawal(context, &names, (ask.bucket, &key), &states, record.seq, &reach)? > 0)
 }
 
-fn last_withdrawal(
+/// The position of the last deletion of a key, from `since` on, that moved its file out of `reach`; or 0.
+pub(crate) fn last_withdrawal(
     context: &ReadContext,
     names: &Names,
-    ask: &AccessRequest<'_>,
+    path: (&str, &str),
     states: &[ObjectRecord],
     since: Position,
+    reach: Reach<'_>,
 ) -> Result<Position, ObjectError> {
     for deletion in deletions(states).range(since..).rev() {
-        if leaves_reach(context, names, ask, *deletion)? {
+        if leaves_reach(context, names, path, *deletion, reach)? {
             return Ok(*deletion);
         }
     }
@@ -129,32 +146,34 @@ fn deletions(states: &[ObjectRecord]) -> BTreeSet<Position> {
     positions
 }
 
-/// Follows a file from a deletion through its later names, until one of them is out of the caller's reach.
+/// Follows a file from a deletion through its later names, until one of them is out of reach.
 fn leaves_reach(
     context: &ReadContext,
     names: &Names,
-    ask: &AccessRequest<'_>,
+    (bucket, key): (&str, &str),
     mut deletion: Position,
+    reach: Reach<'_>,
 ) -> Result<bool, ObjectError> {
-    let mut bucket = ask.bucket.to_owned();
+    let mut path = (bucket.to_owned(), key.to_owned());
     for _ in 0..MAX_MOVES {
-        let Some(to) = find_move(context, names, &bucket, deletion, MAX_COPY_DISTANCE)? else {
+        let Some((bucket, key, copied)) = find_move(context, names, (&path.0, &path.1), deletion)? else {
             return Ok(false);
         };
-        if !can_reach(context, ask, &to.bucket, &to.key)? {
+        if !reach(&bucket, &key)? {
             return Ok(true);
         }
-        let later = deletions(&names.versions(&to.bucket, &to.key)?);
-        let Some(next) = later.range(to.position..).next() else {
+
+        let later = deletions(&names.versions(&bucket, &key)?);
+        let Some(next) = later.range(copied..).next() else {
             return Ok(false);
         };
         deletion = *next;
-        bucket = to.bucket;
+        path = (bucket, key);
     }
     Ok(true)
 }
 
-/// Whether a key is in one of the caller's folders, or the caller may read its history for another reason.
+/// Whether a key is in one of the caller's folders or the caller may read its history, and no permissions refuse that.
 fn can_reach(
     context: &ReadContext,
     ask: &AccessRequest<'_>,
@@ -162,84 +181,123 @@ fn can_reach(
     key: &str,
 ) -> Result<bool, ObjectError> {
     if ask.who.folders().iter().any(|folder| folder.contains(bucket, key)) {
-        return Ok(true);
+        return is_permitted(context, ask, bucket, key);
     }
     let request = AccessRequest::object(ask.who, ask.action, bucket, key);
     match context.access().check_key_history(&request) {
-        Ok(_) => Ok(true),
+        Ok(_) => is_permitted(context, ask, bucket, key),
         Err(ObjectError::Denied { .. } | ObjectError::NoSuchBucket(_)) => Ok(false),
         Err(error) => Err(error),
     }
 }
 
-/// Searches the `distance` events before a deletion for the same user's copy of the deleted state.
+/// Whether file permissions let the caller read the last file that a key had.
+fn is_permitted(
+    context: &ReadContext,
+    ask: &AccessRequest<'_>,
+    bucket: &str,
+    key: &str,
+) -> Result<bool, ObjectError> {
+    let Some(files) = context.access().files(ask.who, bucket)? else {
+        return Ok(true);
+    };
+
+    match context.views.names()?.versions(bucket, key)?.iter().find(|state| !state.marker) {
+        Some(last) => files.may_read_past(key, last),
+        None => files.may_enter(parent(key)),
+    }
+}
+
+/// The bucket, present key and position of the copy that makes the deletion of a key a move.
 fn find_move(
     context: &ReadContext,
     names: &Names,
-    bucket: &str,
+    (bucket, key): (&str, &str),
     deletion: Position,
-    distance: u64,
-) -> Result<Option<Move>, ObjectError> {
-    let Some(last) = read_events(context, deletion, deletion)?.pop() else {
+) -> Result<Option<(String, String, Position)>, ObjectError> {
+    // Most moves are renames, which need no search.
+    if let Some(to) = find_rename(context, names, bucket, deletion)? {
+        return Ok(Some((to.bucket, to.key, to.position)));
+    }
+
+    let states = names.versions(bucket, key)?;
+    let Some(deleted) = states.iter().find(|state| !state.marker && state.seq < deletion) else {
         return Ok(None);
     };
-    let Body::ObjectDeleted(deleted) = &last.body else {
+    let Some(Event { actor, body: Body::ObjectDeleted(removal), .. }) = read_event(context, deletion)? else {
         return Ok(None);
     };
-    // File protocols rename in one commit, so only the previous event can be the copy.
-    let has_separate_copy = matches!(deleted.via.protocol.as_str(), "s3" | "api" | "cli");
-    let distance = if has_separate_copy { distance } else { 1 };
-    let events = read_events(context, deletion.saturating_sub(distance).max(1), deletion - 1)?;
-    let source = format!("{}/{}", deleted.bucket, deleted.key);
-    for event in events.iter().rev() {
-        let Body::ObjectPut(put) = &event.body else {
+
+    let subject = Subject::copy_of(key, deleted.size);
+    for position in context.log_index().find(context, &subject, deleted.seq + 1..deletion)? {
+        let copy = read_event(context, position)?.filter(|copy| copy.actor == actor);
+        let Some(Body::ObjectPut(put)) = copy.map(|copy| copy.body) else {
             continue;
         };
-        let is_same_bucket = put.bucket == deleted.bucket;
-        if is_same_bucket && put.key == deleted.key {
-            // Any earlier copy has other content.
-            break;
-        }
-        let suffix = put.source.as_deref().and_then(|name| name.strip_prefix(source.as_str()));
-        let is_copy = suffix.is_some_and(|suffix| suffix.is_empty() || suffix.starts_with("?versionId="));
-        if !is_copy || event.actor != last.actor {
+        let Some((source_bucket, source_key)) = put.source.as_deref().and_then(split_source) else {
+            continue;
+        };
+        if source_bucket != removal.bucket || current_key(names, bucket, source_key, position)? != key {
             continue;
         }
+
         // The bucket may have been restored under another name since.
-        let bucket = if is_same_bucket { bucket } else { put.bucket.as_str() };
-        return Ok(Some(Move {
-            bucket: bucket.to_owned(),
-            key: current_key(names, bucket, &put.key, event.seq)?,
-            is_atomic: put.via == deleted.via,
-            position: event.seq,
-            content: put.cid,
-        }));
+        let to_bucket = if put.bucket == removal.bucket { bucket } else { put.bucket.as_str() };
+        let to_key = current_key(names, to_bucket, &put.key, position)?;
+        if (to_bucket, to_key.as_str()) != (bucket, key) {
+            return Ok(Some((to_bucket.to_owned(), to_key, position)));
+        }
     }
     Ok(None)
 }
 
-fn read_events(context: &ReadContext, first: Position, last: Position) -> Result<Vec<Event>, ObjectError> {
-    let mut events = Vec::new();
-    let mut next = first;
-    while next <= last {
-        let lines = read_kept(&context.tail, &context.tenant, next, (last - next + 1) as usize);
-        let lines = lines.map_err(|error| ObjectError::State(error.to_string()))?;
-        if lines.is_empty() {
-            return Err(ObjectError::State(format!("the log has no position {next}")));
-        }
-        for line in lines {
-            next = line.seq + 1;
-            if line.seq > last {
-                break;
-            }
-            events.push(line.event().map_err(|error| ObjectError::State(error.to_string()))?);
-        }
+/// The copy that directly precedes a deletion, as in the single commit of a rename.
+fn find_rename(
+    context: &ReadContext,
+    names: &Names,
+    bucket: &str,
+    deletion: Position,
+) -> Result<Option<Move>, ObjectError> {
+    let (Some(first), Some(last)) = (read_event(context, deletion - 1)?, read_event(context, deletion)?)
+    else {
+        return Ok(None);
+    };
+    let (Body::ObjectPut(put), Body::ObjectDeleted(deleted)) = (&first.body, &last.body) else {
+        return Ok(None);
+    };
+
+    let source = format!("{}/{}", deleted.bucket, deleted.key);
+    let suffix = put.source.as_deref().and_then(|name| name.strip_prefix(source.as_str()));
+    let is_copy = suffix.is_some_and(|suffix| suffix.is_empty() || suffix.starts_with("?versionId="));
+    let is_same_bucket = put.bucket == deleted.bucket;
+    if !is_copy || first.actor != last.actor || (is_same_bucket && put.key == deleted.key) {
+        return Ok(None);
     }
-    Ok(events)
+
+    // The bucket may have been restored under another name since.
+    let bucket = if is_same_bucket { bucket } else { put.bucket.as_str() };
+    Ok(Some(Move {
+        bucket: bucket.to_owned(),
+        key: current_key(names, bucket, &put.key, first.seq)?,
+        is_atomic: put.via == deleted.via,
+        position: first.seq,
+        content: put.cid,
+    }))
+}
+
+/// `None` if the event was archived, and no state refers to it.
+pub(crate) fn read_event(context: &ReadContext, position: Position) -> Result<Option<Event>, ObjectError> {
+    let line = line(&context.tail, &context.tenant, position).map_err(log_error)?;
+    line.map(|line| line.event()).transpose().map_err(log_error)
 }
 
 /// Applies the renames of folders since a position to a key.
-fn current_key(names: &Names, bucket: &str, key: &str, at: Position) -> Result<String, ObjectError> {
+pub(crate) fn current_key(
+    names: &Names,
+    bucket: &str,
+    key: &str,
+    at: Position,
+) -> Result<String, ObjectError> {
     let Some(past) = names.locations(bucket, Some(at))? else {
         return Ok(key.to_owned());
     };

@@ -1,4 +1,13 @@
-//! Checks that all restores share: which parent folders are missing, and which blocks are readable.
+//! The steps that all restores share: who may read the result, which parent folders are missing, and which blocks are
+//! readable.
+
+mod audience;
+mod documents;
+mod plan;
+
+pub use audience::{Audience, ListAudiences};
+pub use documents::documents_for_copy;
+pub use plan::{Backup, RestorePlan};
 
 use crate::{ObjectError, ReadContext};
 use bytes::Bytes;

@@ -44,6 +44,8 @@ pub(crate) struct Shared {
     fault: AtomicU8,
     /// Counts the rebuilds, and the batches that created, deleted or configured a bucket.
     configured: AtomicU64,
+    /// Counts the batches that changed the marker, the attributes or the path of a folder.
+    folder_changes: AtomicU64,
     core: OnceLock<Weak<Mutex<Core>>>,
     tasks: Option<Tasks>,
     /// Held by the one rebuild that may run.
@@ -58,6 +60,7 @@ impl Shared {
             modules,
             fault: AtomicU8::new(0),
             configured: AtomicU64::new(0),
+            folder_changes: AtomicU64::new(0),
             core: OnceLock::new(),
             tasks,
             rebuild: Mutex::new(()),
@@ -130,6 +133,15 @@ impl Shared {
 
     pub(crate) fn configured(&self) -> u64 {
         self.configured.load(Ordering::SeqCst)
+    }
+
+    /// Counts a change to a folder. Call it once the change is visible.
+    pub(crate) fn count_folder_change(&self) {
+        self.folder_changes.fetch_add(1, Ordering::SeqCst);
+    }
+
+    pub(crate) fn folder_changes(&self) -> u64 {
+        self.folder_changes.load(Ordering::SeqCst)
     }
 
     pub(crate) fn fault(&self) -> Fault {

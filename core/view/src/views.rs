@@ -153,6 +153,11 @@ impl Views {
         self.shared.configured()
     }
 
+    /// Grows when the marker, the attributes or the path of any folder changes.
+    pub fn folder_changes(&self) -> u64 {
+        self.shared.folder_changes()
+    }
+
     /// Returns when `position` is folded.
     pub async fn at(&self, tenant: &Tenant, position: Position) {
         if let Some(before) = position.checked_sub(1) {

@@ -176,7 +176,7 @@ impl Databases {
     }
 
     /// A database is open to the administrator and to its owner. The administrator's own are also open to scoped keys.
-    /// Other users' are not, because a key may have been scoped to a bucket of the same name.
+    /// Other users' are not, because any user could create a database under a name that a grant has.
     pub(crate) fn admit(&self, caller: &Caller, name: &str, database: &Database) -> Result<(), Error> {
         self.authorize(caller, name, false)?;
         let who = &caller.identity;

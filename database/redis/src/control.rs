@@ -151,10 +151,11 @@ impl Connection {
         let caller = context
             .caught_up()
             .await
-            .and_then(|()| context.authenticate(key, secret, via("redis", self.peer)));
+            .and_then(|()| context.authenticate(key, secret, via("redis", self.peer), self.server.secure));
         let caller = caller.map_err(|error| {
             Fault::Reply(match error {
                 ObjectError::Denied { .. } => "WRONGPASS invalid access key or secret".into(),
+                ObjectError::Plaintext => format!("ERR {error}"),
                 error => format!("TRYAGAIN {error}"),
             })
         })?;

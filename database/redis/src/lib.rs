@@ -50,7 +50,7 @@ stead_module::settings! {
         /// The time limit of a Lua script, up to 20 seconds
         /// ([database-protocols.md](database-protocols.md#scripts)).
         shared script_timeout_ms: u64 = 5000;
-        /// Exports memory metrics for tenants other than `main`. They show those names to every client of `/metrics`.
+        /// Exports memory metrics for tenants other than `main`. Only the cluster's administrators see them.
         shared tenant_metrics: bool = true;
     }
 }

@@ -11,7 +11,7 @@ use stead_database::{Databases, Error};
 use stead_event::Timestamp;
 use stead_metrics::CompletedRequest;
 use stead_module::Host;
-use stead_module::auth::Caller;
+use stead_module::auth::{Caller, ObjectError};
 use stead_module::net::{Peer, Service, listen};
 use tokio::sync::Semaphore;
 
@@ -120,7 +120,10 @@ impl Server {
         let caller = self.host.authenticate(peer, &request.head, &["bearer"]).await;
         let hint = "Send a valid access key and secret, as Basic credentials or as \"Bearer KEY:SECRET\"";
         caller
-            .map_err(|error| Error::new("57P03", error.to_string()))?
+            .map_err(|error| match error {
+                ObjectError::Plaintext => Error::new("42501", error.to_string()),
+                error => Error::new("57P03", error.to_string()),
+            })?
             .ok_or_else(|| Error::new("28000", hint))
     }
 }

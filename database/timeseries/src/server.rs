@@ -16,7 +16,7 @@ use stead_metrics::prometheus_client::metrics::counter::Counter;
 use stead_models::Models;
 use stead_models::series::parse_lines;
 use stead_module::api::query_value;
-use stead_module::auth::Caller;
+use stead_module::auth::{Caller, ObjectError};
 use stead_module::net::{Peer, Service, listen};
 use stead_module::{Failure, Host};
 use stead_runtime::blocking;
@@ -252,7 +252,10 @@ impl Server {
         let hint =
             "send an access key and its secret as Basic credentials, or as `Authorization: Token KEY:SECRET`";
         caller
-            .map_err(|error| Refusal(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?
+            .map_err(|error| match error {
+                ObjectError::Plaintext => Refusal(StatusCode::FORBIDDEN, error.to_string()),
+                error => Refusal(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
+            })?
             .ok_or_else(|| Refusal(StatusCode::UNAUTHORIZED, hint.into()))
     }
 }

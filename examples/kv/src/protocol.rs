@@ -3,8 +3,9 @@
 use crate::store::{Store, check_size};
 use std::io;
 use std::time::Duration;
-use stead_node::module::auth::identity::via;
+use stead_node::module::auth::identity::{Conditions, via};
 use stead_node::module::auth::{Caller, Identity};
+use stead_node::module::net::Stream;
 use stead_node::module::net::listen::Peer;
 use stead_node::module::{Failure, codes};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -16,14 +17,11 @@ const MAX_COMMAND_BYTES: usize = 1024;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Serves one connection until the client leaves or the module stops.
-pub(crate) async fn serve(
-    store: &Store,
-    stream: stead_node::module::net::Stream,
-    peer: Peer,
-) -> io::Result<()> {
+pub(crate) async fn serve(store: &Store, stream: Stream, peer: Peer) -> io::Result<()> {
+    let conditions = Conditions { secure: matches!(stream, Stream::Right(_)), ..Conditions::default() };
     let mut stream = BufReader::new(stream);
     let mut shutdown = store.host.tasks().shutdown_signal();
-    let mut caller = Caller::new(Identity::anonymous(), via("kv", peer));
+    let mut caller = Caller::new(Identity::anonymous(), via("kv", peer)).with_conditions(conditions);
     loop {
         let limit = match caller.identity.is_anonymous() {
             true => MAX_COMMAND_BYTES,
@@ -64,7 +62,9 @@ async fn execute(store: &Store, caller: &mut Caller, request: &[u8]) -> Result<S
             let context = store.host.context();
             // The key may have just been created through another node.
             context.caught_up().await?;
-            *caller = context.authenticate(access_key, secret, caller.via.clone())?;
+            let secure = caller.is_secure();
+            let authenticated = context.authenticate(access_key, secret, caller.via.clone(), secure)?;
+            *caller = authenticated.with_conditions(Conditions { secure, ..Conditions::default() });
             "OK".to_owned()
         }
         ["GET", key] => match store.get(caller, key).await? {

@@ -10,6 +10,7 @@ use stead_event::{Tenant, Timestamp, Via};
 use stead_module::auth::Permission;
 use stead_module::auth::access::ADMINISTRATOR;
 use stead_module::auth::identity::TEMPORARY_PREFIX;
+use stead_module::auth::scope::KeyScope;
 use stead_module::auth::{Caller, ObjectError};
 
 /// A new session ends the user's oldest one beyond this.
@@ -116,7 +117,7 @@ impl Accounts {
             user: account.id.clone(),
             kind: new.kind,
             label: new.label.clone(),
-            scope: new.scope.clone(),
+            scope: KeyScope::for_new_key(&new.scope)?,
             ignores_roles,
             role: new.role.clone(),
             history_start: if ignores_roles && new.scope != Scope::default() {
@@ -168,7 +169,7 @@ impl Accounts {
         days: Option<u16>,
     ) -> Result<Issued> {
         check_text("the label", label)?;
-        check_scope(&scope)?;
+        let scope = self.resolver(&self.tenant_of(caller)).await?.for_key(&caller.identity, &scope).await?;
         self.store
             .change(caller, |change| {
                 let account = self.recently_signed_in(&change.rows, caller)?;
@@ -200,7 +201,7 @@ impl Accounts {
         if name != ADMINISTRATOR {
             crate::users::check_user_name(name)?;
         }
-        check_scope(&scope)?;
+        let scope = self.resolver(&tenant).await?.for_key(&caller.identity, &scope).await?;
         let exists = self.rows()?.account_named(&tenant, name)?.is_some();
         let key = if exists { None } else { Some(self.new_key().await?) };
         let new = NewCredential {
@@ -301,12 +302,5 @@ impl Accounts {
             Some(account) if rows.is_active(&account)? => Ok(Some((account, session))),
             _ => Ok(None),
         }
-    }
-}
-
-fn check_scope(scope: &Scope) -> Result<()> {
-    match scope.buckets.len() <= 100 {
-        true => scope.buckets.iter().try_for_each(|bucket| check_text("a bucket name", bucket)),
-        false => Err(stead_module::api::ApiError::invalid("a key can be limited to at most 100 buckets")),
     }
 }

@@ -10,7 +10,7 @@ use stead_event::Via;
 use stead_module::api::{ApiError, StatusCode};
 use stead_module::auth::Caller;
 
-const PURPOSE: &str = "device";
+pub(crate) const PURPOSE: &str = "device";
 const LIFETIME_SECONDS: i64 = 600;
 /// Without vowels, codes form no words.
 const ALPHABET: &[u8] = b"BCDFGHJKLMNPQRSTVWXZ";

@@ -7,12 +7,14 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use stead_event::Tenant;
-use stead_module::Host;
 use stead_module::accounts::PolicyActions;
 use stead_module::api::{ApiError, Endpoint};
 use stead_module::auth::access::{AccessRequest, Action, Operation, ResourceType};
 use stead_module::auth::{Caller, Identity};
 use stead_module::auth::{Permission, has_roles, role_decision};
+use stead_module::{Host, codes, owners};
+use stead_objects::file_protocols::{Changes, Effect};
+use stead_objects::{ObjectError, Objects};
 
 /// The actions of this module and of the node's own routes.
 pub const ACTIONS: &[&str] = &[
@@ -44,8 +46,8 @@ const TENANT_SERVICES: [&str; 10] = [
 ];
 
 /// The actions that a key without roles gets from its scope.
-const SCOPED_ACTIONS: [&str; 5] =
-    ["functions:Invoke", "images:Read", "images:Write", "streams:Read", "streams:Write"];
+const SCOPED_ACTIONS: [&str; 6] =
+    ["functions:Invoke", "images:Read", "images:Write", "schemas:Read", "streams:Read", "streams:Write"];
 
 /// A decision and its reason.
 #[derive(Serialize, Deserialize, schemars::JsonSchema)]
@@ -143,9 +145,17 @@ impl Accounts {
                         .next("give the resource as BUCKET/KEY"));
                 }
 
-                host.context()
-                    .access()
-                    .explain(&AccessRequest { key, ..AccessRequest::bucket(&who, *action, bucket) })?
+                let by_rights = {
+                    let request = AccessRequest { key, ..AccessRequest::bucket(&who, *action, bucket) };
+                    host.context().access().explain(&request)?
+                };
+                if by_rights.0
+                    && let Some(key) = key
+                    && let Some(reason) = explain_conflict(&host, &who, *action, bucket, key).await?
+                {
+                    return Ok(Decision { allowed: false, reason });
+                }
+                by_rights
             }
             None => {
                 let known = self.known_actions().into_iter().find(|known| known.eq_ignore_ascii_case(action));
@@ -154,6 +164,10 @@ impl Accounts {
                     (explain_module(&host, &who, &action, name), host.registry().services::<ModuleGrant>());
                 match grants.iter().find_map(|grant| (grant.decide)(&who, &action, name)) {
                     Some(reason) if !by_role.0 => (true, reason, None),
+                    _ if by_role.0 => match owners::authorize(host.registry(), &who, &action, name) {
+                        Err(failure) if failure.is(codes::ACCESS_DENIED) => (false, failure.message, None),
+                        result => result.map(|()| by_role)?,
+                    },
                     _ => by_role,
                 }
             }
@@ -163,7 +177,11 @@ impl Accounts {
             .into_iter()
             .find(|(name, _)| Some(&**name) == role)
             .map(|(_, source)| format!(" (granted {source})"));
-        Ok(Decision { allowed, reason: reason + &source.unwrap_or_default() })
+        let mut reason = reason + &source.unwrap_or_default();
+        if who.scope.has_grants() {
+            reason = format!("{reason} (the key reaches {})", who.scope.stored().buckets.join(", "));
+        }
+        Ok(Decision { allowed, reason })
     }
 
     /// The access key of this id, or the only one of a user who has no account.
@@ -190,6 +208,28 @@ impl Accounts {
             _ => Err(ApiError::invalid(format!("the keys of {user} have different scopes"))
                 .next("give an id from `stead key list` instead")),
         }
+    }
+}
+
+/// The open file, lock or name that would refuse an authorized change through S3.
+async fn explain_conflict(
+    host: &Host,
+    who: &Identity,
+    action: Action,
+    bucket: &str,
+    key: &str,
+) -> Result<Option<String>> {
+    let effect = match action {
+        Action::PutObject => Effect::Replace,
+        Action::DeleteObject => Effect::Delete(None),
+        _ => return Ok(None),
+    };
+
+    let objects = Objects::new(host.context().clone());
+    match objects.check_conflicts(&Changes::one(who, "s3", bucket, key, effect)).await {
+        Ok(()) => Ok(None),
+        Err(error @ (ObjectError::InUse { .. } | ObjectError::NameConflict { .. })) => Ok(Some(error.to_string())),
+        Err(error) => Err(error.into()),
     }
 }
 

@@ -60,7 +60,7 @@ impl Accounts {
     /// Replaces the caller's password, and ends its other sessions.
     pub async fn set_own_password(&self, caller: &Caller, password: &str) -> Result<()> {
         Self::require_local(&self.recently_signed_in(&self.rows()?, caller)?)?;
-        let hash = self.hash_password(password).await?;
+        let hash = self.hash_password(caller, password).await?;
         self.change_profile(caller, "password.set", |_, profile| {
             profile.password = Some(hash.clone());
             Ok(())

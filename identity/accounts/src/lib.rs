@@ -10,6 +10,7 @@ pub mod errors;
 mod explain;
 mod external;
 mod factors;
+mod grants;
 mod groups;
 mod homes;
 mod invitations;
@@ -73,7 +74,8 @@ pub fn declare(manifest: Manifest) -> Manifest {
         .rows::<Group>()
         .rows::<Role>()
         .rows::<TenantRow>()
-        .rows::<Credential>();
+        .rows::<Credential>()
+        .rows::<KeyGrants>();
     let schema = schema
         .rows::<KeyRow>()
         .rows::<profile::SealedProfile>()
@@ -97,6 +99,7 @@ impl Accounts {
             keyring_file: Default::default(),
         });
         keys::start(&accounts);
+        grants::start(&accounts);
         counters::start(host);
         monitor::start(&accounts)?;
         host.provide(accounts.clone());

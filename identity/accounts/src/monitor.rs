@@ -103,6 +103,11 @@ impl Accounts {
             Ok(is_orphan
                 || credential.revoked.or(credential.expires).is_some_and(|ended| ended.plus_secs(keep) < now))
         })
+        .await?;
+        self.remove_all::<crate::KeyGrants>(&caller, |rows, row| {
+            let is_event = self.context().views.keys()?.key(&row.access_key)?.is_some();
+            Ok(!is_event && rows.get::<Credential>(&row.access_key)?.is_none())
+        })
         .await
         .map(drop)
     }

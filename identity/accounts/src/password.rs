@@ -4,6 +4,7 @@ use crate::{Accounts, Result};
 use argon2::{Algorithm, Argon2, Params, Version};
 use serde::{Deserialize, Serialize};
 use stead_module::api::ApiError;
+use stead_module::auth::Caller;
 use stead_runtime::blocking;
 use subtle::ConstantTimeEq;
 
@@ -46,8 +47,8 @@ async fn derive(parameters: &Password, password: &str) -> Result<String> {
 
 impl Accounts {
     /// Hashes a password that is not an account's, under the same rules and limits.
-    pub async fn hash_secret(&self, password: &str) -> Result<String> {
-        Ok(serde_json::json!(self.hash_password(password).await?).to_string())
+    pub async fn hash_secret(&self, caller: &Caller, password: &str) -> Result<String> {
+        Ok(serde_json::json!(self.hash_password(caller, password).await?).to_string())
     }
 
     /// Compares a password with a result of [`Self::hash_secret`].
@@ -57,7 +58,9 @@ impl Accounts {
         Ok(password.len() <= MAX_BYTES && matches(&stored, password).await?)
     }
 
-    pub(crate) async fn hash_password(&self, password: &str) -> Result<Password> {
+    /// Validates and hashes a new password that the caller has sent.
+    pub(crate) async fn hash_password(&self, caller: &Caller, password: &str) -> Result<Password> {
+        self.context().plaintext().check(&caller.via, caller.is_secure())?;
         if password.chars().count() < MIN_CHARACTERS || password.len() > MAX_BYTES {
             let message = format!(
                 "a password must have at least {MIN_CHARACTERS} characters, and at most {MAX_BYTES} bytes"

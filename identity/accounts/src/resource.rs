@@ -287,7 +287,7 @@ impl Resource for Users {
         let UserDefinition { roles, groups, .. } = change.wanted()?;
         check_user_name(&change.name).and(require_roles(plan, &roles))?;
         groups.iter().try_for_each(|group| plan.require("group", group).map(drop))?;
-        service(scope)?.validate(&user_change(change)?).await?;
+        service(scope)?.validate(&scope.caller, &user_change(change)?).await?;
         // Users change in the order of their names, and an administrator must remain after each.
         let (directory, mut changed) = (scope.view().directory()?, Vec::new());
         for (name, definition) in

@@ -70,10 +70,17 @@ impl Accounts {
     }
 
     /// Signs in with a password, and a code if the account has an authenticator app. `user` is `[TENANT/]NAME`.
-    pub async fn sign_in(&self, user: &str, password: &str, code: Option<&str>, via: &Via) -> Result<Issued> {
+    pub async fn sign_in(
+        &self,
+        user: &str,
+        password: &str,
+        code: Option<&str>,
+        via: &Via,
+        secure: bool,
+    ) -> Result<Issued> {
         let user = user.trim().to_lowercase();
         let (tenant, name) = user.split_once('/').unwrap_or(("main", &user));
-        self.with_password((tenant, name), password, via, |account, verified| async move {
+        self.with_password((tenant, name), password, via, secure, |account, verified| async move {
             self.store
                 .change(&actor(&account.name, via), |change| {
                     let account = self.current(&change.rows, &account)?;
@@ -100,8 +107,9 @@ impl Accounts {
         name: &str,
         password: &str,
         via: &Via,
+        secure: bool,
     ) -> Result<Account> {
-        self.with_password((tenant.as_str(), name), password, via, |account, _| async move {
+        self.with_password((tenant.as_str(), name), password, via, secure, |account, _| async move {
             match self.profile(&self.rows()?, &account)?.has_totp() {
                 true => {
                     Err(refused("the account has a second factor; use the secret of one of its access keys"))
@@ -118,8 +126,11 @@ impl Accounts {
         (tenant, name): (&str, &str),
         password: &str,
         via: &Via,
+        secure: bool,
         then: impl FnOnce(Account, Option<Password>) -> F,
     ) -> Result<T> {
+        self.context().plaintext().check(via, secure)?;
+
         let subject = format!("{tenant}/{name}");
         let (attempt, tenant) = (
             Attempt { via, subject: &subject, is_password: true },

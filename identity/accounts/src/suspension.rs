@@ -3,11 +3,8 @@
 //! Both are `disabled`, so every protocol refuses them. A suspended account also has a ticket as its mark.
 
 use crate::store::Change;
-use crate::tickets::Ticket;
+use crate::tickets::{MARK_SECONDS, Ticket};
 use crate::{Account, Accounts, Directory, Result};
-
-/// The mark must outlast the account, because expired tickets are removed.
-const MARK_SECONDS: i64 = 100 * 365 * 86_400;
 
 fn mark_id(account: &Account) -> String {
     format!("suspension/{}", account.id)

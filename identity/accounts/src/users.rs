@@ -191,7 +191,7 @@ impl Accounts {
     ) -> Result<Account> {
         let tenant = self.manage(caller, tenant)?;
         check_user_name(name)?;
-        let password = self.validate(wanted).await?;
+        let password = self.validate(caller, wanted).await?;
         let key = self.new_key().await?;
         let account = self
             .store
@@ -219,7 +219,7 @@ impl Accounts {
         wanted: &UserChange,
     ) -> Result<Account> {
         let tenant = self.manage(caller, tenant)?;
-        let password = self.validate(wanted).await?;
+        let password = self.validate(caller, wanted).await?;
         self.store
             .change(caller, |change| {
                 let before = self.account(&change.rows, &tenant, name)?;
@@ -239,7 +239,11 @@ impl Accounts {
             .await
     }
 
-    pub(crate) async fn validate(&self, wanted: &UserChange) -> Result<Option<crate::password::Password>> {
+    pub(crate) async fn validate(
+        &self,
+        caller: &Caller,
+        wanted: &UserChange,
+    ) -> Result<Option<crate::password::Password>> {
         check_text("the full name", wanted.display_name.as_deref().unwrap_or_default())?;
         let email = wanted.email.as_deref().unwrap_or_default();
         check_text("the email address", email)?;
@@ -247,7 +251,7 @@ impl Accounts {
             return Err(ApiError::invalid("the email address must have the form NAME@DOMAIN"));
         }
         match &wanted.password {
-            Some(password) => self.hash_password(password).await.map(Some),
+            Some(password) => self.hash_password(caller, password).await.map(Some),
             None => Ok(None),
         }
     }
@@ -285,11 +289,10 @@ impl Accounts {
         if wanted.reset_mfa {
             (profile.totp, profile.passkeys, profile.recovery_codes) = Default::default();
         }
-        if password.is_some() || wanted.reset_mfa || account.disabled {
-            self.end_sessions(change, account, "")?;
-        }
         if password.is_some() {
-            self.end_invitations(change, account)?;
+            self.end_password_access(change, account, "")?;
+        } else if wanted.reset_mfa || account.disabled {
+            self.end_sessions(change, account, "")?;
         }
         self.put_profile(change, action, account, &profile)
     }

@@ -41,7 +41,8 @@ impl Server {
         let components: Option<Vec<_>> = relative.split(',').map(|part| part.split_once('=')).collect();
         let (user, tenant) = match components.ok_or_else(unknown)?[..] {
             [("cn", key), ("ou", "keys")] => {
-                let caller = context.authenticate(&key.to_uppercase(), password, via.clone())?;
+                let caller =
+                    context.authenticate(&key.to_uppercase(), password, via.clone(), self.is_secure)?;
                 return Ok(Bound { name, caller, password_of: None });
             }
             [("uid", user), ("ou", "people")] => (user, Tenant::main()),
@@ -52,12 +53,12 @@ impl Server {
         };
         if let Some(key) = self.key_with_secret(&tenant, user, password)? {
             return Ok(Bound {
-                caller: context.authenticate(&key, password, via.clone())?,
+                caller: context.authenticate(&key, password, via.clone(), self.is_secure)?,
                 name,
                 password_of: None,
             });
         }
-        let account = accounts.verify_password(&tenant, user, password, via).await?;
+        let account = accounts.verify_password(&tenant, user, password, via, self.is_secure).await?;
         // An external directory may have matched the name to another account.
         if account.name != user {
             return Err(unknown());

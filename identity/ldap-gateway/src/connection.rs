@@ -117,7 +117,6 @@ impl Connection {
         let [_version, name, password] = fields else {
             return Err(Outcome::malformed());
         };
-        let is_local = self.peer.remote.is_some_and(|remote| remote.ip().to_canonical().is_loopback());
         match (name.bytes.is_empty(), password.bytes.is_empty()) {
             _ if password.tag != tag::FIRST_FIELD => {
                 return Err(Outcome(Outcome::METHOD_NOT_SUPPORTED, "use a simple bind".into()));
@@ -125,12 +124,6 @@ impl Connection {
             (true, true) => {}
             // RFC 4513 calls this an unauthenticated bind. An application would take its success for a sign-in.
             (false, true) => return Err(Outcome(Outcome::UNWILLING, "the password is empty".into())),
-            _ if !is_local && !self.server.accepts_remote_passwords => {
-                return Err(Outcome(
-                    Outcome::CONFIDENTIALITY_REQUIRED,
-                    "start the node with --tls auto, or set ldap.allow_plaintext".into(),
-                ));
-            }
             _ => {
                 self.bound =
                     Some(self.server.bind(&name.text(), &password.text(), &via("ldap", self.peer)).await?)

@@ -37,7 +37,8 @@ pub struct LdapModule;
 struct Server {
     accounts: Arc<Accounts>,
     base: String,
-    accepts_remote_passwords: bool,
+    /// Whether connections use TLS, or the operator has declared them safe without it.
+    is_secure: bool,
     requests: Counter,
 }
 
@@ -68,7 +69,9 @@ impl<E: Into<ApiError>> From<E> for Outcome {
     fn from(error: E) -> Self {
         let error = error.into();
         Self(
-            if matches!(error.status.as_u16(), 401 | 403) {
+            if stead_accounts::errors::has_code(&error, stead_module::codes::PLAINTEXT) {
+                Self::CONFIDENTIALITY_REQUIRED
+            } else if matches!(error.status.as_u16(), 401 | 403) {
                 Self::INVALID_CREDENTIALS
             } else {
                 Self::UNAVAILABLE
@@ -96,7 +99,7 @@ impl Module for LdapModule {
         let server = Arc::new(Server {
             accounts: host.require()?,
             base: stead_ldap::normalize(&settings.base),
-            accepts_remote_passwords: settings.allow_plaintext || listener.tls().is_some(),
+            is_secure: settings.allow_plaintext || listener.tls().is_some(),
             requests,
         });
         let mut shutdown = host.tasks().shutdown_signal();

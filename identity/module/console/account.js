@@ -73,7 +73,7 @@ function keyCard(page) {
     field('Days until it expires', 'days', { type: 'number', min: 1, max: 36500 }, 'Optional.'),
     checkbox('Read-only', 'read_only'),
   ], 'Create key', async (/** @type {Values} */ { label, days, read_only }, /** @type {HTMLFormElement} */ element) => {
-    showKey(label, await page.send('POST', ['credentials'], { label, buckets: chosen(element, 'buckets'), days: Number(days) || null, read_only: Boolean(read_only) }));
+    showKey(label, await page.send('POST', ['credentials'], { label, buckets: chosen(element, 'buckets').map((bucket) => `bucket/${bucket}`), days: Number(days) || null, read_only: Boolean(read_only) }));
   });
   return card('Access keys', button('New key', () => attempt(create)), list(page, page.keys, 'key', 'credentials') || h('p', {}, 'Programs use an access key to act with your roles.'));
 }

@@ -113,7 +113,9 @@ function userCard(page) {
     [user.provider, user.has_password && 'password', user.has_totp && 'authenticator app', user.passkeys && 'passkey'].filter(Boolean).join(', ') || 'not set up',
     h('div', { class: 'row tight' },
       button('Edit', () => editUser(page, user), user.name),
-      !user.provider && button(user.has_password ? 'Reset password' : 'Invite', () => attempt(() => invite(page, user.name, user.has_password)), user.name),
+      !user.provider && (user.has_password
+        ? confirmButton('Reset password', user.name, 'The user’s password, SMB password and sessions end now. You get a link that sets a new password.', () => invite(page, user.name, true))
+        : button('Invite', () => attempt(() => invite(page, user.name)), user.name)),
       button('Offboard', () => attempt(() => offboard(page, user.name)), user.name),
       confirmButton('Delete', user.name, 'The user’s keys and personal data are destroyed. Its buckets and objects stay. Choose Offboard first, to also end the access that it has set up for others.', () => page.send('DELETE', ['users', user.name]))),
   ]);

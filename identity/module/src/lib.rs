@@ -57,6 +57,7 @@ impl Module for IdentityModule {
             "This permanently deletes group {name}; its members lose its roles.",
         ))
         .declare(Confirmation::destroys("role delete", "This permanently deletes role {name}."))
+        .routes(api::keys::routes())
         .routes(api::roles::routes())
         .routes(api::signin::routes())
         .declare(ConsolePublic { prefix: "/api/v1/signin/", any_host: false })

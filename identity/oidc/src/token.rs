@@ -15,6 +15,7 @@ use stead_accounts::{Result, actor};
 use stead_event::Via;
 use stead_module::api::{ApiError, Body, Extension, HeaderMap, Response, Service, StatusCode};
 use stead_module::auth::throttle::Attempt;
+use stead_module::net::listen::is_secure;
 
 const ACCESS: &str = "oidc access token";
 const REFRESH: &str = "oidc refresh token";
@@ -24,6 +25,7 @@ const ACCESS_SECONDS: i64 = 3600;
 fn oauth_error(refusal: &str, error: ApiError) -> Response {
     let (status, code) = match error.status {
         _ if has_code(&error, SIGN_IN) && refusal == "invalid_grant" => (StatusCode::BAD_REQUEST, refusal),
+        _ if has_code(&error, stead_module::codes::PLAINTEXT) => (StatusCode::BAD_REQUEST, "invalid_request"),
         StatusCode::UNAUTHORIZED => (error.status, refusal),
         StatusCode::BAD_REQUEST => (error.status, "invalid_request"),
         StatusCode::NOT_IMPLEMENTED => (StatusCode::BAD_REQUEST, "unsupported_grant_type"),
@@ -57,6 +59,10 @@ impl Provider {
                     .map(|name| parameters.get(name).unwrap_or_default().to_owned()),
             ),
         };
+        if !secret.is_empty() {
+            self.accounts.context().plaintext().check(via, is_secure(&headers))?;
+        }
+
         let client = self.store.rows()?.get::<Client>(&id)?;
         let name = client.as_ref().map(|client| (client.tenant.clone(), client.id.clone()));
         let attempt = Attempt {

@@ -9,6 +9,7 @@ use http::{HeaderValue, Method, header};
 use serde_json::json;
 use stead_accounts::Result;
 use stead_module::api::{ApiError, Body, IntoResponse, Json, Response, StatusCode};
+use stead_module::auth::access::files::parent;
 use stead_module::file_time;
 use stead_view::ObjectRecord;
 
@@ -115,6 +116,8 @@ impl Visit<'_> {
             return Ok(refusal(StatusCode::BAD_REQUEST, "the path is too long"));
         }
         self.require_folder(&self.link.key).await?;
+        // A visitor must not add files to a closed folder, or learn which names it has.
+        self.list(parent(&key).to_owned(), None, 0).await?;
         if self.has_name_conflict(&key).await? {
             let detail = "a file and a folder cannot have the same name";
             return Ok(refusal(StatusCode::CONFLICT, detail));

@@ -4,6 +4,7 @@
 //! their owner's current rights, so neither outlasts the owner's own access.
 
 mod api;
+mod audiences;
 mod cli;
 mod gallery;
 mod grants;
@@ -56,6 +57,7 @@ impl Module for SharingModule {
     async fn start(&self, host: &Host) -> Result<(), Failure> {
         let sharing =
             Arc::new(Sharing { host: host.clone(), accounts: host.require()?, store: Store::new(host) });
+        host.context().set_audiences(audiences::list);
         paths::start(&sharing);
         watch::start(&sharing);
         homes::start(host, &sharing.accounts);

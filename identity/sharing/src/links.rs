@@ -87,6 +87,8 @@ impl Sharing {
         if wanted.uploads && !is_folder(&target.key) {
             return Err(ApiError::invalid("only a link to a folder can accept uploads"));
         }
+        self.check_open_to_visitors(caller, &target).await?;
+
         let (token, now) = (hex::encode(context.rng.bytes::<16>()), context.now());
         let mut link = Link {
             id: self.new_id(),
@@ -103,7 +105,8 @@ impl Sharing {
         };
         link.sealed_token = self.seal(&link, &token)?;
         if let Some(password) = &wanted.password {
-            link.sealed_password = Some(self.seal(&link, &self.accounts.hash_secret(password).await?)?);
+            link.sealed_password =
+                Some(self.seal(&link, &self.accounts.hash_secret(caller, password).await?)?);
         }
         self.store
             .change(caller, |change| {

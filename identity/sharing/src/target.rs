@@ -65,4 +65,19 @@ impl Sharing {
         }
         Ok(Target { bucket: bucket.to_owned(), key: key.to_owned() })
     }
+
+    /// Refuses a link to a folder that its visitors could not open.
+    pub(crate) async fn check_open_to_visitors(&self, caller: &Caller, target: &Target) -> Result<()> {
+        if !is_folder(&target.key) {
+            return Ok(());
+        }
+
+        let host = self.host.for_tenant(&tenant_of(caller)).await?;
+        let rules = host.context().access().file_rules(&target.bucket)?;
+        if rules.map_or(Ok(true), |rules| rules.for_visitors(&target.key).may_list(&target.key))? {
+            return Ok(());
+        }
+        Err(ApiError::invalid(format!("the permissions of {target} close it to visitors"))
+            .next("let everyone read the folder, for example with `chmod o+rx`, or link to single files"))
+    }
 }

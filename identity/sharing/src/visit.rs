@@ -51,6 +51,8 @@ pub struct Visit<'a> {
     token: &'a str,
     pub link: Link,
     pub owner: Arc<Identity>,
+    /// The owner's identity for reads. Below a folder, it reaches only the files that everyone may read.
+    visitor: Arc<Identity>,
     via: Via,
 }
 
@@ -97,11 +99,21 @@ async fn respond(sharing: Arc<Sharing>, request: &Parts, body: Body) -> Result<R
     let below = percent_decode_str(below).decode_utf8_lossy();
     let (link, owner) = sharing.open_link(token)?.ok_or_else(unavailable)?;
     let via = request.extensions.get().cloned().unwrap_or_default();
-    let visit = Visit { sharing, request, token, link, owner, via };
-    if request.method == Method::POST {
+    let visitor = sharing.visitor(&link, &owner).await?;
+    let visit = Visit { sharing, request, token, link, owner, visitor, via };
+    let is_unlocking = request.method == Method::POST;
+    let is_locked = !visit.is_unlocked();
+    // The form is withheld too, so that a browser never sends the password.
+    if (is_unlocking || is_locked)
+        && let Err(error) =
+            visit.sharing.host.context().plaintext().check(&visit.via, is_secure(&request.headers))
+    {
+        return Ok(page::message(StatusCode::FORBIDDEN, "This link needs HTTPS", &error.to_string()));
+    }
+    if is_unlocking {
         return visit.unlock(&body::whole(&request.headers, body).await?).await;
     }
-    if !visit.is_unlocked() {
+    if is_locked {
         return Ok(page::password(StatusCode::UNAUTHORIZED, &visit.base(), ""));
     }
     if !below.is_empty() && !is_folder(&visit.link.key) {
@@ -191,10 +203,10 @@ impl Visit<'_> {
         Ok(())
     }
 
-    /// A reader, and the owner with the conditions of this request.
+    /// A reader, and the visitor with the conditions of this request.
     async fn reader(&self) -> Result<(Reader, Caller)> {
         let host = self.sharing.host.for_tenant(&self.link.tenant).await?;
-        let caller = Caller::new(self.owner.clone(), self.via.clone())
+        let caller = Caller::new(self.visitor.clone(), self.via.clone())
             .with_conditions(stead_module::api::conditions(self.request));
         Ok((Reader::new(host.context().read_only().clone()), caller))
     }
@@ -225,7 +237,7 @@ impl Visit<'_> {
         Ok(page::folder(&place, &key, &entries))
     }
 
-    /// Calls the API as the link's owner.
+    /// Calls the API as the visitor. An upload needs the owner's right to write.
     pub async fn call_api(
         &self,
         method: Method,
@@ -233,6 +245,7 @@ impl Visit<'_> {
         mut headers: HeaderMap,
         body: Body,
     ) -> Result<Response> {
+        let who = if method == Method::PUT { &self.owner } else { &self.visitor };
         let request = Request::builder().method(method).uri(uri).body(body);
         let mut request = request.map_err(|_| unavailable())?;
         // Policies can require TLS.
@@ -242,7 +255,7 @@ impl Visit<'_> {
         *request.headers_mut() = headers;
         let remote = self.via.remote.as_ref().and_then(|remote| remote.parse().ok());
         let api = self.sharing.host.require::<Box<dyn InProcessApi>>()?;
-        Ok(api.call(self.owner.clone(), Peer { remote }, request).await)
+        Ok(api.call(who.clone(), Peer { remote }, request).await)
     }
 
     /// Ends a transfer when the link is revoked or expires.

@@ -3,6 +3,7 @@
 use crate::acme::Renewer;
 use crate::health::{self, CERTIFICATE, DISABLED, ENABLE};
 use crate::manager::Manager;
+use crate::replacement;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -16,8 +17,13 @@ use stead_module::health::Check;
 pub(crate) struct TlsStatus {
     /// Whether its listeners require TLS.
     pub enabled: bool,
-    /// The PEM certificate of the cluster CA.
+    /// The PEM certificate of the cluster CA, followed by `next_ca` during a replacement.
     pub ca: Option<String>,
+    /// The PEM certificate of the CA that is prepared to replace it.
+    pub next_ca: Option<String>,
+    /// The names that this node has certificates for, and that `next_ca` does not permit.
+    #[serde(default)]
+    pub names_outside_next_ca: Vec<String>,
     /// The certificates that it serves, in order of preference.
     pub certificates: Vec<TlsCertificate>,
     /// The results of the certificate health check.
@@ -40,7 +46,7 @@ pub(crate) struct TlsCertificate {
     pub expires: Timestamp,
 }
 
-pub(crate) fn routes() -> [Endpoint; 3] {
+pub(crate) fn routes() -> [Endpoint; 6] {
     [
         get("/api/v1/tls", "tls", "Shows this node's certificates and the cluster CA", status)
             .allow_stale()
@@ -49,6 +55,15 @@ pub(crate) fn routes() -> [Endpoint; 3] {
             .json::<TlsStatus>(),
         delete("/api/v1/tls/certificates/{id}", "tls", "Stops serving a shared certificate", remove)
             .status(204),
+        post("/api/v1/tls/next-ca", "tls", "Prepares a new cluster CA", prepare_ca).json::<TlsStatus>(),
+        post(
+            "/api/v1/tls/next-ca/activate",
+            "tls",
+            "Replaces the cluster CA with the prepared one",
+            activate_ca,
+        )
+        .json::<TlsStatus>(),
+        delete("/api/v1/tls/next-ca", "tls", "Discards the prepared cluster CA", discard_ca).status(204),
     ]
 }
 
@@ -74,6 +89,8 @@ async fn status(api: ApiContext) -> Json<TlsStatus> {
     Json(TlsStatus {
         enabled: true,
         ca: manager.ca(),
+        next_ca: manager.next_ca(),
+        names_outside_next_ca: manager.names_outside_next_ca(),
         certificates: certificates.collect(),
         checks: health::checks(&manager).into_iter().map(|(_, check)| check).collect(),
     })
@@ -84,8 +101,7 @@ async fn renew(api: ApiContext) -> Result<Json<TlsStatus>, ApiError> {
     let renewed = api.service::<Renewer>()?.renew_now().await;
     renewed.map_err(|failure| ApiError::from(failure).status(StatusCode::BAD_GATEWAY))?;
     manager.issue(true)?;
-    manager.reload().await;
-    Ok(status(api).await)
+    reloaded_status(api).await
 }
 
 async fn remove(api: ApiContext, caller: Caller, Path(id): Path<String>) -> Result<StatusCode, ApiError> {
@@ -98,7 +114,29 @@ async fn remove(api: ApiContext, caller: Caller, Path(id): Path<String>) -> Resu
         )
         .next("choose `acme` or a `files-` id from `stead tls status`"));
     }
-    manager.store.remove(&caller, id).await?;
+    manager.store.remove(&caller, &id).await?;
     manager.reload().await;
     Ok(StatusCode::NO_CONTENT)
+}
+
+async fn prepare_ca(api: ApiContext, caller: Caller) -> Result<Json<TlsStatus>, ApiError> {
+    replacement::prepare(&*manager(&api)?, &caller).await?;
+    reloaded_status(api).await
+}
+
+async fn activate_ca(api: ApiContext, caller: Caller) -> Result<Json<TlsStatus>, ApiError> {
+    replacement::finish(&*manager(&api)?, &caller).await?;
+    reloaded_status(api).await
+}
+
+async fn discard_ca(api: ApiContext, caller: Caller) -> Result<StatusCode, ApiError> {
+    let manager = manager(&api)?;
+    replacement::cancel(&manager, &caller).await?;
+    manager.reload().await;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn reloaded_status(api: ApiContext) -> Result<Json<TlsStatus>, ApiError> {
+    manager(&api)?.reload().await;
+    Ok(status(api).await)
 }

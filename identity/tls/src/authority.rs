@@ -85,9 +85,7 @@ impl Requirements {
             KeyPair::from_pem(ca_key).and_then(|key| Issuer::from_ca_cert_pem(ca, key)).map_err(failed)?;
         let key = KeyPair::generate().map_err(failed)?;
         let certificate = params.signed_by(&key, &issuer).map_err(failed)?;
-        Ok(Certificate::from_pem(&certificate.pem(), &key.serialize_pem())
-            .map_err(failed)?
-            .with_private_ca(ca))
+        Certificate::from_pem(&certificate.pem(), &key.serialize_pem()).map_err(failed)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::api::{TlsStatus, disabled};
 use crate::health::{CERTIFICATE, ENABLE};
+use crate::replacement::not_prepared;
 use crate::settings::Mode;
 use http::Method;
 use serde_json::json;
@@ -15,7 +16,7 @@ use stead_module::text;
 /// The TLS options of a command that starts a node.
 #[derive(Clone, Debug, clap::Args)]
 pub struct TlsArgs {
-    /// Require TLS on every listener, with certificates from the cluster CA; later starts and joining nodes keep it on, unless tls.mode is off
+    /// `auto` requires TLS on every listener, with certificates from the cluster CA; `off` serves plain text and accepts passwords in it [default: auto for a new node beyond loopback, else as before]
     #[arg(long, value_name = "MODE")]
     tls: Option<Mode>,
     /// Additional host names or IP addresses for the certificate from the cluster CA
@@ -55,7 +56,7 @@ fn absolute(path: &str) -> std::io::Result<String> {
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
-    /// Show and renew TLS certificates
+    /// Show, renew and replace TLS certificates
     #[command(
         subcommand,
         after_help = "Examples:\n  stead up --tls auto\n  stead tls ca > ca.pem\n  stead tls status"
@@ -67,7 +68,23 @@ pub(crate) enum Command {
 pub(crate) enum TlsCommand {
     /// Print the certificate of the cluster CA, for clients to trust
     #[command(after_help = "Example:\n  stead tls ca > ca.pem\n  export AWS_CA_BUNDLE=$PWD/ca.pem")]
-    Ca,
+    Ca {
+        /// Print only the CA that `stead tls replace-ca` has prepared
+        #[arg(long)]
+        next: bool,
+    },
+    /// Replace the cluster CA: prepare a new one, let clients trust it, then finish
+    #[command(
+        after_help = "Examples:\n  stead tls replace-ca\n  stead tls ca > ca.pem    # both CAs; give this file to every client\n  stead tls replace-ca --finish\n\nThe nodes use the old CA until you finish."
+    )]
+    ReplaceCa {
+        /// Switch all nodes to the prepared CA; clients that do not trust it can no longer connect
+        #[arg(long, conflicts_with = "cancel")]
+        finish: bool,
+        /// Discard the prepared CA
+        #[arg(long)]
+        cancel: bool,
+    },
     /// List the certificates that this node serves
     #[command(after_help = "Example:\n  stead tls status")]
     Status,
@@ -89,15 +106,28 @@ pub(crate) enum TlsCommand {
 pub(crate) async fn run(global: &Global, Command::Tls(command): Command) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
     match command {
-        TlsCommand::Ca => match client.get(Url::new("/api/v1/tls")).await? {
-            TlsStatus { ca: Some(ca), .. } if global.json => output::json(&json!({ "ca": ca })),
-            TlsStatus { ca: Some(ca), .. } => output::print(&ca),
-            TlsStatus { enabled: false, .. } => return Err(disabled().into()),
-            _ => {
-                return Err(Failure::new(CERTIFICATE, "this node does not have the cluster CA yet")
-                    .next("run `stead tls status`"));
+        TlsCommand::Ca { next } => {
+            let ca = select_ca(client.get(Url::new("/api/v1/tls")).await?, next)?;
+            match global.json {
+                true => output::json(&json!({ "ca": ca })),
+                false => output::print(&ca),
             }
-        },
+        }
+        TlsCommand::ReplaceCa { finish: true, .. } => {
+            let status: TlsStatus = client.post(Url::new("/api/v1/tls/next-ca/activate"), &json!({})).await?;
+            output::report(global, status, |_| {
+                output::line("Replaced the cluster CA. Remove the old one from the devices that trust it.");
+            });
+        }
+        TlsCommand::ReplaceCa { cancel: true, .. } => {
+            client.call(Method::DELETE, Url::new("/api/v1/tls/next-ca")).await?;
+            let status: TlsStatus = client.get(Url::new("/api/v1/tls")).await?;
+            output::report(global, status, |_| output::line("Discarded the prepared CA."));
+        }
+        TlsCommand::ReplaceCa { .. } => {
+            let status: TlsStatus = client.post(Url::new("/api/v1/tls/next-ca"), &json!({})).await?;
+            output::report(global, status, print_prepared);
+        }
         TlsCommand::Status => print_status(global, client.get(Url::new("/api/v1/tls")).await?),
         TlsCommand::Renew => {
             let spinner = progress::spinner("Renewing certificates", global.json);
@@ -116,6 +146,34 @@ pub(crate) async fn run(global: &Global, Command::Tls(command): Command) -> Resu
         }
     }
     Ok(failure::OK)
+}
+
+fn select_ca(status: TlsStatus, next: bool) -> Result<String, Failure> {
+    if !status.enabled {
+        return Err(disabled().into());
+    }
+    if next {
+        return status.next_ca.ok_or_else(|| not_prepared().into());
+    }
+
+    status.ca.ok_or_else(|| {
+        Failure::new(CERTIFICATE, "this node does not have the cluster CA yet").next("run `stead tls status`")
+    })
+}
+
+fn print_prepared(status: TlsStatus) {
+    output::line(
+        "A new cluster CA is prepared. The nodes still use the old one.\n\n\
+         1. Make every client trust the new CA. `stead tls ca` prints both, and `stead tls ca --next` only the new one.\n\
+         2. Run `stead tls replace-ca --finish`.",
+    );
+
+    if !status.names_outside_next_ca.is_empty() {
+        output::line(format!(
+            "\nThe new CA does not permit these names. If clients use one, first add it to tls.names: {}",
+            status.names_outside_next_ca.join(", ")
+        ));
+    }
 }
 
 fn print_status(global: &Global, status: TlsStatus) {

@@ -83,6 +83,16 @@ impl Constraints {
         }
     }
 
+    /// These constraints, with the names added.
+    pub fn extended(mut self, names: &[String]) -> Self {
+        // Shorter names come first, because they may include the longer ones.
+        let mut names = Vec::from_iter(names);
+        names.sort_by_key(|name| name.len());
+        names.into_iter().for_each(|name| self.add(name));
+
+        self
+    }
+
     pub fn permits(&self, name: &str) -> bool {
         let Ok(address) = name.parse().map(octets) else {
             return self.domains.iter().any(|domain| {

@@ -43,6 +43,7 @@ const NAME: &str = "certificates";
 const INSPECT: &str = "run `stead tls status` and `stead doctor`";
 pub(crate) const RETRY: &str = "check DNS, port 80 or the DNS hook, then run `stead tls renew`";
 pub(crate) const ENABLE: &str = "run `stead config set tls.mode auto`, and restart the node";
+const FINISH: &str = "give clients the output of `stead tls ca`, then run `stead tls replace-ca --finish`";
 const EXPIRY_WARNING: i64 = 14 * DAY;
 
 /// A recurring operation that can fail.
@@ -85,6 +86,22 @@ pub(crate) fn unused_files() -> (Code, Check) {
     (DISABLED, health::warn(NAME, message, next))
 }
 
+pub(crate) fn passwords_refused() -> (Code, Check) {
+    let message = "this node serves plaintext, so it refuses passwords from other machines";
+    let next = format!("{ENABLE}; or, on a network that you trust, start it with `--tls off`");
+    (DISABLED, health::warn(NAME, message, next))
+}
+
+/// Asks for the replacement of a CA without constraints, and for the end of a replacement that has begun.
+fn check_ca(manager: &Manager) -> Option<Check> {
+    if manager.next_ca().is_some() {
+        return Some(health::warn(NAME, "a new cluster CA is prepared, but not in use yet", FINISH));
+    }
+
+    let message = "the cluster CA has no name constraints, so its key can impersonate any site to devices that trust it";
+    manager.is_ca_unconstrained().then(|| health::warn(NAME, message, "run `stead tls replace-ca`"))
+}
+
 pub(crate) fn register(manager: Arc<Manager>) {
     let (host, expiry) = (manager.host.clone(), Family::<[(&str, String); 1], Gauge>::default());
     host.context().metrics.register("tls", |registry| {
@@ -106,7 +123,7 @@ pub(crate) fn register(manager: Arc<Manager>) {
 pub(crate) fn checks(manager: &Manager) -> Vec<(Code, Check)> {
     let (served, now) = (manager.served(), manager.now());
     let expiring = served.iter().filter_map(|(id, certificate)| check_expiry(id, certificate, now));
-    let mut checks: Vec<_> = expiring.map(|check| (CERTIFICATE, check)).collect();
+    let mut checks: Vec<_> = expiring.chain(check_ca(manager)).map(|check| (CERTIFICATE, check)).collect();
     checks.extend(manager.problems.0.lock().iter().map(|(step, error)| match step {
         Step::Renew => (RENEWAL, health::warn(NAME, format!("certificate renewal failed: {error}"), RETRY)),
         Step::Files => (

@@ -30,7 +30,9 @@ impl Issuer {
     /// valid host name, or the cluster has no CA that permits it.
     pub fn ensure(&self, name: &str, current: Option<Certificate>) -> Result<Option<Certificate>, Failure> {
         let required = Requirements::for_names(&self.0.host, &[name.to_owned()]);
-        match current {
+        // A certificate from before a replacement of the CA is not good any more.
+        let ca = self.0.ca();
+        match current.filter(|current| current.private_ca() == ca.as_deref()) {
             _ if required.names.is_empty() => Ok(None),
             Some(current) if required.are_met_by(&current) => Ok(Some(current)),
             _ => self.0.issue_for(&required),

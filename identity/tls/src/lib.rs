@@ -14,8 +14,10 @@ mod issuer;
 mod manager;
 mod names;
 mod optional_port;
+mod replacement;
 mod settings;
 mod store;
+mod transport;
 
 pub use challenges::SharedPort;
 pub use cli::TlsArgs;
@@ -24,7 +26,7 @@ pub use names::AnnouncedNames;
 pub use optional_port::{OptionalPort, redirect_to_https};
 
 use manager::Manager;
-use settings::{AcmeSettings, Mode, Settings};
+use settings::{AcmeSettings, Settings};
 use std::sync::Arc;
 use stead_module::{Failure, Host, Manifest, Module, async_trait, codes};
 use store::Store;
@@ -41,6 +43,8 @@ impl Module for TlsModule {
                 &[
                     ("changed", "updated the TLS record {subject}"),
                     ("ca-issued", "issued the certificate of the cluster CA"),
+                    ("ca-prepared", "prepared the replacement of the cluster CA"),
+                    ("optional-set", "changed whether all nodes turn TLS on"),
                 ],
             )
             .always_on()
@@ -55,16 +59,12 @@ impl Module for TlsModule {
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
         let store = Store::new(host.clone());
-        if !is_required(host, &store)? {
+        transport::set_plaintext_policy(host)?;
+        if !transport::uses_tls(host, &store).await? {
             store.delete_cache();
-            let (node, has_files) = (host.clone(), host.settings::<Settings>()?.cert_file.is_some());
-            host.health_check(move || match is_required(&node, &store) {
-                Ok(true) => vec![health::restart_required()],
-                _ if has_files => vec![health::unused_files()],
-                _ => Vec::new(),
-            });
-            return Ok(());
+            return transport::watch_plaintext(host, store);
         }
+
         if let Some(name) = host.registry().endpoints().keys().next() {
             return Err(Failure::new(codes::START, format!("module {name} would listen without TLS"))
                 .next("register TlsModule first"));
@@ -78,17 +78,4 @@ impl Module for TlsModule {
         host.provide(manager);
         Ok(())
     }
-}
-
-/// Once a cluster has used TLS, only an explicit `off` returns a node to plaintext.
-fn is_required(host: &Host, store: &Store) -> Result<bool, Failure> {
-    let settings = host.settings::<Settings>()?;
-    Ok(match settings.mode {
-        Some(mode) => mode == Mode::Auto,
-        None => {
-            settings.cert_file.is_some()
-                || !AcmeSettings::resolve(host)?.domains.is_empty()
-                || store.is_in_use()
-        }
-    })
 }

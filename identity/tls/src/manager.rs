@@ -7,7 +7,8 @@ use crate::constraints::Constraints;
 use crate::health::{CERTIFICATE, Problems, Step};
 use crate::names::Names;
 use crate::settings::Settings;
-use crate::store::{CA, Record, Snapshot, Store};
+use crate::store::{CA, NEXT_CA, Record, Snapshot, Store};
+use crate::transport;
 use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -52,7 +53,9 @@ struct Sources {
     files: Option<Files>,
     /// Those of the CA in `snapshot`.
     constraints: Option<Constraints>,
-    /// Whether this node has a name that they do not permit.
+    /// Those of its prepared replacement.
+    next_constraints: Option<Constraints>,
+    /// Whether this node has a name that one of them does not permit.
     needs_wider_ca: bool,
     /// The node's certificates from the cluster CA. The first is the default.
     node: Vec<Certificate>,
@@ -116,9 +119,31 @@ impl Manager {
         self.host.context().clock.now_micros() / 1_000_000
     }
 
-    /// The cluster CA's PEM certificate.
+    /// The PEM certificates that clients should trust: the cluster CA, and its replacement if one is prepared.
     pub fn ca(&self) -> Option<String> {
-        Some(self.sources.lock().snapshot.records.get(CA)?.chain.clone())
+        self.sources.lock().snapshot.trusted()
+    }
+
+    /// The PEM certificate of the prepared replacement.
+    pub fn next_ca(&self) -> Option<String> {
+        Some(self.sources.lock().snapshot.records.get(NEXT_CA)?.chain.clone())
+    }
+
+    /// Whether the cluster CA can vouch for any name.
+    pub fn is_ca_unconstrained(&self) -> bool {
+        let sources = self.sources.lock();
+        sources.snapshot.records.contains_key(CA) && sources.constraints.is_none()
+    }
+
+    /// The names in this node's certificates from the cluster CA that the prepared replacement does not permit.
+    pub fn names_outside_next_ca(&self) -> Vec<String> {
+        let sources = self.sources.lock();
+        let Some(constraints) = &sources.next_constraints else {
+            return Vec::new();
+        };
+
+        let names = sources.node.iter().chain(&sources.apps).flat_map(Certificate::names);
+        names.filter(|name| !constraints.permits(name)).cloned().collect()
     }
 
     /// The certificates that clients can receive, with their ids, in order of preference.
@@ -158,9 +183,13 @@ impl Manager {
             Ok((id.clone(), certificate.map_err(|error| unusable(id, error))?))
         });
         sources.shared = parsed.collect::<Result<_, Failure>>()?;
-        if snapshot.records.get(CA) != sources.snapshot.records.get(CA) {
-            let ca = snapshot.records.get(CA);
-            sources.constraints = ca.map(|ca| Constraints::of(&ca.chain)).transpose()?.flatten();
+        if snapshot.trusted() != sources.snapshot.trusted() {
+            let constraints_of = |id: &str| {
+                let constraints = snapshot.records.get(id).map(|ca| Constraints::of(&ca.chain));
+                constraints.transpose().map(Option::flatten)
+            };
+            sources.constraints = constraints_of(CA)?;
+            sources.next_constraints = constraints_of(NEXT_CA)?;
             sources.node.clear();
         }
         (sources.snapshot, sources.cached) = (snapshot, false);
@@ -198,7 +227,7 @@ impl Manager {
     pub fn issue(&self, force: bool) -> Result<(), Failure> {
         let names = Names::current(&self.host)?;
         let mut sources = self.sources.lock();
-        let Some(ca) = sources.snapshot.records.get(CA) else {
+        let Some((ca, trusted)) = sources.snapshot.records.get(CA).zip(sources.snapshot.trusted()) else {
             return Ok(());
         };
         let constraints = sources.constraints.as_ref();
@@ -206,12 +235,14 @@ impl Manager {
             let required = Requirements::for_names(&self.host, names);
             match sources.node.iter().find(|own| !force && required.are_met_by(own)) {
                 Some(current) => Ok(current.clone()),
-                None => required.issue(&ca.chain, &self.store.unseal(ca)?),
+                None => self.sign(&required, ca, &trusted),
             }
         };
         let issued: Result<_, Failure> = names.certificates(constraints).iter().map(ensure).collect();
-        sources.needs_wider_ca =
-            constraints.is_some_and(|own| !names.required.iter().all(|name| own.permits(name)));
+        let is_too_narrow = |own: &Constraints| !names.required.iter().all(|name| own.permits(name));
+        let needs_wider_ca = sources.constraints.iter().chain(&sources.next_constraints).any(is_too_narrow);
+
+        sources.needs_wider_ca = needs_wider_ca;
         sources.node = issued?;
         Ok(())
     }
@@ -222,9 +253,14 @@ impl Manager {
             let sources = self.sources.lock();
             let permits = |own: &Constraints| required.names.iter().all(|name| own.permits(name));
             let is_permitted = sources.constraints.as_ref().is_none_or(permits);
-            sources.snapshot.records.get(CA).filter(|_| is_permitted).cloned()
+            sources.snapshot.records.get(CA).filter(|_| is_permitted).cloned().zip(sources.snapshot.trusted())
         };
-        ca.map(|ca| required.issue(&ca.chain, &self.store.unseal(&ca)?)).transpose()
+        ca.map(|(ca, trusted)| self.sign(required, &ca, &trusted)).transpose()
+    }
+
+    /// The certificate records all `trusted` CAs, so that mirror edges learn of a replacement in time.
+    fn sign(&self, required: &Requirements, ca: &Record, trusted: &str) -> Result<Certificate, Failure> {
+        Ok(required.issue(&ca.chain, &self.store.unseal(ca)?)?.with_private_ca(trusted))
     }
 
     pub fn set_app_certificates(&self, certificates: Vec<Certificate>) {
@@ -280,40 +316,64 @@ impl Manager {
         *previous = served;
     }
 
-    /// Creates the CA, or extends its constraints to this node's names.
-    async fn update_ca(&self, snapshot: &Snapshot) -> Result<(), Failure> {
-        let required = Names::current(&self.host)?.required;
-        let extended = |mut constraints: Constraints| {
-            // Shorter names come first, because they may include the longer ones.
-            let mut names = Vec::from_iter(&required);
-            names.sort_by_key(|name| name.len());
-            names.into_iter().for_each(|name| constraints.add(name));
-            constraints
-        };
-        let Some(ca) = snapshot.records.get(CA) else {
-            let id = format!("{:08x}", self.host.context().rng.below(1 << 32));
-            let constraints = extended(Constraints::private());
-            let (certificate, key) = authority::create(&id, Some(&constraints))?;
-            let record = self.store.seal(certificate, &key, None);
-            return self.store.put_ca(record, snapshot.revision).await;
-        };
+    /// A new CA with a new key, for private names and this node's.
+    pub fn create_ca(&self) -> Result<Record, Failure> {
+        let id = format!("{:08x}", self.host.context().rng.below(1 << 32));
+        let constraints = Constraints::private().extended(&Names::current(&self.host)?.required);
 
-        // The CA of an earlier release has no constraints, so it permits every name already.
+        let (certificate, key) = authority::create(&id, Some(&constraints))?;
+        Ok(self.store.seal(certificate, &key, None))
+    }
+
+    /// A copy of a CA that also permits this node's names, or `None` if it permits them already.
+    fn extend_ca(&self, ca: &Record) -> Result<Option<Record>, Failure> {
+        // The CA of an earlier release has no constraints, so it permits every name.
         let Some(current) = Constraints::of(&ca.chain)? else {
-            return Ok(());
+            return Ok(None);
         };
-        let wanted = extended(current.clone());
+        let wanted = current.clone().extended(&Names::current(&self.host)?.required);
         if wanted == current {
-            return Ok(());
+            return Ok(None);
         }
+
         let key = self.store.unseal(ca)?;
-        let record = self.store.seal(authority::extend(&ca.chain, &key, &wanted)?, &key, None);
-        self.store.put_ca(record, snapshot.revision).await?;
-        let added = Vec::from_iter(required.iter().filter(|name| !current.permits(name)));
-        tracing::warn!(
-            ?added,
-            "extended the cluster CA; to use the new names, install its certificate again"
-        );
+        Ok(Some(self.store.seal(authority::extend(&ca.chain, &key, &wanted)?, &key, None)))
+    }
+
+    /// Creates the CA, or extends its constraints and those of its replacement to this node's names.
+    async fn update_ca(&self, snapshot: &Snapshot) -> Result<(), Failure> {
+        let is_requested = transport::is_requested(&self.host)?;
+        let mut change = self.store.change(&self.store.node, Some(snapshot.revision));
+
+        if !snapshot.records.contains_key(CA) {
+            if !is_requested && !self.host.cluster().peer_ids().is_empty() {
+                change = change.set_optional(true)?;
+            }
+            return change.put(CA, self.create_ca()?)?.commit().await;
+        }
+
+        let ends_optional = snapshot.is_optional && is_requested;
+        if ends_optional {
+            change = change.set_optional(false)?;
+        }
+
+        let mut is_extended = false;
+        for (id, ca) in [CA, NEXT_CA].into_iter().filter_map(|id| snapshot.records.get_key_value(id)) {
+            if let Some(record) = self.extend_ca(ca)? {
+                change = change.put(id, record)?;
+                is_extended = true;
+            }
+        }
+
+        if ends_optional || is_extended {
+            change.commit().await?;
+        }
+        if is_extended {
+            tracing::warn!(
+                "extended the cluster CA; to use this node's new names, install its certificate again"
+            );
+        }
+
         Ok(())
     }
 

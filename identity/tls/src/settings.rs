@@ -25,8 +25,9 @@ pub(crate) enum Method {
 
 stead_module::settings! {
     pub(crate) struct Settings in "tls" {
-        /// Whether listeners require TLS ([security.md](security.md#tls)). If unset, they do when certificate
-        /// files or ACME domains are set, or the cluster has used TLS before.
+        /// Whether listeners require TLS ([security.md](security.md#tls)). If unset, they do on a node that first
+        /// started beyond loopback, with certificate files or ACME domains, or once the cluster has turned TLS on. Only
+        /// `off` allows passwords in plain text from other machines.
         shared mode: Option<Mode> = None, format("`auto` or `off`");
         /// Additional names for certificates from the cluster CA, which may then also vouch for the names below them.
         live names: Vec<String> = Vec::new(), format("list of host names and IP addresses");

@@ -87,7 +87,10 @@ async fn list(api: ApiContext, Extension(may): Extension<Authorizer>) -> Result<
     let mine = |bucket: &str| may.owns(bucket);
     let published = view.active()?;
     let published = published.iter().filter(|publication| mine(&publication.bucket));
-    let pins = view.pins()?.into_iter().filter(|pin| mine(&pin.bucket));
+    let pins = view
+        .pins()?
+        .into_iter()
+        .filter(|pin| mine(&pin.bucket) && may.may_find(&pin.bucket, &pin.key).unwrap_or(false));
     Ok(Json(wire::Ipfs {
         published: published.map(|publication| describe(context, publication)).collect(),
         pins: pins

@@ -3,12 +3,14 @@
 //! The follower updates the index asynchronously. Without this barrier a denied object would stay readable for
 //! a while after the policy change was acknowledged.
 
+use super::permissions;
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_auth::access::document;
-use stead_event::{Body, Position};
+use stead_auth::access::files::{FILE_DEFAULTS, changed_root};
+use stead_event::{Body, Event, Position};
 use stead_objects::{ObjectError, ReadContext};
 use stead_runtime::blocking;
 use stead_view::DirectoryRename;
@@ -29,12 +31,14 @@ struct Scan {
     last_restriction: Position,
 }
 
-/// The bucket whose policy or Block Public Access settings an event changes.
+/// The bucket whose policy, Block Public Access settings or file defaults an event changes.
 pub(super) fn reconfigured_bucket(body: &Body) -> Option<&str> {
     let Body::BucketConfigured(change) = body else {
         return None;
     };
-    matches!(change.name.as_str(), document::POLICY | document::PUBLIC_ACCESS_BLOCK).then_some(&change.bucket)
+    let is_rule =
+        [document::POLICY, document::PUBLIC_ACCESS_BLOCK, FILE_DEFAULTS].contains(&change.name.as_str());
+    is_rule.then_some(&change.bucket)
 }
 
 impl Barrier {
@@ -43,7 +47,7 @@ impl Barrier {
         if indexed >= head {
             return Ok(());
         }
-        let buckets = restricted_buckets(context)?;
+        let buckets = published_buckets(context)?;
         if buckets.is_empty() {
             return Ok(());
         }
@@ -63,15 +67,37 @@ impl Barrier {
     }
 }
 
-fn restricted_buckets(context: &ReadContext) -> Result<BTreeSet<String>, ObjectError> {
-    let mut buckets = BTreeSet::new();
+/// The buckets with publications, and whether their configuration restricts those.
+fn published_buckets(context: &ReadContext) -> Result<BTreeMap<String, bool>, ObjectError> {
+    let mut buckets = BTreeMap::new();
     for publication in context.views.published()?.active()? {
         let access = context.access().bucket(&publication.bucket)?;
-        if access.is_some_and(|access| access.restricts_publishing()) {
-            buckets.insert(publication.bucket);
-        }
+        buckets.insert(publication.bucket, access.is_some_and(|access| access.restricts_publishing()));
     }
     Ok(buckets)
+}
+
+fn may_restrict(
+    context: &ReadContext,
+    buckets: &BTreeMap<String, bool>,
+    event: &Event,
+) -> Result<bool, ObjectError> {
+    let has_denials = |bucket: &str| buckets.get(bucket) == Some(&true);
+    // A rename can move objects below a prefix that the policy denies.
+    if let Some(rename) = DirectoryRename::of(&event.body) {
+        return Ok(has_denials(&rename.bucket));
+    }
+
+    match &event.body {
+        Body::ObjectTagged(tagged) => Ok(has_denials(&tagged.bucket)),
+        Body::ObjectPut(put) if buckets.contains_key(&put.bucket) => {
+            permissions::closes(context, put, event.seq)
+        }
+        body => {
+            let bucket = reconfigured_bucket(body).map(str::to_owned).or_else(|| changed_root(body));
+            Ok(bucket.is_some_and(|bucket| buckets.contains_key(&bucket)))
+        }
+    }
 }
 
 impl Scan {
@@ -79,7 +105,7 @@ impl Scan {
     fn advance(
         &mut self,
         context: &ReadContext,
-        buckets: &BTreeSet<String>,
+        buckets: &BTreeMap<String, bool>,
         indexed: Position,
         head: Position,
     ) -> Result<Position, ObjectError> {
@@ -95,13 +121,7 @@ impl Scan {
             }
             for line in lines.iter().take_while(|line| line.seq <= head) {
                 let event = line.event().map_err(|error| ObjectError::State(error.to_string()))?;
-                // A rename can move objects below a prefix that the policy denies.
-                let rename = DirectoryRename::of(&event.body);
-                let bucket = match &event.body {
-                    Body::ObjectTagged(tagged) => Some(tagged.bucket.as_str()),
-                    body => reconfigured_bucket(body).or(rename.as_ref().map(|rename| &*rename.bucket)),
-                };
-                if bucket.is_some_and(|bucket| buckets.contains(bucket)) {
+                if may_restrict(context, buckets, &event)? {
                     self.last_restriction = line.seq;
                 }
                 self.position = line.seq;

@@ -4,14 +4,16 @@
 //! the roots are now (`ipfs.rooted`), and writes the index. Changes that come close together share a round,
 //! so no write waits for this, and a busy bucket has a root every two seconds rather than one a put.
 //! Objects that the bucket's policy or Block Public Access withholds are omitted; changing either rebuilds the tree.
+//! Files and folders whose permissions exclude anonymous users are omitted too.
 
 use super::barrier::reconfigured_bucket;
 use super::omitted::omitted;
 use super::originals::{Original, Originals, State};
-use super::renames;
+use super::{permissions, renames};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
+use stead_auth::access::files::{changed_root, path_to};
 use stead_block::unixfs::directory::{DirError, Directory};
 use stead_block::{Block, BlockStore, Pin, extents};
 use stead_event::body::IpfsRooted;
@@ -274,7 +276,7 @@ fn plan(
     let names = views.names()?;
     let published = views.published()?;
     let (active, applied) = (published.active()?, index.applied()?);
-    let rules = active.iter().map(|p| context.access().publish_rules(&names, &p.bucket));
+    let rules = active.iter().map(|p| context.access().publish_rules(&names, &p.bucket, &p.prefix));
     let rules = rules.collect::<Result<Vec<_>, _>>()?;
     let mut round = Round {
         seen: names.position()?,
@@ -286,13 +288,17 @@ fn plan(
         omitted: KeysById::new(),
         pins: Vec::new(),
     };
-    let mut pins = published.pins()?;
-    pins.retain(|pin| {
-        active
-            .iter()
-            .zip(&rules)
-            .any(|(p, rules)| p.covers(&pin.bucket, &pin.key) && rules.allows_pin(&pin.key))
-    });
+    let rules_of = |pin: &Pinned| {
+        let covering = active.iter().zip(&rules).filter(|(p, _)| p.covers(&pin.bucket, &pin.key));
+        // The innermost publication checks the fewest folders.
+        covering.max_by_key(|(p, _)| p.prefix.len()).map(|(_, rules)| rules)
+    };
+    let mut pins = Vec::new();
+    for pin in published.pins()? {
+        if rules_of(&pin).map_or(Ok(false), |rules| rules.allows_pin(&pin.key))? {
+            pins.push(pin);
+        }
+    }
     let ids: BTreeSet<Position> = active.iter().map(|publication| publication.id).collect();
     round.gone = applied.keys().copied().filter(|id| !ids.contains(id)).collect();
 
@@ -308,13 +314,24 @@ fn plan(
         Some(from) => dirty(&active, &names, &context.tail, from, &mut round.seen)?,
         None => Changes::default(),
     };
+    for (publication, rules) in active.iter().zip(&rules).filter(|(p, _)| known(p).is_some()) {
+        if let Some(changed) = dirty.keys.get_mut(&publication.id)
+            && !permissions::add_dependents(&names, index, (publication, rules), changed, KEYS)?
+        {
+            dirty.unlisted.insert(publication.id, Position::MAX);
+        }
+    }
+
     round.set_public_pins(&pins, index.pins()?, |name, pin| {
         let cached = originals.remove(name).filter(|original| original.pin == *pin);
         // Without `from` the log was not read, so any key may have changed.
         let is_stale = cached.is_none() || from.is_none() || active.iter().any(|p| dirty.affects_pin(p, pin));
         let mut original = cached.unwrap_or_else(|| Original::new(pin.clone()));
         if is_stale {
-            original.check(store, &names);
+            let is_open = |key: &str, record: &ObjectRecord| {
+                rules_of(pin).map_or(Ok(false), |rules| rules.is_open_file(key, record))
+            };
+            original.check(store, &names, &is_open);
         }
         original
     });
@@ -328,16 +345,18 @@ fn plan(
         let mut base = known(publication);
         let stale = base.take_if(|base| {
             let reconfigured = dirty.rules.get(&publication.bucket) > Some(&base.position);
-            // The stored index or root may come from an earlier release, which ignored the rules.
-            let unchecked = seen == 0 && rules.is_restricted();
             let announced = publication.root.is_some_and(|root| root.cid == base.root);
             let unlisted = dirty.unlisted.get(&publication.id) > Some(&base.position);
-            reconfigured || unlisted || unchecked || (!announced && changed.is_none() && context.is_leader())
+            reconfigured || unlisted || (!announced && changed.is_none() && context.is_leader())
         });
         round.gone.extend(stale.map(|_| publication.id));
         let converted = RefCell::new(BTreeSet::new());
+        let failure = RefCell::new(None);
         let include = |key: &str, record: &ObjectRecord| {
-            let is_allowed = rules.allows_object(key, &record.tags);
+            let is_allowed = rules.allows_object(key, record).unwrap_or_else(|error| {
+                failure.replace(Some(error));
+                false
+            });
             if is_allowed
                 && record.encryption.is_none()
                 && record.cid.is_some_and(|root| extents::is_tree(&root))
@@ -348,6 +367,9 @@ fn plan(
             is_allowed
         };
         let made = make(&keys, &include, publication, index, base, changed, &mut blocks)?;
+        if let Some(error) = failure.take() {
+            return Err(error);
+        }
         if let Some((directories, _)) = made.as_ref().filter(|_| !converted.borrow().is_empty()) {
             blocks.store()?;
             let stored = |prefix: &str| base.and_then(|_| index.directory(publication.id, prefix).ok()?);
@@ -402,9 +424,9 @@ fn make(
 struct Changes {
     /// Changed keys, by publication.
     keys: KeysById,
-    /// The position of the last policy or Block Public Access change, by bucket.
+    /// The position of the last change to the policy, Block Public Access or the file defaults, by bucket.
     rules: BTreeMap<String, Position>,
-    /// The position of the last rename whose keys could not be listed, by publication.
+    /// The position of the last change to a folder whose keys were not listed, by publication.
     unlisted: BTreeMap<Position, Position>,
 }
 
@@ -417,7 +439,10 @@ impl Changes {
         let prefix = pin.key[publication.prefix.len()..].trim_end_matches('/');
         let keys = self.keys.get(&publication.id);
         let first = keys.and_then(|keys| keys.range(prefix.to_owned()..).next());
-        first.is_some_and(|key| key.starts_with(prefix)) || self.unlisted.contains_key(&publication.id)
+        first.is_some_and(|key| key.starts_with(prefix))
+            || keys.is_some_and(|keys| path_to(prefix).any(|folder| keys.contains(folder)))
+            || self.unlisted.contains_key(&publication.id)
+            || self.rules.contains_key(&pin.bucket)
     }
 
     /// Returns for how many publications the key is new.
@@ -457,6 +482,9 @@ fn dirty(
             }
             if let Some((bucket, key)) = subject(&event.body) {
                 count += found.add(active, bucket, key);
+            }
+            if let Some(bucket) = changed_root(&event.body) {
+                count += found.add(active, &bucket, "");
             }
             // `names` cannot list a later position, which is left to the next round.
             let Some(rename) = DirectoryRename::of(&event.body).filter(|_| at <= *to) else {

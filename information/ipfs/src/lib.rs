@@ -21,6 +21,7 @@ pub mod ipns;
 mod module;
 mod omitted;
 mod originals;
+mod permissions;
 mod pin;
 mod publish;
 mod renames;

@@ -1,4 +1,5 @@
-//! Decides whether the original DAG of an import may be served: each of its files must still be a current object.
+//! Decides whether the original DAG of an import may be served: each of its files must still be a current object
+//! that everyone may read.
 //!
 //! The result is derived from the pin and the bucket, so it needs no stored state. A withheld DAG stays pinned.
 
@@ -9,14 +10,17 @@ use std::collections::BTreeMap;
 use stead_block::{BlockStore, extents};
 use stead_event::Cid;
 use stead_objects::ObjectError;
-use stead_view::Names;
 use stead_view::published::Pinned;
+use stead_view::{Names, ObjectRecord};
 
 /// Stands for the key of a DAG's root while its files are listed.
 const PLACEHOLDER: &str = "_";
 
 /// The pins below published prefixes, by their name in the index.
 pub(super) type Originals = BTreeMap<String, Original>;
+
+/// Whether file permissions let everyone read an object.
+pub(super) type IsOpen<'a> = &'a dyn Fn(&str, &ObjectRecord) -> Result<bool, ObjectError>;
 
 /// The cached comparison of one pin with its bucket.
 pub(super) struct Original {
@@ -47,8 +51,8 @@ impl Original {
     }
 
     /// Updates the state. An error withholds only this pin, so that other deletions still take effect. Blocking.
-    pub(super) fn check(&mut self, store: &BlockStore, names: &Names) {
-        self.state = match self.is_intact(store, names) {
+    pub(super) fn check(&mut self, store: &BlockStore, names: &Names, is_open: IsOpen<'_>) {
+        self.state = match self.is_intact(store, names, is_open) {
             Ok(true) => State::Intact,
             Ok(false) => State::Changed,
             Err(error) => {
@@ -58,7 +62,12 @@ impl Original {
         };
     }
 
-    fn is_intact(&mut self, store: &BlockStore, names: &Names) -> Result<bool, ObjectError> {
+    fn is_intact(
+        &mut self,
+        store: &BlockStore,
+        names: &Names,
+        is_open: IsOpen<'_>,
+    ) -> Result<bool, ObjectError> {
         let pin = &self.pin;
         // A partial import creates no objects.
         if pin.partial {
@@ -76,7 +85,7 @@ impl Original {
                     Some(path) => import::join(&root_key, path),
                     None => root_key.clone(),
                 };
-                if !file.is_stored_at(store, names, pin, &key)? {
+                if !file.is_stored_at(store, names, is_open, pin, &key)? {
                     continue 'layouts;
                 }
             }
@@ -91,6 +100,7 @@ impl File {
         &mut self,
         store: &BlockStore,
         names: &Names,
+        is_open: IsOpen<'_>,
         pin: &Pinned,
         key: &str,
     ) -> Result<bool, ObjectError> {
@@ -101,6 +111,9 @@ impl File {
         let Some(cid) = record.cid.filter(|_| record.size == self.size) else {
             return Ok(false);
         };
+        if !is_open(key, &record)? {
+            return Ok(false);
+        }
         if let Some((_, is_same)) = self.compared.filter(|(compared, _)| *compared == cid) {
             return Ok(is_same);
         }

@@ -1,6 +1,6 @@
 //! `stead mcp`, which relays messages between standard input and the node's endpoint.
 
-use crate::endpoint::{MAX_REQUEST_BYTES, PATH, WRITE};
+use crate::endpoint::{MAX_REQUEST_BYTES, PATH, USER, WRITE};
 use crate::grant::Grant;
 use clap::Subcommand;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -24,9 +24,14 @@ const INTERNAL_ERROR: i32 = -32603;
 #[derive(Subcommand)]
 pub enum Command {
     /// Serve an assistant with the Model Context Protocol, on standard input
-    #[command(after_help = "Examples:\n  stead mcp --context home\n  stead mcp --write home/ana/Notes/\n\n\
-        An assistant runs this command, and acts with its credentials. The node needs\n`stead module enable mcp`.")]
+    #[command(
+        after_help = "Examples:\n  stead mcp --context home\n  stead mcp --user ana --write home/ana/Notes/\n\n\
+        An assistant runs this command, and acts with its access key, or on a node as --user.\nThe node needs `stead module enable mcp`."
+    )]
     Mcp {
+        /// Act with this user's access; required on a node, where no key is used
+        #[arg(long, value_name = "[TENANT/]NAME")]
+        user: Option<String>,
         /// Allow changes to the files in this folder; repeatable
         #[arg(long, value_name = "BUCKET[/FOLDER]")]
         write: Vec<String>,
@@ -104,11 +109,12 @@ async fn next_line(mut input: BufReader<Stdin>) -> Result<Option<(Vec<u8>, BufRe
     }
 }
 
-pub async fn run(global: &Global, Command::Mcp { write }: Command) -> Result<u8, Failure> {
+pub async fn run(global: &Global, Command::Mcp { user, write }: Command) -> Result<u8, Failure> {
     let grant = Grant::new(write.iter().map(|folder| path::strip_scheme(folder).unwrap_or(folder)))?;
+    let url = user.iter().fold(Url::new(PATH), |url, user| url.with(USER, user));
     let relay = &Relay {
         client: find(global, Needs::Node).await?,
-        url: grant.0.iter().fold(Url::new(PATH), |url, folder| url.with(WRITE, folder)),
+        url: grant.0.iter().fold(url, |url, folder| url.with(WRITE, folder)),
         version: RefCell::default(),
     };
     if confirm::is_interactive() {

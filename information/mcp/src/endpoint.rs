@@ -4,6 +4,7 @@ use crate::cli;
 use crate::grant::Grant;
 use crate::session::{self, Session};
 use crate::tools::Server;
+use crate::user::acting_identity;
 use http::Request;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST};
 use http_body_util::Full;
@@ -15,7 +16,8 @@ use stead_cli::{Commands, Group};
 use stead_metrics::prometheus_client::metrics::counter::Counter;
 use stead_metrics::prometheus_client::metrics::family::Family;
 use stead_module::api::{
-    Access, ApiContext, ApiError, Authorizer, Body, Extension, Query, Response, Service, body, post,
+    Access, ApiContext, ApiError, Authorizer, Body, Query, Response, Service, TokenExpiry, body, conditions,
+    post,
 };
 use stead_module::auth::Caller;
 use stead_module::{Failure, Host, Manifest, Module, async_trait};
@@ -23,6 +25,8 @@ use stead_module::{Failure, Host, Manifest, Module, async_trait};
 pub const PATH: &str = "/mcp";
 /// The query parameter that grants changes in a folder.
 pub const WRITE: &str = "write";
+/// The query parameter that names the user of a request on the node's socket.
+pub const USER: &str = "user";
 pub const MAX_REQUEST_BYTES: usize = 4 << 20;
 
 pub struct Mcp {
@@ -67,19 +71,28 @@ async fn serve(
     Service(mcp): Service<Mcp>,
     context: ApiContext,
     caller: Caller,
-    Extension(may): Extension<Authorizer>,
     Query(query): Query<Vec<(String, String)>>,
     request: Request<Body>,
 ) -> Result<Response, ApiError> {
     // A mistyped grant should not look like a read-only endpoint.
-    if let Some((name, _)) = query.iter().find(|(name, _)| name != WRITE) {
-        return Err(ApiError::invalid(format!("unknown parameter {name:?}")).next("the only one is `write`"));
+    if let Some((name, _)) = query.iter().find(|(name, _)| name != WRITE && name != USER) {
+        return Err(ApiError::invalid(format!("unknown parameter {name:?}")).next("use `write` or `user`"));
     }
+    let values = |wanted: &'static str| {
+        query.iter().filter(move |(name, _)| name == wanted).map(|(_, value)| value.as_str())
+    };
+    let grant = Grant::new(values(WRITE))?;
+    let identity = acting_identity(&mcp.host, &caller, values(USER).next_back())?;
+
     let (mut head, content) = request.into_parts();
+    let caller = Caller::for_request(&identity, caller.via, conditions(&head));
+    let context = context.of(&caller).await?;
+    let may = Authorizer::new(context.read(), &caller, head.extensions.get::<TokenExpiry>().copied(), &head);
+
     let content = body::limited(&head.headers, content, MAX_REQUEST_BYTES).await?;
     let is_relayed = caller.via.protocol == "cli";
     let server = Server(Arc::new(Session {
-        grant: Grant::new(query.iter().map(|(_, folder)| folder))?,
+        grant,
         api: session::connect(&mcp, caller, &head.headers)?,
         mcp,
         context,

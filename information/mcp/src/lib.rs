@@ -10,5 +10,6 @@ mod grant;
 mod reads;
 mod session;
 mod tools;
+mod user;
 
 pub use endpoint::McpModule;

@@ -38,11 +38,11 @@ impl Search {
         let reply_tokens = MAX_REPLY_TOKENS.min(model.context_tokens / 4);
         let budget = model.context_tokens.saturating_sub(reply_tokens + OVERHEAD_TOKENS) as usize;
         while answer.sources.len() > 1
-            && estimate_tokens(&prompt(&answer.sources, &question.question)) > budget
+            && estimate_tokens(&prompt(viewer, &answer.sources, &question.question)) > budget
         {
             answer.sources.pop();
         }
-        let message = prompt(&answer.sources, &question.question);
+        let message = prompt(viewer, &answer.sources, &question.question);
         let reply = inference
             .chat(caller, &answer.model, INSTRUCTIONS, &message, reply_tokens)
             .await
@@ -80,9 +80,10 @@ impl Search {
     }
 }
 
-fn prompt(sources: &[SearchHit], question: &str) -> String {
-    let numbered =
-        (1..).zip(sources).map(|(number, source)| format!("[{number}] {}\n{}\n\n", source.key, source.text));
+fn prompt(viewer: &Viewer, sources: &[SearchHit], question: &str) -> String {
+    let numbered = (1..).zip(sources).map(|(number, source)| {
+        format!("[{number}] {}\n{}\n\n", viewer.shown_key(&source.bucket, &source.key), source.text)
+    });
     format!("{}Question: {question}", String::from_iter(numbered))
 }
 

@@ -3,6 +3,7 @@
 use crate::config::{self, Configs};
 use crate::index::{Error, Result, names};
 use rusqlite::Connection;
+use std::borrow::Cow;
 use std::collections::HashMap;
 use stead_module::api::{ApiError, Authorizer};
 use stead_module::auth::{Caller, Identity};
@@ -62,6 +63,10 @@ impl Viewer {
             Err(_) => return Ok(None),
             Ok(()) => {}
         }
+        if !self.caller.may_find(bucket, key)? {
+            return Ok(None);
+        }
+
         let folder = &key[..key.rfind('/').map_or(0, |slash| slash + 1)];
         let is_listed = |prefix| {
             self.caller.list(bucket, prefix, false).is_ok() && !self.caller.lists_only_folders(bucket, prefix)
@@ -72,6 +77,23 @@ impl Viewer {
         };
         let is_visible = is_listed(folder) || is_private()? || is_listed(key);
         Ok(is_visible.then_some(record))
+    }
+
+    /// The key as the caller sees it, without the folders above a share.
+    pub fn shown_key<'k>(&self, bucket: &str, key: &'k str) -> Cow<'k, str> {
+        self.caller.identity().shown_key(bucket, key)
+    }
+
+    /// Whether a key is in the scope. A part of a hidden folder's name must not confirm a guess.
+    fn has_in_scope(&self, bucket: &str, key: &str) -> bool {
+        let prefix = self.scope.split_once('/').unwrap_or_default().1;
+        let mut short_paths =
+            self.caller.identity().short_paths().iter().filter(|path| path.bucket == bucket);
+
+        key.starts_with(prefix)
+            && short_paths.all(|path| {
+                path.is_known_from(prefix) || path.shorten(key).is_none_or(|shown| shown.starts_with(prefix))
+            })
     }
 
     pub fn check_credentials(&self) -> std::result::Result<(), ApiError> {
@@ -93,7 +115,7 @@ pub struct Source {
 /// Finds the readable objects of contents, for one query.
 pub struct Filter<'a> {
     pub db: &'a Connection,
-    viewer: &'a Viewer,
+    pub viewer: &'a Viewer,
     names: Names,
     configs: Configs,
     /// The most objects to find for one content.
@@ -130,8 +152,8 @@ impl<'a> Filter<'a> {
 
     /// The object of a document, if it is in the scope and readable, and the identity of its content now.
     fn source(&self, bucket: String, key: String, name: Option<i64>) -> Result<Option<(Source, String)>> {
-        let prefix = self.viewer.scope.split_once('/').unwrap_or_default().1;
-        let Some((_, config)) = self.configs.get(&bucket).filter(|_| key.starts_with(prefix)) else {
+        let Some((_, config)) = self.configs.get(&bucket).filter(|_| self.viewer.has_in_scope(&bucket, &key))
+        else {
             return Ok(None);
         };
         let record = self.viewer.object(&self.names, &bucket, &key).map_err(Error::Other)?;

@@ -59,6 +59,28 @@ impl Resource for StreamKind {
             .collect())
     }
 
+    /// A tenant can have millions of streams, so this reads only those below the name.
+    fn first_at_or_below(&self, view: &View, name: &str) -> Result<Option<Item>> {
+        let tables = view.tables()?;
+        if tables.get(&STREAMS, name)?.is_some_and(|stream| stream.exists()) {
+            return Ok(Some(Item::named(name)));
+        }
+
+        let prefix = format!("{name}/");
+        let mut after: Option<Vec<u8>> = None;
+        loop {
+            let page = tables.scan(&STREAMS, prefix.as_bytes(), after.as_deref(), 100)?;
+            if let Some((key, _)) = page.iter().find(|(_, stream)| stream.exists()) {
+                return Ok(Some(Item::named(String::from_utf8_lossy(key))));
+            }
+
+            let Some((last, _)) = page.last() else {
+                return Ok(None);
+            };
+            after = Some(last.to_vec());
+        }
+    }
+
     fn restores_in_steps(&self) -> bool {
         true
     }

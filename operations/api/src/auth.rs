@@ -11,7 +11,7 @@ use stead_auth::{Caller, Identity};
 use stead_codes as codes;
 use stead_event::Via;
 use stead_module::api::Endpoint;
-use stead_net::listen::Peer;
+use stead_net::listen::{Peer, is_secure};
 use stead_objects::{ObjectError, ReadContext, tokens};
 
 pub(crate) use stead_module::api::TokenExpiry as Until;
@@ -36,7 +36,7 @@ pub(crate) fn caller(
         via.protocol = outer.map_or_else(|| "web".into(), |outer| outer.protocol.clone());
         (identity.clone(), None)
     } else if let Some((key, secret)) = bearer_key(request).filter(|_| route.accepts_bearer_keys()) {
-        let caller = match context.authenticate(key, secret, via.clone()) {
+        let caller = match context.authenticate(key, secret, via.clone(), is_secure(&request.headers)) {
             Err(ObjectError::Denied { .. }) => {
                 let message = "the access key or its secret is wrong";
                 return Err(ApiError::new(StatusCode::UNAUTHORIZED, codes::ACCESS_DENIED, message).next(
@@ -55,6 +55,13 @@ pub(crate) fn caller(
         (signed(request, context, keys, &via)?, None)
     };
     Ok((Caller::for_request(&identity, via, stead_module::api::conditions(request)), until))
+}
+
+/// Whether a request to a public route identifies its caller. Other schemes, such as Basic, are meant for a proxy.
+pub(crate) fn has_credentials(peer: Peer, request: &Parts) -> bool {
+    let authorization = request.headers.get(header::AUTHORIZATION);
+    let is_signed = authorization.is_some_and(|value| value.as_bytes().starts_with(b"AWS4-"));
+    peer.is_local() || is_signed || bearer(request).is_some()
 }
 
 fn bearer(request: &Parts) -> Option<&str> {

@@ -14,9 +14,11 @@ use stead_auth::Caller;
 use stead_auth::Permission;
 use stead_auth::access::{ADMINISTRATOR, Users};
 use stead_auth::directory::{Account, Directory};
+use stead_auth::scope::KeyScope;
 use stead_event::Tenant;
 use stead_module::accounts::AccountKeys;
 use stead_module::api::queries::TenantQuery;
+use stead_module::grants::{self, Resolver};
 use stead_objects::KeyRequest;
 use stead_view::KeyRecord;
 
@@ -48,18 +50,24 @@ pub(crate) async fn list(
         account.is_some_and(|account| !account.earlier_keys.contains(&key.access_key))
     };
     let users = shared.context().access().users()?;
-    let mut keys: Vec<_> = records
-        .into_iter()
-        .map(|record| wire::Key {
-            permissions: permissions(&record, &users, follows_roles(&record)),
+    let mut keys = Vec::new();
+    for record in records {
+        let current = match &directory {
+            Some(rows) => rows.key_scope(&record.access_key, &record.scope)?,
+            None => KeyScope::from(&record.scope),
+        };
+        let (scope, grants) = grants::listed(&current);
+        keys.push(wire::Key {
+            permissions: permissions(&record, &current, &users, follows_roles(&record)),
             access_key: record.access_key,
             name: record.name,
             id: record.canonical_id,
-            scope: record.scope,
+            scope,
+            grants,
             created: record.created.1,
             revoked: record.revoked.map(|(_, at)| at),
-        })
-        .collect();
+        });
+    }
     match shared.api.service::<Box<dyn AccountKeys>>() {
         Err(_) if is_main => {}
         accounts => keys.extend(accounts?.list(&caller, tenant)?),
@@ -70,17 +78,17 @@ pub(crate) async fn list(
 }
 
 /// Describes a key's permissions for the console and the command line.
-fn permissions(key: &KeyRecord, users: &Users, follows_roles: bool) -> String {
-    let verb = if key.scope.read_only { "read" } else { "read and write" };
+fn permissions(key: &KeyRecord, scope: &KeyScope, users: &Users, follows_roles: bool) -> String {
+    let verb = if scope.read_only { "read" } else { "read and write" };
     let administrator = key.name == ADMINISTRATOR;
-    match key.scope.buckets.as_slice() {
+    match scope.stored().buckets.as_slice() {
         [] if follows_roles => format!("{verb} as its user's roles allow"),
-        [] if administrator && !key.scope.read_only => format!("{verb} everything (administrator)"),
-        [] if administrator || users.scope_grants_access(&key.canonical_id, &key.scope) => {
+        [] if administrator && !scope.read_only => format!("{verb} everything (administrator)"),
+        [] if administrator || users.scope_grants_access(&key.canonical_id, scope) => {
             format!("{verb} all buckets")
         }
         [] => format!("{verb} own and shared buckets"),
-        buckets => format!("{verb} {}", buckets.join(", ")),
+        grants => format!("{verb} {}", grants.join(", ")),
     }
 }
 
@@ -98,10 +106,22 @@ pub(crate) async fn create(
         let key = shared.api.service::<Box<dyn AccountKeys>>()?.create(&caller, tenant, wanted).await?;
         return Ok((StatusCode::CREATED, Json(key)));
     }
-    let request = KeyRequest { name: wanted.name, scope: wanted.scope, given: None };
+
+    // The resolver's errors name resources, so it runs only for a caller who may create the key.
+    Permission::AdministerCluster.require(&caller.identity)?;
+    shared.api.write()?.caught_up().await?;
+    let resolver = Resolver::new(shared.api.registry(), shared.context());
+    let scope = resolver.for_key(&caller.identity, &wanted.scope).await?;
+
+    let grants = scope.buckets.clone();
+    let request = KeyRequest { name: wanted.name, scope, given: None };
     let done = shared.objects()?.create_key(request, caller).await?;
-    let key =
-        wire::NewKey { access_key: done.access_key, secret_key: done.secret_key, id: done.canonical_id };
+    let key = wire::NewKey {
+        access_key: done.access_key,
+        secret_key: done.secret_key,
+        id: done.canonical_id,
+        grants,
+    };
     Ok((StatusCode::CREATED, Json(key)))
 }
 

@@ -31,6 +31,7 @@ mod restore;
 mod router;
 mod routes;
 mod series;
+mod short_paths;
 mod time;
 mod tokens;
 mod uploads;

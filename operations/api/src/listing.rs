@@ -49,7 +49,8 @@ pub(crate) async fn list(
     // Headers and metadata need permission to read the object, not only to list it.
     let item = |key: &str, record: &ObjectRecord| {
         let mut item = describe(&bucket, key, record);
-        let is_readable = || may.sees(&bucket, key, record).unwrap_or(false);
+        let is_readable =
+            || may.sees(&bucket, &caller.identity.real_key(&bucket, key), record).unwrap_or(false);
         if !owns || !is_readable() {
             item.headers.clear();
             // The user of a home or a shared folder sorts by this date.

@@ -9,6 +9,7 @@ use axum::{Extension, Json};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::sync::Arc;
+use stead_auth::access::Action;
 use stead_event::Position;
 use stead_module::api::Authorizer;
 use stead_objects::ObjectError;
@@ -67,7 +68,14 @@ pub(crate) async fn meta(
     };
     let before: Option<Position> = paging::parse_cursor(asked.cursor.as_deref())?;
     let versions = page(&bucket, &key, &states, before, paging::limit(asked.limit));
-    Ok(Json(whole(&bucket, &key, chosen, versions)))
+
+    // The source of a copy or a move can name a folder that the caller does not know.
+    let is_known = |source: &String| {
+        let (from, key) = source.split_once('/').unwrap_or((source, ""));
+        may.owns(&bucket) || may.object(Action::GetObject, from, key, None).is_ok()
+    };
+    let meta = whole(&bucket, &key, chosen, versions);
+    Ok(Json(wire::Meta { source: meta.source.filter(is_known), ..meta }))
 }
 
 fn page(
@@ -97,6 +105,7 @@ fn whole(bucket: &str, key: &str, record: &ObjectRecord, versions: wire::Page<wi
     wire::Meta {
         object: describe(bucket, key, record),
         listed: record.listed,
+        closed: stead_auth::access::files::is_withheld(&record.metadata),
         actor: record.actor.0.clone(),
         via: record.via.protocol.clone(),
         remote: record.via.remote.clone(),

@@ -253,6 +253,7 @@ pub(crate) fn stored(done: stead_objects::PutOutput) -> wire::Stored {
         size: done.size,
         position: done.position,
         version: done.version.unwrap_or_else(|| "null".to_owned()),
+        closed: false,
     }
 }
 
@@ -297,15 +298,18 @@ pub(crate) async fn copy(
         source_version: wanted.source_version,
         source_at,
         source_etag: None,
-        bucket: wanted.bucket,
-        key: wanted.key,
+        bucket: wanted.bucket.clone(),
+        key: wanted.key.clone(),
         metadata: None,
         tags: None,
         lock: Lock::default(),
         expect,
         caller,
     };
-    Ok(Json(stored(shared.objects()?.copy(request).await?)))
+    let done = shared.objects()?.copy(request).await?;
+
+    let closed = is_past && crate::restore::undeleted::is_closed(&shared, &wanted.bucket, &wanted.key)?;
+    Ok(Json(wire::Stored { closed, ..stored(done) }))
 }
 
 /// A copy of an encrypted object stays encrypted, whatever its bucket's default.

@@ -73,7 +73,7 @@ pub(crate) async fn presign(
     let path = format!(
         "/{}/{}",
         utf8_percent_encode(&wanted.bucket, SEGMENT),
-        utf8_percent_encode(&wanted.key, KEY)
+        utf8_percent_encode(&caller.identity.shown_key(&wanted.bucket, &wanted.key), KEY)
     );
     let query = match &wanted.version {
         Some(version) => format!("versionId={}", utf8_percent_encode(version, SEGMENT)),

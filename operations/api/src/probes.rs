@@ -2,13 +2,15 @@
 
 use crate::ApiError;
 use crate::gateway::Shared;
+use axum::Extension;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
 use std::sync::Arc;
 use std::time::Duration;
+use stead_auth::{Caller, Permission};
 use stead_codes as codes;
-use stead_metrics as metrics;
+use stead_metrics::{self as metrics, Audience};
 
 /// How long it may take to find out whether the node is ready.
 const READY: Duration = Duration::from_secs(2);
@@ -39,7 +41,16 @@ pub(crate) async fn readyz(State(shared): State<Arc<Shared>>) -> Result<&'static
 }
 
 /// `GET /metrics`, in Prometheus' text form.
-pub(crate) async fn metrics(State(shared): State<Arc<Shared>>) -> Response {
-    let text = shared.context().metrics.render(shared.context());
+pub(crate) async fn metrics(
+    State(shared): State<Arc<Shared>>,
+    caller: Option<Extension<Caller>>,
+) -> Response {
+    let audience = match caller.map(|Extension(caller)| caller.identity) {
+        Some(who) if Permission::SeeOtherTenants.allows(&who) => Audience::Administrator,
+        Some(who) if who.may_monitor() => Audience::Operator,
+        _ => Audience::Public,
+    };
+
+    let text = shared.context().metrics.render(shared.context(), audience);
     ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response()
 }

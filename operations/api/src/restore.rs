@@ -13,6 +13,7 @@ use std::sync::Arc;
 use stead_auth::Caller;
 use stead_auth::access::Action;
 use stead_module::api::Authorizer;
+use stead_objects::file_protocols::{Changes, Effect};
 use stead_objects::moves::renamed_to;
 use stead_objects::{DeleteRequest, DeleteTarget, ObjectError};
 use stead_view::names::is_outdated;
@@ -27,7 +28,7 @@ pub(crate) async fn undelete(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<undeleted::Undeleted>, ApiError> {
-    let wire::Undelete { bucket, key } = body::json(&headers, body).await?;
+    let wire::Undelete { bucket, key, skip_closed } = body::json(&headers, body).await?;
     // What is deleted is the past. Checked before anything is told.
     may.past_states(&bucket, &key)?;
     may.object(Action::PutObject, &bucket, &key, None)?;
@@ -50,11 +51,15 @@ pub(crate) async fn undelete(
         may.object(Action::DeleteObject, &bucket, &key, Some(marker.version_id()))?;
         if let Some(last) = states.iter().find(|state| state.listed && !state.marker) {
             history::prepare(&shared, &caller, &may, &bucket, &key, last).await?;
+            if skip_closed {
+                history::refuse_closed(&shared, &caller, &bucket, &key, last)?;
+            }
         }
         let version = marker.version_id().to_owned();
         let object = unmark(&shared, caller.clone(), bucket.clone(), key.clone(), version).await?;
         undeleted::announce(&shared, &caller, &bucket, &key).await;
-        return Ok(Json(undeleted::Undeleted { object, from_snapshot: false }));
+        let closed = undeleted::is_closed(&shared, &bucket, &key)?;
+        return Ok(Json(undeleted::Undeleted { object, from_snapshot: false, closed }));
     }
     let Some(last) = states.iter().find(|state| !state.marker) else {
         return Err(ObjectError::NoSuchKey { bucket, key }.into());
@@ -70,6 +75,9 @@ pub(crate) async fn undelete(
         return Err(error.next("find an older state with `stead history`, and copy it with `stead cp --at`"));
     }
     history::prepare(&shared, &caller, &may, &bucket, &key, last).await?;
+    if skip_closed {
+        history::refuse_closed(&shared, &caller, &bucket, &key, last)?;
+    }
     let from_snapshot = undeleted::is_only_in_snapshot(&shared, last)?;
     let done = history::recreate(shared.objects()?, &caller, &bucket, &key, last).await?;
     undeleted::announce(&shared, &caller, &bucket, &key).await;
@@ -78,7 +86,8 @@ pub(crate) async fn undelete(
         version: done.version.unwrap_or_else(|| "null".to_owned()),
         marker_removed: false,
     };
-    Ok(Json(undeleted::Undeleted { object, from_snapshot }))
+    let closed = undeleted::is_closed(&shared, &bucket, &key)?;
+    Ok(Json(undeleted::Undeleted { object, from_snapshot, closed }))
 }
 
 async fn unmark(
@@ -88,6 +97,11 @@ async fn unmark(
     key: String,
     marker: String,
 ) -> Result<wire::Undeleted, ApiError> {
+    // Removing the marker brings the file back, although the object service sees only a deletion.
+    let returned = Changes::one(&caller.identity, &caller.via.protocol, &bucket, &key, Effect::Replace);
+    shared.objects()?.check_conflicts(&returned).await?;
+    drop(returned);
+
     let target = DeleteTarget { key: key.clone(), version: Some(marker), expect: None, bypass: false };
     let request = DeleteRequest { bucket: bucket.clone(), target, caller };
     let done = shared.objects()?.delete(request).await?;

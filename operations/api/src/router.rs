@@ -1,5 +1,6 @@
 //! Finds a request's route, waits for an up-to-date view, and authenticates the caller.
 
+use crate::short_paths::Translation;
 use crate::{ApiError, Vouched, auth};
 use axum::Extension;
 use axum::extract::{Request, State};
@@ -9,6 +10,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use std::sync::{Arc, OnceLock};
 use stead_auth::sigv4::SigningKeys;
+use stead_module::Witness;
 use stead_module::api::Authorizer;
 use stead_module::api::{Access, ApiContext, Endpoint, RouteTable, get};
 use stead_net::Peer;
@@ -101,6 +103,26 @@ impl Dispatcher {
         response
     }
 
+    /// Authenticates the caller of a public route that accepts keys, if the request has credentials.
+    fn with_optional_caller(
+        &self,
+        route: &Endpoint,
+        origin: &Origin,
+        request: Request,
+    ) -> Result<Request, ApiError> {
+        let (mut parts, body) = request.into_parts();
+
+        // A witness cannot verify a key, but one scrape job sends the same key to all nodes.
+        let can_verify = || origin.peer.is_local() || self.api.registry().service::<Witness>().is_none();
+        if route.accepts_bearer_keys() && auth::has_credentials(origin.peer, &parts) && can_verify() {
+            let (caller, _) =
+                auth::caller(route, origin.peer, &parts, self.api.read(), &self.keys, &origin.request_id)?;
+            parts.extensions.insert(caller);
+        }
+
+        Ok(Request::from_parts(parts, body))
+    }
+
     async fn run(
         &self,
         route: &Endpoint,
@@ -119,11 +141,12 @@ impl Dispatcher {
             let protocol =
                 if request.extensions().get::<Vouched>().is_some() { "web".into() } else { via.protocol };
             request.extensions_mut().insert(stead_event::Via { protocol, ..via });
-            return route.call(request, self.api.clone()).await;
+            return route.call(self.with_optional_caller(route, origin, request)?, self.api.clone()).await;
         }
-        let (mut parts, body) = request.into_parts();
+        let (mut parts, mut body) = request.into_parts();
         let (caller, expiry) =
             auth::caller(route, origin.peer, &parts, self.api.read(), &self.keys, &origin.request_id)?;
+        let translation = Translation::enter(route, &caller.identity, &mut parts, &mut body).await?;
         let caller = route.delegate(caller, parts.uri.path());
         let (api, who) = (self.api.of(&caller).await?, caller.identity.clone());
         let context = api.read();
@@ -134,10 +157,19 @@ impl Dispatcher {
             parts.extensions.insert(expiry);
         }
         let call = route.call(Request::from_parts(parts, body), api.clone());
-        let response = context.until_revoked(&who, call).await??;
-        let mut response = crate::full_disk::advise(response, context, &who).await;
-        response.extensions_mut().insert(may);
-        Ok(response)
+        let response = match context.until_revoked(&who, call).await? {
+            Ok(response) => {
+                let mut response = crate::full_disk::advise(response, context, &who).await;
+                response.extensions_mut().insert(may);
+                response
+            }
+            Err(refusal) => refusal.into_response(),
+        };
+
+        Ok(match translation {
+            Some(translation) => translation.leave(route, response),
+            None => response,
+        })
     }
 }
 

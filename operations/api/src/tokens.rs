@@ -10,6 +10,7 @@ use http::{HeaderMap, StatusCode};
 use std::sync::Arc;
 use stead_auth::{Caller, Identity};
 use stead_codes as codes;
+use stead_module::grants::Resolver;
 use stead_objects::tokens;
 
 /// Where nobody says how long, in seconds.
@@ -38,7 +39,8 @@ pub(crate) async fn create(
     }
     let maker = keyed(&shared, &caller)?;
     let name = &caller.identity.principal.0;
-    let token = tokens::issue(context, &maker, name, &wanted.scope, expires)?;
+    let scope = Resolver::new(shared.api.registry(), context).for_token(&maker, &wanted.scope).await?;
+    let token = tokens::issue(context, &maker, name, &scope, expires)?;
     Ok((StatusCode::CREATED, Json(wire::NewToken { token, expires })))
 }
 

@@ -166,10 +166,10 @@ fn resolve(kind: &Kind, written: &Value, current: Option<&Value>, request: &Appl
         path.set(&mut wanted, value.ok_or_else(missing)?);
     }
     if let (Value::Object(wanted), Some(Value::Object(current))) = (&mut wanted, current)
-        && !request.prune
         && kind.part().is_none()
     {
-        current.iter().for_each(|(key, value)| _ = wanted.entry(key).or_insert_with(|| value.clone()));
+        let kept = current.iter().filter(|(key, _)| !request.prune || kind.kept.contains(&key.as_str()));
+        kept.for_each(|(key, value)| _ = wanted.entry(key).or_insert_with(|| value.clone()));
     }
     let normalized = kind.resource.normalize(wanted)?;
     // Types that ignore unknown keys would otherwise hide a typing mistake.

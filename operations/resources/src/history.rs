@@ -74,7 +74,7 @@ async fn authorize(scope: &Scope, kind: &str, name: &str) -> Result<Position> {
         return Ok(1);
     };
     let kind = kind?;
-    if kind.actions.is_none() || !who.key_scope().buckets.is_empty() {
+    if kind.actions.is_none() || who.key_scope().has_grants() {
         return Err(denied.into());
     }
     let item = scope.view().find(&kind, name).await?.unwrap_or_default();

@@ -83,9 +83,9 @@ fn system_scope(host: &Host) -> Scope {
 
 /// Whether the caller has a right on a resource: as the administrator, by a role, or as its owner.
 pub fn allows(caller: &Caller, kind: &Kind, name: &str, owner: Option<&String>, write: bool) -> bool {
-    let permission =
-        Permission::UseResource { service: kind.actions, name, owner: owner.map(String::as_str), write };
-    permission.allows(&caller.identity)
+    let owner = owner.map(String::as_str);
+    Permission::UseResource { kind: kind.name, service: kind.actions, name, owner, write }
+        .allows(&caller.identity)
 }
 
 fn authorize(scope: &Scope, kind: &Kind, entry: &Entry, name: &str, write: bool) -> Result {

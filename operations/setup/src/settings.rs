@@ -53,10 +53,15 @@ impl<'a> Edit<'a> {
         {
             edit.check_public(name)?;
         }
-        if let Some(tls) = request.tls.filter(|tls| *tls != status.tls) {
+        let opens_network = request.all_networks && status.loopback_only;
+        // A node that has no TLS only by default refuses passwords from other machines, so it needs a choice.
+        let is_undecided = status.tls == TlsChoice::Off && value(config, "tls.mode").is_null();
+        let tls = request.tls.or((opens_network && is_undecided).then_some(TlsChoice::Auto));
+        let is_reachable = opens_network || !status.loopback_only;
+        if let Some(tls) = tls.filter(|tls| *tls != status.tls || (is_undecided && is_reachable)) {
             edit.set_tls(status.tls, tls)?;
         }
-        if request.all_networks && status.loopback_only {
+        if opens_network {
             if status.listen_fixed {
                 return Err(conflict(
                     "--listen or web.listen keeps this node on loopback",

@@ -220,7 +220,8 @@ Examples:
   stead undelete photos/ --since 1h        only those deleted in the last hour
 
 It never replaces an existing object. A folder gets back everything that was
-deleted in it or moved out of it, except what was deleted before it was shared.")]
+deleted in it or moved out of it. A file that would gain readers returns for its
+owner only, until you run `stead reopen`.")]
 pub struct Undelete {
     /// BUCKET/KEY or BUCKET/FOLDER/
     #[arg(required = true)]
@@ -231,10 +232,7 @@ pub struct Undelete {
     /// Only objects that were deleted within this duration, or after this UTC time
     #[arg(long, value_name = "AGE|TIME")]
     pub since: Option<String>,
-    /// Also restore objects that were deleted before their folder was shared
-    #[arg(long, conflicts_with = "skip_unshared")]
-    pub include_unshared: bool,
-    /// Skip objects that were deleted before their folder was shared (the default)
+    /// Leave the objects deleted that would return for their owner only
     #[arg(long)]
     pub skip_unshared: bool,
 }

@@ -248,6 +248,11 @@ Examples:
     },
 }
 
+/// Requires the form `KIND/NAME`. The node checks the kind.
+fn grant(text: &str) -> Result<String, &'static str> {
+    text.contains('/').then(|| text.to_owned()).ok_or("expected KIND/NAME, such as bucket/photos or db/shop")
+}
+
 /// `key`
 #[derive(Debug, Subcommand)]
 pub enum KeyCommand {
@@ -261,6 +266,7 @@ pub enum KeyCommand {
 Examples:
   stead key create backup
   stead key create backup --tenant acme
+  stead key create shop-app --grant db/shop --grant stream/orders
   stead key create viewer --read-only --bucket photos --bucket films")]
     Create {
         /// The user name
@@ -268,8 +274,11 @@ Examples:
         /// Allow only reads
         #[arg(long)]
         read_only: bool,
-        /// Limit the key to this bucket; may be repeated
-        #[arg(long, value_name = "BUCKET")]
+        /// Limit the key to this bucket, db, stream, image, fn, model, schema, volume or lock; may be repeated
+        #[arg(long, value_name = "KIND/NAME", value_parser = grant)]
+        grant: Vec<String>,
+        /// Like --grant, for a name that only one kind of resource has
+        #[arg(long, value_name = "NAME")]
         bucket: Vec<String>,
         /// The tenant [default: your own]
         #[arg(long, value_name = "NAME")]
@@ -283,6 +292,15 @@ Examples:
     Import {
         #[arg(allow_hyphen_values = true)]
         arguments: Vec<String>,
+    },
+    /// Remove all but some of a key's grants; its secret stays the same
+    #[command(after_help = "Example:\n  stead key narrow SDEXAMPLE234567ABCDE db/shop")]
+    Narrow {
+        /// The access key, from `stead key list`
+        access_key: String,
+        /// The grants to keep
+        #[arg(required = true, value_name = "KIND/NAME", value_parser = grant)]
+        grants: Vec<String>,
     },
     /// List access keys
     #[command(after_help = "Example:\n  stead key list")]

@@ -140,6 +140,9 @@ async fn across(job: &Job<'_>, from: &ObjectPath, to: &ObjectPath) -> Result<Cop
         key: to.key.clone(),
     };
     let stored: wire::Stored = job.client.post(Url::new("/api/v1/copy"), &wanted).await?;
+    if stored.closed {
+        output::notice(format_args!("note: {}", output::describe_closed(1, &[to.to_string()])));
+    }
     Ok(Copied { objects: 1, bytes: stored.size, cid: Some(stored.cid), position: Some(stored.position) })
 }
 

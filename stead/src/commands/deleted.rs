@@ -1,7 +1,5 @@
 //! `ls --deleted` and `undelete`.
 
-mod sharing;
-
 use super::path::{ObjectPath, parse_path};
 use super::progress;
 use crate::args::{Global, Undelete};
@@ -11,7 +9,6 @@ use crate::output::{self, Align, Table};
 use crate::{codes, when};
 use futures::{StreamExt, stream};
 use serde_json::json;
-use sharing::SharedFolders;
 use std::collections::BTreeMap;
 use stead_client::wire;
 use stead_event::Timestamp;
@@ -66,33 +63,45 @@ struct Undeleted {
     marker_removed: bool,
     #[serde(default)]
     from_snapshot: bool,
+    #[serde(default)]
+    closed: bool,
 }
 
-/// Returns false if the key has an object again. Each request removes one of several delete markers.
-async fn restore(client: &Client, wire::Object { bucket, key, .. }: wire::Object) -> Result<bool, Failure> {
-    let (request, mut changed) = (wire::Undelete { bucket, key }, false);
+enum Outcome {
+    Restored,
+    /// The object at this path has narrower permissions than it had.
+    Closed(String),
+    Skipped,
+    /// The key has an object again.
+    Exists,
+}
+
+/// Each request removes one of several delete markers.
+async fn restore(client: &Client, object: wire::Object, skip_closed: bool) -> Result<Outcome, Failure> {
+    let path = format!("{}/{}", object.bucket, object.key);
+    let request = wire::Undelete { bucket: object.bucket, key: object.key, skip_closed };
+    let mut outcome = Outcome::Exists;
     loop {
         match client.post::<Undeleted>(Url::new("/api/v1/undelete"), &request).await {
-            Ok(done) if done.marker_removed => changed = true,
             Ok(done) => {
                 if done.from_snapshot {
                     output::notice(format_args!(
-                        "warning: {}/{} was restored from a snapshot, because its history has expired; later changes may be missing",
-                        request.bucket, request.key
+                        "warning: {path} was restored from a snapshot, because its history has expired; later changes may be missing"
                     ));
                 }
-                return Ok(true);
+                outcome = if done.closed { Outcome::Closed(path.clone()) } else { Outcome::Restored };
+                if !done.marker_removed {
+                    return Ok(outcome);
+                }
             }
-            Err(failure) if failure.is(codes::PRECONDITION) => return Ok(changed),
+            Err(failure) if failure.is(codes::PRECONDITION) => return Ok(outcome),
+            Err(failure) if skip_closed && failure.is(codes::CONFLICT) => return Ok(Outcome::Skipped),
             Err(failure) if failure.is(codes::DISK_FULL) => {
                 return Err(Failure::new(codes::DISK_FULL, "the disk is full")
                     .next("add disk space; `stead gc --free-now` would destroy the deleted objects"));
             }
             Err(failure) => {
-                return Err(Failure {
-                    message: format!("{}/{}: {}", request.bucket, request.key, failure.message),
-                    ..failure
-                });
+                return Err(Failure { message: format!("{path}: {}", failure.message), ..failure });
             }
         }
     }
@@ -119,8 +128,8 @@ pub(super) async fn undelete(global: &Global, args: &Undelete) -> Result<u8, Fai
     let since = args.since.as_deref().map(parse_since).transpose()?;
     let (client, bar) = (find(global, Needs::Node).await?, progress::spinner("restoring", global.json));
     let (mut restored, mut failures) = (0, (0, None));
-    let shared = SharedFolders::fetch(&client).await?;
-    let mut unshared = 0u64;
+    let mut closed = Vec::new();
+    let mut skipped = 0u64;
     for path in &args.paths {
         let (place, mut found, mut is_file) = (parse_path(path)?, false, false);
         let is_folder = place.key.is_empty() || place.key.ends_with('/');
@@ -131,18 +140,18 @@ pub(super) async fn undelete(global: &Global, args: &Undelete) -> Result<u8, Fai
                 Some(object.at) >= since && object.key.strip_prefix(&place.key).is_some_and(is_named)
             });
             found |= !objects.is_empty();
-            objects.retain(|object| {
-                let is_named_file = !is_folder && object.key == place.key;
-                let is_unshared = !is_named_file && shared.would_reveal(object);
-                unshared += u64::from(is_unshared);
-                !is_unshared || args.include_unshared
-            });
             for group in parents_first(objects) {
-                let mut results =
-                    stream::iter(group).map(|object| restore(&client, object)).buffer_unordered(CONCURRENCY);
+                let restores = stream::iter(group).map(|object| restore(&client, object, args.skip_unshared));
+                let mut results = restores.buffer_unordered(CONCURRENCY);
                 while let Some(result) = results.next().await {
                     match result {
-                        Ok(changed) => restored += u64::from(changed),
+                        Ok(Outcome::Restored) => restored += 1,
+                        Ok(Outcome::Closed(path)) => {
+                            restored += 1;
+                            closed.push(path);
+                        }
+                        Ok(Outcome::Skipped) => skipped += 1,
+                        Ok(Outcome::Exists) => {}
                         Err(failure) => failures = (failures.0 + 1, Some(failure)),
                     }
                     bar.set_message(output::count(restored, "object"));
@@ -160,19 +169,14 @@ pub(super) async fn undelete(global: &Global, args: &Undelete) -> Result<u8, Fai
     }
     bar.finish_and_clear();
     let mut report = json!({ "restored": restored });
-    let objects = output::count(unshared, "object");
     if args.skip_unshared {
-        report["skipped"] = unshared.into();
-        output::notice(format_args!("skipped {objects}"));
-    } else if unshared > 0 && args.include_unshared {
-        output::notice(format_args!(
-            "warning: recipients can now see {objects} deleted before the folder was shared"
-        ));
-    } else if unshared > 0 {
-        report["skipped"] = unshared.into();
-        output::notice(format_args!(
-            "warning: skipped {objects} deleted before the folder was shared; add --include-unshared to restore and share everything"
-        ));
+        report["skipped"] = skipped.into();
+        output::notice(format_args!("skipped {}", output::count(skipped, "object")));
+    }
+    if !closed.is_empty() {
+        closed.sort();
+        output::notice(format_args!("note: {}", output::describe_closed(closed.len() as u64, &closed)));
+        report["closed"] = closed.into();
     }
 
     match failures {

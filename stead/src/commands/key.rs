@@ -1,4 +1,4 @@
-//! `key create|import|list|revoke|rotate`.
+//! `key create|import|narrow|list|revoke|rotate`.
 
 use crate::args::{Global, KeyCommand};
 use crate::client::{Needs, Url, find};
@@ -10,8 +10,8 @@ use stead_event::body::Scope;
 
 pub(super) async fn run(global: &Global, command: KeyCommand) -> Result<u8, Failure> {
     match command {
-        KeyCommand::Create { name, read_only, bucket, tenant } => {
-            let scope = Scope { read_only, buckets: bucket };
+        KeyCommand::Create { name, read_only, grant, bucket, tenant } => {
+            let scope = Scope { read_only, buckets: [grant, bucket].concat() };
             let client = find(global, Needs::Node).await?;
             let wanted = wire::CreateKey { name, scope };
             let key: wire::NewKey =
@@ -23,6 +23,15 @@ pub(super) async fn run(global: &Global, command: KeyCommand) -> Result<u8, Fail
                     "access key  {}\nsecret key  {}\nuser id     {}",
                     key.access_key, key.secret_key, key.id
                 ));
+                if !key.grants.is_empty() {
+                    output::line(format_args!("grants      {}", key.grants.join(", ")));
+                }
+                for name in key.grants.iter().filter_map(|grant| grant.strip_prefix("*/")) {
+                    output::line(format_args!(
+                        "\nNothing is named {name} yet. The key gets the first bucket, stream, image, function or \
+                         model of that name. For a database, use --grant db/{name}."
+                    ));
+                }
                 output::line("\nSave the secret now. It is stored encrypted and is not shown again.");
             }
         }
@@ -30,6 +39,7 @@ pub(super) async fn run(global: &Global, command: KeyCommand) -> Result<u8, Fail
         KeyCommand::Import { .. } => return Err(crate::features::not_built("`stead key import`", "storage")),
         #[cfg(feature = "storage")]
         KeyCommand::Import(args) => stead_import::import_key(global, args).await?,
+        KeyCommand::Narrow { access_key, grants } => narrow(global, &access_key, grants).await?,
         KeyCommand::Rotate { abandon_lost_keys } => rotate(global, abandon_lost_keys).await?,
         KeyCommand::List { tenant } => {
             let client = find(global, Needs::Read).await?;
@@ -48,6 +58,19 @@ pub(super) async fn run(global: &Global, command: KeyCommand) -> Result<u8, Fail
         }
     }
     Ok(failure::OK)
+}
+
+async fn narrow(global: &Global, access_key: &str, grants: Vec<String>) -> Result<(), Failure> {
+    let client = find(global, Needs::Node).await?;
+    let keep = wire::NarrowKey { grants };
+    client.put(Url::new("/api/v1/keys").segment(access_key).segment("grants"), &keep).await?;
+
+    if global.json {
+        output::json(&serde_json::json!({ "access_key": access_key, "grants": keep.grants }));
+    } else {
+        output::line(format_args!("access key {access_key} now reaches only {}", keep.grants.join(", ")));
+    }
+    Ok(())
 }
 
 async fn rotate(global: &Global, abandon_lost_keys: bool) -> Result<(), Failure> {

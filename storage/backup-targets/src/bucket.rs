@@ -11,16 +11,19 @@ use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use stead_event::Body;
+use stead_cli::output::describe_closed;
 use stead_event::body::{
     BucketConfigured, BucketCreated, BucketVersioned, ObjectDeleted, ObjectPut, Versioning,
 };
+use stead_event::{Body, Timestamp};
 use stead_files::matches_backup;
 use stead_log::{Expect, Precondition};
+use stead_module::auth::access::document::POLICY;
 use stead_module::resources::{Restore, Result, Scope, Stage, View};
 use stead_module::text::count;
 use stead_module::{Failure, codes};
 use stead_objects::Usage;
+use stead_objects::restore::{Backup, RestorePlan, documents_for_copy};
 use stead_view::{Names, OBJECT_LOCK, ObjectRecord, VersionQuery};
 
 const BATCH_EVENTS: usize = 200;
@@ -41,6 +44,12 @@ pub struct BucketRestored {
     pub failed: u64,
     /// The first 100 of those.
     pub failed_keys: Vec<String>,
+    /// Keys that were restored with narrower permissions, so that nobody gains access.
+    #[serde(default)]
+    pub closed: u64,
+    /// The first 100 of those.
+    #[serde(default)]
+    pub closed_keys: Vec<String>,
     /// Differences from the original.
     #[serde(default)]
     pub notes: Vec<String>,
@@ -54,6 +63,20 @@ impl BucketRestored {
         self.failed += 1;
         if self.failed_keys.len() < MAX_LISTED {
             self.failed_keys.push(key.to_owned());
+        }
+    }
+
+    fn add_closed(&mut self, key: &str) {
+        self.closed += 1;
+        if self.closed_keys.len() < MAX_LISTED {
+            self.closed_keys.push(key.to_owned());
+        }
+    }
+
+    fn note_closed(&mut self, bucket: &str) {
+        if self.closed > 0 {
+            let paths: Vec<_> = self.closed_keys.iter().map(|key| format!("{bucket}/{key}")).collect();
+            self.notes.push(describe_closed(self.closed, &paths));
         }
     }
 
@@ -74,6 +97,8 @@ pub struct BucketRestore<'a> {
     scope: &'a Scope,
     restore: &'a Restore,
     backup: View,
+    /// The time of the snapshot.
+    created: Timestamp,
     bucket: &'a str,
     into: &'a str,
     changed_ids: Vec<(String, String)>,
@@ -82,6 +107,7 @@ pub struct BucketRestore<'a> {
 /// Keys whose blocks are written, and whose events are not yet appended.
 struct Batch {
     content: Content,
+    plan: RestorePlan,
     require: Vec<Precondition>,
     /// Each with the storage class that a lifecycle rule had given its object.
     events: Vec<(Body, Option<String>)>,
@@ -90,12 +116,19 @@ struct Batch {
 }
 
 impl<'a> BucketRestore<'a> {
-    pub fn new(scope: &'a Scope, restore: &'a Restore, bucket: &'a str, into: &'a str) -> Result<Self> {
+    pub fn new(
+        scope: &'a Scope,
+        restore: &'a Restore,
+        created: Timestamp,
+        bucket: &'a str,
+        into: &'a str,
+    ) -> Result<Self> {
         stead_objects::rules::bucket(into)?;
         Ok(Self {
             scope,
             restore,
             backup: restore.view(scope),
+            created,
             bucket,
             into,
             changed_ids: restore.changed_ids(scope)?,
@@ -121,7 +154,7 @@ impl<'a> BucketRestore<'a> {
             self.restore_parts(Stage::Data).await?;
         }
         let mut report = BucketRestored { snapshot, ..BucketRestored::default() };
-        let (mut query, mut batch) = (VersionQuery { max: 1000, ..VersionQuery::default() }, self.batch());
+        let (mut query, mut batch) = (VersionQuery { max: 1000, ..VersionQuery::default() }, self.batch()?);
         let (mut key, mut versions) = (String::new(), Vec::new());
         loop {
             let page = names.list_versions(self.bucket, &query)?;
@@ -143,6 +176,7 @@ impl<'a> BucketRestore<'a> {
         if is_new && self.bucket == self.into {
             self.restore_parts(Stage::Consumer).await?;
         }
+        report.note_closed(self.into);
         if report.differing > 0 {
             report.notes.push(format!(
                 "kept {} whose content or permissions differ from the snapshot; see `stead backup restore-files --help`",
@@ -202,7 +236,7 @@ impl<'a> BucketRestore<'a> {
     }
 
     /// Returns false if the bucket exists. Policies, ACLs and rules name the bucket or act on it, so a copy under another
-    /// name starts without them.
+    /// name gets only the restrictions.
     async fn create_bucket(&self, names: &Names, snapshot: u64) -> Result<bool> {
         let missing = || {
             invalid(
@@ -226,32 +260,47 @@ impl<'a> BucketRestore<'a> {
                 via: via(),
             }));
         }
-        for name in names.config_names(self.bucket)? {
-            let is_portable =
-                !name.starts_with("notification") && !name.starts_with(stead_view::names::SNAPSHOT_DOCUMENT);
-            if [stead_objects::ENCRYPTION, stead_files::FILE_DEFAULTS].contains(&name.as_str())
-                || is_same && is_portable
-            {
-                let document = self.translate(names.config(self.bucket, &name)?);
-                events.push(self.scope.draft(BucketConfigured {
-                    bucket: bucket(),
-                    name,
-                    document,
-                    via: via(),
-                }));
-            }
+        for (name, document) in self.documents(names)? {
+            let document = Some(document);
+            events.push(self.scope.draft(BucketConfigured { bucket: bucket(), name, document, via: via() }));
         }
         self.scope.commit(vec![Precondition::BucketAbsent(bucket())], events).await.map(|_| true)
     }
 
-    fn batch(&self) -> Batch {
-        Batch {
+    /// The documents that a new bucket gets from the backup.
+    fn documents(&self, names: &Names) -> Result<Vec<(String, String)>> {
+        let read = |name: &str| Ok(self.translate(names.config(self.bucket, name)?));
+        if self.bucket != self.into {
+            let users = self.scope.host.context().access().users()?;
+            let documents = documents_for_copy(read, self.bucket, self.into, &users)?;
+            return Ok(documents.into_iter().map(|(name, text)| (name.to_owned(), text)).collect());
+        }
+
+        let mut documents = Vec::new();
+        for name in names.config_names(self.bucket)? {
+            if !name.starts_with("notification") && !name.starts_with(stead_view::names::SNAPSHOT_DOCUMENT) {
+                documents.extend(read(&name)?.map(|text| (name, text)));
+            }
+        }
+        Ok(documents)
+    }
+
+    fn batch(&self) -> Result<Batch> {
+        let backup = Backup {
+            context: self.backup.context.clone(),
+            time: self.created,
+            policy: self.translate(self.backup.context.views.names()?.config(self.bucket, POLICY)?),
+        };
+        let who = &self.scope.caller.identity;
+
+        Ok(Batch {
+            plan: RestorePlan::new(self.scope.host.context(), who, (self.bucket, self.into), Some(backup))?,
             content: Content::new(self.scope.host.context(), &self.backup, self.into),
             require: vec![Precondition::BucketExists(self.into.to_owned())],
             events: Vec::new(),
             usage: Usage::default(),
             metadata_bytes: 0,
-        }
+        })
     }
 
     /// Adds all versions of a key, given newest first, or none.
@@ -296,7 +345,9 @@ impl<'a> BucketRestore<'a> {
     ) -> Result {
         let is_locking = self.scope.host.context().views.names()?.config(self.into, OBJECT_LOCK)?.is_some();
         let (bytes, mut events) = (versions.iter().map(|record| record.size).sum::<u64>(), Vec::new());
-        for mut record in versions.into_iter().rev() {
+        for (age, mut record) in versions.into_iter().enumerate().rev() {
+            // The permissions of the current version also protect the older ones.
+            let current = (age == 0 && !record.marker).then(|| self.translate_access(record.clone()));
             let class = batch.content.class_of(&record);
             if !batch.content.copy(&mut record, self.restore).await? {
                 report.add_failure(key);
@@ -305,8 +356,13 @@ impl<'a> BucketRestore<'a> {
             let (source, target) = (&self.backup.context, self.scope.host.context().read_only());
             stead_files::sign_restored(&mut record.metadata, key, (source, self.bucket), (target, self.into))
                 .map_err(stead_module::Failure::from)?;
+            if let Some(saved) = current
+                && batch.plan.restrict((key, None), &saved, key, &mut record.metadata)?
+            {
+                report.add_closed(key);
+            }
             batch.metadata_bytes += record.metadata.values().map(String::len).sum::<usize>();
-            events.push((self.event(key, record, is_locking), class));
+            events.push((self.event(key, batch.plan.source_name(key), record, is_locking), class));
         }
         (report.restored, report.bytes) = (report.restored + 1, report.bytes + bytes);
         (batch.usage.objects, batch.usage.bytes) =
@@ -321,12 +377,12 @@ impl<'a> BucketRestore<'a> {
             || batch.usage.bytes >= BATCH_BYTES
             || batch.metadata_bytes >= BATCH_METADATA_BYTES
         {
-            self.commit(std::mem::replace(batch, self.batch())).await?;
+            self.commit(std::mem::replace(batch, self.batch()?)).await?;
         }
         Ok(())
     }
 
-    fn event(&self, key: &str, record: ObjectRecord, is_locking: bool) -> Body {
+    fn event(&self, key: &str, source: String, record: ObjectRecord, is_locking: bool) -> Body {
         let bucket = self.into.to_owned();
         let key = key.to_owned();
         let via = self.scope.caller.via.clone();
@@ -334,8 +390,6 @@ impl<'a> BucketRestore<'a> {
         let Some(cid) = record.cid else {
             return ObjectDeleted { bucket, bypass: false, key, version: None, via }.into();
         };
-        // Shares and links recognize a restored folder by this source.
-        let source = format!("{}/{key}", self.bucket);
         let put = ObjectPut {
             acl: record.acl,
             bucket,
@@ -352,6 +406,7 @@ impl<'a> BucketRestore<'a> {
             retention: record.retention.filter(|_| is_locking),
             size: record.size,
             stripes: None,
+            // Shares and links recognize a restored folder by this source.
             source: Some(source),
             tags: record.tags,
             upload: None,

@@ -25,6 +25,7 @@ const ROTATE_BYTES: u64 = 64 << 20;
 
 pub struct Replayed {
     pub number: u64,
+    pub created: stead_event::Timestamp,
     /// The main tenant, with the backup's blocks and keys.
     pub main: View,
     /// Whether the snapshot has this cluster's key.
@@ -94,7 +95,7 @@ impl Replayed {
             .declared::<AttachStores>()
             .next()
             .map(|(_, attach)| attach.0(&main.context, directory.path()));
-        Ok(Self { number: snapshot.number, main, has_same_key, _engine: engine, _directory: directory })
+        Ok(Self { number: snapshot.number, created: snapshot.created, main, has_same_key, _engine: engine, _directory: directory })
     }
 
     pub fn tenant(&self, tenant: &Tenant) -> Result<View> {

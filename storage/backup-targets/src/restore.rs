@@ -86,7 +86,7 @@ impl Job {
     ) -> Result<BucketRestored> {
         let (scope, restore) = self.start(tenant).await?;
         let (job, marker) = (
-            BucketRestore::new(&scope, &restore, bucket, into)?,
+            BucketRestore::new(&scope, &restore, self.replayed.created, bucket, into)?,
             self.marker(&scope, "bucket", bucket, into),
         );
         let has = |view: &stead_module::resources::View, name| {
@@ -165,8 +165,8 @@ impl Job {
         name: &str,
     ) -> Result {
         if kind.name == "bucket" {
-            let report =
-                BucketRestore::new(scope, restore, &item.name, name)?.run(self.replayed.number, true).await?;
+            let job = BucketRestore::new(scope, restore, self.replayed.created, &item.name, name)?;
+            let report = job.run(self.replayed.number, true).await?;
             for note in &report.notes {
                 restore.note(note.clone());
             }

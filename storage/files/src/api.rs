@@ -4,7 +4,7 @@ mod batch;
 mod describe;
 
 use crate::wire::{self, Request, encode};
-use crate::{ErrorKind, Files, Node, Result, SambaUser, Share, Stat};
+use crate::{ErrorKind, Files, MOUNT_USER_HEADER, Node, Result, Share, Stat, UnixUser};
 use bytes::Bytes;
 use futures::stream;
 use schemars::JsonSchema;
@@ -57,7 +57,7 @@ async fn call(
     caller: Caller,
     Path(bucket): Path<String>,
     gateway: Option<stead_module::api::Extension<Via>>,
-    samba: Option<stead_module::api::Extension<Arc<SambaUser>>>,
+    samba: Option<stead_module::api::Extension<Arc<UnixUser>>>,
     headers: HeaderMap,
     body: Body,
 ) -> std::result::Result<Response, ApiError> {
@@ -83,7 +83,12 @@ async fn call(
             ..caller.via
         },
     );
-    let share = Share { any_position: true, samba: samba.map(|user| user.0), ..files.share(&bucket, caller) };
+    let share = Share {
+        any_position: true,
+        samba: samba.map(|user| user.0),
+        mount_uid: headers.get(MOUNT_USER_HEADER).and_then(|uid| uid.to_str().ok()?.parse().ok()),
+        ..files.share(&bucket, caller)
+    };
     // A lost connection must not cancel the operation, which would discard the file's pending writes.
     let task = files
         .host
@@ -106,56 +111,60 @@ fn respond(frames: Vec<Bytes>) -> Response {
 /// Returns the response in consecutive frames.
 async fn run(share: &Share, request: Request) -> Result<Vec<Bytes>> {
     let response = match request {
-        Request::Root(at) => encode(&root(share, at).await),
-        Request::Stat(node) => encode(&share.stat(node).await),
-        Request::Lookup(directory, name) => encode(&share.lookup(directory, &name).await),
-        Request::List(directory, cookie) => encode(&share.list(directory, cookie, LIST_PAGE).await),
+        Request::Root(at) => reply(share, root(share, at).await),
+        Request::Stat(node) => reply(share, share.stat(node).await),
+        Request::Lookup(directory, name) => reply(share, share.lookup(directory, &name).await),
+        Request::List(directory, cookie) => reply(share, share.list(directory, cookie, LIST_PAGE).await),
         Request::Read(node, offset, len) => {
             let read = share.read_parts(node, offset, len as usize).await;
-            return wire::encode_read(read.map(|(parts, stat, ahead)| {
+            return wire::encode_read(read.map_err(|error| share.shown_error(error)).map(|(parts, stat, ahead)| {
                 ahead.start();
                 (parts, stat)
             }));
         }
-        Request::Xattrs(node) => encode(&share.xattrs(node).await),
-        Request::Permits(node) => encode(&share.permits(node).await),
-        Request::Usage => encode(&share.usage_at(Node::ROOT).await),
-        Request::Write(node, offset, bytes) => encode(&share.write(node, offset, &bytes).await),
-        Request::Sync(node) => encode(&share.sync(node).await),
-        Request::Set(node, change, defer) => encode(&share.set(node, &change, defer).await),
-        Request::Create(directory, name, new) => encode(&share.create(directory, &name, &new).await),
-        Request::Link(node, directory, name) => encode(&share.link(node, directory, &name).await),
+        Request::Xattrs(node) => reply(share, share.xattrs(node).await),
+        Request::Permits(node) => reply(share, share.permits(node).await),
+        Request::Usage => reply(share, share.usage_at(Node::ROOT).await),
+        Request::Write(node, offset, bytes) => reply(share, share.write(node, offset, &bytes).await),
+        Request::Sync(node) => reply(share, share.sync(node).await),
+        Request::Set(node, change, defer) => reply(share, share.set(node, &change, defer).await),
+        Request::Create(directory, name, new) => reply(share, share.create(directory, &name, &new).await),
+        Request::Link(node, directory, name) => reply(share, share.link(node, directory, &name).await),
         Request::Remove(directory, name, is_directory) => {
-            encode(&share.remove(directory, &name, is_directory).await)
+            reply(share, share.remove(directory, &name, is_directory).await)
         }
         Request::Rename(from, to, replace) => {
-            encode(&share.rename((from.0, &from.1), (to.0, &to.1), replace).await)
+            reply(share, share.rename((from.0, &from.1), (to.0, &to.1), replace).await)
         }
-        Request::Lock(node, request) => encode(&share.lock(node, request).await),
-        Request::UsageAt(node) => encode(&share.usage_at(node).await),
-        Request::Describe(node) => encode(&describe::one(share, share.stat(node).await)),
+        Request::Lock(node, request) => reply(share, share.lock(node, request).await),
+        Request::UsageAt(node) => reply(share, share.usage_at(node).await),
+        Request::Describe(node) => reply(share, describe::one(share, share.stat(node).await)),
         Request::DescribeName(directory, name) => {
-            encode(&describe::one(share, share.lookup(directory, &name).await))
+            reply(share, describe::one(share, share.lookup(directory, &name).await))
         }
         // The rest is boxed, so that it does not enlarge the task of every request.
         Request::DescribePage(directory, cookie) => {
-            encode(&Box::pin(describe::page(share, directory, cookie)).await)
+            reply(share, Box::pin(describe::page(share, directory, cookie)).await)
         }
         Request::ReadFiles(directory, names) => {
-            encode(&Box::pin(describe::files(share, directory, names)).await)
+            reply(share, Box::pin(describe::files(share, directory, names)).await)
         }
-        Request::Punch(node, offset, len) => encode(&Box::pin(share.punch(node, offset, len)).await),
-        Request::Seek(node, offset, for_data) => encode(&Box::pin(share.seek(node, offset, for_data)).await),
-        Request::CreateAll(entries) => encode(&Box::pin(batch::create_all(share, &entries)).await),
-        Request::SetAll(changes) => encode(&Box::pin(batch::set_all(share, &changes)).await),
+        Request::Punch(node, offset, len) => reply(share, Box::pin(share.punch(node, offset, len)).await),
+        Request::Seek(node, offset, for_data) => reply(share, Box::pin(share.seek(node, offset, for_data)).await),
+        Request::CreateAll(entries) => reply(share, Box::pin(batch::create_all(share, &entries)).await),
+        Request::SetAll(changes) => reply(share, Box::pin(batch::set_all(share, &changes)).await),
         Request::CreateDescribed(directory, name, new) => {
-            encode(&Box::pin(describe::create(share, directory, &name, &new)).await)
+            reply(share, Box::pin(describe::create(share, directory, &name, &new)).await)
         }
         Request::SetDescribed(node, change, defer) => {
-            encode(&Box::pin(describe::set(share, node, &change, defer)).await)
+            reply(share, Box::pin(describe::set(share, node, &change, defer)).await)
         }
     };
     Ok(vec![response?])
+}
+
+fn reply<T: Serialize>(share: &Share, result: Result<T>) -> Result<Bytes> {
+    encode(&result.map_err(|error| share.shown_error(error)))
 }
 
 fn check_batch_size(entries: usize) -> Result<()> {

@@ -1,6 +1,7 @@
 //! File attributes, and their encoding in object metadata.
 
 pub(crate) use crate::xattrs::xattrs;
+pub(crate) use stead_module::auth::access::files::POSIX_METADATA as POSIX;
 pub(crate) use stead_module::file_time::mtime;
 
 use bytes::Bytes;
@@ -10,7 +11,6 @@ use stead_event::{Position, TextMap, Timestamp};
 use stead_module::auth::SecretBox;
 use stead_module::file_time::MTIME;
 
-pub(crate) const POSIX: &str = "stead-posix";
 const NANOS: i64 = 1_000_000_000;
 
 /// Extended attributes by name.
@@ -173,6 +173,9 @@ pub(crate) struct Posix {
     pub uid: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gid: Option<u32>,
+    /// The user who stands in for a `uid` that belongs to no user; 0 for nobody.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub closed_by: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub device: Option<(u32, u32)>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -216,6 +219,7 @@ impl Posix {
             mode: posix.mode.map(|mode| mode & 0o1777),
             uid: posix.uid,
             gid: posix.gid,
+            closed_by: posix.closed_by,
             atime: posix.atime,
             ..Self::default()
         }

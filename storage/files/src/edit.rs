@@ -3,7 +3,7 @@
 use crate::state::{Linked, Moved, RootChanged};
 use crate::tree::{Entry, IMPLICIT, Tree};
 use crate::versions::content_type;
-use crate::{ErrorKind, Node, Result, Share};
+use crate::{Change, ErrorKind, Node, Result, Share};
 use futures::future::BoxFuture;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -128,7 +128,7 @@ impl<'a> Edit<'a> {
             self.tree.share.authorize_get(0, &entry.key, record)?;
         }
         self.row(entry)?.push(key.to_owned());
-        let mut version = self.version(entry, key, &self.tree.stat(entry)?)?;
+        let mut version = self.version(entry, key, &self.tree.stored_stat(entry)?)?;
         version.source = Some(format!("{}/{}", self.tree.share.bucket, entry.key));
         // Programs write under a temporary name, whose extension says nothing.
         if !entry.is_directory() && version.headers.get("content-type") == content_type(&entry.key).as_ref() {
@@ -149,6 +149,13 @@ impl<'a> Edit<'a> {
     }
 
     pub fn delete(&mut self, entry: &Entry) -> Result<()> {
+        if entry.is_content {
+            // The object is also the marker of its directory, which stays.
+            let directory = self.tree.get(&entry.key)?.ok_or(ErrorKind::Stale)?;
+            let empty = self.empty.clone();
+            return self.update(&[directory], &Change::default(), Some(&empty));
+        }
+
         if entry.record.is_some() {
             self.is_empty = false;
             self.batch.delete(&entry.key)?;

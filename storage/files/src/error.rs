@@ -36,6 +36,8 @@ pub enum ErrorKind {
     /// There is no quorum, or the node is busy. The request can be repeated.
     Unavailable,
     Io,
+    /// Another client has the file open, or has locked it.
+    InUse,
 }
 
 /// A failed file operation.
@@ -81,6 +83,8 @@ impl From<ObjectError> for Error {
             E::Precondition(_) => ErrorKind::Conflict,
             E::Denied { .. } | E::CustomerKeyRequired | E::NoSuchAccessKey(_) => ErrorKind::Denied,
             E::Locked { .. } => ErrorKind::NotPermitted,
+            E::InUse { .. } => ErrorKind::InUse,
+            E::NameConflict { .. } => ErrorKind::Exists,
             E::Full => ErrorKind::NoSpace,
             E::Busy | E::Unavailable(_) | E::Behind(_) | E::Rebuilding => ErrorKind::Unavailable,
             _ => {
@@ -116,6 +120,7 @@ impl From<Error> for Failure {
             ErrorKind::Stale => codes::FORGOTTEN,
             ErrorKind::Denied => codes::ACCESS_DENIED,
             ErrorKind::Unavailable => codes::UNAVAILABLE,
+            ErrorKind::InUse => codes::FILE_IN_USE,
             ErrorKind::Io => codes::INTERNAL,
             _ => codes::INVALID,
         };

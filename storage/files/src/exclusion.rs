@@ -1,31 +1,379 @@
-//! The services through which SMB and WebDAV respect each other's exclusive use of a file.
+//! Tells the object service which changes conflict with SMB's open files, WebDAV's locks and byte-range locks.
+//!
+//! Protocols declare their state in their manifests, so a node that runs none of them gives the same answer.
 
-use crate::tree::Tree;
-use crate::{ErrorKind, Result};
-use stead_module::async_trait;
+mod share_modes;
 
-/// Provided by the `webdav` module.
-pub trait WebDavLocks: Send + Sync {
-    /// Whether a lock covers the key, or with `deep` anything below it.
-    fn is_locked(&self, bucket: &str, key: &str, deep: bool) -> Result<bool>;
+pub use share_modes::{ChangedFile, FileInUse, SmbFileInUse, SmbOpenFiles};
+
+use crate::attributes::Posix;
+use crate::state::FolderPreconditionsUsed;
+use crate::tree::{Entry, Tree};
+use crate::{Error, ErrorKind, Files, Result, Share};
+use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
+use std::sync::Arc;
+use stead_event::{NodeId, Via};
+use stead_module::auth::access::HOME_BUCKET;
+use stead_module::auth::{Caller, Identity};
+use stead_module::state::{EventKind, Table, feature};
+use stead_module::{Host, async_trait};
+use stead_objects::file_protocols::{BucketUsage, Changes, Effect, FileProtocols, Hold, HoldKind};
+use stead_objects::{ObjectError, ReadContext};
+
+/// The subject of the [`FolderPreconditionsUsed`] event. No bucket has this name.
+const MARKER_SUBJECT: &str = "/folder-preconditions";
+
+type BucketQuery<T> = fn(&ReadContext, &str) -> Result<T>;
+
+/// Declared by the module of a file protocol. Each function takes a bucket's name.
+#[derive(Clone, Copy)]
+pub enum FileProtocol {
+    /// Whether the bucket has an SMB share. The module handles [`SmbOpenFiles`].
+    Smb(BucketQuery<bool>),
+    /// Whether the bucket has an NFS export.
+    Nfs(BucketQuery<bool>),
+    /// The bucket's unexpired locks.
+    WebDav(BucketQuery<Vec<PathLock>>),
 }
 
-/// Provided by the `smb` module.
+/// A WebDAV lock.
+pub struct PathLock {
+    /// `/BUCKET/KEY`.
+    pub path: String,
+    /// Whether it includes everything below the path.
+    pub deep: bool,
+    /// Whether the holders of other shared locks may write too.
+    pub shared: bool,
+    /// The key that took it.
+    pub access_key: String,
+}
+
+/// Whether a path is the ancestor or lies below it.
+pub fn is_within(path: &str, ancestor: &str) -> bool {
+    let rest = path.trim_end_matches('/').strip_prefix(ancestor.trim_end_matches('/'));
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// Whether two paths overlap. Each includes everything below it if its flag is set.
+pub fn overlaps((first, first_is_deep): (&str, bool), (second, second_is_deep): (&str, bool)) -> bool {
+    match (is_within(second, first), is_within(first, second)) {
+        (true, true) => true,
+        (true, false) => first_is_deep,
+        (false, true) => second_is_deep,
+        (false, false) => false,
+    }
+}
+
+/// Whether a module's table has a row for the bucket's id. Events of the type `V` add those rows.
+pub fn has_bucket_row<V: EventKind + DeserializeOwned>(
+    context: &ReadContext,
+    module: &str,
+    table: &Table<V>,
+    bucket: &str,
+) -> Result<bool> {
+    let tables = context.views.module(module, &context.tenant)?;
+    if !tables.has_kind(V::KIND) {
+        return Ok(false);
+    }
+
+    let Some(bucket) = context.views.names()?.bucket(bucket)? else {
+        return Ok(false);
+    };
+    Ok(tables.get(table, bucket.id.to_be_bytes())?.is_some())
+}
+
+/// The declared protocols.
+pub struct Protocols {
+    declared: Vec<FileProtocol>,
+    /// The member that last answered as the SMB server.
+    smb_server: Mutex<Option<NodeId>>,
+}
+
+impl Protocols {
+    pub fn new(host: &Host) -> Self {
+        let declared = host.registry().declared::<FileProtocol>().map(|(_, protocol)| *protocol);
+        Self { declared: declared.collect(), smb_server: Mutex::default() }
+    }
+}
+
+/// The state of all protocols in one bucket.
+#[derive(Default)]
+struct BucketState {
+    has_share: bool,
+    has_export: bool,
+    locks: Vec<PathLock>,
+}
+
+/// How a change affects the programs that use a file.
+#[derive(Clone, Copy, PartialEq)]
+enum Impact {
+    /// It adds a name.
+    Create,
+    /// It changes bytes of the file, which keeps its inode.
+    Write,
+    /// It commits writes that were checked when they arrived.
+    Commit,
+    /// It replaces, moves or deletes a file.
+    Replace,
+    /// It replaces, moves or deletes everything in a folder.
+    Folder,
+    /// Like `Folder`, but the files in it have their own changes.
+    FolderName,
+}
+
+/// A change that open files or locks can forbid.
+struct Affected {
+    key: String,
+    impact: Impact,
+    inode: Option<u64>,
+}
+
+impl Affected {
+    /// Returns `None` for a change that keeps every name and all content.
+    fn new(tree: &Tree<'_>, changes: &Changes<'_>, key: &str, effect: Effect<'_>) -> Result<Option<Self>> {
+        let entry = tree.get(key)?;
+        let impact = match (effect, &entry) {
+            (Effect::Delete(_) | Effect::Claim, None) => None,
+            (Effect::MoveFolder { is_itemized: false }, _) => Some(Impact::Folder),
+            (Effect::MoveFolder { .. } | Effect::ReceiveFolder, _) => Some(Impact::FolderName),
+            (_, None) => Some(Impact::Create),
+            (effect, Some(entry)) => impact_on(entry, effect, changes.is_from_mount()),
+        };
+
+        let inode = entry.filter(|entry| !entry.is_directory()).map(|entry| entry.inode);
+        Ok(impact.map(|impact| Self { key: key.to_owned(), impact, inode }))
+    }
+
+    fn is_deep(&self) -> bool {
+        matches!(self.impact, Impact::Folder | Impact::FolderName)
+    }
+
+    fn hold(&self, kind: HoldKind, user: Option<String>) -> Hold {
+        Hold { key: self.key.clone(), kind, user }
+    }
+}
+
+fn impact_on(entry: &Entry, effect: Effect<'_>, is_from_mount: bool) -> Option<Impact> {
+    let record = entry.record.as_ref();
+    match effect {
+        Effect::Delete(Some(version)) if record.is_none_or(|record| record.version_id() != version) => None,
+        Effect::Claim if entry.is_directory() => Some(Impact::Folder),
+        // A marker holds only the attributes of its directory.
+        Effect::Put(_) | Effect::Replace if entry.is_directory() => None,
+        Effect::Write => Some(Impact::Write),
+        Effect::Put(put) => {
+            let keeps_inode =
+                Posix::unverified(&put.metadata).is_some_and(|posix| posix.inode == Some(entry.inode));
+            let keeps_content = record.is_some_and(|record| record.cid == Some(put.cid));
+            match keeps_inode {
+                true if keeps_content => None,
+                true if is_from_mount => Some(Impact::Commit),
+                _ => Some(Impact::Replace),
+            }
+        }
+        _ => Some(Impact::Replace),
+    }
+}
+
+fn node() -> Caller {
+    Caller::new(Identity::local("node"), Via::default())
+}
+
+/// A write must fail if its check does.
+fn unchecked(error: Error) -> ObjectError {
+    ObjectError::Behind(format!("cannot check for open and locked files: {error}"))
+}
+
+impl Files {
+    fn bucket_state(&self, bucket: &str) -> Result<BucketState> {
+        let context = self.host.context();
+        let mut state = BucketState::default();
+
+        for protocol in &self.protocols.declared {
+            match protocol {
+                FileProtocol::Smb(is_shared) => state.has_share = is_shared(context, bucket)?,
+                FileProtocol::Nfs(is_exported) => state.has_export = is_exported(context, bucket)?,
+                FileProtocol::WebDav(locks) => state.locks = locks(context, bucket)?,
+            }
+        }
+
+        Ok(state)
+    }
+
+    /// Removes the changes that WebDAV locks decide, and returns the holds of those that are forbidden.
+    ///
+    /// A lock's holder came first, so a client that has opened the file since cannot keep it from saving.
+    fn apply_webdav_locks(
+        &self,
+        locks: &[PathLock],
+        changes: &Changes<'_>,
+        affected: &mut Vec<Affected>,
+    ) -> Vec<Hold> {
+        // The WebDAV server has checked the token, which is valid only with the key that took the lock.
+        let is_own =
+            |lock: &PathLock| changes.protocol == "webdav" && lock.access_key == changes.who.access_key;
+        let is_claim = changes.keys.iter().all(|(_, effect)| matches!(effect, Effect::Claim));
+        let mut holds = Vec::new();
+
+        affected.retain(|change| {
+            let path = format!("/{}/{}", changes.bucket, change.key);
+            let covers = |lock: &PathLock, is_deep| overlaps((&lock.path, lock.deep), (&path, is_deep));
+            let covering = || locks.iter().filter(|lock| covers(lock, change.is_deep()));
+            let holds_shared = covering().any(|lock| lock.shared && is_own(lock));
+            let forbidding =
+                covering().find(|lock| !(is_claim || is_own(lock) || lock.shared && holds_shared));
+
+            if let Some(lock) = forbidding {
+                let holder = self.host.context().credentials().find(&lock.access_key).ok();
+                holds
+                    .push(change.hold(HoldKind::WebDavLock, holder.map(|holder| holder.principal.0.clone())));
+                return false;
+            }
+            !locks.iter().any(|lock| is_own(lock) && covers(lock, false))
+        });
+
+        holds
+    }
+
+    /// Byte-range locks are advisory between mounts. Other clients cannot take them, so they must not replace the file.
+    async fn range_lock_holds(&self, tree: &Tree<'_>, affected: &[Affected]) -> Result<Vec<Hold>> {
+        let is_exposed = |change: &Affected| change.inode.is_some() || change.impact == Impact::Folder;
+        if !affected.iter().any(is_exposed) {
+            return Ok(Vec::new());
+        }
+
+        let locked = self.exclusively_locked(tree.bucket.id).await;
+        let mut locked_keys = Vec::new();
+        if affected.iter().any(|change| change.impact == Impact::Folder) {
+            for inode in &locked {
+                match tree.links(*inode) {
+                    Err(error) if error.kind == ErrorKind::Stale => {}
+                    links => locked_keys.extend(links?.into_iter().map(|link| link.key)),
+                }
+            }
+        }
+
+        let held = affected.iter().filter(|change| match change.inode {
+            Some(inode) => locked.contains(&inode),
+            None => {
+                change.impact == Impact::Folder && locked_keys.iter().any(|key| key.starts_with(&change.key))
+            }
+        });
+        Ok(held.map(|change| change.hold(HoldKind::RangeLock, None)).collect())
+    }
+
+    async fn find_holds(self: &Arc<Self>, changes: &Changes<'_>) -> Result<Vec<Hold>> {
+        let state = self.bucket_state(&changes.bucket)?;
+        // Samba enforces share modes between its own clients.
+        let checks_share_modes = state.has_share && changes.protocol != "smb";
+        let is_file_system = state.has_share || state.has_export || changes.bucket == HOME_BUCKET;
+        let checks_range_locks = is_file_system && !changes.is_from_mount();
+        if state.locks.is_empty() && !checks_share_modes && !checks_range_locks {
+            return Ok(Vec::new());
+        }
+
+        let share = self.internal_share(&changes.bucket, node());
+        let tree = match share.local_tree(0) {
+            // The append reports the missing bucket.
+            Err(error) if error.kind == ErrorKind::NotFound => return Ok(Vec::new()),
+            tree => tree?,
+        };
+        let mut affected = Vec::new();
+        for (key, effect) in &changes.keys {
+            affected.extend(Affected::new(&tree, changes, key, *effect)?);
+        }
+
+        let mut holds = self.apply_webdav_locks(&state.locks, changes, &mut affected);
+        if checks_share_modes {
+            holds.extend(self.share_mode_holds(&changes.bucket, &affected).await?);
+        }
+        if checks_range_locks {
+            holds.extend(self.range_lock_holds(&tree, &affected).await?);
+        }
+        Ok(holds)
+    }
+
+    /// Records the first use in the log. A node of an older release then refuses to join, or to open the log.
+    async fn record_folder_preconditions(&self) -> Result<bool> {
+        let kind = FolderPreconditionsUsed::KIND;
+        let caller = node();
+        if self.host.state().read_local(&caller)?.has_kind(kind) {
+            return Ok(true);
+        }
+        if !self.host.cluster().members_lacking(&feature(self.host.name(), kind)).is_empty() {
+            return Ok(false);
+        }
+
+        let mut transaction = self.host.state().transaction(&caller);
+        transaction.append(MARKER_SUBJECT, &FolderPreconditionsUsed {})?;
+        transaction.commit().await?;
+        Ok(true)
+    }
+}
+
 #[async_trait]
-pub trait ShareModes: Send + Sync {
-    /// Whether an SMB client writes to the key or denies changes to it. `deep` includes the keys below it.
-    async fn is_in_use(&self, bucket: &str, key: &str, deep: bool) -> Result<bool>;
+impl FileProtocols for Files {
+    fn usage(&self, bucket: &str) -> std::result::Result<BucketUsage, ObjectError> {
+        let state = self.bucket_state(bucket).map_err(unchecked)?;
+        Ok(BucketUsage { is_served: state.has_share || state.has_export, has_locks: !state.locks.is_empty() })
+    }
+
+    async fn holds(self: Arc<Self>, changes: &Changes<'_>) -> std::result::Result<Vec<Hold>, ObjectError> {
+        self.find_holds(changes).await.map_err(unchecked)
+    }
+
+    async fn enable_folder_precondition(&self) -> bool {
+        // The write that follows reports a full disk or a lost quorum better than this could.
+        self.record_folder_preconditions().await.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot enable the atomic check of file and folder names");
+            false
+        })
+    }
+}
+
+impl Share {
+    /// Refuses a write that another client forbids. The commit would be too late, because this node's readers see
+    /// pending writes.
+    pub(crate) async fn check_write(&self, links: &[Entry]) -> Result<()> {
+        let changes = Changes {
+            who: &self.caller.identity,
+            protocol: self.caller.via.protocol.as_str().into(),
+            bucket: self.bucket.as_str().into(),
+            keys: links.iter().map(|link| (link.key.as_str().into(), Effect::Write)).collect(),
+        };
+        Ok(self.files.objects.check_conflicts(&changes).await?)
+    }
 }
 
 impl Tree<'_> {
-    /// Refuses an SMB client's change of a key that a WebDAV client has locked.
-    pub fn check_unlocked(&self, key: &str, deep: bool) -> Result<()> {
-        if self.share.samba.is_some()
-            && let Some(locks) = self.share.files.host.registry().service::<Box<dyn WebDavLocks>>()
-            && locks.is_locked(&self.share.bucket, key, deep)?
-        {
-            return Err(ErrorKind::Denied.with("a WebDAV client has locked the file"));
+    /// Whether Samba must refuse to open the file for writing. Editors then offer a read-only copy.
+    pub fn is_locked_for_samba(&self, key: &str) -> bool {
+        let Share { files, bucket, samba, .. } = self.share;
+        if samba.is_none() {
+            return false;
         }
-        Ok(())
+
+        // If the locks cannot be read, the write itself fails.
+        files.bucket_state(bucket).is_ok_and(|state| {
+            let covers =
+                |lock: &PathLock| overlaps((&lock.path, lock.deep), (&format!("/{bucket}/{key}"), false));
+            state.locks.iter().any(covers)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::overlaps;
+
+    #[test]
+    fn paths_overlap_if_they_are_equal_or_the_upper_one_is_deep() {
+        assert!(overlaps(("/box/a", false), ("/box/a/", false)));
+        assert!(overlaps(("/box/a/", true), ("/box/a/b", false)));
+        assert!(overlaps(("/box/a/b", false), ("/box/", true)));
+
+        assert!(!overlaps(("/box/a", false), ("/box/a/b", true)));
+        assert!(!overlaps(("/box/a", true), ("/box/ab", true)));
     }
 }

@@ -4,9 +4,8 @@
 //! versioning and backups need no knowledge of files. POSIX attributes are object metadata. An inode number is derived
 //! from the log position that created the file; a table records only the inodes that were renamed or linked.
 //!
-//! A [`Share`] authorizes each call under the bucket's policy. POSIX permissions are left to the gateways.
+//! A [`Share`] authorizes each call through the object service, which also applies the permissions of files.
 
-mod acl;
 mod api;
 mod attributes;
 mod changes;
@@ -22,7 +21,9 @@ mod locks;
 mod moves;
 mod names;
 mod namespace;
+mod owners;
 mod pending;
+mod permissions;
 mod restore;
 mod samba;
 mod share;
@@ -37,19 +38,21 @@ mod windows;
 pub mod wire;
 mod xattrs;
 
-pub use acl::{Acl, fuzz_acl};
 pub use attributes::{Change, Kind, NewFile, Node, Stat, Time, Xattrs};
-pub use defaults::FILE_DEFAULTS;
 pub use error::{Error, ErrorKind, Result};
-pub use exclusion::{ShareModes, WebDavLocks};
+pub use exclusion::{
+    ChangedFile, FileInUse, FileProtocol, PathLock, SmbFileInUse, SmbOpenFiles, has_bucket_row, is_within,
+    overlaps,
+};
 pub use locks::{LOCK_LEASE, LockRange, LockRequest};
-pub use names::{MAX_NAME_BYTES, UNLINKED_PREFIX, decode_name, encode_name};
+pub use names::{MAX_NAME_BYTES, UNLINKED_PREFIX, decode_name, encode_name, fuzz_name};
 pub use namespace::{MAX_LINKS, MAX_TARGET_BYTES};
+pub use permissions::{Granted, MOUNT_USER_HEADER, is_acl};
 pub use restore::{Comparison, matches_backup, root_matches_backup, sign_restored};
-pub use samba::SambaUser;
-pub use samba::names::{smb_name, with_reserved_characters};
+pub use samba::names::{smb_name, smb_paths, with_reserved_characters};
 pub use share::{DirEntry, MAX_IO_BYTES, Share, Usage};
-pub use shared_mount::{CALLERS_PATH, CLIENT_HEADER, Callers, VERSIONS_PATH, Versions};
+pub use shared_mount::{CALLERS_PATH, CLIENT_HEADER, Callers, SHORT_PATH_ETAG, VERSIONS_PATH, Versions, open_files_directory};
+pub use stead_module::auth::access::files::{FILE_DEFAULTS, UnixUser, fuzz_acl, fuzz_windows_acl};
 pub use transfer::{Download, Upload};
 pub use windows::ReadAhead;
 pub use xattrs::MAX_XATTR_VALUE_BYTES;
@@ -72,6 +75,7 @@ pub struct Files {
     windows: windows::Windows,
     writes: Arc<pending::Writes>,
     locks: Mutex<locks::Table>,
+    protocols: exclusion::Protocols,
 }
 
 impl Files {
@@ -80,7 +84,19 @@ impl Files {
         // Not at startup, so that a node without file clients returns its memory.
         static IN_USE: std::sync::Once = std::sync::Once::new();
         IN_USE.call_once(stead_runtime::keep_large_buffers);
-        Share { files: self.clone(), bucket: bucket.to_owned(), caller, any_position: false, samba: None }
+        self.internal_share(bucket, caller)
+    }
+
+    /// Like [`Self::share`], for work that transfers no content.
+    fn internal_share(self: &Arc<Self>, bucket: &str, caller: Caller) -> Share {
+        Share {
+            files: self.clone(),
+            bucket: bucket.to_owned(),
+            caller,
+            any_position: false,
+            samba: None,
+            mount_uid: None,
+        }
     }
 
     /// The object service.
@@ -99,13 +115,14 @@ pub struct FilesModule;
 #[async_trait]
 impl Module for FilesModule {
     fn manifest(&self) -> Manifest {
-        defaults::declare(Manifest::new("files", "Buckets as file systems"))
+        owners::declare(defaults::declare(Manifest::new("files", "Buckets as file systems")))
             .sentences(
                 "",
                 &[
                     ("moved", "~recorded the new names of moved or linked files"),
                     ("extents_used", "~started to store small writes as extents"),
                     ("directory_renamed", "~recorded the rename of a directory"),
+                    ("folder_preconditions_used", "~started to check file and folder names atomically"),
                     ("erased", "erased deleted files in bucket/{bucket}"),
                     ("linked", "~recorded the names of a linked file"),
                     ("root_changed", "changed the attributes of a root directory"),
@@ -119,6 +136,8 @@ impl Module for FilesModule {
             .routes(api::routes())
             .routes([moves::route(), moves::transfer::route(), history::route()])
             .declare(stead_cli::Commands::new(moves::cli::run).group(stead_cli::Group::Data))
+            .routes([restore::reopen::route()])
+            .declare(stead_cli::Commands::new(restore::reopen::run).group(stead_cli::Group::Data))
             .routes([erase::route()])
             .declare(stead_cli::Commands::new(erase::cli::run).group(stead_cli::Group::Data))
             .declare(stead_cli::Confirmation::self_assessed("erase"))
@@ -142,9 +161,13 @@ impl Module for FilesModule {
                     .map_err(|error| Failure::io("cannot reset the write verifiers", &error))?,
             ),
             locks: Default::default(),
+            protocols: exclusion::Protocols::new(host),
         });
+        let protocols = Arc::downgrade(&files);
+        host.context().set_file_protocols(protocols);
         locks::start(&files);
         flush::start(&files);
+        owners::start(host);
         restore::links::start(&files);
         host.provide(files);
         Ok(())

@@ -5,7 +5,7 @@
 
 use crate::{ErrorKind, Files, Node, Result, Share};
 use serde::{Deserialize, Serialize};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use stead_event::Position;
@@ -51,6 +51,8 @@ pub struct LockRequest {
 stead_module::requests! {
     /// The response is `None` unless the receiver is the leader.
     FileLock { bucket: u64, inode: u64, user: String, request: LockRequest } -> Option<Result<Option<LockRange>>>;
+    /// The inodes of a bucket that have an exclusive lock in the receiver's table.
+    ExclusivelyLocked { bucket: u64 } -> HashSet<u64>;
 }
 
 type Holders = HashMap<(String, u64), (Instant, Vec<LockRange>)>;
@@ -65,6 +67,9 @@ pub struct Table {
 pub fn start(files: &Arc<Files>) {
     let for_election = files.clone();
     files.host.handle(files, |files, rpc: FileLock| async move { Ok(files.decide(&rpc).await) });
+    files
+        .host
+        .handle(files, |files, ExclusivelyLocked { bucket }| async move { Ok(files.locked_here(bucket)) });
     files.host.spawn_on_leader("file-locks", move || {
         let files = for_election.clone();
         async move {
@@ -106,6 +111,34 @@ impl Share {
 }
 
 impl Files {
+    /// The inodes of a bucket that have an exclusive lock. Without a leader, no change could commit anyway.
+    pub(crate) async fn exclusively_locked(&self, bucket: u64) -> HashSet<u64> {
+        let leader = self.host.cluster().leader_name().filter(|_| !self.host.context().is_leader());
+        let Some(leader) = leader else {
+            return self.locked_here(bucket);
+        };
+
+        match self.host.request(&leader, &ExclusivelyLocked { bucket }, RPC_TIMEOUT).await {
+            Ok(inodes) => inodes,
+            Err(error) => {
+                // The holder of a lock gets an error if its file is replaced.
+                tracing::debug!(%error, "cannot ask the leader for locked files");
+                HashSet::new()
+            }
+        }
+    }
+
+    fn locked_here(&self, bucket: u64) -> HashSet<u64> {
+        let now = self.host.context().clock.instant();
+        let is_exclusive = |holders: &Holders| {
+            holders.values().any(|(until, ranges)| *until > now && ranges.iter().any(|range| range.exclusive))
+        };
+
+        let table = self.locks.lock();
+        let locked = table.files.iter().filter(|((id, _), holders)| *id == bucket && is_exclusive(holders));
+        locked.map(|((_, inode), _)| *inode).collect()
+    }
+
     async fn ask_leader(&self, rpc: &FileLock) -> Option<Result<Option<LockRange>>> {
         let leader = self.host.cluster().leader_name()?;
         self.host.request(&leader, rpc, RPC_TIMEOUT).await.ok()?

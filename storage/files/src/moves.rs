@@ -1,5 +1,6 @@
 //! The API route that renames or moves a file or directory by its path.
 
+mod attributes;
 pub mod cli;
 mod copy;
 pub mod transfer;
@@ -115,6 +116,7 @@ fn explain(error: Error, path: &str) -> ApiError {
             let message = format!("a file or folder named {path:?} already exists there");
             ApiError::new(StatusCode::CONFLICT, codes::CONFLICT, message)
         }
+        ErrorKind::InUse => ApiError::new(StatusCode::LOCKED, codes::FILE_IN_USE, error.message),
         ErrorKind::NotDirectory => ApiError::invalid("the destination is not a folder"),
         ErrorKind::ReadOnly => ApiError::invalid("snapshots are read-only"),
         ErrorKind::NotPermitted => ApiError::new(StatusCode::FORBIDDEN, codes::OBJECT_LOCKED, error.message),

@@ -1,7 +1,6 @@
 //! Creating, removing, linking and renaming. Each operation is atomic, and durable when it returns.
 
 use crate::edit::{Edit, writable};
-use crate::names::check_name;
 use crate::tree::{Entry, Tree};
 use crate::{Change, ErrorKind, Kind, NewFile, Node, Result, Share, Stat};
 use stead_module::FollowsMoves;
@@ -60,7 +59,6 @@ impl Share {
         self.edit(|edit| {
             let (links, directory) = (edit.tree.links(node.inode)?, edit.tree.directory(directory)?);
             let key = claim(edit, &directory, name, false)?;
-            edit.tree.authorize_fork(&links[0])?;
             crate::xattrs::check_links(&links[0].metadata, links.len() + 1)?;
             match &links[0] {
                 entry if entry.is_directory() => return Err(ErrorKind::NotPermitted.into()),
@@ -81,7 +79,6 @@ impl Share {
             let directory = edit.tree.directory(directory)?;
             let entry = existing(edit.tree, &directory, name)?;
             check_removable(edit.tree, &entry, is_directory)?;
-            edit.tree.check_unlocked(&entry.key, false)?;
             // The marker comes first, so that the removal updates its mtime.
             if !only_delete {
                 keep_directory(edit, &directory)?;
@@ -117,12 +114,18 @@ impl Share {
         let plan = |edit: &mut Edit<'_>| {
             let tree = edit.tree;
             let (from_directory, to_directory) = (tree.directory(from.0)?, tree.directory(to.0)?);
+            if !self.file_access()?.map_or(Ok(true), |files| files.may_enter(&from_directory.key))? {
+                return Err(ErrorKind::Denied.into());
+            }
             let source = existing(tree, &from_directory, from.1)?;
-            tree.authorize_fork(&source)?;
             if source.is_directory() && to_directory.key.starts_with(&source.key) {
                 return Err(ErrorKind::Invalid.with("a directory cannot be moved into itself"));
             }
-            let key = match tree.child(&to_directory, to.1)?.filter(|_| replace != Replace::Nothing) {
+            let replaced = tree.child(&to_directory, to.1)?.filter(|_| replace != Replace::Nothing);
+            let new_key = child_key(&to_directory, to.1, source.is_directory());
+            self.authorize_rename(tree, &source, &new_key, replaced.as_ref())?;
+
+            let key = match replaced {
                 Some(old) if old.inode == source.inode => return Ok(None),
                 Some(old)
                     if old.is_directory()
@@ -135,9 +138,10 @@ impl Share {
                     if replace == Replace::Anything && (old.is_directory() || source.is_directory()) =>
                 {
                     tokio::task::block_in_place(|| delete_tree(edit, old))?;
-                    child_key(&to_directory, to.1, source.is_directory())
+                    new_key
                 }
                 Some(old) => {
+                    old.check_changeable()?;
                     check_removable(tree, &old, source.is_directory())?;
                     release(edit, &old)?;
                     if old.is_directory() {
@@ -147,8 +151,6 @@ impl Share {
                 }
                 None => claim(edit, &to_directory, to.1, source.is_directory())?,
             };
-            tree.check_unlocked(&source.key, true)?;
-            tree.check_unlocked(&key, false)?;
             if !to_directory.key.starts_with(&from_directory.key) {
                 keep_directory(edit, &from_directory)?;
             }
@@ -159,7 +161,7 @@ impl Share {
             // Editors save a file by renaming it to a backup, so links to files must not follow.
             Ok(source.is_directory().then_some((source.key, key)))
         };
-        if let Some((from, to)) = self.edit(plan).await? {
+        if let Some((from, to)) = self.without_file_permissions().edit(plan).await? {
             self.announce_move(&from, &to).await;
         }
         Ok(())
@@ -212,7 +214,7 @@ fn is_followed(share: &Share, from: &str, to: &str) -> Result<bool> {
 fn existing(tree: &Tree<'_>, directory: &Entry, name: &str) -> Result<Entry> {
     match tree.child(directory, name)? {
         Some(entry) => tree.authorize_stat(&entry).map(|()| entry),
-        None => tree.authorize_list(&directory.key).and(Err(ErrorKind::NotFound.into())),
+        None => tree.authorize_lookup(&directory.key).and(Err(ErrorKind::NotFound.into())),
     }
 }
 
@@ -239,9 +241,8 @@ pub(crate) fn claim(
     name: &str,
     is_directory: bool,
 ) -> Result<String> {
-    let segment = edit.tree.stored_name(directory, name)?;
+    let segment = edit.tree.stored_name(&directory.key, name)?;
     let key = child_key(directory, &segment, is_directory);
-    edit.tree.check_unlocked(&key, false)?;
     if edit.tree.child(directory, name)?.is_some() {
         return edit.tree.authorize_write(&key).and(Err(ErrorKind::Exists.into()));
     }
@@ -253,6 +254,7 @@ fn check_removable(tree: &Tree<'_>, entry: &Entry, is_directory: bool) -> Result
     match (entry.is_directory(), is_directory) {
         (true, false) => Err(ErrorKind::IsDirectory.into()),
         (false, true) => Err(ErrorKind::NotDirectory.into()),
+        (true, true) if entry.content().is_some() => Err(ErrorKind::NotEmpty.into()),
         (true, true) if !tree.list(&entry.key, Some(entry.key.clone()), false, 1)?.objects.is_empty() => {
             Err(ErrorKind::NotEmpty.into())
         }
@@ -266,7 +268,7 @@ fn release(edit: &mut Edit<'_>, entry: &Entry) -> Result<()> {
     if entry.keys.len() > 1 {
         let mut others = edit.tree.links(entry.inode)?;
         others.retain(|other| other.key != entry.key);
-        if !others.is_empty() {
+        if others.first().is_some_and(|other| edit.tree.authorize_write(&other.key).is_ok()) {
             edit.update(&others[..1], &Change::default(), None)?;
         }
     }
@@ -295,8 +297,7 @@ fn subtree(tree: &Tree<'_>, root: &Entry, new_key_bytes: usize) -> Result<Vec<En
     for (key, record) in page.objects {
         for directory in key.match_indices('/').map(|(slash, _)| &key[..=slash]) {
             if directory.len() >= root.key.len() && directory != key && !previous.starts_with(directory) {
-                let entry = tree.implicit(directory, (record.seq, record.at))?;
-                entries.extend(check_name(entry.name()).is_ok().then_some(entry));
+                entries.push(tree.implicit(directory, (record.seq, record.at))?);
             }
         }
         let maps = [&record.metadata, &record.headers, &record.tags];

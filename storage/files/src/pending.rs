@@ -151,15 +151,20 @@ impl Share {
         Ok(Some(slot.pending.clone().lock_owned().await).filter(|pending| pending.is_some()))
     }
 
-    /// The slot of a file that the caller may write.
-    async fn write_slot(&self, node: Node) -> Result<Arc<Slot>> {
+    /// The slot of a file that the caller may write. Other clients can forbid a change of content, but not of attributes.
+    async fn write_slot(&self, node: Node, changes_content: bool) -> Result<Arc<Slot>> {
         writable(node)?;
         let (host, tree) = (
             &self.files.host,
             if self.slot(node)?.is_some() { self.local_tree(0)? } else { self.tree(0).await? },
         );
-        let entry = tree.inode(node.inode)?;
-        tree.authorize_write(&entry.key)?;
+        let links = tree.links(node.inode)?;
+        tree.authorize_write(&links[0].key)?;
+        links[0].check_changeable()?;
+        if changes_content {
+            self.check_write(&links).await?;
+        }
+
         let (id, now) = ((tree.bucket.id, node.inode), host.context().clock.instant());
         let mut slots = self.files.writes.slots.lock();
         let slot = slots.entry(id).or_insert_with(|| {
@@ -243,7 +248,7 @@ impl Share {
             return Err(ErrorKind::Invalid.with("a write must have 1 byte to 1 MiB"));
         }
         stead_objects::wait_for_budget(self.files.host.context(), &self.bucket, bytes.len() as u64).await?;
-        let (slot, end) = (self.write_slot(node).await?, offset.saturating_add(bytes.len() as u64));
+        let (slot, end) = (self.write_slot(node, true).await?, offset.saturating_add(bytes.len() as u64));
         let mut guard = slot.pending.clone().lock_owned().await;
         slot.check()?;
         if !self.files.host.context().store.has_space_for(bytes.len() as u64) {
@@ -284,6 +289,11 @@ impl Share {
     /// Changes attributes. If that joins pending writes, it returns their verifier, and commits them unless `defer` is set.
     pub async fn set(&self, node: Node, change: &Change, defer: bool) -> Result<(Stat, Option<u64>)> {
         writable(node)?;
+        if self.caller.identity.obeys_file_permissions() {
+            let tree = self.tree(0).await?;
+            tree.authorize_change(&tree.inode(node.inode)?, change)?;
+        }
+
         if !change.xattrs.is_empty() {
             if defer
                 && self.samba.is_some()
@@ -294,7 +304,7 @@ impl Share {
             // Their size limit must not fail the commit of earlier writes.
             self.sync(node).await?;
         } else if change.size.is_some() || self.slot(node)?.is_some() {
-            let slot = self.write_slot(node).await?;
+            let slot = self.write_slot(node, change.size.is_some()).await?;
             let mut slot = slot.pending.lock().await;
             self.commit_other_writer(&mut slot).await?;
             let verifier = self.files.writes.verifiers.get(node.inode);

@@ -6,6 +6,7 @@
 mod backup;
 mod compare;
 pub mod links;
+pub mod reopen;
 
 pub use backup::{matches_backup, root_matches_backup, sign_restored};
 
@@ -15,6 +16,7 @@ use crate::{Result, Share};
 use compare::{Attributes, FileState};
 use std::collections::BTreeMap;
 use stead_event::{Position, TextMap};
+use stead_module::auth::access::files::is_withheld;
 use stead_view::ObjectRecord;
 
 const SCAN_PAGE: usize = 500;
@@ -130,18 +132,29 @@ impl Share {
         Ok(Comparison { source: self.local_tree(at)?, target: target.local_tree(target_at)? })
     }
 
-    /// Gives `target` the attributes that the root directory had in a snapshot.
+    /// Gives `target` the attributes that the root directory had in a snapshot, unless they would add a reader. A root
+    /// that was closed since passes on its present attributes.
     pub async fn restore_root(&self, at: Position, target: &Share) -> Result<()> {
         target
             .edit(|edit| {
                 let states = self.compare(at, target, 0)?;
-                if let (Some(old), Some(current)) = (states.source.get("")?, states.target.get("")?)
-                    && states.source.portable("", &old.metadata)?
-                        != states.target.portable("", &current.metadata)?
+                let present = self.local_tree(0)?.get("")?;
+                let (Some(old), Some(present), Some(current)) = (states.source.get("")?, present, states.target.get("")?)
+                else {
+                    return Ok(());
+                };
+
+                let rules = edit.tree.rules()?;
+                let widens = |from: &Entry, to: &Entry| {
+                    rules.adds_readers("", &rules.of_metadata("", &from.metadata), &rules.of_metadata("", &to.metadata))
+                };
+                let saved = if widens(&present, &old) { present } else { old };
+                if !widens(&current, &saved)
+                    && states.source.portable("", &saved.metadata)? != states.target.portable("", &current.metadata)?
                 {
                     states.source.authorize_list("")?;
                     edit.tree.authorize_write("")?;
-                    edit.root = Some(states.metadata_for_target("", &old.metadata)?);
+                    edit.root = Some(states.metadata_for_target("", &saved.metadata)?);
                 }
                 Ok(())
             })
@@ -186,6 +199,8 @@ impl Share {
                 if let Some(other) = edit.tree.get(key)?
                     && other.inode != first.inode
                     && other.file()?.cid == first.file()?.cid
+                    // A link would give a name that the restore has closed the permissions of one that is open.
+                    && is_withheld(&other.metadata) == is_withheld(&first.metadata)
                 {
                     edit.unlink(&other)?;
                     edit.link(&first, key)?;

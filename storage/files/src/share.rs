@@ -1,8 +1,8 @@
 //! A caller's view of a bucket, and the operations that change nothing.
 
 use crate::attributes::nanos;
-use crate::names::check_name;
 use crate::pending::{merged_xattrs, overlay};
+use crate::shared_mount::SHORT_PATH_ETAG;
 use crate::transfer::concat;
 use crate::tree::{Entry, Tree, parent};
 use crate::{ErrorKind, Files, Kind, Node, ReadAhead, Result, Stat, Xattrs};
@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use stead_event::Position;
 use stead_module::auth::Caller;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// The largest read or write.
 pub const MAX_IO_BYTES: usize = 1 << 20;
@@ -27,7 +28,10 @@ pub struct Share {
     pub(crate) caller: Caller,
     /// Whether nodes may name any retained position, rather than only snapshots.
     pub(crate) any_position: bool,
-    pub(crate) samba: Option<Arc<crate::SambaUser>>,
+    /// The Unix identity under which Samba acts. The SMB module adds it to each request as an extension.
+    pub(crate) samba: Option<Arc<crate::UnixUser>>,
+    /// The local id of a mount's only user. It changes the attributes that are shown, and grants nothing.
+    pub(crate) mount_uid: Option<u32>,
 }
 
 /// A name in a directory.
@@ -97,21 +101,49 @@ impl Share {
             ".." => tree.get(parent(&directory.key))?,
             name => tree.child(&directory, name)?,
         };
-        self.found(&tree, &format!("{}{name}", directory.key), found).await
+        let mut stat = self.found(&tree, &format!("{}{name}", directory.key), found).await?;
+
+        if self.samba.is_some()
+            && stat.kind == Kind::Directory
+            && tree.short_path(&directory.key, &tree.stored_name(&directory.key, name)?).is_some()
+        {
+            SHORT_PATH_ETAG.clone_into(&mut stat.etag);
+        }
+        Ok(stat)
     }
 
     /// Finds a path from the root. It needs no access to the directories on the way.
     pub async fn resolve(&self, path: &[&str]) -> Result<Stat> {
-        path.iter().try_for_each(|name| check_name(name))?;
         let (mut tree, mut path) = (self.tree(0).await?, path);
         if let [SNAPSHOTS, snapshot, rest @ ..] = path
             && tree.find(SNAPSHOTS)?.is_none()
         {
             (tree, path) = (self.local_tree(self.lookup(Node::SNAPSHOTS, snapshot).await?.node.at)?, rest);
         }
-        let path = path.join("/");
-        let found = if path.is_empty() { tree.get("")? } else { tree.find(&path)? };
-        self.found(&tree, &path, found).await
+        let Some((name, parents)) = path.split_last() else {
+            return self.found(&tree, "", tree.get("")?).await;
+        };
+
+        let directory = tree.directory_key(parents)?;
+        self.found(&tree, &format!("{directory}{name}"), tree.named(&directory, name)?).await
+    }
+
+    /// The key for which a path stands, without a final slash. Nothing needs to exist there.
+    pub fn key_of(&self, path: &[&str]) -> Result<String> {
+        let tree = self.local_tree(0)?;
+        let Some((name, parents)) = path.split_last() else {
+            return Ok(String::new());
+        };
+        let directory = tree.directory_key(parents)?;
+
+        let key =
+            tree.named(&directory, name)?.map_or_else(|| format!("{directory}{name}"), |entry| entry.key);
+        Ok(key.strip_suffix('/').unwrap_or(&key).to_owned())
+    }
+
+    /// An error as the caller may see it, without the names of the folders above its shares.
+    pub fn shown_error(&self, error: crate::Error) -> crate::Error {
+        error.kind.with(self.caller.identity.shown_message(&error.message, str::to_owned))
     }
 
     async fn found(&self, tree: &Tree<'_>, path: &str, entry: Option<Entry>) -> Result<Stat> {
@@ -120,7 +152,7 @@ impl Share {
         }
         // On the way to a user's folders, all other names appear to be absent.
         let is_hidden = |entry: &Entry| tree.authorize_stat(entry).is_err();
-        let is_filtered = tree.only_folders(parent(path)).is_some() || tree.is_filtered_snapshot();
+        let is_filtered = tree.shows_only_folders(parent(path)) || tree.is_filtered_snapshot();
         if is_filtered && entry.as_ref().is_none_or(is_hidden) {
             return Err(ErrorKind::NotFound.into());
         }
@@ -130,7 +162,7 @@ impl Share {
                 self.refresh(tree.stat(&entry)?).await
             }
             None if path == SNAPSHOTS && tree.at == 0 => snapshots_directory(tree),
-            None => tree.authorize_list(parent(path)).and(Err(ErrorKind::NotFound.into())),
+            None => tree.authorize_lookup(parent(path)).and(Err(ErrorKind::NotFound.into())),
         }
     }
 
@@ -164,16 +196,30 @@ impl Share {
         }
         let prefix = tree.directory(directory)?.key;
         tree.authorize_browse(&prefix)?;
-        let folders = tree.only_folders(&prefix);
         let is_filtered = tree.is_filtered_snapshot();
+        let is_shown = |entry: &Entry| -> Result<bool> {
+            let is_private = is_filtered && tree.authorize_read(entry).is_err();
+            Ok(!is_private && !self.stops_samba(&tree, entry)?)
+        };
+
+        if let Some(mut ways) = tree.ways_to_folders(&prefix)? {
+            // These entries are not in the order of their keys. They are few, so one page has all of them.
+            ways.retain(|(name, _)| cookie_of_name(name) > cookie);
+            ways.sort_by_key(|(name, _)| cookie_of_name(name));
+            for (name, entry) in ways {
+                if is_shown(&entry)? {
+                    let listed = DirEntry { cookie: cookie_of_name(&name), name, stat: tree.stat(&entry)? };
+                    entries.push(convert(&tree, &entry, listed));
+                }
+            }
+            return Ok((entries, true));
+        }
+
         let mut after = (position != 0).then(|| key_of_cookie(&tree, &prefix, position)).transpose()?;
         loop {
             let page = tree.list(&prefix, after, true, max.clamp(1, 1000))?;
-            for entry in visible(&tree, &prefix, page.objects, page.prefixes)? {
-                let leads_to = |folder: &&str| entry.is_directory() && folder.starts_with(&entry.key);
-                let is_hidden = folders.as_ref().is_some_and(|folders| !folders.iter().any(leads_to));
-                let is_private = is_filtered && tree.authorize_read(&entry).is_err();
-                if is_hidden || is_private || self.stops_samba(&tree, &entry)? {
+            for entry in entries_of_page(&tree, &prefix, page.objects, page.prefixes)? {
+                if !is_shown(&entry)? {
                     continue;
                 }
                 let stat = self.refresh(tree.stat(&entry)?).await?;
@@ -225,12 +271,13 @@ impl Share {
         let tree = self.tree(node.at).await?;
         let entry = tree.inode(node.inode)?;
         tree.authorize_read(&entry)?;
-        let xattrs = merged_xattrs(&entry, pending.as_deref().and_then(Option::as_ref));
+        let mut xattrs = merged_xattrs(&entry, pending.as_deref().and_then(Option::as_ref));
+        tree.show_acls(&entry, &mut xattrs)?;
         drop(pending);
         self.with_pending_mode(node, xattrs).await
     }
 
-    /// Whether the policy lets the caller read and change a node.
+    /// Whether the caller may read and change a node.
     pub async fn permits(&self, node: Node) -> Result<(bool, bool)> {
         if node == Node::SNAPSHOTS {
             return Ok((true, false));
@@ -238,6 +285,11 @@ impl Share {
         let tree = self.tree(node.at).await?;
         Ok(tree.permits(&tree.inode(node.inode)?))
     }
+}
+
+/// A cookie that a program with 32-bit offsets can hold.
+fn cookie_of_name(name: &str) -> u64 {
+    (xxh3_64(name.as_bytes()) >> 34) + RESERVED_COOKIES + 1
 }
 
 /// The position of an event that has the entry's present name in its key.
@@ -265,8 +317,8 @@ fn key_of_cookie(tree: &Tree<'_>, directory: &str, position: Position) -> Result
     Err(ErrorKind::Invalid.with("the directory was renamed during the listing"))
 }
 
-/// The entries of a page in key order, without those that have no valid name or that a directory hides.
-fn visible(
+/// The entries of a page in key order.
+fn entries_of_page(
     tree: &Tree<'_>,
     prefix: &str,
     objects: Vec<(String, stead_view::ObjectRecord)>,
@@ -277,11 +329,9 @@ fn visible(
         entries.extend(tree.get(&key)?);
     }
     for (key, record) in objects {
-        if key != prefix && tree.list(&format!("{key}/"), None, false, 1)?.objects.is_empty() {
-            entries.push(tree.entry(key, record)?);
-        }
+        let entry = tree.entry(key, record)?;
+        entries.extend(if entry.key == prefix { entry.content() } else { Some(entry) });
     }
-    entries.retain(|entry| check_name(entry.name()).is_ok());
     entries.sort_by(|a, b| a.key.cmp(&b.key));
     Ok(entries)
 }

@@ -12,6 +12,15 @@ pub const VERSIONS_PATH: &str = "/versions";
 /// Returns the [`Callers`].
 pub const CALLERS_PATH: &str = "/callers";
 
+/// The ETag of a directory that a lookup has found under a short path. Other directories have none.
+pub const SHORT_PATH_ETAG: &str = "short-path";
+
+/// The directory in which a mount keeps an empty file for each open inode, named by its number. Every `open` updates
+/// that marker's modification time.
+pub fn open_files_directory(mount_point: &str) -> String {
+    format!("{mount_point}.open")
+}
+
 /// Counters that tell the mount which of its caches are outdated.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub struct Versions {

@@ -1,9 +1,9 @@
 //! Derives the attributes that clients see from a stored entry.
 
 use crate::attributes::{self, nanos};
-use crate::defaults::FileDefaults;
 use crate::tree::{Entry, Tree};
 use crate::{Kind, Node, Result, Stat};
+use stead_module::auth::access::files::FileDefaults;
 use stead_view::names::directory_modified;
 
 impl Tree<'_> {
@@ -15,8 +15,15 @@ impl Tree<'_> {
         Ok(self.defaults.get_or_init(|| defaults))
     }
 
-    /// The committed attributes of an entry.
+    /// The committed attributes of an entry, as the caller's program gets them.
     pub fn stat(&self, entry: &Entry) -> Result<Stat> {
+        let mut stat = self.stored_stat(entry)?;
+        self.show_access(entry, &mut stat)?;
+        Ok(stat)
+    }
+
+    /// The committed attributes of an entry.
+    pub fn stored_stat(&self, entry: &Entry) -> Result<Stat> {
         let posix = &entry.posix;
         self.remember(entry);
         let (links, changed) = self.link_state(entry)?;
@@ -41,10 +48,12 @@ impl Tree<'_> {
             true => self.defaults()?,
             false => &FileDefaults::default(),
         };
+        let has_default = matches!(kind, Kind::File | Kind::Directory);
+        let default_mode = defaults.mode(kind == Kind::Directory).filter(|_| has_default);
         Ok(Stat {
             node: Node { at: self.at, inode: entry.inode },
             kind,
-            mode: posix.mode.or(defaults.mode(kind)),
+            mode: posix.mode.or(default_mode),
             uid: posix.uid.or(defaults.uid),
             gid: posix.gid.or(defaults.gid),
             device: posix.device.unwrap_or_default(),

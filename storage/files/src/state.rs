@@ -2,13 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 use stead_event::{Position, TextMap, Timestamp};
+use stead_module::auth::access::files::ROOTS;
 use stead_module::state::{EventKind, Schema, Table};
 
 /// The [locations](stead_view::Locations) of each inode that was renamed or linked. S3 may have deleted or replaced them since.
 pub const MOVED: Table<Vec<String>> = Table::new("moved");
-/// The metadata of each root directory, with the position and time of its last change.
-pub const ROOTS: Table<(TextMap, Position, Timestamp)> = Table::new("roots");
-
 /// Every state of [`ROOTS`], by bucket and descending position.
 pub const PAST_ROOTS: Table<(TextMap, Position, Timestamp)> = Table::new("past-roots");
 /// Has a row with the empty key if the log has an [`ExtentsUsed`].
@@ -68,11 +66,20 @@ impl EventKind for ExtentsUsed {
     const KIND: &'static str = "extents_used";
 }
 
+/// Precedes the first append with a `FolderAbsent` precondition, which keeps nodes that lack it out of the cluster.
+#[derive(Serialize, Deserialize)]
+pub struct FolderPreconditionsUsed {}
+
+impl EventKind for FolderPreconditionsUsed {
+    const KIND: &'static str = "folder_preconditions_used";
+}
+
 pub fn schema() -> Schema {
     Schema::new(2)
         .on::<ExtentsUsed>(|tables, _| tables.put(&EXTENTS, b"", &()))
         .on::<crate::erase::Erased>(|_, _| Ok(()))
         .on::<DirectoryRenamed>(|_, _| Ok(()))
+        .on::<FolderPreconditionsUsed>(|_, _| Ok(()))
         .on::<Linked>(|tables, event| {
             let Linked { bucket, inode, added, removed } = event.data;
             let mut locations = tables.get(&MOVED, row(bucket, inode))?.unwrap_or_default();

@@ -1,10 +1,9 @@
 //! Reading one version of a file, and replacing a file as a whole.
 
 use crate::edit::writable;
-use crate::names::check_name;
 use crate::namespace::claim;
 use crate::pending::MAX_DIRTY_LEAVES;
-use crate::tree::{Entry, Tree, parent};
+use crate::tree::{Entry, Tree};
 use crate::windows::WINDOW;
 use crate::{Change, ErrorKind, MAX_IO_BYTES, NewFile, Node, Result, Share, Stat, Time};
 use bytes::Bytes;
@@ -30,7 +29,7 @@ pub struct Download {
 /// New content for a path. Nothing changes until it [finishes](Self::finish).
 pub struct Upload {
     share: Share,
-    path: String,
+    path: Vec<String>,
     editor: Editor,
     /// The position of the version to replace, if the upload depends on it.
     expected: Option<Option<Position>>,
@@ -61,14 +60,14 @@ impl Share {
     /// Starts an upload. With `patch` it begins with the current content. With `patch` or `exclusive`, it fails if the
     /// file changes meanwhile.
     pub async fn upload(&self, path: &[&str], patch: bool, exclusive: bool) -> Result<Upload> {
-        path.iter().try_for_each(|name| check_name(name))?;
         if let [".snapshots", ..] = path {
             writable(self.resolve(&path[..1]).await?.node)?;
         }
-        let (tree, path) = (self.tree(0).await?, path.join("/"));
-        stead_objects::rules::path(&path)?;
-        tree.authorize_write(&path)?;
-        let (_, current) = destination(&tree, &path)?;
+        let tree = self.tree(0).await?;
+        let key = tree.file_key(path)?;
+        stead_objects::rules::path(&key)?;
+        tree.authorize_write(&key)?;
+        let (_, _, current) = destination(&tree, path)?;
         let base = current.as_ref().and_then(|entry| entry.record.as_ref());
         Ok(Upload {
             share: self.clone(),
@@ -76,13 +75,14 @@ impl Share {
             expected: (patch || exclusive).then(|| base.map(|record| record.seq)),
             md5: (!patch).then(Md5::new),
             mtime: Time::Now,
-            path,
+            path: path.iter().map(|name| (*name).to_owned()).collect(),
         })
     }
 
     /// Fails if a file of this size would exceed the bucket's quota.
     pub fn check_quota(&self, path: &[&str], size: u64) -> Result<()> {
-        Ok(self.files.objects.check_quota(&self.bucket, [(&*path.join("/"), Some(size))])?)
+        let key = self.local_tree(0)?.file_key(path)?;
+        Ok(self.files.objects.check_quota(&self.bucket, [(&*key, Some(size))])?)
     }
 
     /// Copies a file, from this bucket or another, by sharing its blocks.
@@ -91,19 +91,35 @@ impl Share {
         self.copy_object(source, path, replace).await
     }
 
-    /// Like [`Self::copy`], to the path of a directory. The directory hides the copy until it is removed.
-    pub async fn copy_behind_directory(&self, source: Download, path: &[&str]) -> Result<()> {
+    /// Like [`Self::copy`], and atomically replaces the directory at the path with everything in it.
+    pub async fn copy_over_directory(&self, source: Download, path: &[&str]) -> Result<()> {
+        let (name, parents) = path.split_last().ok_or(ErrorKind::NotPermitted)?;
+        let directory = self.resolve(parents).await?.node;
         writable(self.resolve(path).await?.node)?;
-        self.copy_object(source, path, true).await
+
+        // A file and a folder never share a name, so the copy starts under another one.
+        let temporary = format!(".copy-{}", hex::encode(self.files.host.context().rng.bytes::<8>()));
+        let temporary_path = [parents, &[temporary.as_str()]].concat();
+        self.copy_object(source, &temporary_path, false).await?;
+
+        let renamed = self.rename_over((directory, &temporary), (directory, name)).await;
+        if renamed.is_err()
+            && let Err(error) = self.remove(directory, &temporary, false).await
+        {
+            tracing::warn!(%error, temporary, "cannot remove the temporary file of a failed copy");
+        }
+        renamed
     }
 
     /// Fails unless the caller may delete this file.
     pub async fn check_delete(&self, path: &[&str]) -> Result<()> {
         writable(self.resolve(path).await?.node)?;
-        Ok(self.files.objects.batch(&self.bucket, &self.caller).delete(&path.join("/"))?)
+        let key = self.local_tree(0)?.file_key(path)?;
+        Ok(self.files.objects.batch(&self.bucket, &self.caller).delete(&key)?)
     }
 
     async fn copy_object(&self, source: Download, path: &[&str], replace: bool) -> Result<()> {
+        let key = self.local_tree(0)?.file_key(path)?;
         let request = stead_objects::CopyRequest {
             source_bucket: source.share.bucket,
             source_key: source.key,
@@ -111,7 +127,7 @@ impl Share {
             source_at: Some(source.stat.node.at).filter(|at| *at != 0),
             source_etag: None,
             bucket: self.bucket.clone(),
-            key: path.join("/"),
+            key,
             metadata: None,
             tags: None,
             lock: Default::default(),
@@ -127,12 +143,14 @@ impl Share {
     }
 }
 
-/// The directory of a path, and the file that is there.
-fn destination(tree: &Tree<'_>, path: &str) -> Result<(Entry, Option<Entry>)> {
-    let directory = tree.get(parent(path))?.ok_or(ErrorKind::NotFound)?;
-    let current = tree.find(path)?;
+/// The directory of a path, the name in it, and the file that is there.
+fn destination<'p>(tree: &Tree<'_>, path: &[&'p str]) -> Result<(Entry, &'p str, Option<Entry>)> {
+    let (name, parents) = path.split_last().ok_or(ErrorKind::IsDirectory)?;
+    let directory = tree.get(&tree.directory_key(parents)?)?.ok_or(ErrorKind::NotFound)?;
+
+    let current = tree.child(&directory, name)?;
     current.as_ref().map(Entry::file).transpose()?;
-    Ok((directory, current))
+    Ok((directory, name, current))
 }
 
 impl Download {
@@ -207,23 +225,26 @@ impl Upload {
         if let Some(md5) = self.md5.take() {
             content.etag = hex::encode(md5.finalize());
         }
-        let (path, expected) = (&self.path, self.expected);
-        self.share
+        let path = Vec::from_iter(self.path.iter().map(String::as_str));
+        let expected = self.expected;
+        let key = self
+            .share
             .edit(|edit| {
-                let (directory, current) = destination(edit.tree, path)?;
+                let (directory, name, current) = destination(edit.tree, &path)?;
                 if expected.is_some_and(|expected| expected != current.as_ref().map(|entry| entry.event.0)) {
                     return Err(ErrorKind::Conflict.with("the file changed during the upload"));
                 }
                 let change = Change { mtime: Some(self.mtime), ..Change::default() };
                 let Some(current) = current else {
-                    let key = claim(edit, &directory, &path[directory.key.len()..], false)?;
+                    let key = claim(edit, &directory, name, false)?;
                     let new = NewFile { attributes: change, ..NewFile::default() };
                     let new = edit.inherit(&directory, &new)?;
-                    return edit.create(&key, &new, Version::new(content.clone()));
+                    return edit.create(&key, &new, Version::new(content.clone())).map(|()| key);
                 };
-                edit.update(&edit.tree.links(current.inode)?, &change, Some(&content))
+                edit.update(&edit.tree.links(current.inode)?, &change, Some(&content))?;
+                Ok(current.key)
             })
             .await?;
-        self.share.committed(path)
+        self.share.committed(&key)
     }
 }

@@ -1,14 +1,16 @@
 //! One consistent state of a bucket as a tree of files. Only the `authorize` methods check access.
 
+mod naming;
+
 use crate::attributes::{Posix, Signer};
-use crate::defaults::FileDefaults;
-use crate::names::check_name;
-use crate::state::{MOVED, PAST_ROOTS, ROOTS, row};
-use crate::{ErrorKind, Node, Result, Share};
+use crate::state::{MOVED, PAST_ROOTS, row};
+use crate::{ErrorKind, Kind, Node, Result, Share};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use stead_event::{Body, Position, TextMap, Timestamp};
+pub use stead_module::auth::access::files::parent;
+use stead_module::auth::access::files::{FileDefaults, ROOTS};
 use stead_module::auth::access::{AccessRequest, Action, ObjectState};
 use stead_module::log_archive;
 use stead_module::state::Reader;
@@ -29,16 +31,16 @@ fn creation(inode: u64) -> Position {
     (inode % (1 << POSITION_BITS)).saturating_sub(RESERVED)
 }
 
+/// A candidate for the inode that an object's event created.
+fn own_inode(record: &ObjectRecord, attempt: u64) -> u64 {
+    let hash = xxh3_64_with_seed(record.event.as_bytes(), attempt) >> (POSITION_BITS + 2);
+    hash << POSITION_BITS | (record.seq + RESERVED)
+}
+
 /// The position of the line that leads from a file handle to this object, if that is not the object's own.
 pub fn origin(metadata: &TextMap) -> Option<Position> {
     let posix = Posix::unverified(metadata)?;
     posix.inode.filter(|inode| !posix.moved && inode & IMPLICIT == 0).map(creation)
-}
-
-/// The key of the directory that contains a key. Directory keys end with a slash, and the root's is empty.
-pub fn parent(key: &str) -> &str {
-    let name = key.strip_suffix('/').unwrap_or(key);
-    &key[..name.rfind('/').map_or(0, |slash| slash + 1)]
 }
 
 /// The query that authorizes a directory's listing, without returning entries.
@@ -84,16 +86,54 @@ pub struct Entry {
     /// The keys in the inode's row, if it has one.
     pub keys: Arc<[String]>,
     pub posix: Posix,
+    /// Whether this is the content of a directory's marker, which appears as a file in that directory.
+    pub is_content: bool,
 }
 
 impl Entry {
     pub fn is_directory(&self) -> bool {
-        self.key.is_empty() || self.key.ends_with('/')
+        !self.is_content && (self.key.is_empty() || self.key.ends_with('/'))
     }
 
+    /// The key of the directory that contains the entry.
+    pub fn directory(&self) -> &str {
+        if self.is_content { &self.key } else { parent(&self.key) }
+    }
+
+    /// The last segment of the key.
     pub fn name(&self) -> &str {
-        let name = &self.key[parent(&self.key).len()..];
+        let name = &self.key[self.directory().len()..];
         name.strip_suffix('/').unwrap_or(name)
+    }
+
+    /// The content of a directory's marker as a file, unless it is empty.
+    pub fn content(&self) -> Option<Self> {
+        let record = self.record.as_ref().filter(|record| self.is_directory() && record.size > 0)?;
+        let posix = Posix {
+            kind: Kind::File,
+            mode: self.posix.mode.map(|mode| mode & 0o666),
+            uid: self.posix.uid,
+            gid: self.posix.gid,
+            ..Posix::default()
+        };
+
+        Some(Self {
+            inode: own_inode(record, 0) ^ (1 << POSITION_BITS),
+            keys: Arc::default(),
+            posix,
+            is_content: true,
+            ..self.clone()
+        })
+    }
+
+    /// Fails for the content of a marker, whose attributes belong to its directory.
+    pub fn check_changeable(&self) -> Result<()> {
+        match self.is_content {
+            true => Err(ErrorKind::NotPermitted.with(
+                "this file is the content of a key that ends with a slash; rename it before changing it",
+            )),
+            false => Ok(()),
+        }
     }
 
     /// The record of a file that has content.
@@ -191,18 +231,12 @@ impl Tree<'_> {
         found.map(entry).transpose()
     }
 
-    /// The entry at a path without a trailing slash. A directory hides a file of the same name.
+    /// The entry at a path without a trailing slash. A directory takes precedence over a file of the same name.
     pub fn find(&self, path: &str) -> Result<Option<Entry>> {
         match self.get(&format!("{path}/"))? {
             None => self.get(path),
             directory => Ok(directory),
         }
-    }
-
-    pub fn child(&self, directory: &Entry, name: &str) -> Result<Option<Entry>> {
-        check_name(name)?;
-        let name = self.stored_name(directory, name)?;
-        self.find(&format!("{}{name}", directory.key))
     }
 
     fn root(&self) -> Result<Entry> {
@@ -222,6 +256,7 @@ impl Tree<'_> {
             metadata,
             event: (position, time),
             keys: Arc::default(),
+            is_content: false,
         })
     }
 
@@ -238,6 +273,7 @@ impl Tree<'_> {
             event,
             keys,
             posix: Posix::default(),
+            is_content: false,
         })
     }
 
@@ -250,8 +286,7 @@ impl Tree<'_> {
             // A restored version can name an inode that has since moved or was deleted.
             stored = (keys.contains(&key) || keys.is_empty() && !posix.moved).then_some((inode, keys));
         }
-        let hash = |attempt| xxh3_64_with_seed(record.event.as_bytes(), attempt) >> (POSITION_BITS + 2);
-        let own = |attempt| hash(attempt) << POSITION_BITS | (record.seq + RESERVED);
+        let own = |attempt| own_inode(&record, attempt);
         let (inode, keys) = stored.map_or_else(|| self.first_free(&key, own), Ok)?;
         Ok(Entry {
             location,
@@ -262,6 +297,7 @@ impl Tree<'_> {
             record: Some(record),
             keys,
             posix,
+            is_content: false,
         })
     }
 
@@ -315,7 +351,11 @@ impl Tree<'_> {
         }
         let mut links = Vec::new();
         for key in &*keys {
-            links.extend(self.get(key)?.filter(|entry| entry.inode == inode));
+            let Some(entry) = self.get(key)? else {
+                continue;
+            };
+            let found = if entry.inode == inode { Some(entry) } else { entry.content() };
+            links.extend(found.filter(|found| found.inode == inode));
         }
         match links.is_empty() {
             true => Err(ErrorKind::Stale.with("the file was deleted or replaced")),
@@ -419,14 +459,13 @@ impl Tree<'_> {
         Ok((links.len() as u32, changed.unwrap_or(entry.event.1)))
     }
 
-    /// The caller's folders below a directory in which it may see nothing else.
-    pub fn only_folders(&self, directory: &str) -> Option<Vec<&str>> {
-        let (who, bucket) = (&self.share.caller.identity, &self.share.bucket);
-        if self.at != 0 || who.folders().is_empty() {
-            return None;
-        }
-        let is_limited = self.share.files.objects.lists_only_folders(who, bucket, &entries_of(directory));
-        is_limited.then(|| who.folders_below(bucket, directory))
+    /// Whether the caller sees nothing in a directory but the way to its folders.
+    pub fn shows_only_folders(&self, directory: &str) -> bool {
+        let Share { files, bucket, caller, .. } = self.share;
+
+        self.at == 0
+            && !caller.identity.folders().is_empty()
+            && files.objects.lists_only_folders(&caller.identity, bucket, &entries_of(directory))
     }
 
     /// Like [`Self::authorize_list`], but also accepts a directory on the way to the caller's folders.
@@ -434,9 +473,9 @@ impl Tree<'_> {
         if self.is_filtered_snapshot() {
             return self.authorize_past_directory(directory);
         }
-        match self.only_folders(directory) {
-            Some(_) => Ok(()),
-            None => self.authorize_list(directory),
+        match self.shows_only_folders(directory) {
+            true => Ok(()),
+            false => self.authorize_list(directory),
         }
     }
 
@@ -452,30 +491,28 @@ impl Tree<'_> {
 
     /// Authorizes reading a file's content, or a directory's entries.
     pub fn authorize_read(&self, entry: &Entry) -> Result<()> {
-        self.authorize_fork(entry)?;
         match entry.file() {
             Ok(record) => self.share.authorize_get(self.at, &entry.key, record),
             Err(_) => self.authorize_browse(&entry.key),
         }
     }
 
-    /// Attributes are visible to a caller who may read the entry or list its directory.
+    /// Attributes are visible to a caller who may read the entry or look it up in its directory.
     pub fn authorize_stat(&self, entry: &Entry) -> Result<()> {
-        self.authorize_read(entry).or_else(|_| self.authorize_list(parent(&entry.key)))
+        self.authorize_read(entry).or_else(|_| self.authorize_lookup(entry.directory()))
     }
 
-    /// Whether the policy lets the caller read and change an entry.
+    /// Whether the caller may read and change an entry.
     pub fn permits(&self, entry: &Entry) -> (bool, bool) {
         // A directory's entries are authorized by their own keys.
         let writable = match entry.is_directory() {
             true => self.share.caller.identity.may_write(&self.share.bucket),
-            false => self.authorize_write(&entry.key).is_ok(),
+            false => !entry.is_content && self.authorize_write(&entry.key).is_ok() && !self.is_locked_for_samba(&entry.key),
         };
         (self.authorize_read(entry).is_ok(), writable && self.at == 0)
     }
 
     pub fn authorize_write(&self, key: &str) -> Result<()> {
-        self.check_unlocked(key, false)?;
         let Share { files, bucket, caller, .. } = self.share;
         Ok(files.host.context().authorize_object(&caller.identity, Action::PutObject, bucket, key, None)?)
     }

@@ -13,7 +13,8 @@ pub const SETGID: u32 = 0o2000;
 impl Edit<'_> {
     /// Adds the attributes that a new file takes from its directory.
     pub fn inherit(&self, directory: &Entry, new: &NewFile) -> Result<NewFile> {
-        let (parent, mut new) = (self.tree.stat(directory)?, new.clone());
+        let parent = self.tree.stored_stat(directory)?;
+        let mut new = new.clone();
         if parent.mode.is_some_and(|mode| mode & SETGID != 0) {
             new.attributes.gid = parent.gid;
             if new.kind == Kind::Directory {
@@ -24,14 +25,15 @@ impl Edit<'_> {
         {
             let is_directory = new.kind == Kind::Directory;
             let requested = new.attributes.mode.unwrap_or(if is_directory { 0o777 } else { 0o666 });
-            let access = default.clone().with_mode(default.mode() & requested);
+            let access = default.inherited(requested);
             let mut inherited = vec![(ACCESS_ACL.to_owned(), Some(access.to_bytes().into()))];
             if is_directory {
                 inherited.push((DEFAULT_ACL.to_owned(), Some(default.to_bytes().into())));
                 new.attributes.mode = new.attributes.mode.or(parent.mode.map(|mode| mode & SETGID));
             }
             // Without an owner, every NFS user would count as one and bypass the ACL.
-            new.attributes.uid = new.attributes.uid.or(parent.uid);
+            let owner = self.tree.rules()?.inherited_owner(&self.tree.share.caller.identity, parent.uid);
+            new.attributes.uid = new.attributes.uid.or(owner);
             new.attributes.gid = new.attributes.gid.or(parent.gid);
             new.attributes.xattrs.splice(..0, inherited);
         }
@@ -53,7 +55,8 @@ impl Edit<'_> {
 
     /// Writes a new version under every name of an inode.
     pub fn update(&mut self, links: &[Entry], change: &Change, content: Option<&Content>) -> Result<()> {
-        let mut stat = self.tree.stat(&links[0])?;
+        links[0].check_changeable()?;
+        let mut stat = self.tree.stored_stat(&links[0])?;
         change.apply(&mut stat, self.tree.share.files.now());
         let mut metadata = links[0].metadata.clone();
         xattrs::change_xattrs(&mut metadata, &change.xattrs, &mut stat)?;
@@ -62,6 +65,10 @@ impl Edit<'_> {
         }
         let sets_permissions = change.mode.or(change.uid).or(change.gid).is_some()
             || change.xattrs.iter().any(|(name, _)| name == ACCESS_ACL);
+        // Permissions that somebody has chosen replace those that a restore has withheld.
+        if change.mode.is_some() || change.xattrs.iter().any(|(name, _)| crate::is_acl(name)) {
+            metadata.remove(stead_module::auth::access::files::WITHHELD_METADATA);
+        }
         match sets_permissions {
             true => xattrs::follow_mode(&mut metadata, stat.mode),
             false => stat = without_defaults(&links[0], &stat),
@@ -92,8 +99,7 @@ impl Edit<'_> {
         let mut version =
             entry.record.as_ref().map_or_else(|| Ok(Version::new(self.empty.clone())), Version::of)?;
         version.metadata = metadata;
-        let moved = self.is_moved(entry);
-        self.encode(key, stat, Some((entry.inode, moved)), &mut version.metadata)?;
+        self.encode(key, stat, Some(entry), &mut version.metadata)?;
         Ok(version)
     }
 
@@ -101,21 +107,30 @@ impl Edit<'_> {
         &self,
         key: &str,
         stat: &Stat,
-        inode: Option<(u64, bool)>,
+        previous: Option<&Entry>,
         metadata: &mut TextMap,
     ) -> Result<()> {
-        let posix = Posix {
+        let mut posix = Posix {
             kind: stat.kind,
             mode: stat.mode,
             uid: stat.uid,
             gid: stat.gid,
+            closed_by: None,
             device: Some(stat.device).filter(|device| *device != (0, 0)),
             atime: Some(stat.atime),
-            inode: inode.map(|(inode, _)| inode),
-            moved: inode.is_some_and(|(_, moved)| moved),
+            inode: previous.map(|entry| entry.inode),
+            moved: previous.is_some_and(|entry| self.is_moved(entry)),
             token: stat.token,
         };
-        posix.encode(metadata, &self.tree.signer(&self.tree.locate(key)?));
+        // A copy arrives with the attributes of its original, and keeps the user who has closed that.
+        let copied = Posix::unverified(metadata).filter(|_| previous.is_none()).and_then(|posix| posix.closed_by);
+        let location = self.tree.locate(key)?;
+        posix.encode(metadata, &self.tree.signer(&location));
+
+        posix.closed_by = self.tree.closed_by(key, metadata, previous)?.map(|user| copied.unwrap_or(user));
+        if posix.closed_by.is_some() {
+            posix.encode(metadata, &self.tree.signer(&location));
+        }
         attributes::set_mtime(metadata, stat.mtime);
         Ok(())
     }

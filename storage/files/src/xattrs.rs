@@ -1,14 +1,16 @@
 //! Extended attributes and ACLs, and their encoding in object metadata.
 //!
-//! A metadata name with a colon cannot be an HTTP header, so S3 clients neither receive nor set it. Such names hold the
-//! ACLs, and the attributes that are too large for a header. The mode is the authority on the bits that the access ACL
-//! shares with it.
+//! The object service defines the names that S3 clients cannot see. They hold the ACLs, and the attributes that are too
+//! large for a header. The mode is the authority on the bits that the access ACL shares with it.
 
-use crate::acl::Acl;
 use crate::{ErrorKind, Kind, Node, Result, Share, Stat, Xattrs};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use stead_event::TextMap;
+pub use stead_module::auth::access::files::WINDOWS_ACL;
+use stead_module::auth::access::files::{
+    ACCESS_ACL_METADATA, Acl, DEFAULT_ACL_METADATA, XATTRS_METADATA, stored_acl, stored_xattrs,
+};
 
 /// The largest value of an extended attribute.
 pub const MAX_XATTR_VALUE_BYTES: usize = 64 << 10;
@@ -23,40 +25,37 @@ const MAX_LINKED_BYTES: usize = 8 << 20;
 
 pub const ACCESS_ACL: &str = "system.posix_acl_access";
 pub const DEFAULT_ACL: &str = "system.posix_acl_default";
-pub const WINDOWS_ACL: &str = "security.NTACL";
 
 /// Small `user.` attributes, which S3 clients see and copy.
 const HEADER: &str = "stead-xattrs";
-const HIDDEN: &str = "stead:xattrs";
-/// Stored apart, so that a permission check decodes nothing else.
-const HIDDEN_ACCESS_ACL: &str = "stead:acl";
-const HIDDEN_DEFAULT_ACL: &str = "stead:default-acl";
 
 fn is_user(name: &str) -> bool {
     name.strip_prefix("user.").is_some_and(|rest| !rest.is_empty() && !rest.contains('\0'))
 }
 
-fn stored(metadata: &TextMap, name: &str) -> Option<Vec<u8>> {
-    BASE64_STANDARD.decode(metadata.get(name)?).ok()
-}
-
-fn stored_map(metadata: &TextMap, name: &str) -> Xattrs {
-    stored(metadata, name).and_then(|bytes| serde_ipld_dagcbor::from_slice(&bytes).ok()).unwrap_or_default()
+/// Validates the value of a POSIX ACL.
+pub fn parse_acl(value: &[u8]) -> Result<Option<Acl>> {
+    Acl::parse(value).map_err(|cause| ErrorKind::Invalid.with(cause))
 }
 
 fn access_acl(metadata: &TextMap) -> Option<Acl> {
-    Acl::parse(&stored(metadata, HIDDEN_ACCESS_ACL)?).ok()?
+    stored_acl(metadata, ACCESS_ACL_METADATA)
 }
 
 pub fn default_acl(metadata: &TextMap) -> Option<Acl> {
-    Acl::parse(&stored(metadata, HIDDEN_DEFAULT_ACL)?).ok()?
+    stored_acl(metadata, DEFAULT_ACL_METADATA)
+}
+
+/// A quick test that is true for every version with an access ACL or a Windows ACL.
+pub fn may_have_acl(metadata: &TextMap) -> bool {
+    metadata.contains_key(ACCESS_ACL_METADATA) || metadata.contains_key(XATTRS_METADATA)
 }
 
 /// All attributes of a version, including its ACLs.
 pub fn xattrs(metadata: &TextMap) -> Xattrs {
-    let mut all = stored_map(metadata, HEADER);
+    let mut all = stored_xattrs(metadata, HEADER);
     all.retain(|name, _| is_user(name));
-    let hidden = stored_map(metadata, HIDDEN).into_iter();
+    let hidden = stored_xattrs(metadata, XATTRS_METADATA).into_iter();
     all.extend(hidden.filter(|(name, _)| is_user(name) || name == WINDOWS_ACL));
     for (name, acl) in [(ACCESS_ACL, access_acl(metadata)), (DEFAULT_ACL, default_acl(metadata))] {
         all.extend(acl.map(|acl| (name.to_owned(), acl.to_bytes().into())));
@@ -68,7 +67,7 @@ pub fn xattrs(metadata: &TextMap) -> Xattrs {
 pub fn follow_mode(metadata: &mut TextMap, mode: Option<u32>) {
     if let Some((acl, mode)) = access_acl(metadata).zip(mode) {
         let text = BASE64_STANDARD.encode(acl.with_mode(mode).to_bytes());
-        metadata.insert(HIDDEN_ACCESS_ACL.into(), text);
+        metadata.insert(ACCESS_ACL_METADATA.into(), text);
     }
 }
 
@@ -92,13 +91,13 @@ fn accept(name: &str, value: &Bytes, stat: &mut Stat) -> Result<Option<Bytes>> {
             return Err(ErrorKind::NotPermitted.with("a symbolic link cannot have an ACL"));
         }
         ACCESS_ACL => {
-            let acl = Acl::parse(value)?;
+            let acl = parse_acl(value)?;
             if let Some(acl) = &acl {
                 stat.mode = Some(stat.mode.unwrap_or(0) & !0o777 | acl.mode());
             }
             acl.filter(Acl::is_extended)
         }
-        DEFAULT_ACL => match Acl::parse(value)? {
+        DEFAULT_ACL => match parse_acl(value)? {
             Some(_) if stat.kind != Kind::Directory => {
                 return Err(ErrorKind::Denied.with("only a directory can have a default ACL"));
             }
@@ -131,7 +130,7 @@ pub(crate) fn change_xattrs(
         };
     }
     let encoded = encode_xattrs(all)?;
-    for name in [HEADER, HIDDEN, HIDDEN_ACCESS_ACL, HIDDEN_DEFAULT_ACL] {
+    for name in [HEADER, XATTRS_METADATA, ACCESS_ACL_METADATA, DEFAULT_ACL_METADATA] {
         metadata.remove(name);
     }
     for (name, bytes) in encoded {
@@ -147,14 +146,14 @@ fn encode_xattrs(mut all: Xattrs) -> Result<Vec<(&'static str, Bytes)>> {
         );
     }
     let mut encoded = Vec::new();
-    for (name, stored) in [(ACCESS_ACL, HIDDEN_ACCESS_ACL), (DEFAULT_ACL, HIDDEN_DEFAULT_ACL)] {
+    for (name, stored) in [(ACCESS_ACL, ACCESS_ACL_METADATA), (DEFAULT_ACL, DEFAULT_ACL_METADATA)] {
         encoded.extend(all.remove(name).map(|value| (stored, value)));
     }
     if !all.is_empty() {
         let bytes =
             serde_ipld_dagcbor::to_vec(&all).map_err(|error| ErrorKind::Invalid.with(error.to_string()))?;
         let fits = bytes.len() <= MAX_HEADER_BYTES && !all.contains_key(WINDOWS_ACL);
-        encoded.push((if fits { HEADER } else { HIDDEN }, bytes.into()));
+        encoded.push((if fits { HEADER } else { XATTRS_METADATA }, bytes.into()));
     }
     if encoded.iter().map(|(_, bytes)| bytes.len()).sum::<usize>() > MAX_TOTAL_BYTES {
         return Err(ErrorKind::NoSpace.with("the extended attributes of a file are limited to 128 KiB"));
@@ -163,26 +162,13 @@ fn encode_xattrs(mut all: Xattrs) -> Result<Vec<(&'static str, Bytes)>> {
 }
 
 impl Share {
-    /// The access ACL of a file whose attributes the caller has just read, if it says more than the mode.
-    pub fn acl(&self, stat: &Stat) -> Result<Option<Acl>> {
-        let Some(mode) = stat.mode.filter(|_| stat.node != Node::SNAPSHOTS) else {
-            return Ok(None);
-        };
-        let tree = self.local_tree(stat.node.at)?;
-        let entry = tree.inode(stat.node.inode)?;
-        let acl = access_acl(&entry.metadata);
-        if acl.is_some() {
-            tree.authorize_stat(&entry)?;
-        }
-        Ok(acl.map(|acl| acl.with_mode(mode)))
-    }
-
     /// Shows a `chmod` that is waiting to be committed with the file's writes.
     pub(crate) async fn with_pending_mode(&self, node: Node, mut all: Xattrs) -> Result<Xattrs> {
         if let Some(value) = all.get_mut(ACCESS_ACL)
-            && let Some(acl) = self.acl(&self.stat(node).await?)?
+            && let Some(acl) = parse_acl(value)?
+            && let Some(mode) = self.stat(node).await?.mode
         {
-            *value = acl.to_bytes().into();
+            *value = acl.with_mode(mode).to_bytes().into();
         }
         Ok(all)
     }

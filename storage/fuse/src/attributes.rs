@@ -131,7 +131,7 @@ impl Mount {
     }
 
     pub async fn get_xattr(&self, number: INodeNo, name: &str) -> Result<Bytes> {
-        let mut xattrs = match is_posix_acl(name) {
+        let mut xattrs = match stead_files::is_acl(name) {
             true => self.xattrs(number).await?,
             false => self.readable_xattrs(number).await?,
         };

@@ -74,8 +74,8 @@ async fn serve(
     check_directory(&dir)?;
     stead_runtime::keep_large_buffers();
     let read_only = read_only || at.is_some();
-    let options = Options { shared, write_back, direct_io, samba };
-    let mount = Mount::connect(find(global, Needs::Node).await?, &bucket, at, options).await?;
+    let options = Options { allow_other, shared, write_back, direct_io, samba };
+    let mount = Mount::connect(find(global, Needs::Node).await?, &bucket, at, &dir, options).await?;
     let config = config(&bucket, allow_other, read_only);
     let mut signals = StopSignals::listen()?;
     // Under nohup the mount outlives its terminal.

@@ -7,19 +7,23 @@ use http::header::CONTENT_LENGTH;
 use serde::de::DeserializeOwned;
 use stead_cli::client::{self, Client, Url};
 use stead_files::wire::{self, Request};
-use stead_files::{CLIENT_HEADER, ErrorKind};
+use stead_files::{CLIENT_HEADER, ErrorKind, MOUNT_USER_HEADER};
 use stead_module::{Failure, codes};
 
 /// One bucket at one node.
 pub struct Connection {
     client: Client,
     url: Url,
+    /// The mount's only user, unless that is root, whom the kernel refuses nothing.
+    only_user: Option<u32>,
 }
 
 impl Connection {
-    pub fn new(client: Client, bucket: &str) -> Self {
+    pub fn new(client: Client, bucket: &str, allow_other: bool) -> Self {
         let url = Url::new("/api/v1/files").segment(bucket);
-        Self { client, url }
+        let uid = rustix::process::geteuid();
+        let only_user = (!allow_other && !uid.is_root()).then(|| uid.as_raw());
+        Self { client, url, only_user }
     }
 
     /// Returns the encoded response.
@@ -35,6 +39,9 @@ impl Connection {
         request.headers_mut().insert(CONTENT_LENGTH, len.into());
         if shared::client() != NO_CLIENT {
             request.headers_mut().insert(CLIENT_HEADER, shared::client().into());
+        }
+        if let Some(uid) = self.only_user {
+            request.headers_mut().insert(MOUNT_USER_HEADER, uid.into());
         }
         client::read_bytes(self.client.send(request).await?).await
     }

@@ -43,8 +43,8 @@ macro_rules! respond {
 impl Dispatcher {
     fn make(&self, call: &Call, parent: INodeNo, name: &OsStr, new: NewFile, umask: u32, reply: ReplyEntry) {
         let name = text(name);
-        respond!(self, caller(call), reply, |mount| mount.create(parent, name?, new, umask).await, |stat| {
-            mount.send_entry(reply, stat)
+        respond!(self, caller(call), reply, |mount| mount.create(parent, name.clone()?, new, umask).await, |stat| {
+            mount.send_entry(reply, parent, &name.unwrap_or_default(), stat)
         })
     }
 }
@@ -80,8 +80,8 @@ impl Filesystem for Dispatcher {
 
     fn lookup(&self, call: &Call, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let name = text(name);
-        respond!(self, name_reader(call), reply, |mount| mount.lookup(parent, &name?).await, |stat| {
-            mount.send_entry(reply, stat)
+        respond!(self, name_reader(call), reply, |mount| mount.lookup(parent, &name.clone()?).await, |stat| {
+            mount.send_entry(reply, parent, &name.unwrap_or_default(), stat)
         })
     }
 
@@ -95,7 +95,7 @@ impl Filesystem for Dispatcher {
             handle.map_or(caller(call), Source::Handle),
             reply,
             |mount| mount.stat(ino).await,
-            |stat| { reply.attr(&mount.attribute_ttl(stat.node), &mount.attributes(stat)) }
+            |stat| { reply.attr(&mount.attribute_ttl(stat.node), &mount.attributes_as(ino, stat)) }
         )
     }
 
@@ -134,7 +134,7 @@ impl Filesystem for Dispatcher {
                 mount.check_name_is_current(ino).await?;
                 mount.change(ino, change).await
             },
-            |stat| reply.attr(&mount.attribute_ttl(stat.node), &mount.attributes(stat))
+            |stat| reply.attr(&mount.attribute_ttl(stat.node), &mount.attributes_as(ino, stat))
         )
     }
 
@@ -180,8 +180,9 @@ impl Filesystem for Dispatcher {
 
     fn link(&self, call: &Call, ino: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
         let name = text(name);
-        respond!(self, caller(call), reply, |mount| mount.link(ino, parent, name?).await, |stat| mount
-            .send_entry(reply, stat))
+        respond!(self, caller(call), reply, |mount| mount.link(ino, parent, name.clone()?).await, |stat| {
+            mount.send_entry(reply, parent, &name.unwrap_or_default(), stat)
+        })
     }
 
     fn unlink(&self, call: &Call, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {

@@ -135,7 +135,7 @@ impl Mount {
             {
                 return;
             }
-            self.remember(stat.node);
+            self.remember(attributes.ino, stat.node);
             self.note_origin(directory, name, &stat, is_revalidated);
         }
     }

@@ -14,6 +14,7 @@ use fuser::{Errno, FileAttr, FileType, INodeNo, Notifier};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use std::collections::HashMap;
+use std::path::Path;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Waker};
@@ -39,6 +40,7 @@ pub const RETRY: Duration = Duration::from_millis(250);
 /// The command's flags.
 #[derive(Clone, Copy)]
 pub struct Options {
+    pub allow_other: bool,
     pub shared: bool,
     pub write_back: bool,
     pub direct_io: bool,
@@ -59,7 +61,8 @@ pub struct Mount {
     root: Node,
     /// The permissions that objects without a mode lack.
     umask: u32,
-    /// The nodes of snapshots that the kernel knows, with their lookup counts. Other numbers are the inodes themselves.
+    /// The nodes of snapshots and of short paths that the kernel knows, with their lookup counts. Other numbers are the
+    /// inodes themselves.
     past: Mutex<HashMap<u64, (Node, u64)>>,
     aliases: Mutex<Aliases>,
     last_error: Mutex<String>,
@@ -88,9 +91,10 @@ impl Mount {
         client: Client,
         bucket: &str,
         at: Option<String>,
+        directory: &Path,
         options: Options,
     ) -> std::result::Result<Arc<Self>, Failure> {
-        let connection = Connection::new(client, bucket);
+        let connection = Connection::new(client, bucket, options.allow_other);
         let root = match options.samba {
             // This mount has no identity of its own with which to ask. Its own node has started it.
             true => Node::ROOT,
@@ -114,7 +118,7 @@ impl Mount {
             aliases: Mutex::default(),
             turn: Mutex::default(),
             connection,
-            shared: options.samba.then(Shared::default),
+            shared: options.samba.then(|| Shared::new(directory)),
             root,
             umask: if options.shared { 0 } else { 0o022 },
             past: Mutex::default(),
@@ -294,9 +298,9 @@ impl Mount {
     }
 
     /// Counts a lookup that the kernel will later forget.
-    pub fn remember(&self, node: Node) {
-        if node.at != 0 {
-            self.past.lock().entry(node.number()).or_insert((node, 0)).1 += 1;
+    pub fn remember(&self, number: INodeNo, node: Node) {
+        if node.at != 0 || number != self.number(node) {
+            self.past.lock().entry(number.0).or_insert((node, 0)).1 += 1;
         }
     }
 
@@ -304,6 +308,15 @@ impl Mount {
         let mut past = self.past.lock();
         if let Some((node, count)) = past.remove(&number.0).filter(|(_, count)| *count > lookups) {
             past.insert(number.0, (node, count - lookups));
+        }
+    }
+
+    /// Like [`Self::attributes`], for a number from [`Self::number_in`].
+    pub fn attributes_as(&self, number: INodeNo, stat: Stat) -> FileAttr {
+        let attributes = self.attributes(stat);
+        match attributes.kind {
+            fuser::FileType::Directory => FileAttr { ino: number, ..attributes },
+            _ => attributes,
         }
     }
 
@@ -371,6 +384,7 @@ pub fn errno(kind: ErrorKind) -> i32 {
         ErrorKind::Quota => libc::EDQUOT,
         ErrorKind::TooLarge => libc::EFBIG,
         ErrorKind::TooManyLinks => libc::EMLINK,
+        ErrorKind::InUse => libc::EBUSY,
         ErrorKind::CrossDevice => libc::EXDEV,
         ErrorKind::Conflict | ErrorKind::Unavailable | ErrorKind::Io => libc::EIO,
     }

@@ -67,6 +67,7 @@ impl Mount {
         let sent = self.clock.instant();
         let description: Description = self.call(Request::DescribeName(directory, name.into())).await?;
         self.forget_written_stat(description.stat.node);
+        self.note_short_path(directory, name, &description.stat);
         let mut cache = self.cache.lock();
         cache.learn(&description, sent);
         cache.learn_name(directory, name, Some(description.stat.node), sent);

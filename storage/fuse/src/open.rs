@@ -103,6 +103,7 @@ impl Mount {
         file.last_handle = file.last_handle.wrapping_add(1);
         let handle = shared::new_handle(file.last_handle);
         file.handles.insert(handle.0, Handle { for_writing, error: None });
+        self.mark_open(node, true);
         handle
     }
 
@@ -117,7 +118,10 @@ impl Mount {
     /// Counts a close at once, so that a following unlink does not take the file for open.
     pub fn closed(&self, node: Node, handle: FileHandle) {
         if let Some(file) = self.open.lock().get_mut(&self.number(node)) {
-            file.handles.remove(&handle.0);
+            let was_open = file.handles.remove(&handle.0).is_some();
+            if was_open && file.handles.is_empty() {
+                self.mark_open(node, false);
+            }
         }
     }
 

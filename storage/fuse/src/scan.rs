@@ -160,6 +160,12 @@ impl Mount {
             (page, is_complete) = self.fetch_names(directory, cookie).await?;
             names.extend(page);
         }
+        // A listing may continue on the node, so the two orders must agree. They differ if some names are not their keys.
+        if !names.is_sorted_by(|(earlier, _), (later, _)| earlier < later) {
+            names.clear();
+            is_complete = false;
+        }
+
         let fetched = self.clock.instant();
         let mut scan = Scan {
             directory,

@@ -5,11 +5,14 @@
 //! answers from them, it asks the node whether another protocol has changed the bucket.
 
 use crate::mount::{Mount, Result};
-use fuser::{Errno, FileHandle};
+use fuser::{Errno, FileHandle, INodeNo};
 use parking_lot::Mutex;
 use std::collections::HashMap;
+use std::hash::BuildHasher;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use stead_files::{CALLERS_PATH, Callers, VERSIONS_PATH, Versions};
+use stead_files::{CALLERS_PATH, Callers, Kind, Node, SHORT_PATH_ETAG, Stat, VERSIONS_PATH, Versions, open_files_directory};
 use stead_module::Failure;
 
 /// One check of the versions covers the lookups of this period. Samba makes several for each of its own requests.
@@ -56,10 +59,14 @@ pub enum Source {
 
 #[derive(Default)]
 pub struct Shared {
+    /// See [`open_files_directory`].
+    open_files: PathBuf,
     checked: tokio::sync::Mutex<Checked>,
     callers: Mutex<Callers>,
     /// The uid of each process's last request as one of its own users.
     last_uids: Mutex<HashMap<u32, u32>>,
+    /// For each short path of a shared folder, by its directory and name: the mask of the numbers below it.
+    short_paths: Mutex<HashMap<(Node, String), u64>>,
 }
 
 #[derive(Default)]
@@ -69,6 +76,10 @@ struct Checked {
 }
 
 impl Shared {
+    pub fn new(mount_point: &Path) -> Self {
+        Self { open_files: open_files_directory(&mount_point.to_string_lossy()).into(), ..Self::default() }
+    }
+
     /// How long the kernel may keep attributes.
     pub fn kernel_ttl(&self) -> Duration {
         let callers = self.callers.lock();
@@ -115,6 +126,48 @@ fn process_of(thread: u32) -> Option<u32> {
 }
 
 impl Mount {
+    /// Tells the node whether Samba has a file open, without a request. The directory is in memory.
+    pub fn mark_open(&self, node: Node, is_open: bool) {
+        let Some(shared) = self.shared.as_ref().filter(|_| node.at == 0) else {
+            return;
+        };
+
+        let marker = shared.open_files.join(node.inode.to_string());
+        let result = match is_open {
+            // Truncation updates the modification time, even of an empty file.
+            true => fs::File::create(marker).map(drop),
+            false => fs::remove_file(marker),
+        };
+        if let Err(error) = result {
+            self.warn(format!("cannot record an open file for other protocols: {error}"));
+        }
+    }
+
+    /// Records a name if the node has marked it as a short path.
+    pub fn note_short_path(&self, directory: Node, name: &str, stat: &Stat) {
+        if let Some(shared) =
+            self.shared.as_ref().filter(|_| stat.kind == Kind::Directory && stat.etag == SHORT_PATH_ETAG)
+        {
+            let mut paths = shared.short_paths.lock();
+            let mask = paths.hasher().hash_one(name);
+            paths.insert((directory, name.to_owned()), mask);
+        }
+    }
+
+    /// The kernel's number for an entry. A directory can have only one parent there, so it has another number under each
+    /// short path. Files keep theirs, as hard links do, so that Samba's share modes and leases hold between all users.
+    pub fn number_in(&self, parent: INodeNo, name: &str, stat: &Stat) -> INodeNo {
+        let own = self.number(stat.node);
+        let Some(shared) = self.shared.as_ref().filter(|_| stat.kind == Kind::Directory) else {
+            return own;
+        };
+
+        let directory = self.node(parent);
+        let inherited = parent.0 ^ self.number(directory).0;
+        let mask = shared.short_paths.lock().get(&(directory, name.to_owned())).copied();
+        INodeNo(own.0 ^ mask.unwrap_or(inherited))
+    }
+
     /// Finds the client of a request. For a request without a handle, it also drops outdated caches.
     pub async fn identify(&self, source: Source) -> Result<u32> {
         let Some(shared) = &self.shared else {

@@ -30,6 +30,7 @@ struct Session<'a> {
     server: &'a Server,
     stream: Stream,
     peer: Peer,
+    is_trusted: bool,
     option: u32,
 }
 
@@ -39,9 +40,11 @@ pub async fn negotiate(
     stream: TcpStream,
     peer: Peer,
 ) -> io::Result<Option<(Stream, Export)>> {
-    let mut session = Session { server, stream: Either::Left(stream), peer, option: 0 };
+    let address = stream.local_addr()?;
+    let is_trusted = server.trusts(peer, address).await;
+    let mut session = Session { server, stream: Either::Left(stream), peer, is_trusted, option: 0 };
     let flags = timeout(TIMEOUT, greet(&mut session.stream)).await??;
-    let limit = if session.trusted().is_some() { usize::MAX } else { MAX_UNTRUSTED_OPTIONS };
+    let limit = if is_trusted { usize::MAX } else { MAX_UNTRUSTED_OPTIONS };
     for _ in 0..limit {
         let data;
         (session.option, data) = timeout(TIMEOUT, read_option(&mut session.stream)).await??;
@@ -144,15 +147,21 @@ impl Session<'_> {
 
     /// The caller of a client that needs no token.
     fn trusted(&self) -> Option<Caller> {
-        let loopback = self.peer.remote.is_some_and(|remote| remote.ip().to_canonical().is_loopback());
-        (loopback && self.server.trust_loopback)
-            .then(|| Caller::new(Identity::local("nbd"), via("nbd", self.peer)))
+        self.is_trusted.then(|| Caller::new(Identity::local("nbd"), via("nbd", self.peer)))
     }
 
     async fn caller(&self, name: ExportName<'_>) -> Result<Caller, Failure> {
         match self.trusted().filter(|_| name.credentials.is_none()) {
             Some(caller) => Ok(caller),
-            None => self.server.volumes.authenticate(name, via("nbd", self.peer)).await,
+            None => {
+                let via = via("nbd", self.peer);
+                self.server
+                    .host
+                    .context()
+                    .plaintext()
+                    .check(&via, matches!(self.stream, Either::Right(_)))?;
+                self.server.volumes.authenticate(name, via).await
+            }
         }
     }
 

@@ -12,8 +12,10 @@ pub use wire::fuzz_messages;
 
 use rustix::net::sockopt;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use stead_module::net::listen::local_user;
 use stead_module::net::tls::Acceptor;
 use stead_module::net::{self, Peer};
 use stead_module::{Failure, Host, Manifest, Module, async_trait};
@@ -27,7 +29,7 @@ const DEAD_CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
 stead_module::settings! {
     /// The NBD server.
     struct Settings in "nbd" {
-        /// Whether clients on loopback may attach any volume without a token ([volumes.md](volumes.md#access)).
+        /// Whether root and the node's user may attach any volume over loopback without a token ([volumes.md](volumes.md#access)).
         shared trust_loopback: bool = true;
     }
 }
@@ -73,6 +75,16 @@ impl Module for NbdModule {
 }
 
 impl Server {
+    /// Whether a client needs no token. Root and the node's user can read the data directory anyway.
+    async fn trusts(&self, peer: Peer, server: SocketAddr) -> bool {
+        let Some(client) = peer.remote.filter(|_| self.trust_loopback) else {
+            return false;
+        };
+
+        let user = stead_runtime::blocking(move || local_user(client, server)).await;
+        user.is_some_and(|user| user == 0 || user == rustix::process::geteuid().as_raw())
+    }
+
     async fn serve(&self, stream: TcpStream, peer: Peer) -> io::Result<()> {
         sockopt::set_socket_keepalive(&stream, true)?;
         sockopt::set_tcp_keepidle(&stream, DEAD_CLIENT_TIMEOUT / 3)?;

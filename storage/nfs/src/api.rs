@@ -19,6 +19,9 @@ pub const MAX_RULES: usize = 100;
 pub struct ExportList {
     /// The address of this node's NFS server.
     pub endpoint: Option<String>,
+    /// Whether clients can lock files. If not, they must mount with `nolock`.
+    #[serde(default)]
+    pub locks: bool,
     pub exports: Vec<Export>,
 }
 
@@ -72,6 +75,7 @@ async fn list(Service(server): Service<Server>) -> Result<Json<ExportList>, ApiE
     exports.sort_by(|a, b| a.bucket.cmp(&b.bucket));
     Ok(Json(ExportList {
         endpoint: server.host.registry().reachable_endpoints().remove(crate::NAME),
+        locks: server.serves_locks.load(std::sync::atomic::Ordering::Relaxed),
         exports,
     }))
 }

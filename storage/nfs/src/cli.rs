@@ -87,10 +87,16 @@ pub async fn run(global: &Global, Command::Export(action): Command) -> Result<u8
             let address =
                 list.endpoint.as_deref().and_then(|url| url.strip_prefix("nfs://")?.rsplit_once(':'));
             let (host, port) = address.unwrap_or(("HOST", "2049"));
+            let nolock = if list.locks { "" } else { "nolock," };
             output::line(format_args!("Exported {bucket}. Mount it with:"));
             output::line(format_args!(
-                "  mount -t nfs -o vers=3,tcp,nolock,nosuid,nodev,port={port},mountport={port} {host}:/{bucket} /mnt"
+                "  mount -t nfs -o vers=3,tcp,{nolock}nosuid,nodev,port={port},mountport={port} {host}:/{bucket} /mnt"
             ));
+            if !list.locks {
+                output::line(format_args!(
+                    "Locks will not exclude other machines, because this node runs no portmapper (nfs.portmapper)."
+                ));
+            }
         }
         Some((bucket, false)) => output::line(format_args!("Removed the export of {bucket}")),
         None => print(&list),

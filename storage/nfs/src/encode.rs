@@ -24,7 +24,8 @@ impl From<ErrorKind> for Status {
             ErrorKind::NotPermitted => 1,
             ErrorKind::NotFound => 2,
             ErrorKind::Io => 5,
-            ErrorKind::Denied => 13,
+            // NFSv3 has no status for a busy file, and `JUKEBOX` would block the program until the file is closed.
+            ErrorKind::Denied | ErrorKind::InUse => 13,
             ErrorKind::Exists => 17,
             ErrorKind::CrossDevice => 18,
             ErrorKind::NotDirectory => 20,

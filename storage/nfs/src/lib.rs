@@ -19,12 +19,14 @@ mod resource;
 mod xdr;
 
 use std::sync::Arc;
-use stead_files::Files;
+use std::sync::atomic::AtomicBool;
+use stead_files::{FileProtocol, Files, has_bucket_row};
 use stead_module::net::{ListenOptions, serve_raw_tcp};
 use stead_module::{Failure, Host, Manifest, Module, async_trait};
 use tokio::sync::Semaphore;
 
 const NAME: &str = "nfs";
+const STANDARD_PORT: u16 = 2049;
 const MAX_CONNECTIONS: usize = 1024;
 /// Requests in progress from all clients. Each holds up to 2 MiB.
 const MAX_REQUESTS: usize = 32;
@@ -33,7 +35,8 @@ stead_module::settings! {
     /// The NFS server.
     struct Settings in "nfs" {
         /// Serves a portmapper on TCP and UDP port 111, which clients need to lock files ([nfs.md](nfs.md#locks)).
-        local portmapper: bool = false;
+        /// By default, it runs if NFS listens on port 2049.
+        local portmapper: Option<bool> = None;
     }
 }
 
@@ -43,6 +46,8 @@ struct Server {
     requests: Arc<Semaphore>,
     holders: nlm::Holders,
     monitor: nlm::Monitor,
+    /// Whether the portmapper runs, without which clients cannot find the lock manager.
+    serves_locks: AtomicBool,
 }
 
 /// Serves exported buckets over NFSv3.
@@ -52,10 +57,11 @@ pub struct NfsModule;
 impl Module for NfsModule {
     fn manifest(&self) -> Manifest {
         resource::declare(Manifest::new(NAME, "Exported buckets over NFSv3"))
-            .listen_without_tls("nfs", 2049)
+            .listen_without_tls("nfs", STANDARD_PORT)
             .settings::<Settings>()
             .state(nlm::with_events(exports::schema()))
             .routes(api::routes())
+            .declare(FileProtocol::Nfs(|context, bucket| has_bucket_row(context, NAME, &exports::EXPORTS, bucket)))
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))
     }
 
@@ -66,14 +72,15 @@ impl Module for NfsModule {
             requests: Arc::new(Semaphore::new(MAX_REQUESTS)),
             holders: nlm::Holders::default(),
             monitor: nlm::Monitor::new(u32::from_le_bytes(host.context().rng.bytes()).into()),
+            serves_locks: AtomicBool::new(false),
         });
         host.provide(server.clone());
         let checked = server.clone();
         host.health_check(move || checked.health());
         host.spawn("nfs-lock-renewal", server.clone().renew_locks());
         let listener = host.listener()?;
-        if host.settings::<Settings>()?.portmapper
-            && let Some(address) = listener.address()
+        if let Some(address) = listener.address()
+            && host.settings::<Settings>()?.portmapper.unwrap_or(address.port() == STANDARD_PORT)
         {
             portmapper::start(&server, address, listener.allow_list().clone()).await;
         }

@@ -46,7 +46,7 @@ impl Server {
             let mut stat = share.stat(Node::ROOT).await?;
             for child in path {
                 let (user, directory) = (User::nobody(), stat.node);
-                user.require(&user.with_acl(&share, stat)?, EXECUTE)?;
+                user.require(&user.with_rights(&share, stat)?, EXECUTE)?;
                 stat = share.lookup(directory, &name(child)?).await?;
             }
             match stat.kind {

@@ -5,6 +5,7 @@
 
 mod callback;
 mod holders;
+mod leases;
 mod message;
 mod monitor;
 
@@ -106,7 +107,7 @@ impl Server {
             if writes && rule.read_only {
                 return Err(ErrorKind::ReadOnly.into());
             }
-            let file = user.with_acl(&share, share.stat(node).await?)?;
+            let file = user.with_rights(&share, share.stat(node).await?)?;
             user.require_io(&file, if writes { WRITE } else { READ })?;
         }
         if matches!(call.action, Action::Lock { .. }) {
@@ -122,9 +123,17 @@ impl Server {
             },
             Action::Lock { block, reclaim, state } => {
                 holder.state = state;
+                if !reclaim && holder.ranges.is_empty() {
+                    // The client reads the file again after a new lock, so an earlier loss no longer matters.
+                    self.holders.leases.release(&holder);
+                }
                 match self.acquire(&mut holder, range, reclaim).await? {
                     true => Status::Granted,
-                    false if !block || reclaim => Status::Denied,
+                    false if reclaim => {
+                        self.holders.leases.lose(&holder);
+                        Status::Denied
+                    }
+                    false if !block => Status::Denied,
                     false => {
                         if !holder.waiting.contains(&range) && self.spawn_waiter(&shared, &call.lock) {
                             holder.waiting.push(range);

@@ -1,6 +1,6 @@
-//! POSIX permission checks for the user that a client names. Every user counts as the owner of a file that has none.
+//! The permission checks of each procedure, for the user that a client names. The file service supplies its rights.
 
-use stead_files::{Acl, Change, ErrorKind, Kind, Share, Stat, Time};
+use stead_files::{Change, ErrorKind, Granted, Kind, Share, Stat, Time, UnixUser};
 
 pub const NOBODY: u32 = 65534;
 pub const READ: u32 = 4;
@@ -19,10 +19,10 @@ pub struct User {
     pub groups: Vec<u32>,
 }
 
-/// A file's attributes, and its ACL if that applies to the user.
+/// A file's attributes, and the user's rights to it.
 pub struct File {
     pub stat: Stat,
-    acl: Option<Acl>,
+    granted: Granted,
 }
 
 impl std::ops::Deref for File {
@@ -58,33 +58,28 @@ impl User {
         self.uid == 0
     }
 
-    pub fn owns(&self, stat: &Stat) -> bool {
-        self.is_root() || stat.uid.is_none_or(|uid| uid == self.uid)
-    }
-
     fn is_in(&self, gid: u32) -> bool {
         self.is_root() || self.gid == gid || self.groups.contains(&gid)
     }
 
-    /// Prepares a permission check. The mode alone decides for the owner.
-    pub fn with_acl(&self, share: &Share, stat: Stat) -> stead_files::Result<File> {
-        let acl = if self.owns(&stat) { None } else { share.acl(&stat)? };
-        Ok(File { stat, acl })
+    /// Prepares a permission check.
+    pub fn with_rights(&self, share: &Share, stat: Stat) -> stead_files::Result<File> {
+        let granted = if self.is_root() {
+            let is_executable = stat.kind == Kind::Directory || mode(&stat) & 0o111 != 0;
+            Granted { bits: READ | WRITE | u32::from(is_executable), is_owner: true }
+        } else {
+            let gids = [&[self.gid][..], &self.groups[..]].concat();
+            share.granted_to(&stat, &UnixUser { uid: self.uid, gids })?
+        };
+        Ok(File { stat, granted })
+    }
+
+    pub fn owns(&self, stat: &File) -> bool {
+        stat.granted.is_owner
     }
 
     pub fn can(&self, stat: &File, bits: u32) -> bool {
-        if let Some(acl) = &stat.acl {
-            return acl.grants(self.uid, |gid| self.is_in(gid), stat.gid, bits);
-        }
-        let granted = match () {
-            () if self.is_root() => {
-                READ | WRITE | u32::from(stat.kind == Kind::Directory || mode(stat) & 0o111 != 0)
-            }
-            () if self.owns(stat) => mode(stat) >> 6,
-            () if stat.gid.is_some_and(|gid| self.is_in(gid)) => mode(stat) >> 3,
-            () => mode(stat),
-        };
-        granted & bits == bits
+        stat.granted.bits & bits == bits
     }
 
     /// Checks access to a directory.
@@ -102,7 +97,7 @@ impl User {
     }
 
     /// Whether the user may remove only its own entries from a directory.
-    pub fn is_restricted_in(&self, directory: &Stat) -> bool {
+    pub fn is_restricted_in(&self, directory: &File) -> bool {
         mode(directory) & STICKY != 0 && !self.owns(directory)
     }
 

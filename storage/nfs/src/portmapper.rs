@@ -10,6 +10,7 @@ use bytes::Bytes;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use stead_module::net::listen::AllowList;
 use stead_module::net::{ListenOptions, Listener, Peer, serve_raw_tcp};
@@ -54,6 +55,7 @@ pub async fn start(server: &Arc<Server>, nfs: SocketAddr, allowed: AllowList) {
             return;
         }
     };
+    server.serves_locks.store(true, Ordering::Relaxed);
     let mapper = Portmapper { server: server.clone(), nfs_port: nfs.port(), allowed };
     let options = ListenOptions {
         max_connections: MAX_CONNECTIONS,

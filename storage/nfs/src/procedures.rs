@@ -47,6 +47,13 @@ impl Server {
             if rule.root_squash {
                 user.squash_root();
             }
+            let changes_content = match &operation {
+                Operation::SetAttributes { change, .. } => change.size.is_some(),
+                operation => matches!(operation, Operation::Write { .. }),
+            };
+            if changes_content {
+                self.holders.leases.check_write(client.ip(), (bucket, node), context.clock.instant())?;
+            }
             let request = Request { server: self, bucket, share, rule, user };
             reply.head.words(&[0]);
             match operation {
@@ -74,7 +81,7 @@ impl Server {
 impl Request<'_> {
     async fn read(&self, node: Node, offset: u64, count: u32, reply: &mut Reply) -> Result<()> {
         let (data, stat, read_ahead) = self.share.read_parts(node, offset, count as usize).await?;
-        let stat = self.user.with_acl(&self.share, stat)?;
+        let stat = self.user.with_rights(&self.share, stat)?;
         self.user.require_io(&stat, READ)?;
         let len = data.iter().map(|part| part.len() as u32).sum::<u32>();
         let is_end = offset.saturating_add(len.into()) >= stat.size;
@@ -85,7 +92,7 @@ impl Request<'_> {
 
     async fn run(&self, node: Node, operation: Operation, reply: &mut Writer) -> Result<()> {
         let Self { share, user, bucket, .. } = self;
-        let stat = user.with_acl(share, share.stat(node).await?)?;
+        let stat = user.with_rights(share, share.stat(node).await?)?;
         match operation {
             Operation::GetAttributes => reply.attributes(*bucket, &stat),
             Operation::Lookup(child) => {
@@ -196,7 +203,7 @@ impl Request<'_> {
     async fn other(&self, handle: &[u8]) -> Result<File> {
         match self.server.parse_handle(handle)? {
             (bucket, node) if bucket == self.bucket => {
-                Ok(self.user.with_acl(&self.share, self.share.stat(node).await?)?)
+                Ok(self.user.with_rights(&self.share, self.share.stat(node).await?)?)
             }
             _ => Err(ErrorKind::CrossDevice.into()),
         }
@@ -258,7 +265,7 @@ impl Request<'_> {
         };
         match size.filter(|size| *size != stat.size) {
             Some(size) => {
-                self.set(&user.with_acl(share, stat)?, Change { size: Some(size), ..Change::default() }).await
+                self.set(&user.with_rights(share, stat)?, Change { size: Some(size), ..Change::default() }).await
             }
             None => Ok(stat),
         }
@@ -270,7 +277,9 @@ impl Request<'_> {
             return Ok(());
         }
         match self.share.lookup(directory.node, name).await {
-            Ok(entry) if !self.user.owns(&entry) => Err(ErrorKind::NotPermitted.into()),
+            Ok(entry) if !self.user.owns(&self.user.with_rights(&self.share, entry.clone())?) => {
+                Err(ErrorKind::NotPermitted.into())
+            }
             Err(error) if error.kind != ErrorKind::NotFound => Err(error.into()),
             _ => Ok(()),
         }

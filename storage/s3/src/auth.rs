@@ -5,13 +5,15 @@ use crate::errors;
 use crate::facts::ConditionValues;
 use crate::redispatch::Verified;
 use crate::service::RequestContext;
-use crate::target::query_value;
+use crate::target::{KEY, query_value};
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 use http::{Extensions, HeaderMap};
+use percent_encoding::utf8_percent_encode;
 use s3s::access::{S3Access, S3AccessContext};
 use s3s::auth::{Credentials, S3Auth, SecretKey};
 use s3s::{S3Result, s3_error};
+use std::borrow::Cow;
 use std::sync::Arc;
 use stead_auth::Permission;
 use stead_auth::access::{AccessRequest, Action, Requirement};
@@ -161,7 +163,22 @@ impl S3Access for Keys {
             Some((bucket, key)) => (bucket, Some(key)),
             None => (path.as_bucket().unwrap_or_default(), None),
         };
-        self.check_operation(context.s3_op().name(), &facts, bucket, key)
+
+        let key = key.map(|key| caller.identity.real_key(bucket, key));
+        let real_query = with_real_prefix(&caller.identity, bucket, facts.query);
+        let facts = ConditionValues { query: real_query.as_deref().or(facts.query), ..facts };
+        self.check_operation(context.s3_op().name(), &facts, bucket, key.as_deref())
+    }
+}
+
+/// The query of a listing as policies see it, if its prefix is in a short path. The first value of a name counts.
+fn with_real_prefix(who: &Identity, bucket: &str, query: Option<&str>) -> Option<String> {
+    let query = query.filter(|_| !who.short_paths().is_empty())?;
+    let prefix = query_value(Some(query), "prefix")?;
+
+    match who.real_key(bucket, &prefix) {
+        Cow::Owned(real) => Some(format!("prefix={}&{query}", utf8_percent_encode(&real, KEY))),
+        Cow::Borrowed(_) => None,
     }
 }
 

@@ -83,7 +83,7 @@ fn plain(error: ObjectError, text: String) -> S3Error {
         ObjectError::TooLarge { what: SizeLimit::Metadata, .. } => s3(C::MetadataTooLarge),
         ObjectError::TooLarge { what: SizeLimit::Tags, .. } => with_message(C::InvalidTag, text),
         ObjectError::TooLarge { .. } => with_message(C::EntityTooLarge, text),
-        ObjectError::Invalid(_) => with_message(C::InvalidRequest, text),
+        ObjectError::Invalid(_) | ObjectError::Plaintext => with_message(C::InvalidRequest, text),
         ObjectError::Length { .. } => with_message(C::IncompleteBody, text),
         ObjectError::Md5 { .. } => s3(C::BadDigest),
         ObjectError::Sha256 { .. } => sha256_mismatch(),
@@ -107,6 +107,8 @@ fn plain(error: ObjectError, text: String) -> S3Error {
         | ObjectError::NoSuchLock(_)
         | ObjectError::TooManyLocks(_)
         | ObjectError::ConfigChanged(_) => with_message(C::InvalidRequest, text),
+        ObjectError::InUse { .. } => with_message(C::OperationAborted, text),
+        ObjectError::NameConflict { .. } => custom("FileFolderConflict", StatusCode::CONFLICT, text),
         ObjectError::Precondition(_) => s3(C::PreconditionFailed),
         ObjectError::Locked { key, .. } if key.is_empty() => custom_status(
             C::InvalidBucketState,

@@ -43,6 +43,7 @@ mod rfc2047;
 mod route;
 mod service;
 mod settings;
+mod short_paths;
 mod signed_date;
 mod sse;
 mod tags;

@@ -14,6 +14,7 @@ use crate::{framing, normalize, redispatch};
 use http::{Extensions, HeaderMap, Method, Response, Uri};
 use s3s::route::S3Route;
 use s3s::{Body, S3Request, S3Response, S3Result, s3_error};
+use std::borrow::Cow;
 use std::sync::Arc;
 use stead_auth::access::{AccessRequest, Action};
 use stead_auth::sigv2;
@@ -88,6 +89,11 @@ impl S3Route for DataPlane {
             claims::prefer_checksum(&mut request.headers);
         }
         let caller = auth::enter(&mut request.extensions, identity);
+        if let Some(Target::Object { bucket, key }) = request.extensions.get_mut::<Target>()
+            && let Cow::Owned(real) = caller.identity.real_key(bucket, key)
+        {
+            *key = real;
+        }
         if let Target::Bucket(bucket) = target(&request.extensions)? {
             let facts = self.0.keys.facts(&caller, &request.headers, request.uri.query());
             let operation = match request.method {

@@ -224,6 +224,9 @@ impl Service {
         if let Some(Err(blocked)) = key.as_ref().map(|key| context.check_throttle(key, &via)) {
             return errors::answer(errors::from_object(blocked));
         }
+        if let Err(error) = crate::sse::check_transport(context, &via, &head.headers) {
+            return errors::answer(error);
+        }
         let revoked = async {
             loop {
                 tokio::time::sleep(Duration::from_secs(1)).await;
@@ -464,7 +467,9 @@ impl listen::Service for Service {
         let about = RequestInfo { method: &method, path: uri.path(), request: &arrival.id, target: None };
         let answer = match is_site {
             true => answer, // its errors are pages
-            false => self.rendered(answer, &about, named_host.as_ref()),
+            false => {
+                crate::short_paths::shorten_error(arrival.who(), self.rendered(answer, &about, named_host.as_ref()))
+            }
         };
         let mut answer =
             finish(answer, &arrival).map(|body| crate::download::log_abort(body, &arrival.id, &uri));

@@ -9,8 +9,10 @@ use http::HeaderMap;
 use http::header::{HeaderName, HeaderValue};
 use md5::{Digest as _, Md5};
 use s3s::{S3Error, S3ErrorCode, S3Result, s3_error};
+use stead_event::Via;
 use stead_event::body::KeyHolder;
-use stead_objects::{CustomerKey, EncryptionMode, ObjectError};
+use stead_net::listen::is_secure;
+use stead_objects::{CustomerKey, EncryptionMode, ObjectError, ReadContext};
 use subtle::ConstantTimeEq;
 
 /// The header of encryption with server-managed keys.
@@ -43,6 +45,15 @@ pub const SOURCE: CustomerKeyHeaders = CustomerKeyHeaders {
 
 fn invalid(text: &'static str) -> S3Error {
     S3Error::with_message(S3ErrorCode::InvalidArgument, text)
+}
+
+/// Refuses a request that has a customer key, if the client may not send secrets over its connection.
+pub fn check_transport(context: &ReadContext, via: &Via, headers: &HeaderMap) -> S3Result<()> {
+    if !headers.contains_key(&OBJECT.key) && !headers.contains_key(&SOURCE.key) {
+        return Ok(());
+    }
+
+    context.plaintext().check(via, is_secure(headers)).map_err(crate::errors::from_object)
 }
 
 impl CustomerKeyHeaders {

@@ -160,6 +160,10 @@ async fn set_password(
     Path(user): Path<String>,
     JsonBody(NewPassword { password: chosen }): JsonBody<NewPassword>,
 ) -> Result<Json<User>> {
+    if chosen.is_some() {
+        server.host.context().plaintext().check(&caller.via, caller.is_secure())?;
+    }
+
     let generated = passwords::generate(&server.host.context().rng);
     let expires = passwords::set(&server.host, &caller, &user, chosen.as_ref().unwrap_or(&generated)).await?;
     server.refresh().await;

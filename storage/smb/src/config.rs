@@ -77,7 +77,7 @@ impl Global {
 
     pub fn render(&self, shares: &[Share]) -> String {
         let (name, port, interfaces) = (&self.settings.name, self.listen.port(), self.interfaces());
-        let encryption = if self.settings.require_encryption { "required" } else { "default" };
+        let encryption = if self.settings.require_encryption { "required" } else { "desired" };
         let hosts = self.hosts();
         let posix_locking = self.settings.posix_locking;
         let global = format!(

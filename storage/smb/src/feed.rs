@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_event::{Body, Position};
-use stead_files::smb_name;
+use stead_files::{smb_name, smb_paths};
 use stead_module::Host;
 use stead_view::{DirectoryRename, ListQuery, Names};
 use tokio::time::sleep;
@@ -89,18 +89,18 @@ fn read_batch(
     let mut batch = Batch::default();
     for ((bucket, key), touched) in touched_keys(host, mount_points, after, last)? {
         let mount_point = &mount_points[&bucket];
-        if key.split_terminator('/').any(|name| matches!(name, "" | "." | "..") || name.contains('\0')) {
-            // Such a key is not a file.
-            continue;
-        }
-        let path = path_of(mount_point, &key);
         let is_directory = key.ends_with('/');
         let existed = exists(&names, &bucket, &key, touched.before)?;
         let had_content = !is_directory && (existed || touched.events > 1);
         if had_content || touched.is_renamed_directory {
-            batch.stale.insert(path.clone());
+            batch.stale.extend(smb_paths(&key).iter().map(|path| format!("{mount_point}/{path}")));
         }
 
+        // The router authorizes a notification by its path, which for a substitute name is not the key.
+        if key.split_terminator('/').any(|name| matches!(name, "" | "." | "..")) {
+            continue;
+        }
+        let path = path_of(mount_point, &key);
         let name_filter = if is_directory { FILTER_DIRECTORY_NAME } else { FILTER_FILE_NAME };
         let (action, filter) = match (existed, exists(&names, &bucket, &key, last)?) {
             (_, false) => (ACTION_REMOVED, name_filter),
@@ -180,7 +180,7 @@ pub fn path_of(mount_point: &str, key: &str) -> String {
     format!("{mount_point}/{}", segments.join("/"))
 }
 
-pub fn exists(names: &Names, bucket: &str, key: &str, at: Position) -> io::Result<bool> {
+fn exists(names: &Names, bucket: &str, key: &str, at: Position) -> io::Result<bool> {
     if !key.ends_with('/') {
         let record = names.object_at(bucket, key, at).map_err(io::Error::other)?;
         return Ok(record.is_some_and(|record| !record.marker));

@@ -6,11 +6,13 @@
 use crate::config::ROOT;
 use crate::notify::Router;
 use crate::samba::Samba;
+use crate::short_paths::expand;
 use serde::Deserialize;
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
+use stead_module::auth::access::ShortPath;
 use tokio::process::Command;
 use tokio::sync::Mutex;
 
@@ -44,15 +46,28 @@ struct Handle {
     share_file_id: String,
     access_mask: AccessMask,
     sharemode: ShareMode,
+    uid: Option<i64>,
 }
 
 impl Handle {
     /// An upload replaces the file, so it conflicts even with a writer who shares it.
-    fn forbids_changes(&self) -> bool {
-        let access = &self.access_mask;
+    fn forbids(&self, is_in_place: bool) -> bool {
+        let reads = self.access_mask.read_data;
+        let writes = self.access_mask.write_data || self.access_mask.append_data;
         let shares_all = self.sharemode.write && self.sharemode.delete;
-        access.write_data || access.append_data || (access.read_data && !shares_all)
+
+        match is_in_place {
+            true => (reads || writes) && !self.sharemode.write,
+            false => writes || (reads && !shares_all),
+        }
     }
+}
+
+/// A handle that forbids a change.
+pub struct Objection {
+    /// The open file, without the name of a stream.
+    pub path: String,
+    pub uid: Option<u32>,
 }
 
 #[derive(Deserialize)]
@@ -77,8 +92,8 @@ struct ServerId {
 
 pub struct Leases {
     smbstatus: Mutex<Command>,
-    /// `/proc` of Samba's namespace.
-    processes: PathBuf,
+    /// The root directory of Samba's namespace.
+    root: PathBuf,
 }
 
 impl Leases {
@@ -86,11 +101,16 @@ impl Leases {
         let mut smbstatus = samba.command("smbstatus");
         smbstatus.arg(format!("--configfile={ROOT}/smb.conf"));
         smbstatus.args(["--locks", "--json", "--numeric", "--fast"]);
-        Self { smbstatus: Mutex::new(smbstatus), processes: samba.path("/proc") }
+        Self { smbstatus: Mutex::new(smbstatus), root: samba.path("/") }
+    }
+
+    /// The node's path to a file in Samba's namespace.
+    pub fn node_path(&self, inside: &str) -> PathBuf {
+        self.root.join(inside.trim_start_matches('/'))
     }
 
     /// The open files among these files and in these directories.
-    async fn status(&self, paths: &HashSet<String>) -> io::Result<Status> {
+    async fn status(&self, router: &Router, paths: &HashSet<String>) -> io::Result<Status> {
         let mut smbstatus = self.smbstatus.lock().await;
         let output = tokio::time::timeout(STATUS_TIMEOUT, smbstatus.output()).await??;
         if !output.status.success() {
@@ -98,21 +118,43 @@ impl Leases {
             return Err(io::Error::other(format!("smbstatus failed: {:?}", message.trim())));
         }
         let mut status: Status = serde_json::from_slice(&output.stdout)?;
-        status.open_files.retain(|name, _| is_covered(name, paths));
+        let short_paths = router.short_paths();
+        status.open_files.retain(|name, _| is_changed(name, paths, &short_paths));
         Ok(status)
     }
 
-    /// The files at or below the paths that another protocol must not change.
-    pub async fn files_in_use(&self, paths: &HashSet<String>) -> io::Result<HashSet<String>> {
-        let mut files = self.status(paths).await?.open_files;
-        files.retain(|_, file| file.opens.values().any(Handle::forbids_changes));
-        Ok(files.keys().map(|name| without_stream(name).to_owned()).collect())
+    /// The handles that forbid each change. A change has the paths at which Samba may see its key, and says whether it
+    /// only writes to the file.
+    pub async fn objections(
+        &self,
+        router: &Router,
+        changes: &[(HashSet<String>, bool)],
+    ) -> io::Result<Vec<Vec<Objection>>> {
+        let all_paths = changes.iter().flat_map(|(paths, _)| paths).cloned().collect();
+        let status = self.status(router, &all_paths).await?;
+        let short_paths = router.short_paths();
+
+        let mut all = Vec::new();
+        for (paths, is_in_place) in changes {
+            let mut objections = Vec::new();
+            for (name, file) in
+                status.open_files.iter().filter(|(name, _)| is_changed(name, paths, &short_paths))
+            {
+                let forbidding = file.opens.values().filter(|handle| handle.forbids(*is_in_place));
+                objections.extend(forbidding.map(|handle| Objection {
+                    path: without_stream(name).to_owned(),
+                    uid: handle.uid.map(|uid| uid as u32),
+                }));
+            }
+            all.push(objections);
+        }
+        Ok(all)
     }
 
     /// Tells clients to stop caching these files and the files in these directories. It does not wait for them.
     pub async fn revoke(&self, router: &Router, paths: &HashSet<String>) -> io::Result<()> {
-        let status = self.status(paths).await?;
-        let processes = self.processes.clone();
+        let status = self.status(router, paths).await?;
+        let processes = self.node_path("/proc");
         let requests = stead_runtime::blocking(move || break_requests(&status, &processes)).await?;
         for (pid, body) in requests {
             router.send(pid, MSG_SMB_BREAK_REQUEST, &body);
@@ -123,6 +165,11 @@ impl Leases {
 
 fn without_stream(name: &str) -> &str {
     name.split_once(':').map_or(name, |(file, _stream)| file)
+}
+
+/// Like [`is_covered`], also for a file that its client has opened by a short path.
+fn is_changed(name: &str, paths: &HashSet<String>, short_paths: &[ShortPath]) -> bool {
+    is_covered(name, paths) || is_covered(&expand(short_paths, name), paths)
 }
 
 /// Whether a file or stream is one of the paths, or is below one that ends with a slash.

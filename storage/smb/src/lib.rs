@@ -25,12 +25,13 @@ mod sessions;
 mod settings;
 mod share_modes;
 mod shares;
+mod short_paths;
 mod supervisor;
 
 use parking_lot::Mutex;
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
-use stead_files::Files;
+use stead_files::{FileProtocol, Files, has_bucket_row};
 use stead_metrics::prometheus_client::metrics::{counter::Counter, gauge::Gauge};
 use stead_module::auth::{Caller, Identity};
 use stead_module::codes::{Code, Page};
@@ -85,6 +86,7 @@ impl Module for SmbModule {
                 ],
             )
             .routes(api::routes())
+            .declare(FileProtocol::Smb(|context, bucket| has_bucket_row(context, NAME, &shares::SHARES, bucket)))
             .declare(Requirement::Root)
             .declare(Requirement::Programs(samba::packages()))
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))

@@ -6,12 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use stead_event::Tenant;
 use stead_module::Host;
+use stead_module::auth::access::files::{KEY_UIDS, UnixUser};
 use stead_module::auth::directory::{Account, Credential, CredentialKind, Directory, Group};
 use stead_module::auth::{Identity, ObjectError};
 use stead_module::resources::Result;
 
-/// Users without an account get an id from this range. Samba doubles it to form a 32-bit RID.
-const KEY_UIDS: std::ops::Range<u64> = 1_000_000_000..2_000_000_000;
 /// Samba needs these two itself. No name in Stead starts with an underscore.
 const SYSTEM_USERS: [(&str, u64); 2] = [("root", 0), ("_guest", 65534)];
 
@@ -125,9 +124,9 @@ impl Logins {
     }
 
     /// The ids under which Samba acts for a login. Its own group has its uid.
-    pub fn unix_user(&self, login: &Login) -> stead_files::SambaUser {
+    pub fn unix_user(&self, login: &Login) -> UnixUser {
         let gids = login.groups.iter().filter_map(|name| self.groups.get(name)).chain([&login.uid]);
-        stead_files::SambaUser::new(login.uid as u32, gids.map(|gid| *gid as u32).collect())
+        UnixUser { uid: login.uid as u32, gids: gids.map(|gid| *gid as u32).collect() }
     }
 
     fn insert(&mut self, login: Login) {

@@ -18,7 +18,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 use std::sync::Arc;
 use stead_event::{Position, Tenant};
-use stead_files::SambaUser;
+use stead_files::{UnixUser, open_files_directory};
 use stead_module::api::{Body, InProcessApi, Response};
 use stead_module::auth::identity::{Conditions, via};
 use stead_module::auth::{Caller, Identity};
@@ -36,7 +36,7 @@ use tokio::time::timeout;
 pub struct Client {
     server: Arc<Server>,
     principal: Principal,
-    user: Arc<SambaUser>,
+    user: Arc<UnixUser>,
     peer: Peer,
     is_encrypted: bool,
     cached: Arc<Mutex<Option<CachedIdentity>>>,
@@ -49,7 +49,7 @@ impl Client {
     pub fn new(
         server: &Arc<Server>,
         principal: &Principal,
-        user: SambaUser,
+        user: UnixUser,
         address: IpAddr,
         is_encrypted: bool,
     ) -> Self {
@@ -124,6 +124,7 @@ impl Mount {
     pub async fn start(server: &Arc<Server>, samba: &Samba, share: &Share, serial: u32) -> io::Result<Self> {
         let path = mount_point(share.id);
         create_mount_point(samba, &path)?;
+        reset_open_files(samba, &path)?;
         let socket = format!("{ROOT}/private/{serial}.sock");
         let listener = Listener::unix(&samba.path(&socket)).await?;
         let gateway = Gateway::new(server, &share.bucket);
@@ -162,6 +163,17 @@ impl Mount {
                 .await;
         }
     }
+}
+
+/// A mount that was killed leaves its markers behind.
+fn reset_open_files(samba: &Samba, mount_point: &str) -> io::Result<()> {
+    let path = samba.path(&open_files_directory(mount_point));
+    if path.exists() {
+        fs::remove_dir_all(&path)?;
+    }
+
+    fs::create_dir(&path)?;
+    fs::set_permissions(path, Permissions::from_mode(0o700))
 }
 
 /// No user may enter the empty directory, so nothing is written to it if the mount goes away.

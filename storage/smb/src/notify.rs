@@ -9,7 +9,9 @@ use crate::logins::Principal;
 use crate::messaging::{self, Fields, Fragments, MAX_DATAGRAM_BYTES, Message, Outbox};
 use crate::process::{POLL, Process};
 use crate::samba::{START_TIMEOUT, Samba};
+use crate::share_modes::WritableFiles;
 use crate::shares::Share;
+use crate::short_paths::{self, ShortPaths};
 use crate::{NAME, Server, feed, hook, unavailable};
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -21,6 +23,7 @@ use std::{fs, io};
 use stead_files::Files;
 use stead_files::with_reserved_characters;
 use stead_module::auth::Caller;
+use stead_module::auth::access::ShortPath;
 use stead_module::auth::identity::{Conditions, via};
 use stead_module::net::Peer;
 use stead_module::{Failure, Host};
@@ -51,9 +54,9 @@ struct Watch {
 }
 
 impl Watch {
-    /// The name to report, if the change concerns this watch.
-    fn name_of<'a>(&self, change: &'a Change) -> Option<&'a str> {
-        let name = below(&self.directory, &change.path)?;
+    /// The name to report, if the change concerns this watch. `path` is the change's path as the watcher sees it.
+    fn name_of<'a>(&self, change: &Change, path: &'a str) -> Option<&'a str> {
+        let name = below(&self.directory, path)?;
         let filter = if name.contains('/') { self.subdirectory_filter } else { self.filter };
         (filter & change.filter != 0).then_some(name)
     }
@@ -77,12 +80,25 @@ struct Connection {
     process: Process,
     outbox: Outbox,
     users: Vec<User>,
+    /// For each of the users.
+    short_paths: Vec<ShortPaths>,
     /// By the token with which smbd identifies the directory handle.
     watches: HashMap<u64, Watch>,
 }
 
+impl Connection {
+    fn short_paths(&mut self, host: &Host) -> Vec<ShortPath> {
+        let mut all = Vec::new();
+        for (user, paths) in self.users.iter().zip(&mut self.short_paths) {
+            all.extend_from_slice(paths.get(host, &user.principal, &user.bucket, &user.mount_point));
+        }
+        all
+    }
+}
+
 pub struct Router {
     pub leases: Leases,
+    pub writable_files: WritableFiles,
     host: Host,
     files: Arc<Files>,
     is_encrypted: bool,
@@ -105,6 +121,7 @@ impl Notifications {
         let socket = UnixDatagram::bind(&path)?;
         let router = Arc::new(Router {
             leases: Leases::new(samba),
+            writable_files: WritableFiles::default(),
             host: server.host.clone(),
             files: server.files.clone(),
             is_encrypted: global.settings.require_encryption,
@@ -159,11 +176,13 @@ impl Notifications {
                 process: samba.process(request.pid)?,
                 outbox: Outbox::connect(&self.router.host, samba, request.pid)?,
                 users: Vec::new(),
+                short_paths: Vec::new(),
                 watches: HashMap::new(),
             }),
         };
         if !connection.users.contains(&user) {
             connection.users.push(user);
+            connection.short_paths.push(ShortPaths::default());
         }
         Ok(())
     }
@@ -201,14 +220,27 @@ impl Router {
         }
     }
 
+    /// The short paths of all connected users.
+    pub fn short_paths(&self) -> Vec<ShortPath> {
+        self.connections
+            .lock()
+            .values_mut()
+            .flat_map(|connection| connection.short_paths(&self.host))
+            .collect()
+    }
+
     pub fn publish(&self, change: &Change) {
-        for connection in self.connections.lock().values() {
+        let real = short_paths::expand(&self.short_paths(), &change.path);
+
+        for connection in self.connections.lock().values_mut() {
+            let own_paths = connection.short_paths(&self.host);
             // Several watches can match, but one authorization covers them all.
             let mut is_visible = None::<bool>;
             for (token, watch) in &connection.watches {
-                if let Some(name) = watch.name_of(change)
+                let shown = short_paths::shown(&own_paths, &watch.directory, &real);
+                if let Some(name) = watch.name_of(change, &shown)
                     && !connection.outbox.is_congested()
-                    && *is_visible.get_or_insert_with(|| self.is_visible(connection, &change.path))
+                    && *is_visible.get_or_insert_with(|| self.is_visible(connection, &real))
                 {
                     let mut body = change.time.map(u64::to_le_bytes).concat();
                     body.extend(token.to_le_bytes());
@@ -253,8 +285,21 @@ impl Router {
         let parent = entries_of(key.trim_end_matches(|character: char| character != '/'));
         let own = entries_of(&format!("{key}/"));
         let objects = self.files.objects();
-        objects.list(&caller.identity, &user.bucket, &parent).is_ok()
-            || objects.browse(&caller.identity, &user.bucket, &own).is_ok()
+        let who = &caller.identity;
+        if !who.folders_below(&user.bucket, &own.prefix).is_empty() {
+            // A folder above a short path opens by its name, but that name is never reported.
+            let is_listed =
+                |(shown, real): (&str, &str)| shown.starts_with(&own.prefix) || real == own.prefix;
+            let is_shown = who.listed_folders(&user.bucket, "").into_iter().any(is_listed);
+            return is_shown && objects.browse(who, &user.bucket, &own).is_ok()
+                || objects.list(who, &user.bucket, &own).is_ok()
+                || objects.list(who, &user.bucket, &parent).is_ok();
+        }
+
+        // A recursive watch reports whole paths, so every folder on the way must be listable.
+        let files = self.host.context().access().files(who, &user.bucket);
+        let may_find = files.and_then(|files| files.map_or(Ok(true), |files| files.may_find(key)));
+        may_find.unwrap_or(false) && objects.list(who, &user.bucket, &parent).is_ok()
     }
 
     async fn receive(self: Arc<Self>, socket: UnixDatagram) -> io::Error {
@@ -321,7 +366,7 @@ mod tests {
             ("/1", 3, None),
         ] {
             let change = Change { time: [0, 0], action: 1, filter, path: path.into() };
-            assert_eq!(watch.name_of(&change), expected, "{path}");
+            assert_eq!(watch.name_of(&change, path), expected, "{path}");
         }
     }
 }

@@ -70,8 +70,15 @@ fn label(account: &Account) -> String {
 }
 
 impl Password {
+    /// The account's SMB password, unless a later password reset has ended it.
     pub fn of(host: &Host, account: &Account) -> Result<Option<Self>> {
-        Ok(host.system_state().read_local(&crate::node())?.get(&PASSWORDS, &account.id)?)
+        let tables = host.system_state().read_local(&crate::node())?;
+        let Some(password) = tables.get(&PASSWORDS, &account.id)? else {
+            return Ok(None);
+        };
+
+        let reset = Directory::open(&host.context().views)?.last_password_reset(account)?;
+        Ok((tables.revision(&account.id)? > reset).then_some(password))
     }
 
     /// `None` once the password has expired, and while this node lacks the account's key.

@@ -10,7 +10,8 @@ use stead_module::api::{
     Access, ApiError, Endpoint, Json, JsonBody, Path, Query, Service, StatusCode, delete, get, post, put,
 };
 use stead_module::auth::Caller;
-use stead_objects::{BucketOptions, ENCRYPTION};
+use stead_objects::BucketOptions;
+use stead_objects::restore::documents_for_copy;
 use stead_view::names::SnapshotRecord;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -167,11 +168,9 @@ async fn restore(
     service.find(&bucket, &name)?;
     let target = request.into.as_deref().unwrap_or(&bucket);
     if request.create && request.after.is_none() {
-        let mut documents = Vec::new();
-        for name in [ENCRYPTION, stead_files::FILE_DEFAULTS] {
-            let document = service.host.context().views.names()?.config(&bucket, name)?;
-            documents.extend(document.map(|document| (name, document)));
-        }
+        let context = service.host.context();
+        let read = |name: &str| Ok(context.views.names()?.config(&bucket, name)?);
+        let documents = documents_for_copy(read, &bucket, target, &*context.access().users()?)?;
         let options = BucketOptions { documents, ..BucketOptions::default() };
         service.objects().create_bucket(target, options, caller.clone()).await?;
     }

@@ -264,6 +264,7 @@ async fn restore(
     create: bool,
 ) -> Result<u64, Failure> {
     let (bar, mut changed) = (progress::spinner("Restoring", global.json), 0);
+    let mut closed = Vec::new();
     let mut request = SnapshotRestore { into: Some(target.to_owned()), create, after: None };
     loop {
         let page: SnapshotDiff = client.post(snapshot.url().segment("restore"), &request).await.map_err(
@@ -278,11 +279,16 @@ async fn restore(
         if let Some(key) = &page.unreadable {
             output::notice(format_args!("warning: {key:?} is unreadable in the snapshot; run `stead scrub`"));
         }
+        closed.extend(page.closed.iter().map(|key| format!("{target}/{key}")));
         changed += page.changes.len() as u64;
         progress::message(&bar, &output::count(changed, "key"));
         request.after = page.next;
         if request.after.is_none() {
             bar.finish_and_clear();
+            if !closed.is_empty() {
+                let note = output::describe_closed(closed.len() as u64, &closed);
+                output::notice(format_args!("note: {note}"));
+            }
             return Ok(changed);
         }
     }

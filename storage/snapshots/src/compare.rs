@@ -10,7 +10,7 @@ use stead_module::Failure;
 use stead_module::auth::Permission;
 use stead_module::auth::access::AclSpec;
 use stead_module::auth::{Caller, ObjectError};
-use stead_objects::restore::has_lost_block;
+use stead_objects::restore::{RestorePlan, has_lost_block};
 use stead_objects::{Expect, Version};
 use stead_view::{ListQuery, ObjectRecord};
 
@@ -44,6 +44,9 @@ pub struct SnapshotDiff {
     /// The first key of this page that a rollback restored with unreadable blocks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unreadable: Option<String>,
+    /// The keys of this page that were restored with narrower permissions, so that nobody gains access.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub closed: Vec<String>,
 }
 
 /// A bucket, now or at a position.
@@ -123,6 +126,13 @@ impl Snapshots {
     ) -> Result<SnapshotDiff> {
         let position = self.find(bucket, name)?.position;
         let (source, destination) = (self.share(caller, bucket)?, self.share(caller, target)?);
+        // The root folder of a clone protects its files from the first page on.
+        if after.is_none() && self.host.context().views.names()?.counts(target)?.objects == 0 {
+            self.host.context().check_caller(&caller.identity)?;
+            Permission::ManageSnapshots.require(&caller.identity)?;
+            source.restore_root(position, &destination).await.map_err(Failure::from)?;
+        }
+
         let links_after = after.as_ref().and_then(|cursor| cursor.strip_prefix(LINKS_CURSOR)?.parse().ok());
         let mut page = match links_after {
             Some(_) => SnapshotDiff::default(),
@@ -157,7 +167,9 @@ impl Snapshots {
             [(bucket, Some(position)), (target, None)],
             &|key, old, current| {
                 let mut expected = old.clone();
-                if !old.acl.is_empty() && old.acl != current.acl {
+                if bucket != target {
+                    expected.acl.clear();
+                } else if !old.acl.is_empty() && old.acl != current.acl {
                     // The batch drops an ACL that the target refuses, so rewriting the key would not restore it.
                     let wanted = AclSpec::Grants(old.acl.clone());
                     let accepted =
@@ -168,7 +180,9 @@ impl Snapshots {
             },
             after,
         )?;
+        let mut plan = RestorePlan::new(self.host.context(), &caller.identity, (bucket, target), None)?;
         let mut unreadable = None;
+        let mut closed = Vec::new();
         for (key, [old, current]) in &differences {
             batch
                 .expect(key, current.as_ref().map_or(Expect::Absent, |current| Expect::Event(current.event)));
@@ -181,12 +195,22 @@ impl Snapshots {
                     {
                         unreadable = Some(key.clone());
                     }
-                    let mut version = Version::of(old)?;
+
+                    // An S3 ACL is a grant, which another bucket does not get.
+                    let mut saved = old.clone();
+                    if bucket != target {
+                        saved.acl.clear();
+                    }
+                    let mut version = Version::of(&saved)?;
                     version.metadata =
                         files.metadata_for_target(key, &old.metadata).map_err(Failure::from)?;
-                    version.source = Some(format!("{bucket}/{key}"));
+                    if plan.restrict((key, Some(position)), &saved, key, &mut version.metadata)? {
+                        closed.push(key.clone());
+                    }
+                    version.source = Some(plan.source_name(key));
                     batch.put(key, version)?;
                 }
+                None if self.protects_files((bucket, position), target, key)? => {}
                 None => batch.delete(key)?,
             }
         }
@@ -198,7 +222,22 @@ impl Snapshots {
                 error => error,
             })?;
         }
-        Ok(SnapshotDiff { unreadable, ..report((differences, next)) })
+        Ok(SnapshotDiff { unreadable, closed, ..report((differences, next)) })
+    }
+
+    /// Whether a key of `target` is the marker of a closed folder that has files in the snapshot. Such a marker stays.
+    fn protects_files(&self, (bucket, at): (&str, Position), target: &str, key: &str) -> Result<bool> {
+        let context = self.host.context();
+        let Some(rules) = context.access().file_rules(target)?.filter(|_| key.ends_with('/')) else {
+            return Ok(false);
+        };
+        let without_marker = rules.of_metadata(key, &Default::default());
+        if !rules.adds_readers(key, &*rules.folder(key)?, &without_marker) {
+            return Ok(false);
+        }
+
+        let query = ListQuery { prefix: key.to_owned(), max: 1, ..ListQuery::default() };
+        Ok(!context.views.names()?.list_at(bucket, &query, at)?.objects.is_empty())
     }
 }
 
@@ -211,5 +250,5 @@ fn report((differences, next): (Differences, Option<String>)) -> SnapshotDiff {
         };
         SnapshotChange { key, change }
     });
-    SnapshotDiff { changes: changes.collect(), unreadable: None, next }
+    SnapshotDiff { changes: changes.collect(), next, ..SnapshotDiff::default() }
 }

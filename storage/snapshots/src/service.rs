@@ -119,7 +119,7 @@ impl Snapshots {
             state.read_local(caller).and_then(|tables| tables.revision(&subject)).map_err(Failure::from)?,
         );
         transaction.append(&subject, event).map_err(Failure::from)?;
-        let mut batch = self.objects().batch(target, caller);
+        let mut batch = self.objects().without_name_rule().batch(target, caller);
         batch.attach(transaction.into_events().await.map_err(Failure::from)?);
         Ok(batch)
     }

@@ -56,10 +56,15 @@ pub struct Migration {
 #[serde(deny_unknown_fields)]
 pub struct NewStore {
     pub location: Location,
-    #[serde(default)]
+    /// Whether to encrypt the data. It cannot be changed later.
+    #[serde(default = "encrypt_by_default")]
     pub encrypt: bool,
     /// Defaults to the name in upper case.
     pub class: Option<String>,
+}
+
+fn encrypt_by_default() -> bool {
+    true
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]

@@ -29,14 +29,17 @@ pub enum Action {
     /// Add a store, after checking it from every online node
     #[command(after_help = "Examples:
   stead store add main ceph --conf /etc/ceph/ceph.conf --pool stead
-  stead store add cold s3 --url https://s3.example.org/cold --encrypt")]
+  stead store add cold s3 --url https://s3.example.org/cold")]
     Add {
         /// A name for the store
         #[arg(value_parser = stead_location::parse_name)]
         name: String,
-        /// Encrypt and authenticate the data with a key that stays in the cluster
+        /// Encrypt and authenticate the data with a key that stays in the cluster (the default)
         #[arg(long, global = true)]
         encrypt: bool,
+        /// Store the data as plain text; this cannot be changed later
+        #[arg(long, global = true)]
+        no_encrypt: bool,
         /// The storage class in S3 lifecycle rules [default: NAME in upper case]
         #[arg(long, global = true)]
         class: Option<String>,
@@ -96,8 +99,13 @@ pub async fn run(global: &Global, Command::Store(action): Command) -> Result<u8,
     let (name, done) = match action {
         Action::List => return list(global, &client).await,
         Action::Wait => return wait(global, &client).await,
-        Action::Add { name, encrypt, class, location } => {
-            client.put(url(&name), &NewStore { location: location.complete()?, encrypt, class }).await?;
+        // Clap misses a conflict between global options that stand on both sides of the subcommand.
+        Action::Add { encrypt: true, no_encrypt: true, .. } => {
+            return Err(Failure::usage("--encrypt cannot be used with --no-encrypt"));
+        }
+        Action::Add { name, no_encrypt, class, location, .. } => {
+            let store = NewStore { location: location.complete()?, encrypt: !no_encrypt, class };
+            client.put(url(&name), &store).await?;
             (name, "added")
         }
         Action::Set { name, force, location } => {

@@ -17,7 +17,7 @@ use stead_module::resources::{
 #[rustfmt::skip]
 pub fn declare(manifest: Manifest) -> Manifest {
     manifest
-        .resource(Kind::new("store", Stage::Foundation, StoreKind).secrets(stead_location::SECRETS))
+        .resource(Kind::new("store", Stage::Foundation, StoreKind).secrets(stead_location::SECRETS).kept(&["encrypt"]))
         .resource(Kind::new("bucket.store", Stage::Data, Assignments))
         .declare(Confirmation::destroys("store remove --force",
             "This makes all data that only store {name} holds unreadable, including archived log segments."))

@@ -1,4 +1,4 @@
-//! API routes. Only the administrator manages volumes.
+//! API routes.
 
 use crate::service::{Volumes, invalid};
 use crate::snapshots::DIFF_PAGE;
@@ -258,7 +258,6 @@ async fn configure(
     Path(name): Name,
     JsonBody(request): JsonBody<ConfigureVolume>,
 ) -> Reply<VolumeInfo> {
-    volumes.authorize_reserved(&caller, &name).await?;
     volumes.configure(&caller, &name, Some(request.write_back), None).await?;
     describe(&volumes, name).await
 }
@@ -269,18 +268,15 @@ async fn resize(
     Path(name): Name,
     JsonBody(request): JsonBody<ResizeVolume>,
 ) -> Reply<VolumeInfo> {
-    volumes.authorize_reserved(&caller, &name).await?;
     volumes.resize(&caller, &name, request.size_bytes, request.shrink).await?;
     describe(&volumes, name).await
 }
 
 async fn detach(
     Service(volumes): Service<Volumes>,
-    caller: Caller,
     Path(name): Name,
     JsonBody(request): JsonBody<DetachVolume>,
 ) -> Reply<VolumeInfo> {
-    volumes.authorize_reserved(&caller, &name).await?;
     volumes.detach(&name, request.force).await?;
     describe(&volumes, name).await
 }
@@ -367,7 +363,6 @@ async fn set_schedule(
     Path(name): Name,
     JsonBody(schedule): JsonBody<Schedule>,
 ) -> Reply<VolumeInfo> {
-    volumes.authorize_reserved(&caller, &name).await?;
     volumes.configure(&caller, &name, None, Some(Some(schedule))).await?;
     describe(&volumes, name).await
 }
@@ -377,7 +372,6 @@ async fn remove_schedule(
     caller: Caller,
     Path(name): Name,
 ) -> Reply<VolumeInfo> {
-    volumes.authorize_reserved(&caller, &name).await?;
     volumes.configure(&caller, &name, None, Some(None)).await?;
     describe(&volumes, name).await
 }
@@ -396,7 +390,6 @@ async fn delete_snapshot(
     caller: Caller,
     Path((name, snapshot)): Names,
 ) -> Reply<VolumeInfo> {
-    volumes.authorize_reserved(&caller, &name).await?;
     volumes.delete_snapshot(&caller, &name, &snapshot).await?;
     describe(&volumes, name).await
 }
@@ -416,6 +409,7 @@ async fn clone(
     Path((name, snapshot)): Names,
     JsonBody(request): JsonBody<CloneVolume>,
 ) -> Reply<VolumeInfo> {
+    volumes.authorize_owners(&caller, &request.name, true)?;
     volumes.clone_snapshot(&caller, &name, &snapshot, &request.name).await?;
     describe(&volumes, request.name).await
 }

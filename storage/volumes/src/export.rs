@@ -123,6 +123,8 @@ impl Volumes {
 
     async fn image(&self, caller: &Caller, name: ExportName<'_>) -> Result<Image, Failure> {
         self.authorize(caller, name.volume, name.snapshot.is_some())?;
+        self.host.context().caught_up().await?;
+        self.authorize_owners(caller, name.volume, name.snapshot.is_none())?;
         self.current(name.volume).await?.image(name.snapshot)
     }
 

@@ -6,9 +6,10 @@ use crate::state::Created;
 use crate::{IN_USE, NOT_FOUND};
 use bytes::Bytes;
 use std::sync::Arc;
-use stead_module::Failure;
 use stead_module::auth::Caller;
-use stead_module::auth::Permission;
+use stead_module::resources::trash;
+use stead_module::state::Position;
+use stead_module::{Failure, owners};
 
 /// A service that names the workload that uses a volume, if any.
 #[allow(clippy::type_complexity)]
@@ -40,14 +41,10 @@ impl Volumes {
         reservations.map_or(Ok(None), |reservations| (reservations.0)(name))
     }
 
-    /// Changing the volume of a running workload also needs the permission to change that workload.
-    pub(crate) async fn authorize_reserved(&self, caller: &Caller, name: &str) -> Result<(), Failure> {
-        self.current(name).await?;
-        let Some(user) = self.user_of(name)? else {
-            return Ok(());
-        };
-        let (kind, workload) = user.rsplit_once(' ').unwrap_or(("app", &user));
-        Ok(Permission::Action(&format!("{kind}s:Write"), workload).require(&caller.identity)?)
+    /// Authorizes a volume that is not the first parameter of a route, as far as a workload owns it.
+    pub(crate) fn authorize_owners(&self, caller: &Caller, name: &str, writes: bool) -> Result<(), Failure> {
+        let action = if writes { "volumes:Write" } else { "volumes:Read" };
+        owners::authorize(self.host.registry(), &caller.identity, action, name)
     }
 
     /// The caller must have made a linearizable read.
@@ -57,6 +54,12 @@ impl Volumes {
                 .next("stop it first, with `stead app stop` or `stead vm stop`")),
             None => Ok(()),
         }
+    }
+
+    /// Whether the trash has a volume of this name that was deleted after a log position.
+    pub async fn was_trashed_after(&self, name: &str, position: Position) -> Result<bool, Failure> {
+        let entries = trash::entries(&self.host.state().read(&self.system).await?)?;
+        Ok(entries.iter().any(|entry| entry.name == name && entry.id > position))
     }
 
     /// Whether a volume exists. The calling module authorizes its user.

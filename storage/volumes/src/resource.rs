@@ -166,6 +166,10 @@ impl Resource for VolumeKind {
     }
 
     async fn untrash(&self, scope: &Scope, entry: &trash::Entry, name: &str) -> Result {
+        for volume in [entry.name.as_str(), name] {
+            service(scope)?.authorize_owners(&scope.caller, volume, true)?;
+        }
+
         // The restore fails if another volume has taken the name meanwhile, which the next check reports.
         loop {
             service(scope)?.check_new(name).await?;

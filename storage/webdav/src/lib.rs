@@ -7,8 +7,7 @@ mod server;
 mod session;
 mod times;
 
-use std::sync::Arc;
-use stead_files::WebDavLocks;
+use stead_files::FileProtocol;
 use stead_module::{Failure, Host, Manifest, Module, async_trait};
 
 const NAME: &str = "webdav";
@@ -29,12 +28,11 @@ impl Module for WebDavModule {
             )
             .listen("http", 7307)
             .state(locks::schema())
+            .declare(FileProtocol::WebDav(locks::protocols::path_locks))
             .declare(stead_module::log_archive::RoutineKinds(&["locked", "unlocked"]))
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
-        let locks: Box<dyn WebDavLocks> = Box::new(locks::smb::LockTable(host.clone()));
-        host.provide(Arc::new(locks));
         let server = server::Server { host: host.clone(), files: host.require()? };
         host.serve(
             NAME,

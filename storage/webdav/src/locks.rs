@@ -1,6 +1,7 @@
-//! Write locks. They are replicated state, so they hold on every node and across restarts. WebDAV and SMB enforce them.
+//! Write locks. They are replicated state, so they hold on every node and across restarts. The object service enforces them.
 
-pub mod smb;
+mod paths;
+pub mod protocols;
 
 use crate::NAME;
 use crate::session::{Session, segments};
@@ -11,7 +12,7 @@ use futures::FutureExt;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use stead_event::Timestamp;
-use stead_files::{ErrorKind, Result};
+use stead_files::{ErrorKind, Result, is_within, overlaps};
 use stead_module::auth::access::Action;
 use stead_module::state::{EventKind, Schema, StateError, Table, Writer};
 use xmltree::Element;
@@ -71,15 +72,10 @@ pub fn schema() -> Schema {
         .on::<Unlocked>(|tables, event| replace(tables, &event.subject, event.at, &event.data.tokens, None))
 }
 
-fn is_within(path: &str, ancestor: &str) -> bool {
-    format!("{}/", path.trim_end_matches('/')).starts_with(&format!("{}/", ancestor.trim_end_matches('/')))
-}
-
 impl Lock {
     /// Whether it locks the path, or with `deep` anything below it.
     fn covers(&self, path: &str, deep: bool) -> bool {
-        let (above, below) = (is_within(path, &self.path), is_within(&self.path, path));
-        above && (below || self.deep) || below && deep
+        overlaps((&self.path, self.deep), (path, deep))
     }
 }
 
@@ -108,7 +104,7 @@ impl Session {
         path: &DavPath,
         decide: impl Fn(Vec<Lock>) -> Result<Decision>,
     ) -> Result<Decision> {
-        let (host, caller, names) = (&self.0.server.host, &self.0.caller, segments(path)?);
+        let (host, caller, names) = (&self.0.server.host, &self.0.caller, segments(&self.real_path(path))?);
         let (bucket, key) = names.split_first().ok_or(ErrorKind::NotPermitted)?;
         let key = key.join("/");
         for _ in 0..MAX_ATTEMPTS {
@@ -149,14 +145,14 @@ impl Session {
             )),
             shared: lock.shared,
             deep: lock.deep,
-            ..refusal(&DavPath::new(&lock.path).unwrap_or_else(|_| requested.clone()))
+            ..refusal(&DavPath::new(&lock.path).map_or_else(|_| requested.clone(), |root| self.shown_root(root, requested)))
         }
     }
 
     fn is_own(&self, lock: &Lock, token: &str, path: &DavPath) -> bool {
         lock.token == token
             && lock.access_key == self.0.caller.identity.access_key
-            && lock.covers(&path.as_url_string(), false)
+            && lock.covers(&self.real_path(path).as_url_string(), false)
     }
 }
 
@@ -193,7 +189,7 @@ impl DavLockSystem for Session {
         });
         let lock = Lock {
             token: format!("urn:stead:lock:{}", hex::encode(context.rng.bytes::<16>())),
-            path: path.as_url_string(),
+            path: self.real_path(&path).as_url_string(),
             access_key: self.0.caller.identity.access_key.clone(),
             owner: owner.map(|()| context.secrets.seal(NAME, &String::from_utf8_lossy(&xml), &context.rng)),
             expires: self.expiry(timeout),
@@ -201,7 +197,7 @@ impl DavLockSystem for Session {
             deep,
         };
         async move {
-            if !self.smb_allows(&path, deep).await {
+            if !self.may_claim(&path, deep).await {
                 return Err(refusal(&path));
             }
             let decision = self.decide(&path, |locks| match locks.len() {
@@ -264,8 +260,8 @@ impl DavLockSystem for Session {
     ) -> LsFuture<'_, std::result::Result<(), DavLock>> {
         let mut is_locked = false;
         let allowed = self.locks(path).map_err(|error| self.report(error)).is_ok_and(|(mut locks, _)| {
-            locks.retain(|lock| lock.covers(&path.as_url_string(), deep));
-            is_locked = locks.iter().any(|lock| lock.covers(&path.as_url_string(), false));
+            locks.retain(|lock| lock.covers(&self.real_path(path).as_url_string(), deep));
+            is_locked = locks.iter().any(|lock| lock.covers(&self.real_path(path).as_url_string(), false));
             let is_held = |lock: &Lock| {
                 tokens.contains(&lock.token)
                     && (is_condition || lock.access_key == self.0.caller.identity.access_key)
@@ -279,8 +275,8 @@ impl DavLockSystem for Session {
         });
         let path = path.clone();
         async move {
-            // The holder of a lock came first, so an SMB client that has opened the file since cannot block it.
-            match allowed && (is_locked || self.smb_allows(&path, deep).await) {
+            // The holder of a lock came first, so a client that has opened the file since cannot block it.
+            match allowed && (is_locked || self.may_claim(&path, deep).await) {
                 true => Ok(()),
                 false => Err(refusal(&path)),
             }
@@ -289,7 +285,7 @@ impl DavLockSystem for Session {
     }
 
     fn discover(&self, path: &DavPath) -> LsFuture<'_, Vec<DavLock>> {
-        let (locks, url) = (self.locks(path).unwrap_or_default().0, path.as_url_string());
+        let (locks, url) = (self.locks(path).unwrap_or_default().0, self.real_path(path).as_url_string());
         futures::future::ready(
             locks
                 .iter()
@@ -301,7 +297,7 @@ impl DavLockSystem for Session {
     }
 
     fn delete(&self, path: &DavPath) -> LsFuture<'_, std::result::Result<(), ()>> {
-        let (path, url) = (path.clone(), path.as_url_string());
+        let (path, url) = (path.clone(), self.real_path(path).as_url_string());
         async move {
             let decision = self.decide(&path, |locks| {
                 let tokens: Vec<_> = locks

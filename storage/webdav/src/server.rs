@@ -20,7 +20,7 @@ use std::sync::Arc;
 use stead_files::{Files, Kind};
 use stead_metrics::CompletedRequest;
 use stead_module::Host;
-use stead_module::auth::{BodyError, Caller};
+use stead_module::auth::{BodyError, Caller, ObjectError};
 use stead_module::net::{Peer, Service, listen};
 use stead_objects::Guarded;
 
@@ -96,11 +96,10 @@ impl Server {
     ) -> Result<Response<<Self as Service>::Body>, Refusal> {
         let (parts, body) = request.into_parts();
         let unavailable = |message| (StatusCode::SERVICE_UNAVAILABLE, message);
-        let caller = self
-            .host
-            .authenticate(peer, &parts, &[])
-            .await
-            .map_err(|error| unavailable(error.to_string()))?;
+        let caller = self.host.authenticate(peer, &parts, &[]).await.map_err(|error| match error {
+            ObjectError::Plaintext => (StatusCode::FORBIDDEN, error.to_string()),
+            error => unavailable(error.to_string()),
+        })?;
         let hint = "Sign in with an access key as the user name and its secret as the password";
         let caller = caller.ok_or_else(|| (StatusCode::UNAUTHORIZED, hint.into()))?;
         let host = self.host.of(&caller).await.map_err(|failure| unavailable(failure.message))?;
@@ -155,7 +154,8 @@ impl Server {
         if response.status() == StatusCode::NO_CONTENT
             && let Err(error) = session.remove_postponed().await
         {
-            let message = format!("The copy is complete, but old files remain in the destination: {error}");
+            let cause = session.message(&error);
+            let message = format!("The copy is complete, but old files remain in the destination: {cause}");
             session.report(error);
             return Err((
                 session.0.failure.get().map_or(StatusCode::CONFLICT, |(status, _)| *status),
@@ -218,7 +218,7 @@ async fn patch_properties(
 async fn set_mtime(session: &Session, uri: &Uri, nanos: i64) -> Result<(), Refusal> {
     let path = DavPath::new(uri.path()).map_err(|_| (StatusCode::BAD_REQUEST, "Invalid path".to_owned()))?;
     session.set_mtime(&path, nanos).await.map_err(|error| {
-        let refusal = (StatusCode::FORBIDDEN, format!("Cannot set the modification time: {error}"));
+        let refusal = (StatusCode::FORBIDDEN, format!("Cannot set the modification time: {}", session.message(&error)));
         session.report(error);
         session.0.failure.get().cloned().unwrap_or(refusal)
     })
@@ -281,5 +281,8 @@ async fn check_paths(session: &Session, parts: &Parts) -> Result<(), Refusal> {
         ));
     }
     session.0.destination.protect(&destination);
+    if method == "COPY" {
+        session.0.copy.get_or_init(|| (source, destination.len()));
+    }
     Ok(())
 }

@@ -25,6 +25,8 @@ pub struct Context {
     /// The status and cause of the first error that the library cannot report.
     pub failure: OnceLock<(StatusCode, String)>,
     pub destination: Overwrite,
+    /// The source of a `COPY`, and the number of segments in its destination.
+    pub copy: OnceLock<(Vec<String>, usize)>,
     /// The modification time of an upload, if the client sets it.
     pub mtime: OnceLock<i64>,
     /// The ETag that the request's conditions were evaluated against.
@@ -42,6 +44,7 @@ impl Context {
             caller,
             failure: OnceLock::new(),
             destination: Overwrite::default(),
+            copy: OnceLock::new(),
             mtime: OnceLock::new(),
             seen: OnceLock::new(),
             is_conditional: ["if-match", "if-none-match", "if-unmodified-since", "if"]
@@ -90,12 +93,18 @@ impl Session {
             }
             ErrorKind::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, FsError::TooLarge),
             ErrorKind::CrossDevice => (StatusCode::BAD_GATEWAY, FsError::IsRemote),
+            ErrorKind::InUse => (StatusCode::LOCKED, FsError::Forbidden),
             ErrorKind::Conflict => (StatusCode::PRECONDITION_FAILED, FsError::GeneralFailure),
             ErrorKind::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, FsError::GeneralFailure),
             ErrorKind::Io => (StatusCode::INTERNAL_SERVER_ERROR, FsError::GeneralFailure),
         };
-        let _ = self.0.failure.set((status, error.message));
+        let _ = self.0.failure.set((status, self.message(&error)));
         mapped
+    }
+
+    /// The cause of an error, without the names of the folders above the caller's shares.
+    pub fn message(&self, error: &Error) -> String {
+        self.0.caller.identity.shown_message(&error.message, str::to_owned)
     }
 
     /// Like [`Self::error`], where the library would ignore the error.
@@ -103,7 +112,7 @@ impl Session {
         if matches!(error.kind, ErrorKind::Denied | ErrorKind::NotPermitted | ErrorKind::Stale) {
             let status =
                 if error.kind == ErrorKind::Stale { StatusCode::CONFLICT } else { StatusCode::FORBIDDEN };
-            let _ = self.0.failure.set((status, error.message.clone()));
+            let _ = self.0.failure.set((status, self.message(&error)));
         }
         self.error(error)
     }
@@ -181,9 +190,25 @@ impl Session {
         let (content, path) = (source.download(stat.node).await?, segments(to)?);
         let names = borrowed(&names);
         match !self.0.destination.reuse(&path, false) && self.0.destination.contains(&path) {
-            true => destination.copy_behind_directory(content, &names).await,
+            true => destination.copy_over_directory(content, &names).await,
             false => destination.copy(content, &names, self.0.overwrite).await,
         }
+    }
+
+    /// Gives a directory of a `COPY` the restrictions of its original. The library only asks for an empty directory.
+    async fn copy_restricted_directory(&self, path: &DavPath) -> Result<bool> {
+        let Some((source, depth)) = self.0.copy.get() else {
+            return Ok(false);
+        };
+        let original: Vec<String> = source.iter().cloned().chain(segments(path)?.into_iter().skip(*depth)).collect();
+        let Some((bucket, names)) = original.split_first() else {
+            return Ok(false);
+        };
+
+        let source = self.0.server.files.share(bucket, self.0.caller.clone());
+        let node = source.resolve(&borrowed(names)).await?.node;
+        let (share, directory, name) = self.parent(path).await?;
+        share.copy_restricted_directory((&source, node), directory, &name).await
     }
 
     /// Renames a file that a copied directory replaces, and deletes it only if the copy succeeds.
@@ -298,7 +323,7 @@ impl DavFileSystem for Session {
         self.run(async move {
             let names = segments(path)?;
             if self.0.destination.reuse(&names, true) {
-                return Ok(());
+                return self.copy_restricted_directory(path).await.map(drop);
             }
             if self.0.destination.reuse(&names, false) {
                 self.set_aside(path).await?;
@@ -323,6 +348,9 @@ impl DavFileSystem for Session {
                     }
                     created => Ok(created?),
                 };
+            }
+            if self.copy_restricted_directory(path).await? {
+                return Ok(());
             }
             let (share, directory, name) = self.parent(path).await?;
             share

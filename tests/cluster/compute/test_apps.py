@@ -276,6 +276,52 @@ def test_privileges_need_an_administrator(node, tmp_path):
     assert [deploy("admin"), call(node, key, "POST", "apps/admin/sessions", {"command": ["id"]}).status] == [403, 403]
 
 
+def test_a_stopped_app_owns_its_volumes(node, tmp_path):
+    small = {"x-stead": {"size": "32M"}}
+    service = web("notes.test", volumes=["data:/data", "named:/named"], stop_grace_period="1s")
+    up(node, tmp_path, "notes", json.dumps({"services": {"web": service}, "volumes": {"data": small, "named": {"name": "shared", **small}}}))
+    shell(node, "notes", "web", "echo original > /data/page")
+    stead(node, "app", "stop", "notes")
+    piped(node, policy(("Allow", "apps:Read", "arn:stead:apps:::notes")), "role", "create", "auditor", "-")
+    writer = own_key(node, person(node, "wendy", "--role", "writer"))
+    auditor = own_key(node, person(node, "aude", "--role", "writer", "--role", "auditor"))
+
+    def is_allowed(*question):
+        return json.loads(node.run("access", "check", *question, "--json", check=False).stdout)["allowed"]
+
+    ok(node, writer, "POST", "volumes/own", {"size_bytes": 1 << 20})
+    ok(node, writer, "POST", "volumes/own/snapshots/one", {})
+    assert call(node, writer, "POST", "volumes/future.data", {"size_bytes": 1 << 20}).status == 403
+    assert call(node, writer, "POST", "volumes/own/snapshots/one/clone", {"name": "future.data"}).status == 403
+    for volume in ("notes.data", "shared"):
+        assert [call(node, key, "DELETE", f"volumes/{volume}").status for key in (writer, auditor)] == [403, 403]
+        assert call(node, writer, "GET", f"volumes/{volume}/data").status == 403
+        assert call(node, auditor, "GET", f"volumes/{volume}").status == 200
+        questions = [("wendy", "volumes:Read"), ("aude", "volumes:Write"), ("aude", "volumes:Read")]
+        assert [is_allowed(user, action, volume) for user, action in questions] == [False, False, True]
+
+    node.run("volume", "delete", "notes.data")
+    assert call(node, writer, "POST", "volumes/notes.data", {"size_bytes": 1 << 20}).status == 403
+    assert "stead trash restore volume/notes.data" in stead(node, "app", "start", "notes", check=False).stderr
+    node.run("trash", "restore", "volume/notes.data")
+    stead(node, "app", "start", "notes")
+    assert shell(node, "notes", "web", "cat /data/page").stdout == "original\n"
+
+    stead(node, "app", "stop", "notes")
+    node.run("volume", "delete", "notes.data")
+    node.run("trash", "purge", "volume/notes.data")
+    assert "stead app down notes" in stead(node, "app", "start", "notes", check=False).stderr
+    ok(node, node.ready, "POST", "apps/notes/scale", {"web": 1})
+    wait_for(lambda: "was deleted" in node.run("app", "show", "notes").stdout)
+
+    stead(node, "app", "down", "notes")
+    stead(node, "app", "up", "-f", tmp_path / "compose.yaml", "-p", "notes")
+    assert shell(node, "notes", "web", "ls /data").stdout == ""
+    stead(node, "app", "down", "notes", "--volumes")
+    for volume in ("own", "shared"):
+        node.run("volume", "delete", volume, "--snapshots")
+
+
 def test_jobs_report_each_task(node):
     done = stead(node, "job", "run", "--count", "3", "--parallel", "2", "web:1", "sh", "-c", "echo $STEAD_JOB_INDEX/$STEAD_JOB_COUNT")
     assert sorted(done.stdout.splitlines()[:3]) == ["task.1 | 0/3", "task.2 | 1/3", "task.3 | 2/3"]

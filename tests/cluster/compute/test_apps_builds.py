@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from accounts import call, command, own_key, person, piped, policy
+from accounts import call, command, own_key, person, piped, policy, send
 from compute import (
     Registry,
     busybox,
@@ -170,6 +170,21 @@ def test_a_build_needs_the_rights_to_its_images(node):
     job = {"services": {"build": {"service": {"replicas": 1}}}, "options": {"build": {"build": {"tag": "base:1", "ticket": "made up"}}}}
     assert call(node, key, "PUT", "jobs/unsealed", job).status == 200
     assert "ticket is invalid" in stead(node, "job", "logs", "unsealed", "--follow").stdout
+
+
+def test_a_context_is_encrypted_and_private(node, tmp_path):
+    secret = os.urandom(16).hex()
+    write(tmp_path, {"Dockerfile": "FROM base:1\nCOPY page /page\n", "page": "public", ".env": secret})
+    build(node, tmp_path, "private:1")
+
+    log = "".join(file.read_text() for file in Path(node.data).glob("log/*/*.jsonl"))
+    (stored,) = {re.search(r"sha256:\w{64}", line)[0] for line in log.splitlines() if "private/build-context" in line}
+    path = f"images/blob?reference=private/build-context@{stored}"
+    with send(node, node.ready, "GET", path) as response:
+        content = response.read()
+    assert digest(content) == stored and secret.encode() not in content
+    reader = own_key(node, person(node, "rita", "--role", "reader"))
+    assert call(node, reader, "GET", path).status == 403
 
 
 def test_a_build_survives_a_restart_of_its_node_and_can_be_cancelled(node, tmp_path):

@@ -133,7 +133,7 @@ def test_the_longest_path_wins_across_services_and_apps(hosts, tmp_path):
     for definition, message in refused:
         assert message in up(node, tmp_path, "bad", {"web": {"image": "box:1", **definition}}, check=False).stderr
 
-    piped(node, policy(("Allow", ["apps:*", "images:Read"], "*")), "role", "create", "deployer", "-")
+    piped(node, policy(("Allow", ["apps:*", "images:Read"], "*"), ("Allow", "dns:Write", "arn:stead:dns:::*.test")), "role", "create", "deployer", "-")
     key = own_key(node, person(node, "deployer", "--role", "deployer"))
 
     def claim(app, *locations):
@@ -142,6 +142,7 @@ def test_the_longest_path_wins_across_services_and_apps(hosts, tmp_path):
 
     set_routes(node, {"host": "nas.test", "path": "/files", "url": f"http://{CLIENT}:9"})
     assert [claim("own", one) for one in ("site.test/login", "nas.test", "nas.test/files/a", "site.test", "own.test/..")] == [403, 403, 409, 409, 400]
+    assert claim("own", "mail.example.org") == 403
     assert claim("own", "own.test", "own.test/api") == 200
     # An update may keep the route that an administrator has granted.
     assert [claim("next", "site.test/api/v3"), claim("next", "site.test/api/v2/")] == [403, 200]

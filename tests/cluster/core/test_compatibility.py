@@ -201,6 +201,22 @@ def test_ended_bindings_and_webhook_owners_of_format_2_open_whole(cluster):
     wait_for(lambda: "revoked" in (node.json("subscription", "list")[0]["error"] or ""))
 
 
+def test_an_optional_ca_and_its_prepared_replacement_open_whole(cluster):
+    node = empty_node(cluster)
+    unpack("tls-2", node.data)
+    assert node.start().ready["endpoints"]["s3"].startswith("http:")
+    assert accounts.try_sign_in(node, "ana").status == 401
+
+    node.stop()
+    node.start("--tls", "auto")
+    assert node.json("tls", "replace-ca", "--finish")["next_ca"] is None
+    assert public_key(node.run("tls", "ca").stdout) == public_key(Path(node.data, "next-ca.pem").read_text())
+
+
+def public_key(certificate):
+    return subprocess.check_output(["openssl", "x509", "-noout", "-pubkey"], input=certificate, text=True)
+
+
 def test_databases_volumes_and_journals_of_format_2_open_whole(cluster):
     node = empty_node(cluster)
     unpack("journals-2", node.data)

@@ -472,7 +472,7 @@ def test_a_witness_votes_and_two_nodes_with_it_survive_the_loss_of_either(cluste
     second.s3().put_object(Bucket="box", Key="later", Body=b"w" * 200_000)
 
 
-def test_a_witness_frees_what_nothing_reaches(cluster):
+def test_a_witness_collects_garbage_without_any_block(cluster):
     cluster.of(2)
     cluster.add("--witness")
     cluster.settle()
@@ -483,7 +483,8 @@ def test_a_witness_frees_what_nothing_reaches(cluster):
         s3.put_object(Bucket="box", Key=f"k{number}", Body=bytes([number]) * 2_500_000)
     for number in range(20):
         s3.put_object(Bucket="box", Key="small", Body=b"%d" % number * 5000)
+    cluster.settle()
     witness = cluster.nodes[2]
     collected = witness.json("gc", "--grace", "0s", "--retention", "0s")
     assert collected["unreadable"] == 0, collected
-    assert collected["deleted"] > 0, collected
+    assert witness.blocks() == 0

@@ -3,7 +3,6 @@
 import os
 import subprocess
 import time
-import urllib.request
 from contextlib import contextmanager
 
 import pytest
@@ -88,8 +87,7 @@ def test_the_faster_link_carries_more_and_every_report_shows_it(network, members
     assert check(first, "links").startswith("warn: 1/2 links down: eth0 (10.77.0.1) to node")
     rows = [line.split() for line in first.run("cluster", "links").stdout.splitlines()]
     assert any("10.77.0.1" in row and "down" in row for row in rows), rows
-    with urllib.request.urlopen(first.ready["endpoints"]["api"] + "/metrics") as response:
-        metrics = response.read().decode().splitlines()
+    metrics = first.metrics().splitlines()
     assert [line[-1] for line in metrics if line.startswith("stead_link_up{")] == ["0", "1"]
     assert any(line.startswith("stead_link_sent_bytes_total{") for line in metrics)
     assert first.mesh("connected") == {peer: 1}

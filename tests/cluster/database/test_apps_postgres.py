@@ -273,16 +273,17 @@ def test_a_role_reaches_only_its_databases(node):
     assert call(node, key, "DELETE", "postgres/team-own")[0] == 204
 
 
-def test_a_writer_changes_neither_wal_nor_the_volume_of_a_running_app(node, image, tmp_path):
+def test_a_writer_reaches_neither_wal_nor_the_volume_of_a_running_app(node, image, tmp_path):
     key = own_key(node, person(node, "wendy", "--role", "writer"))
     client = s3(node, key)
-    bucket = next(one["Name"] for one in client.list_buckets()["Buckets"] if one["Name"].startswith("postgres-wal-"))
-    assert [s3_code(request, Bucket=bucket, Key="segment") for request in (client.put_object, client.delete_object)] == ["AccessDenied"] * 2
+    bucket = next(one["Name"] for one in node.s3().list_buckets()["Buckets"] if one["Name"].startswith("postgres-wal-"))
+    assert [s3_code(request, Bucket=bucket, Key="segment") for request in (client.get_object, client.put_object, client.delete_object)] == ["AccessDenied"] * 3
     service = {"image": image, "command": ["sleep", "999"], "volumes": ["data:/data"], "stop_grace_period": "1s"}
     up(node, tmp_path, "notes", json.dumps({"services": {"web": service}, "volumes": {"data": {}}}))
     volumes = [one["name"] for one in call(node, key, "GET", "volumes").json if one["name"].startswith(("PG-shop", "notes"))]
     assert len(volumes) >= 2
     for volume in volumes:
+        assert call(node, key, "GET", f"volumes/{volume}/data").status == 403
         assert call(node, key, "POST", f"volumes/{volume}/detach", {}).status == 403
         assert call(node, key, "PUT", f"volumes/{volume}", {"write_back": True}).status == 403
         assert call(node, key, "DELETE", f"volumes/{volume}/schedule").status == 403

@@ -9,7 +9,6 @@ import random
 import re
 import sqlite3
 import subprocess
-import urllib.request
 
 import pytest
 import redis
@@ -41,12 +40,7 @@ def fill(client, prefix, count, *options):
 
 
 def metric(node, name):
-    with urllib.request.urlopen(
-        f"{node.ready['endpoints']['api']}/metrics"
-    ) as response:
-        found = re.search(
-            rf"^stead_{name}(?:{{.*}})? (\d+)", response.read().decode(), re.MULTILINE
-        )
+    found = re.search(rf"^stead_{name}(?:{{.*}})? (\d+)", node.metrics(), re.MULTILINE)
     return found and int(found[1])
 
 

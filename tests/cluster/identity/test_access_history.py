@@ -109,7 +109,7 @@ def test_key_descriptions_match_what_keys_can_read(owner):
         (["ana"], "read and write own and shared buckets", 403),
         (["ana", "--read-only"], "read own and shared buckets", 403),
         (["auditor", "--read-only"], "read all buckets", 200),
-        (["app", "--bucket", BUCKET], f"read and write {BUCKET}", 200),
+        (["app", "--bucket", BUCKET], f"read and write bucket/{BUCKET}", 200),
     ]:
         user = User(owner.node, *arguments)
         described = {key["access_key"]: key["permissions"] for key in owner.json("keys")["items"]}

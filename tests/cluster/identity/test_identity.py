@@ -62,6 +62,21 @@ def test_an_invitation_sets_the_password_once(node):
     assert not [text for text in (PASSWORD, token, "ana@example.org") if text.encode() in stored]
 
 
+def test_a_reset_ends_the_password_and_all_sessions_before_the_link_is_used(node):
+    session, other = person(node, "ana"), person(node, "ben")
+    device = ok(node, None, "POST", "signin/device")
+    ok(node, session, "POST", "account/devices", {"user_code": device["user_code"]})
+
+    token = node.json("user", "reset-password", "ana")["url"].split("#invite=")[1]
+    assert try_sign_in(node, "ana").status == 401
+    assert call(node, session, "GET", "account").status == 403
+    assert call(node, None, "POST", "signin/device/token", {"device_code": device["device_code"]}).status == 409
+    ok(node, other, "GET", "account")
+
+    ok(node, None, "POST", "signin/invitation", {"token": token, "password": "another long password"})
+    sign_in(node, "ana", "another long password")
+
+
 def test_roles_come_from_groups_and_apply_at_once(node, tmp_path):
     node.run("group", "create", "family", "--role", "reader")
     client = s3(node, own_key(node, person(node, "ben", "--group", "family")))

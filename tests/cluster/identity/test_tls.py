@@ -9,8 +9,11 @@ import subprocess
 import urllib.parse
 
 import pytest
+from kinds import pinned
 from nodes import BINARY, wait_for
 from test_clocks import with_clock
+from test_compatibility import unpack
+from test_matrix import start
 
 
 def run(*command, check=True, **options):
@@ -107,7 +110,7 @@ def test_every_listener_serves_http1_and_http2(cluster, tmp_path, monkeypatch):
     assert "Secure" in cookie
     run(*console, "-H", "cookie: a=b", "-H", f"cookie: {cookie.split(';')[0]}")
     node.json("status")
-    assert 'tls_certificate_expiry_timestamp_seconds{id="node"}' in run(*curl, f"{endpoints['api']}/metrics").stdout
+    assert 'tls_certificate_expiry_timestamp_seconds{id="node"}' in node.metrics()
 
 
 def test_tls_survives_joins_crashes_without_quorum_and_restores(cluster, tmp_path):
@@ -351,3 +354,50 @@ def test_the_ca_vouches_only_for_the_clusters_names(cluster):
     for name in ("first.example.org", "nas.home.arpa", "localhost"):
         assert serial(node, old, name) and serial(node, cluster_ca(node), name), name
     assert not warnings(node)
+
+
+def test_the_ca_is_replaced_without_cutting_off_clients(cluster):
+    first = cluster.found("--tls", "auto")
+    second = cluster.add()
+    old = cluster_ca(first).rename(f"{first.data}-old.pem")
+    for command in (["replace-ca", "--finish"], ["replace-ca", "--cancel"], ["ca", "--next"]):
+        assert "no new CA is prepared" in first.run("tls", *command, check=False).stderr
+
+    discarded = first.json("tls", "replace-ca")["next_ca"]
+    assert first.json("tls", "replace-ca", "--cancel")["ca"] == old.read_text()
+    prepared = first.json("tls", "replace-ca")["next_ca"]
+    assert prepared != discarded and second.json("tls", "replace-ca")["next_ca"] == prepared
+    assert "not in use yet" in warnings(first)
+
+    # A name that is added in between works with both.
+    first.run("config", "set", "tls.names", '["later.example.org"]')
+    wait_for(lambda: serial(first, cluster_ca(first), "later.example.org"))
+    both, new = cluster_ca(first), pathlib.Path(f"{first.data}-new.pem")
+    new.write_text(first.run("tls", "ca", "--next").stdout)
+    assert pathlib.Path(first.data, "tls-ca.pem").read_text() == both.read_text()
+    assert serial(second, old) and serial(second, both) and not serial(second, new)
+
+    first.run("tls", "replace-ca", "--finish")
+    for node in (first, second):
+        wait_for(lambda node=node: serial(node, new, "later.example.org"))
+        assert serial(node, both) and not serial(node, old) and not warnings(node)
+    assert_keys_are_sealed(first)
+
+    cluster.end()
+    assert serial(second.start(), new)
+
+
+def test_doctor_asks_to_replace_a_ca_without_constraints(cluster, tmp_path):
+    unpack("cluster-2bb81c58", cluster.directory)
+    with pinned.loaded(cluster, tmp_path):
+        start(*cluster.nodes, options=("--tls", "auto"))
+        node = cluster.nodes[0]
+
+        def advice():
+            return [check["next"] for check in node.health_checks() if check["name"] == "certificates" and check["verdict"] != "ok"]
+
+        wait_for(lambda: advice() == ["run `stead tls replace-ca`"])
+        wait_for(lambda: node.run("tls", "replace-ca", check=False).returncode == 0)
+        node.run("tls", "replace-ca", "--finish")
+        wait_for(lambda: not advice())
+        assert "DNS:local\n" in run("openssl", "x509", "-in", cluster_ca(node), "-noout", "-ext", "nameConstraints").stdout

@@ -165,6 +165,28 @@ def test_a_tenant_reaches_its_own_files(node):
     assistant.undo(assistant.call("move", **{"from": "docs/a.md", "to": "docs/b.md"}))
 
 
+def test_an_assistant_on_the_node_has_the_access_of_the_user_that_it_names(node):
+    ana, ben = Member(node, "ana"), Member(node, "ben")
+    ana.put("ana/note.txt", b"of ana")
+    ben.put("ben/note.txt", b"of ben")
+
+    def read(path, *options):
+        call = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": "read", "arguments": {"path": path}}}
+        return command("--data", node.data, "mcp", *options, stdin=json.dumps(call)).stdout
+
+    assert "must name the user" in read("home/ana/note.txt")
+    assert "of ana" in read("home/ana/note.txt", "--user", "ana")
+    assert '"isError":true' in read("home/ben/note.txt", "--user", "ana").replace(" ", "")
+    assert "of ben" in read("home/ben/note.txt", "--user", "root")
+
+    headers = {"authorization": f"Bearer {api_key(ana.key)}"}
+    assert httpx2.post(node.ready["endpoints"]["api"] + "/mcp?user=ben", content="{}", headers=headers).status_code == 400
+
+    node.run("user", "disable", "ana")
+    for user in ("ana", "nobody", "no/such/user"):
+        assert "no enabled user" in read("home/ana/note.txt", "--user", user)
+
+
 @pytest.mark.essential
 def test_the_endpoint_needs_its_module_and_a_valid_key(cluster):
     node = cluster.found()
@@ -182,7 +204,7 @@ def test_the_endpoint_needs_its_module_and_a_valid_key(cluster):
     assert post(None).status_code in (401, 403) and post(key["access_key"] + ":wrong").status_code == 401
     assert post(api_key(key), "/mcp?writes=home").status_code == post(api_key(key), "/mcp?write=").status_code == 400
     assert post(api_key(node.ready), "/api/v1/ask").status_code in (401, 403)
-    replies = command("--data", node.data, "mcp", stdin="{\n\n" + ping.replace("ping", "unknown")).stdout.splitlines()
+    replies = command("--data", node.data, "mcp", "--user", "root", stdin="{\n\n" + ping.replace("ping", "unknown")).stdout.splitlines()
     assert sorted(json.loads(reply)["error"]["code"] for reply in replies) == [-32700, -32601]
     node.run("key", "revoke", key["access_key"])
     assert post(api_key(key)).status_code == 401

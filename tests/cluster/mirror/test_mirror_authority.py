@@ -100,7 +100,7 @@ def test_independent_edges_confirm_a_manifest_for_all_members(cluster, mirror, t
         mirror.upstream.write("dir/image", os.urandom(1 << 20))
         assert cost(mirror.upstream, mirror.sync) < 3.5 * (1 << 20), "the subset fills from a sibling"
         wait_states(second, a="confirmed", b="confirmed", c="confirmed", d="confirmed")
-        metrics = fetch(f"{second.ready['endpoints']['api']}/metrics").text
+        metrics = second.metrics()
         assert 'stead_mirror_manifest_confirmed{project="demo",node="d"} 1' in metrics
         assert " confirmed" in second.run("mirror", "status").stdout
 

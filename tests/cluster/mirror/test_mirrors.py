@@ -51,7 +51,7 @@ def test_one_machine_serves_its_projects_and_status(local):
     assert "fresh" in fetch(f"{base}/status").text
     assert json.loads(fetch(f"{base}/status/tunasync.json").text)[0]["status"] == "success"
     assert json.loads(fetch(f"{base}/status/mirrorz.json").text)["mirrors"][0]["status"].startswith("S")
-    metrics = fetch(f"{node.ready['endpoints']['api']}/metrics").text
+    metrics = node.metrics()
     assert 'stead_mirror_in_rotation{project="demo",node="local"} 1' in metrics
     [row] = wait_for(lambda: node.json("mirror", "traffic", "--by", "network")["traffic"])
     assert row["name"] == "127.0.0.0/24"

@@ -26,7 +26,7 @@ def test_a_household_needs_no_terminal(node, lab, tmp_path):
     laptop = lab.host()
     with started_for_people(node, "--listen", ":7300") as screen:
         # The node's own registry stands in for a public one.
-        node.ready = json.loads((Path(node.data) / "root.json").read_text()) | {"endpoints": {"registry": f"http://{NET}.1:5000"}}
+        node.ready = json.loads((Path(node.data) / "root.json").read_text()) | {"endpoints": {"registry": f"https://{NET}.1:5000"}}
         run_flow(
             "household",
             600,

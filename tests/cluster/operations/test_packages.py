@@ -96,7 +96,7 @@ def test_tarball_service_with_its_own_directories(machine):
     data, name = machine.root / "srv/my data", 'a "%h" ${PATH} \\'
     (data / "stead.toml").write_text('[storage]\nblocks = ["/mnt/disk"]\n')
     machine.shell("stead service install --data '/srv/my data' --no-start")
-    machine.shell(f"stead service install --listen {machine.address}:7300 --writable /mnt/disk --name '{name}'")
+    machine.shell(f"stead service install --listen {machine.address}:7300 --tls off --writable /mnt/disk --name '{name}'")
     assert machine.shell("systemd-analyze verify --man=no stead.service 2>&1") == ""
     assert (data / "name").read_text().strip() == name
     assert "/mnt/disk" in machine.shell("stead disk status")

@@ -57,7 +57,7 @@ def test_the_script_refuses_a_changed_byte_and_then_installs(machine, server, ch
     machine.shell("test ! -e /usr/bin/stead; test ! -e /etc/stead")
 
     link = re.search(r"http\S+/signin#\S+", machine.shell(f"cat install.sh | sh -s {server.url}/moved/"))[0]
-    assert link.startswith(f"http://{machine.address}") and link not in machine.journal()
+    assert link.startswith(f"https://{machine.address}") and link not in machine.journal()
     assert machine.shell("stead bucket create notes >&2; stead cp install.sh notes/a >&2; stead cat notes/a") == machine.shell("cat install.sh")
     found = json.loads(machine.shell("stead cluster upgrade --check --json"))
     assert (found["version"], found["is_newer"]) == (channel["version"], False)

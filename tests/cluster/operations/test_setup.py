@@ -210,7 +210,7 @@ def test_another_machine_opens_every_printed_address(hosts, lab):
             client.inside("bash", "-c", f"exec 3<>/dev/tcp/{host}/{number}")
         link = urlsplit(node.run("console").stdout.strip())
         token = json.dumps({"token": link.fragment})
-        assert curl("--json", token, f"http://{link.netloc}/session", prefix=client.prefix) == "{}"
+        assert curl("--cacert", cluster_ca(node), "--json", token, f"https://{link.netloc}/session", prefix=client.prefix) == "{}"
 
 
 def test_a_restart_keeps_the_process_and_does_not_join_again(cluster, tmp_path):

@@ -62,11 +62,11 @@ def app(lab):
 
 
 def test_the_default_set_up_has_one_address(hosts, app):
-    node = service(hosts).start("--enable", "ingress")
-    wait_for(lambda: node.json("console")["url"].startswith(f"http://{ADDRESS}/signin#"))
-    assert curl(node, f"http://{ADDRESS}/signin")[0] == "200"
-    node.run("setup", "--admin", "ana", "--name", NAME, "--tls", "auto")
-    node.wait_ready()
+    node = service(hosts)
+    node.plaintext = False
+    node.start("--enable", "ingress")
+    wait_for(lambda: node.json("console")["url"].startswith(f"https://{ADDRESS}/signin#"))
+    assert not node.json("setup", "--admin", "ana", "--name", NAME, "--tls", "auto")["restarted"]
     wait_for(lambda: curl(node, f"https://{NAME}/signin")[0] == "200")
     assert "dns" in setting(node, "modules.enable")
     for url in (f"https://{ADDRESS}/signin", f"https://{NAME}:7302/signin"):
@@ -93,6 +93,12 @@ def test_the_default_set_up_has_one_address(hosts, app):
     node.run("config", "set", "web.standard_ports", "false")
     wait_for(lambda: curl(node, f"https://{NAME}/signin")[0] == "000")
     assert node.json("user", "invite", "ana")["url"].startswith(f"https://{NAME}:7302/")
+
+
+def test_a_node_without_tls_serves_the_console_on_port_80(hosts):
+    node = service(hosts).start("--tls", "off")
+    wait_for(lambda: node.json("console")["url"].startswith(f"http://{ADDRESS}/signin#"))
+    assert curl(node, f"http://{ADDRESS}/signin")[0] == "200"
 
 
 def test_a_taken_port_is_reported_and_used_once_it_is_free(hosts):

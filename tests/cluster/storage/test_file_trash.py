@@ -185,7 +185,7 @@ def test_a_reused_name_is_erased_if_the_renamed_file_loses_nothing(shared):
 
 
 @pytest.mark.parametrize("grant", ["share", "link"])
-def test_undelete_of_a_folder_skips_files_deleted_before_it_was_shared(node, family, grant):  # noqa: F811
+def test_undelete_closes_files_that_were_deleted_before_the_folder_was_shared(node, family, grant):  # noqa: F811
     owner, recipient = family
     folder = f"{owner.name}/album/"
     private, named, public, _ = fill(owner, folder, 4)
@@ -197,13 +197,13 @@ def test_undelete_of_a_folder_skips_files_deleted_before_it_was_shared(node, fam
     else:
         owner.link(folder)
     delete(owner, public)
-    assert command(owner, "undelete", f"home/{owner.name}/") == {"restored": 2, "skipped": 2}
-    assert "--include-unshared" in node.run("undelete", f"home/{folder}", "--since", "1h").stderr
-    assert node.json("undelete", f"home/{folder}", "--skip-unshared") == {"restored": 0, "skipped": 2}
+    assert command(owner, "undelete", f"home/{owner.name}/", "--skip-unshared") == {"restored": 2, "skipped": 2}
     assert trash(owner) == [private, named]
-    assert node.json("undelete", f"home/{named}") == {"restored": 1}
-    assert node.json("undelete", f"home/{folder}", "--include-unshared") == {"restored": 1}
-    assert trash(owner) == []
+    assert "stead reopen" in node.run("undelete", f"home/{named}").stderr
+    assert node.json("undelete", f"home/{folder}") == {"restored": 1, "closed": [f"home/{private}"]}
+    assert (trash(owner), owner.get(private)) == ([], b"content")
+    if grant == "share":
+        assert [recipient.get(key) for key in (private, named, public)] == [403, 403, b"content"]
 
 
 def test_history_shows_a_member_the_versions_of_a_file(family):  # noqa: F811

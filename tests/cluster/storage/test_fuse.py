@@ -50,12 +50,15 @@ def test_attributes_links_and_open_files(node, box):  # noqa: F811
     wait_for(lambda: keys(node) == ["e/"])
 
 
-def test_keys_that_are_not_paths_are_hidden_and_kept(node, box):  # noqa: F811
-    hidden = ["d//x", "d/./x", "d/both", "d/" + "n" * 256]
-    put(node, dict.fromkeys([*hidden, "d/both/x", "only/file"], b"x"))
-    assert os.listdir(box / "d") == ["both"] and (box / "d/both").is_dir()
+def test_keys_that_are_not_paths_move_with_their_directory(node, box):  # noqa: F811
+    odd = ["d//x", "d/./x", "d/both", "d/" + "n" * 256]
+    # An exported bucket refuses a new file beside a folder of the same name.
+    node.run("export", "remove", "box")
+    put(node, dict.fromkeys([*odd, "d/both/x", "only/file"], b"x"))
+    node.run("export", "add", "box", "--allow", "127.0.0.0/8")
+    assert len(os.listdir(box / "d")) == 5 and (box / "d/both").is_dir()
     (box / "d").rename(box / "e")
-    verify(node, {"e" + key[1:]: b"x" for key in hidden})
+    verify(node, {"e" + key[1:]: b"x" for key in odd})
     (box / "only/file").unlink()
     assert os.listdir(box / "only") == []
 

@@ -219,6 +219,22 @@ def test_clients_reclaim_their_locks_after_a_crash(cluster, clients):
     assert first.status(UNLOCK, file) == second.status(LOCK, file) == GRANTED
 
 
+def test_writes_under_a_lost_lock_fail_until_it_is_unlocked(cluster, clients):
+    member = cluster.found()
+    loser, winner = clients
+    file = serve(member)
+    assert winner.status(LOCK, file) == GRANTED
+    assert loser.status(LOCK, file, reclaim=True) == DENIED
+
+    nfs = Nfs(member, source=loser.address)
+    assert errno_of(nfs.write, file, 0, b"lost") == errno.EIO
+    Nfs(member, source=winner.address).write(file, 0, b"kept")
+
+    assert loser.status(UNLOCK, file) == GRANTED
+    nfs.write(file, 4, b"!")
+    assert nfs.read(file) == b"kept!"
+
+
 def test_clients_reclaim_their_locks_at_the_node_that_takes_the_address(cluster, clients):
     (first, second), cluster.settings = clients, SETTINGS
     member = cluster.of(2).nodes[0]

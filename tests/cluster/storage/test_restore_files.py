@@ -36,7 +36,7 @@ def test_replace_restores_attributes(node, tmp_path):  # noqa: F811
     fill_and_back_up(node, tmp_path / "nas")
     with mounted(node) as box:
         saved = (mode(box), describe(box))
-        box.chmod(0o751)
+        box.chmod(0o777)
         (box / "top/file").chmod(0o777)
         os.removexattr(box / "top/private", WINDOWS)
         os.setxattr(box / "top/private/file", ACCESS, SHARED)
@@ -45,6 +45,8 @@ def test_replace_restores_attributes(node, tmp_path):  # noqa: F811
     for options, restored in [((), 0), (("--replace", "--dry-run"), 0), (("--replace",), 5)]:
         report = node.json(*RESTORE, "box", *options)
         assert (report["changed_keys"], report["restored"]) == (changed, restored)
+    # The ACL had closed this file.
+    assert node.json("reopen", "box/")["reopened"] == ["top/private/file"]
     assert "0 missing, 0 changed" in node.run(*RESTORE, "box").stdout
     with mounted(node) as box:
         assert (mode(box), describe(box)) == saved

@@ -140,6 +140,35 @@ def test_a_policy_applies_to_prefixes_addresses_and_encryption(node):
     wait_for(lambda: alice.status() == "OK")
 
 
+def test_a_password_reset_ends_the_smb_password(node):
+    resets = {
+        "ana": lambda: node.run("user", "reset-password", "ana"),
+        "ben": lambda: piped(node, PASSWORD, "user", "set", "ben", "--password-stdin"),
+    }
+    for name, reset in resets.items():
+        old = Smb(node, user(node, name))
+        assert old.status() == "OK"
+
+        reset()
+        wait_for(lambda old=old: old.status() == "LOGON_FAILURE")
+        assert name not in node.run("smb", "users").stdout
+
+        assert Smb(node, (name, node.json("smb", "password", name)["password"])).status() == "OK"
+
+
+def test_a_client_encrypts_if_it_can(node):
+    login = user(node, "alice")
+    node.s3().put_object(Bucket="box", Key="file", Body=b"text")
+
+    def encrypts(*options):
+        done = Smb(node, login, options=["--debug-stdout", "-d", "5", *options]).run("get file /dev/null")
+        assert done.returncode == 0, done
+        return b"Encrypted SMB2 message" in done.stdout
+
+    assert encrypts()
+    assert not encrypts("-m", "SMB2_10")
+
+
 def test_revocation_ends_open_sessions(node):
     node.s3().put_object(Bucket="box", Key="file", Body=b"text")
     node.s3().create_bucket(Bucket="other")
@@ -150,6 +179,7 @@ def test_revocation_ends_open_sessions(node):
         "deleted": lambda: node.run("user", "delete", "deleted", "--yes"),
         "changed": lambda: node.run("smb", "password", "changed"),
         "removed": lambda: node.run("smb", "password", "removed", "--remove"),
+        "reset": lambda: node.run("user", "reset-password", "reset"),
         "demoted": lambda: node.run("user", "set", "demoted", "--remove-role", "writer"),
         "app": lambda: node.run("key", "revoke", key["access_key"]),
         "denied": lambda: set_policy(node, "Deny", "s3:ListBucket", "box"),

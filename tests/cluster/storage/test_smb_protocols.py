@@ -1,15 +1,17 @@
 """Locks, leases and change notifications between SMB and other protocols."""
 
+import errno
 import fcntl
 import struct
+from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
 import pytest
 import smb2
-from accounts import ok
+from accounts import ok, s3_code
 from nodes import wait_for
 from prerequisites import require_fuse
-from shares import mounted
+from shares import errno_of, mounted
 from smb import SETTINGS, user
 
 CHANGE_NOTIFY, OPLOCK_BREAK = 15, 18
@@ -50,12 +52,14 @@ class Client(smb2.Connection):
 
         return changes()
 
-    def lease(self, path):
+    def lease(self, path, access=smb2.MAY_READ):
         """Opens a file with a read, write and handle lease."""
         name = smb2.wide_path(path)
         context = struct.pack("<4xHH2xHI4s4x16sI12x", 16, 4, 24, 32, b"RqLs", b"key", 7)
-        fields = struct.pack("<HxBI16xI4xII4xHHII", 57, 0xFF, 2, smb2.MAY_WRITE, 7, smb2.OPEN, 120, len(name), 184, len(context))
-        assert self.request(smb2.CREATE, fields + name.ljust(64, b"\0") + context)[2] == 0xFF
+        fields = struct.pack("<HxBI16xI4xII4xHHII", 57, 0xFF, 2, access, 7, smb2.OPEN, 120, len(name), 184, len(context))
+        response = self.request(smb2.CREATE, fields + name.ljust(64, b"\0") + context)
+        assert response[2] == 0xFF
+        return response[64:80]
 
     def expect_break(self):
         _, command, body = self.next_message()
@@ -124,15 +128,80 @@ def test_uploads_and_renames_break_leases(node):
     last.expect_break()
 
 
-def test_a_write_to_a_replaced_file_is_reported_as_failed(node):
+def refusal(node, key="folder/file"):
+    return s3_code(node.s3().put_object, Bucket="box", Key=key, Body=b"refused")
+
+
+def test_a_file_that_is_open_for_writing_is_not_replaced(node):
+    upload(node, "folder/other")
     ana = Client(node, "ana")
-    handle = ana.open("folder/file", smb2.MAY_WRITE)
-    # Samba sets the archive attribute after the first write, which commits it.
-    ana.write(handle, 0, b"kept")
-    ana.write(handle, 0, b"lost")
+    with ana.opened("folder/file", smb2.MAY_WRITE) as handle:
+        ana.write(handle, 0, b"kept")
+        assert refusal(node) == "OperationAborted"
+        for question in ("s3:PutObject", "s3:DeleteObject"):
+            answer = node.run("access", "check", "ana", question, "box/folder/file", check=False)
+            assert "ana has it open over SMB" in answer.stdout
+
+        objects = [{"Key": "folder/file"}, {"Key": "folder/other"}]
+        result = node.s3().delete_objects(Bucket="box", Delete={"Objects": objects})
+        assert [item["Key"] for item in result["Errors"] + result["Deleted"]] == ["folder/file", "folder/other"]
+    assert node.s3().get_object(Bucket="box", Key="folder/file")["Body"].read() == b"keptaded"
     upload(node, "folder/file")
-    with pytest.raises(smb2.SmbError):
+
+
+def test_a_mount_writes_only_to_a_file_that_is_shared_for_writing(node):
+    def write(path):
+        with path.open("r+b", buffering=0) as file:
+            file.write(b"U")
+
+    ana = Client(node, "ana")
+    with mounted(node) as root:
+        file = root / "folder/file"
+        with ana.opened("folder/file", smb2.MAY_WRITE):
+            write(file)
+            with ana.opened("folder/file", sharing=smb2.SHARE_READ_WRITE):
+                assert errno_of(file.unlink) == errno_of((root / "folder").rename, root / "moved") == errno.EBUSY
+        with ana.opened("folder/file", sharing=smb2.SHARE_READ) as handle:
+            assert errno_of(file.write_bytes, b"refused") == errno_of(write, file) == errno.EBUSY
+            file.chmod(0o666)
+            assert ana.read(handle) == b"Uploaded"
+        file.unlink()
+
+
+def test_an_upload_waits_for_a_client_to_close_a_cached_handle(node):
+    ana = Client(node, "ana")
+    handle = ana.lease("folder/file", smb2.MAY_WRITE)
+    with ThreadPoolExecutor() as pool:
+        uploading = pool.submit(upload, node, "folder/file")
+        ana.expect_break()
         ana.close(handle)
+        uploading.result()
+
+
+def test_an_exclusive_lock_of_a_mount_refuses_uploads(node):
+    node.run("smb", "add", "box")
+    with mounted(node) as root, (root / "folder/file").open("r+b") as file:
+        assert can_lock(file, 0)
+        assert refusal(node) == "OperationAborted"
+        fcntl.lockf(file, fcntl.LOCK_UN)
+        upload(node, "folder/file")
+
+
+def test_a_share_keeps_the_names_of_files_and_folders_apart(node):
+    upload(node, "pair")
+    upload(node, "pair/file")
+    node.run("snapshot", "create", "box", "before")
+    node.run("smb", "add", "box")
+
+    assert refusal(node, "folder") == refusal(node, "folder/file/below") == "FileFolderConflict"
+    answer = node.run("access", "check", node.ready["access_key"], "s3:PutObject", "box/folder", check=False)
+    assert "box/folder cannot be both a file and a folder" in answer.stdout
+
+    upload(node, "pair")
+    node.s3().delete_object(Bucket="box", Key="pair")
+    assert refusal(node, "pair") == "FileFolderConflict"
+    node.run("snapshot", "restore", "box", "before")
+    assert node.s3().head_object(Bucket="box", Key="pair")["ContentLength"] == len(b"uploaded")
 
 
 def test_changes_of_all_protocols_are_reported(node):

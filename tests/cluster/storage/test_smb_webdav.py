@@ -4,6 +4,7 @@ from urllib.parse import urlsplit
 
 import pytest
 import smb2
+from accounts import s3_code
 from nodes import wait_for
 from prerequisites import require_fuse
 from shares import Dav
@@ -23,7 +24,8 @@ def test_one_editor_at_a_time(cluster):
     node.s3().put_object(Bucket="box", Key=KEY, Body=b"first")
     login = user(node, "ana")
     node.run("smb", "add", "box")
-    dav = Dav(cluster.add(), node.ready["access_key"], node.ready["secret_key"])
+    second = cluster.add()
+    dav = Dav(second, node.ready["access_key"], node.ready["secret_key"])
     wait_for(lambda: dav("GET", PATH).status == 200)
     ana = smb2.Connection(urlsplit(node.ready["endpoints"]["smb"]).port, login)
 
@@ -31,6 +33,7 @@ def test_one_editor_at_a_time(cluster):
         refused = [("PUT", PATH, b"lost"), ("LOCK", PATH, LOCK), ("DELETE", PATH), ("DELETE", "/box/folder/")]
         assert [dav(*request).status for request in refused] == [423] * 4
         assert dav.move(PATH, "/box/moved") == 423
+        assert s3_code(second.s3().delete_object, Bucket="box", Key=KEY) == "OperationAborted"
         assert dav("PUT", "/box/folder/other", b"other").status == 201
     with ana.opened(KEY, sharing=smb2.SHARE_READ):
         assert dav("PUT", PATH, b"lost").status == 423
@@ -40,6 +43,8 @@ def test_one_editor_at_a_time(cluster):
         assert dav("PUT", PATH, b"second").status == 204
 
     token = dav("LOCK", PATH, LOCK).headers["Lock-Token"]
+    for member in (node, second):
+        assert s3_code(member.s3().put_object, Bucket="box", Key=KEY, Body=b"lost") == "OperationAborted"
     with pytest.raises(smb2.SmbError, match=ACCESS_DENIED):
         ana.open(KEY, smb2.MAY_WRITE)
     for source, target in [(KEY, "moved"), ("folder", "moved"), ("folder/other", KEY)]:

@@ -66,7 +66,7 @@ def test_a_backend_conforms_and_holds_an_encrypted_bucket(cluster, location, tmp
     node, marker = cluster.found(), b"plain text marker "
     node.s3().create_bucket(Bucket="box")
     objects = put(node, mixed() | {"text": marker * 10_000})
-    node.run("store", "add", "cold", *location, "--encrypt")
+    node.run("store", "add", "cold", *location)
     node.run("bucket", "set", "box", "--store", "cold")
     objects |= put(node, mixed("new") | {f"small{number}": os.urandom(500) for number in range(50)})
     settle(node)

@@ -281,7 +281,7 @@ async function sharedFolders() {
   await inspect(page, 'drive-read-only');
   await page.goBack();
   await page.getByRole('link', { name: 'Trip from ben' }).click();
-  assert.deepEqual(await offered('plan.txt'), ['Download', 'Rename', 'Move', 'Copy', 'Versions', 'Delete']);
+  assert.deepEqual(await offered('plan.txt'), ['Download', 'Rename', 'Move', 'Copy', 'Versions', 'Reopen', 'Delete']);
   await act('plan.txt', 'Delete');
   await page.getByText('This folder is empty').waitFor();
   await page.getByRole('link', { name: 'Trash' }).click();

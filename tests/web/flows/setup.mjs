@@ -4,7 +4,6 @@ import { flow, given, inspect, navigate } from './flow.mjs';
 import { setUp } from './setup-steps.mjs';
 
 await flow('setup', async (open) => {
-  // The console moves to HTTPS during the set-up.
   const page = await open(`https://${new URL(given.link).host}`);
   const result = await setUp(page, given, (name) => inspect(page, name));
 

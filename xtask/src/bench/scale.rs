@@ -71,7 +71,7 @@ fn two_nodes(binary: &Path, dir: &Path, objects: u64) -> Outcome<([f64; 2], f64)
     };
     let (first, second) = (node("first")?, node("second")?);
     let server = Server::start(&first, None)?;
-    let metrics = format!("{}/metrics", server.api.as_deref().ok_or("no API endpoint")?);
+    let socket = dir.join("first/stead.sock");
     let peer = Peer::of(server);
     work::make_bucket(&peer)?;
     for start in (0..objects).step_by(20_000) {
@@ -97,16 +97,18 @@ fn two_nodes(binary: &Path, dir: &Path, objects: u64) -> Outcome<([f64; 2], f64)
     let copied = started.elapsed().as_secs_f64();
     println!("  {objects} objects: ready after {seconds:.1} s, in sync after {copied:.1} s");
     std::thread::sleep(Duration::from_secs(2 * REPAIR_SECONDS + 10));
-    let before = mesh_bytes(&metrics)?;
+    let before = mesh_bytes(&socket)?;
     std::thread::sleep(Duration::from_secs(2 * REPAIR_SECONDS));
-    let round = (mesh_bytes(&metrics)? - before) / 2000.0;
+    let round = (mesh_bytes(&socket)? - before) / 2000.0;
     drop((joined, peer));
     std::fs::remove_dir_all(dir)?;
     Ok(([seconds, copied], round))
 }
 
-fn mesh_bytes(url: &str) -> Outcome<f64> {
-    let text = process::output(Command::new("curl").args(["--silent", "--fail", "--noproxy", "*", url]))?;
+/// These metrics name nodes, so an anonymous request would not get them.
+fn mesh_bytes(socket: &Path) -> Outcome<f64> {
+    let options = ["--silent", "--fail", "--noproxy", "*", "http://stead/metrics", "--unix-socket"];
+    let text = process::output(Command::new("curl").args(options).arg(socket))?;
     let counters = ["stead_mesh_sent_bytes", "stead_mesh_received_bytes"];
     let lines = text.lines().filter(|line| counters.iter().any(|name| line.starts_with(name)));
     let total: f64 = lines.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum();

@@ -71,7 +71,8 @@ fn against_rgw(binary: &Path, dir: &Path, rgw: Peer, rounds: u64) -> Outcome<Sec
     servers.iter().try_for_each(work::make_bucket_when_ready)?;
     let settings = Settings::new(binary, &dir.join("stead"), dir);
     let stead = |words: &str| process::output(&mut settings.stead(&Vec::from_iter(words.split(' '))));
-    let mut add = settings.stead(&["store", "add", "main", "ceph", "--pool", "stead", "--conf"]);
+    let mut add =
+        settings.stead(&["store", "add", "main", "ceph", "--no-encrypt", "--pool", "stead", "--conf"]);
     process::output(add.arg(dir.join("ceph/ceph.conf")))?;
     stead(&format!("bucket set {} --store main", work::BUCKET))?;
     let about = "`cargo xtask bench ceph`: one node and RGW on the same Ceph (three OSDs, three replicas), all on one \

@@ -21,7 +21,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// Small segments, so that rotation and sealing happen under the load too.
-const SETTINGS: &str = "[storage]\nsegment_mib = 1\n";
+const SETTINGS: &str = "tls.mode = \"off\"\n[storage]\nsegment_mib = 1\n";
 const REDIS_PORT: u16 = 6379;
 const NBD_PORT: u16 = 10809;
 /// How long one question may take.

@@ -79,7 +79,7 @@ fn add_image(package: &Package, layout: &Path) -> Outcome<(Value, Value)> {
         "config": {
             "User": format!("{UID}:{UID}"),
             "Entrypoint": ["/usr/bin/stead"],
-            "Cmd": ["up", "--listen", "0.0.0.0:7300"],
+            "Cmd": ["up", "--listen", "0.0.0.0:7300", "--tls", "off"],
             "Env": [
                 "PATH=/usr/bin",
                 format!("STEAD_DATA={DATA}"),

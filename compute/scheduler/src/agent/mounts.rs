@@ -88,6 +88,13 @@ impl Supervisor {
             ))
             .into());
         }
+        // The instance waits, and starts once the volume is restored. With a seed, an install imports the files again.
+        if !options.seeds.contains_key(&mount.target)
+            && let Err(failure) = self.agent.scheduler.require_not_deleted(workload, &mount.source).await
+        {
+            return Err(StartError::Waiting(format!("{}; {}", failure.message, failure.next)));
+        }
+
         let content = Content {
             rootfs: self.container.rootfs(),
             copies_image: subpath.is_none() && !has_origin(VolumeOrigin::Directory),
@@ -95,6 +102,8 @@ impl Supervisor {
             owner: options.volume_owner,
         };
         let data = self.agent.mount_volume(lease.clone(), self.id.clone(), mount.clone(), content).await?;
+        self.agent.scheduler.record_use(workload, &mount.source).await;
+
         let is_private =
             (has_origin(VolumeOrigin::Anonymous) || has_origin(VolumeOrigin::Image)) && instance.index > 0;
         match subpath.cloned() {

@@ -9,16 +9,13 @@ use stead_cli::Global;
 use stead_cli::client::{Client, Url};
 use stead_cli::output::{self, report};
 use stead_module::Failure;
-use stead_module::net::listen::{ListenOptions, Listener, Peer, Runtime, serve_raw_tcp};
+use stead_module::net::listen::{ListenOptions, Listener, Peer, Runtime, local_user, serve_raw_tcp};
 use stead_runtime::{Clock, Tasks};
 use stead_scheduler::api::{SessionInput, SessionOutput, SessionRequest};
 use stead_scheduler::cli::Remote;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc::{self, Sender};
-
-/// The state of an established connection in `/proc/net/tcp`. A closed one no longer shows its owner.
-const ESTABLISHED: &str = "01";
 
 #[derive(Args)]
 pub struct ScreenOptions {
@@ -29,25 +26,6 @@ pub struct ScreenOptions {
     port: Option<u16>,
 }
 
-/// The user who owns the client's end of a loopback connection.
-fn owner(client: SocketAddr, server_port: u16) -> Option<u32> {
-    let SocketAddr::V4(client) = client else {
-        return None;
-    };
-    let text = |ip: Ipv4Addr, port: u16| format!("{:08X}:{port:04X}", u32::from_ne_bytes(ip.octets()));
-    let ends = [text(*client.ip(), client.port()), text(Ipv4Addr::LOCALHOST, server_port)];
-    // An IPv6 socket has IPv4-mapped addresses.
-    let mapped = format!("{:024X}", u32::from_ne_bytes([0, 0, 0xff, 0xff]));
-    [("tcp", ""), ("tcp6", &*mapped)].into_iter().find_map(|(file, prefix)| {
-        let [local, remote] = ends.each_ref().map(|end| format!("{prefix}{end}"));
-        let table = std::fs::read_to_string(format!("/proc/net/{file}")).ok()?;
-        table.lines().find_map(|line| match Vec::from_iter(line.split_whitespace())[..] {
-            [_, from, to, ESTABLISHED, _, _, _, uid, ..] if from == local && to == remote => uid.parse().ok(),
-            _ => None,
-        })
-    })
-}
-
 /// Whether this is the user who runs the command, also through `sudo`.
 fn is_own_user(uid: u32) -> bool {
     let own = rustix::process::geteuid();
@@ -56,12 +34,12 @@ fn is_own_user(uid: u32) -> bool {
 }
 
 /// Passes on the connections of the command's own user. Never returns.
-async fn listen(listener: Listener, port: u16, viewers: Sender<TcpStream>) {
+async fn listen(listener: Listener, address: SocketAddr, viewers: Sender<TcpStream>) {
     let runtime = Runtime { clock: Clock::system(), tasks: Tasks::new(), metrics: Default::default() };
     let handler = move |stream, peer: Peer| {
         let viewers = viewers.clone();
         async move {
-            match peer.remote.and_then(|client| owner(client, port)).is_some_and(is_own_user) {
+            match peer.remote.and_then(|client| local_user(client, address)).is_some_and(is_own_user) {
                 true => drop(viewers.send(stream).await),
                 false => output::notice("refused a connection that is not from your user"),
             }
@@ -167,7 +145,7 @@ impl<'a> Screen<'a> {
                 };
             }
         };
-        tokio::join!(listen(listener, address.port(), sender), relay_all);
+        tokio::join!(listen(listener, address, sender), relay_all);
         Ok(())
     }
 }

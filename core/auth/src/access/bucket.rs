@@ -1,5 +1,6 @@
 //! The parsed access configuration of a bucket.
 
+use super::files::{FileDefaults, FolderCache};
 use super::policy::{Policy, PolicyError};
 use super::{Ownership, PublicAccessBlock, Users, grants};
 use crate::{Identity, ObjectError};
@@ -38,6 +39,8 @@ pub struct BucketAccess {
     pub ownership: Option<Ownership>,
     /// Whether Requester Pays is enabled.
     pub requester_pays: bool,
+    pub(super) file_defaults: FileDefaults,
+    pub(super) folders: FolderCache,
 }
 
 impl BucketAccess {
@@ -58,6 +61,8 @@ impl BucketAccess {
             block: json(names, bucket, document::PUBLIC_ACCESS_BLOCK)?,
             ownership: json(names, bucket, document::OWNERSHIP)?,
             requester_pays: names.config(bucket, document::REQUEST_PAYMENT)?.is_some(),
+            file_defaults: FileDefaults::read(names, bucket)?,
+            folders: FolderCache::default(),
             record,
         }))
     }

@@ -41,7 +41,8 @@ impl Access {
             found = self.object(&request)?;
             request.object = found.as_ref().map_or(ObjectState::Missing, ObjectState::Present);
         }
-        if self.decide(&request, &bucket)? { Ok(()) } else { Err(denied(&request)) }
+        let allowed = self.decide(&request, &bucket)? && self.file_obstacle(&request)?.is_none();
+        if allowed { Ok(()) } else { Err(denied(&request)) }
     }
 
     /// Fails only on an explicit Deny. Use it for an action that another one implies, such as the tags of a put.

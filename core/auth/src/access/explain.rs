@@ -1,17 +1,37 @@
 //! The reason for a decision, in words.
 
 use super::policy::Decision;
-use super::{Access, AccessRequest, AclRequirement, RoleDecision};
+use super::{Access, AccessRequest, AclRequirement, ObjectState, RoleDecision};
 use crate::ObjectError;
 
 impl std::fmt::Display for RoleDecision<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if let Some(action) = self.lacks {
+            return write!(f, "it belongs to a workload, on which no role allows {action}");
+        }
+
         let verb = if self.allows { "allows" } else { "denies" };
         write!(f, "statement {} of role {} {verb} it", self.statement + 1, self.role)
     }
 }
 
 impl Access {
+    fn describe_obstacle(&self, bucket: &str, key: &str) -> Result<String, ObjectError> {
+        let reason = format!("the permissions of {bucket}/{key} deny it");
+        let permissions = self.file_rules(bucket)?.map(|rules| rules.existing(key)).transpose()?.flatten();
+        let Some(permissions) = permissions else {
+            return Ok(reason);
+        };
+
+        let owner = match (permissions.owner(), permissions.uid()) {
+            (Some(uid), _) => self.users()?.name_of_uid(uid).map_or_else(|| uid.to_string(), str::to_owned),
+            (None, Some(uid)) => format!("{uid}, which is not a user"),
+            (None, None) => "unknown".to_owned(),
+        };
+        let acl = if permissions.has_acl() { " with an ACL" } else { "" };
+        Ok(format!("{reason} (mode {:04o}{acl}, owner {owner})", permissions.mode()))
+    }
+
     /// The result of [`Self::check`], its reason, and the role that decided it, if any.
     pub fn explain<'a>(
         &self,
@@ -23,6 +43,14 @@ impl Access {
             Err(ObjectError::Denied { .. }) => false,
             result => result.map(|()| true)?,
         };
+        let object = if is_missing { ObjectState::Missing } else { request.object };
+        if let Some(key) = self.file_obstacle(&AccessRequest { object, ..*request })? {
+            let unbound = request.who.without_file_permissions();
+            if self.explain(&AccessRequest { who: &unbound, ..*request })?.0 {
+                return Ok((false, self.describe_obstacle(request.bucket, &key)?, None));
+            }
+        }
+
         let bucket = self
             .bucket(request.bucket)?
             .filter(|_| request.action.acl_requirement() != AclRequirement::Signed);

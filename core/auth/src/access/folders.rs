@@ -40,6 +40,8 @@ pub struct Folder {
     pub share: Option<String>,
     /// The user cannot read states that were removed before this position.
     history_start: Position,
+    /// The id of the share's owner, if the permissions of the folders above the share bind that user.
+    pub(super) bound_owner: Option<String>,
 }
 
 impl Folder {
@@ -56,17 +58,33 @@ impl Folder {
     }
 
     fn home_at(prefix: String) -> Self {
-        Self { bucket: HOME_BUCKET.into(), prefix, writable: true, share: None, history_start: 0 }
+        Self {
+            bucket: HOME_BUCKET.into(),
+            prefix,
+            writable: true,
+            share: None,
+            history_start: 0,
+            bound_owner: None,
+        }
     }
 
-    pub(crate) fn shared(share: FolderShare) -> Self {
-        Self {
+    pub(crate) fn shared(directory: &Directory, share: FolderShare) -> Result<Self, StateError> {
+        let owner = share.owner.as_ref().map(|id| directory.of_tenant::<Account>(&share.tenant, id));
+        let mut bound_owner = None;
+        if let Some(owner) = owner.transpose()?.flatten() {
+            let is_in_home = Self::home(directory, &owner)?.contains(&share.bucket, &share.prefix);
+            let is_bound = !is_in_home && !directory.roles(&owner)?.contains("admin");
+            bound_owner = is_bound.then_some(owner.id);
+        }
+
+        Ok(Self {
             bucket: share.bucket,
             prefix: share.prefix,
             writable: share.writable,
             share: Some(share.id),
             history_start: share.history_start,
-        }
+            bound_owner,
+        })
     }
 
     /// Whether a key or prefix is in the folder.
@@ -161,7 +179,14 @@ impl Access {
     /// Whether a listing of `prefix` shows only the way to the caller's folders, because it may not see the rest.
     /// `request` is for [`Action::ListBucket`], with the prefix among its values.
     pub fn lists_only_folders(&self, request: &AccessRequest<'_>, prefix: &str) -> bool {
-        !request.who.folders_below(request.bucket, prefix).is_empty()
+        let is_above = |folder: &str| folder.len() > prefix.len();
+        let shows_folder =
+            request.who.listed_folders(request.bucket, prefix).iter().any(|(shown, _)| is_above(shown));
+        // A hidden folder opens only by its whole name. Otherwise, a user could guess the name letter by letter.
+        let is_on_way = prefix.ends_with('/')
+            && request.who.folders_below(request.bucket, prefix).into_iter().any(is_above);
+
+        (shows_folder || is_on_way)
             && request.who.may_read(request.bucket)
             && self.check(request).is_err()
             && self.check_not_denied(request).is_ok()

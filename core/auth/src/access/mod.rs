@@ -6,6 +6,7 @@
 //! 2. A Deny in a role or in the bucket policy refuses it.
 //! 3. Block Public Access removes public grants.
 //! 4. A role, the policy, ownership or an ACL must allow it.
+//! 5. The [permissions](files) of the file, and of the folders above it, must not refuse it.
 //!
 //! If Object Ownership leaves objects to their writers, the bucket policy grants no access to other users' objects. An
 //! administrator may do everything that no policy denies, and callers on the local socket are not checked.
@@ -19,15 +20,19 @@ mod block;
 mod bucket;
 mod decide;
 mod explain;
+pub mod files;
 mod folders;
 pub mod grants;
 mod operation;
+mod owners;
 mod ownership;
 mod permit;
 pub mod policy;
 mod publishing;
+mod readers;
 mod request;
 mod rights;
+mod short_paths;
 mod subtree;
 mod users;
 mod values;
@@ -39,12 +44,15 @@ pub use bucket::{BucketAccess, document};
 pub use folders::{Folder, HOME_BUCKET, MEMBER};
 pub use grants::CannedAcl;
 pub use operation::Operation;
+pub use owners::owner_action;
 pub use ownership::Ownership;
 pub(crate) use permit::Permits;
 pub use permit::Requirement;
 pub use publishing::PublishRules;
+pub use readers::Place;
 pub use request::{AccessRequest, ObjectState};
 pub use rights::{Rights, RoleDecision};
+pub use short_paths::ShortPath;
 pub use users::{ADMINISTRATOR, ANONYMOUS, ANONYMOUS_ID, Users};
 
 use crate::{Identity, ObjectError};
@@ -66,7 +74,7 @@ pub struct Access {
     users: RwLock<(Option<Position>, Arc<Users>)>,
 }
 
-/// The cached buckets. They are valid for one configuration count and one position of the system log.
+/// The cached buckets. They are valid until a bucket, a folder or the system log changes.
 #[derive(Default)]
 struct Buckets {
     at: (u64, Position),
@@ -99,7 +107,8 @@ impl Access {
     /// # Errors
     /// If the views cannot be read, or a document is damaged.
     pub fn bucket(&self, bucket: &str) -> Result<Option<Arc<BucketAccess>>, ObjectError> {
-        let at = (self.views.configured(), self.views.position(&Tenant::system()));
+        let changes = self.views.configured() + self.views.folder_changes();
+        let at = (changes, self.views.position(&Tenant::system()));
         {
             let known = self.buckets.read();
             if known.at == at

@@ -1,7 +1,9 @@
 //! The roles of one identity, and their combined verdict.
 
+use super::files::parent;
+use super::owners::owner_action;
 use super::policy::{Decision, Key, RolePolicy, Values};
-use super::{AccessLevel, Action, Folder, users};
+use super::{AccessLevel, Action, Folder, ShortPath, users};
 use crate::Identity;
 use std::sync::Arc;
 use stead_event::Timestamp;
@@ -12,6 +14,7 @@ pub struct Rights {
     /// The policies of the folders come last.
     roles: Vec<(String, Arc<RolePolicy>)>,
     folders: Vec<Folder>,
+    short_paths: Vec<ShortPath>,
     clock: Clock,
 }
 
@@ -24,6 +27,8 @@ pub struct RoleDecision<'a> {
     pub role: &'a str,
     /// Its index in the role's policy.
     pub statement: usize,
+    /// The action on the resource's owner that is missing, if that overrules the statement.
+    pub lacks: Option<&'static str>,
 }
 
 impl Rights {
@@ -31,7 +36,7 @@ impl Rights {
         if roles.iter().any(|(name, _)| name == "admin") {
             roles.retain(|(name, _)| name == "admin");
         }
-        Self { roles, folders: Vec::new(), clock }
+        Self { roles, folders: Vec::new(), short_paths: Vec::new(), clock }
     }
 
     pub(crate) fn add_folder(&mut self, folder: Folder) {
@@ -41,6 +46,25 @@ impl Rights {
 
     pub(crate) fn folders(&self) -> &[Folder] {
         &self.folders
+    }
+
+    /// Gives a short path to each shared folder whose parent the rights cannot list. Call it after adding all folders.
+    pub(crate) fn shorten_paths(&mut self, who: &Identity) {
+        let lists_parent = |path: &ShortPath| {
+            let values = ListingValues(CallerValues(who, &self.clock), parent(&path.real));
+            self.decide_s3(Action::ListBucket, &path.bucket, &values).is_some_and(|ruling| ruling.allows)
+        };
+        let mut paths: Vec<_> =
+            self.folders.iter().filter_map(ShortPath::of).filter(|path| !lists_parent(path)).collect();
+
+        // The sort is stable, so the first of several shares of one folder names it.
+        paths.sort_by(|a, b| (&a.bucket, &a.real).cmp(&(&b.bucket, &b.real)));
+        paths.dedup_by(|a, b| a.bucket == b.bucket && a.real == b.real);
+        self.short_paths = paths;
+    }
+
+    pub(crate) fn short_paths(&self) -> &[ShortPath] {
+        &self.short_paths
     }
 
     /// Whether the rights are those of a home or of shared folders, without any other role.
@@ -91,7 +115,7 @@ impl Rights {
 
     /// The statement that decides an action of a module, if any does.
     pub fn decide(&self, who: &Identity, action: &str, resource: &str) -> Option<RoleDecision<'_>> {
-        let service = action.split(':').next().unwrap_or_default();
+        let service = service_of(action);
         self.rule(
             Err(action),
             &format!("arn:stead:{service}:::{resource}"),
@@ -122,36 +146,58 @@ impl Rights {
             .is_some_and(|ruling| ruling.allows)
     }
 
+    /// The verdict of the statements. A resource that has an [owner](super::owners) also needs an action on that.
     fn rule(
         &self,
         action: Result<Action, &str>,
         arn: &str,
         values: (&dyn Values, bool),
     ) -> Option<RoleDecision<'_>> {
-        let rulings = self
-            .roles
-            .iter()
-            .filter(|(role, _)| role != "writer" || !changes_managed_database(action, arn))
-            .filter_map(|(role, policy)| match policy.evaluate(action, arn, values) {
+        let ruling = self.evaluate(action, arn, values)?;
+        let (service, writes) = match action {
+            Ok(action) => ("s3", !matches!(action.access_level(), AccessLevel::Read)),
+            Err(action) => (service_of(action), !action.ends_with(":Read")),
+        };
+        let resource = arn.splitn(6, ':').last().unwrap_or_default();
+        let Some((needed, owner)) = owner_action(service, resource, writes).filter(|_| ruling.allows) else {
+            return Some(ruling);
+        };
+
+        let owner = format!("arn:stead:{}:::{owner}", service_of(needed));
+        let allows = self.evaluate(Err(needed), &owner, values).is_some_and(|ruling| ruling.allows);
+        Some(RoleDecision { allows, lacks: (!allows).then_some(needed), ..ruling })
+    }
+
+    fn evaluate(
+        &self,
+        action: Result<Action, &str>,
+        arn: &str,
+        values: (&dyn Values, bool),
+    ) -> Option<RoleDecision<'_>> {
+        let rulings =
+            self.roles.iter().filter_map(|(role, policy)| match policy.evaluate(action, arn, values) {
                 (Decision::NotApplicable, _) => None,
                 (verdict, statement) => {
-                    Some(RoleDecision { allows: verdict == Decision::Allow, role, statement })
+                    Some(RoleDecision { allows: verdict == Decision::Allow, role, statement, lacks: None })
                 }
             });
         rulings.min_by_key(|ruling| ruling.allows)
     }
 }
 
-/// Whether a request changes the archived WAL or a volume of a managed PostgreSQL database.
-/// The role `writer` has no access to those databases, and a server would replay what it wrote there.
-fn changes_managed_database(action: Result<Action, &str>, arn: &str) -> bool {
-    match action {
-        Ok(action) => arn.strip_prefix("arn:aws:s3:::postgres-wal-").is_some_and(|rest| {
-            let id = rest.split('/').next().unwrap_or_default();
-            let is_archive = id.len() == 8 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
-            is_archive && !matches!(action.access_level(), AccessLevel::Read)
-        }),
-        Err(action) => action == "volumes:Write" && arn.starts_with("arn:stead:volumes:::PG-"),
+fn service_of(action: &str) -> &str {
+    action.split(':').next().unwrap_or_default()
+}
+
+/// The condition keys of the listing of a prefix.
+struct ListingValues<'a>(CallerValues<'a>, &'a str);
+
+impl Values for ListingValues<'_> {
+    fn get(&self, key: &Key) -> Option<Vec<String>> {
+        match key.name {
+            "s3:prefix" => Some(vec![self.1.to_owned()]),
+            _ => self.0.get(key),
+        }
     }
 }
 

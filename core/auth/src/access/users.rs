@@ -1,9 +1,11 @@
 //! The users of a tenant: names and canonical ids, both ways.
 
-use crate::directory::{Account, Directory, TenantRow};
+use super::files::{KEY_UIDS, UnixUser};
+use crate::directory::{Account, Directory, Group, TenantRow};
 use crate::identity::CredentialError;
+use crate::scope::KeyScope;
 use std::collections::{HashMap, HashSet};
-use stead_event::body::Scope;
+use std::sync::Arc;
 use stead_view::{KeyRecord, Views};
 
 /// The name of the node's administrator.
@@ -28,6 +30,9 @@ pub struct Users {
     /// Canonical ids that have an access key without any restriction.
     whole: HashSet<String>,
     deleted: HashSet<String>,
+    /// The Unix identities of accounts, by canonical id.
+    unix: HashMap<String, Arc<UnixUser>>,
+    by_uid: HashMap<u32, String>,
 }
 
 impl Users {
@@ -64,12 +69,54 @@ impl Users {
         users.whole.extend(
             accounts.iter().filter(|account| account.had_unrestricted_key).map(|account| account.id.clone()),
         );
+        users.add_unix_users(&accounts, &directory.list::<Group>(&format!("{tenant}/"))?);
         let named = root.map(|row| (ADMINISTRATOR.to_owned(), row.owner)).into_iter();
         for (name, id) in named.chain(accounts.into_iter().map(|account| (account.name, account.id))) {
             users.by_name.entry(name.clone()).or_insert_with(|| id.clone());
             users.by_id.entry(id).or_insert(name);
         }
         Ok(users)
+    }
+
+    fn add_unix_users(&mut self, accounts: &[Account], groups: &[Group]) {
+        let gids: HashMap<&String, u64> = groups.iter().map(|group| (&group.name, group.number)).collect();
+        for account in accounts {
+            let numbers = account.groups.iter().filter_map(|name| gids.get(name)).chain([&account.number]);
+            let user =
+                UnixUser { uid: account.number as u32, gids: numbers.map(|gid| *gid as u32).collect() };
+            self.by_uid.insert(user.uid, account.id.clone());
+            self.unix.insert(account.id.clone(), Arc::new(user));
+        }
+    }
+
+    /// The Unix identity of the account with this canonical id.
+    pub fn unix_user(&self, id: &str) -> Option<&Arc<UnixUser>> {
+        self.unix.get(id)
+    }
+
+    /// The Unix identities of all accounts.
+    pub(super) fn unix_users(&self) -> impl Iterator<Item = &UnixUser> {
+        self.unix.values().map(|user| &**user)
+    }
+
+    /// The canonical ids and names of all users.
+    pub(super) fn all(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.by_id.iter().map(|(id, name)| (id.as_str(), name.as_str()))
+    }
+
+    /// The canonical id of the account with this Unix id.
+    pub fn id_of_uid(&self, uid: u32) -> Option<&str> {
+        self.by_uid.get(&uid).map(String::as_str)
+    }
+
+    /// The name of the account with this Unix id.
+    pub fn name_of_uid(&self, uid: u32) -> Option<&str> {
+        self.name_of(self.id_of_uid(uid)?)
+    }
+
+    /// Whether a Unix id is that of an account, even a deleted one, or of an access key.
+    pub fn has_uid(&self, uid: u32) -> bool {
+        self.by_uid.contains_key(&uid) || KEY_UIDS.contains(&uid.into())
     }
 
     /// Like [`Self::id_of`], but not for a deleted user.
@@ -104,8 +151,8 @@ impl Users {
     }
 
     /// Whether the scope of a user's key grants access by itself, rather than only limiting the user's permissions.
-    pub fn scope_grants_access(&self, id: &str, scope: &Scope) -> bool {
-        !scope.buckets.is_empty() || (scope.read_only && !self.has_unrestricted_key(id))
+    pub fn scope_grants_access(&self, id: &str, scope: &KeyScope) -> bool {
+        scope.has_grants() || (scope.read_only && !self.has_unrestricted_key(id))
     }
 
     /// The administrator's canonical id. Empty if no administrator key was ever created.
@@ -123,7 +170,17 @@ impl Users {
             by_name: pairs.iter().map(pair).collect(),
             by_id: pairs.iter().map(pair).map(|(name, id)| (id, name)).collect(),
             whole: pairs.iter().map(|(_, id)| (*id).to_owned()).collect(),
-            deleted: HashSet::new(),
+            ..Self::default()
         }
+    }
+
+    /// Accounts by canonical id and Unix id.
+    pub(crate) fn with_uids(pairs: &[(&str, u32)]) -> Self {
+        let mut users = Self::default();
+        for &(id, uid) in pairs {
+            users.by_uid.insert(uid, id.to_owned());
+            users.unix.insert(id.to_owned(), Arc::new(UnixUser { uid, gids: vec![uid] }));
+        }
+        users
     }
 }

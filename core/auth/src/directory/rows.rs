@@ -55,6 +55,11 @@ pub struct External {
 }
 
 impl Account {
+    /// The id of the ticket that marks the last reset of its password.
+    pub fn reset_mark_id(&self) -> String {
+        format!("reset/{}", self.id)
+    }
+
     /// `NAME` in the main tenant, and `TENANT/NAME` in others.
     pub fn sign_in_name(&self) -> String {
         match self.tenant == Tenant::main() {
@@ -273,6 +278,32 @@ impl Row for Credential {
 
     fn index_keys(&self) -> Vec<String> {
         vec![format!("{}/{}/{}", self.tenant, self.user, self.id)]
+    }
+}
+
+/// The grants that replace those with which an access key was created.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct KeyGrants {
+    /// The access key id.
+    pub access_key: String,
+    /// The key's tenant.
+    pub tenant: Tenant,
+    /// The [grants](crate::scope::Grant) as text. Never empty.
+    pub grants: Vec<String>,
+    /// Whether a bare name was bound to several kinds, and no administrator has chosen among them.
+    pub is_ambiguous: bool,
+}
+
+impl Row for KeyGrants {
+    const NAME: &'static str = "key-grants";
+    const REMOVED: &'static str = "key-grants-removed";
+
+    fn key(&self) -> String {
+        self.access_key.clone()
+    }
+
+    fn tenant(&self) -> &Tenant {
+        &self.tenant
     }
 }
 

@@ -27,6 +27,9 @@ impl From<Rejection> for ObjectError {
                 Expect::ETag(etag) => format!("{bucket}/{key} does not match ETag {etag}"),
                 Expect::Event(event) => format!("{bucket}/{key} has changed since event {event}"),
             }),
+            Precondition::FolderAbsent { bucket, prefix } => {
+                Self::NameConflict { bucket, name: prefix.trim_end_matches('/').to_owned() }
+            }
             Precondition::VersionExists { bucket, key, version } => {
                 Self::NoSuchVersion { bucket, key, version }
             }

@@ -96,6 +96,11 @@ pub enum ObjectError {
     Denied { who: String, what: String, on: String },
     #[error("ACLs are disabled on bucket {0}: the bucket owner owns all objects")]
     AclsDisabled(String),
+    /// Most protocols show only the message, so it includes the next step.
+    #[error(
+        "this node refuses passwords and secrets from other machines without TLS; run `stead config set tls.mode auto` on it and restart it, or start it with `--tls off` to allow plain text"
+    )]
+    Plaintext,
     #[error("cannot disable ACLs on bucket {0}: its ACL grants access to other users")]
     AclsInUse(String),
     #[error("{0}")]
@@ -107,6 +112,10 @@ pub enum ObjectError {
         "{bucket}/{key} is locked by a retention period, a legal hold or the bucket's Object Lock configuration"
     )]
     Locked { bucket: String, key: String },
+    #[error("{bucket}/{key} is in use: {reason}")]
+    InUse { bucket: String, key: String, reason: String },
+    #[error("{bucket}/{name} cannot be both a file and a folder")]
+    NameConflict { bucket: String, name: String },
     #[error("Object Lock is not enabled on bucket {0}")]
     ObjectLockDisabled(String),
     #[error("{0}")]
@@ -213,9 +222,12 @@ impl ObjectError {
             Self::PartTooSmall { .. } => codes::PART_TOO_SMALL,
             Self::Precondition(_) => codes::PRECONDITION,
             Self::Denied { .. } => codes::ACCESS_DENIED,
+            Self::Plaintext => codes::PLAINTEXT,
             Self::AclsDisabled(_) | Self::AclsInUse(_) | Self::Policy(_) => codes::INVALID,
             Self::BucketOwnedByOther(_) => codes::BUCKET_EXISTS,
             Self::Locked { .. } => codes::OBJECT_LOCKED,
+            Self::InUse { .. } => codes::FILE_IN_USE,
+            Self::NameConflict { .. } => codes::NAME_CONFLICT,
             Self::ObjectLockDisabled(_) | Self::BucketState(_) => codes::BUCKET_STATE,
             Self::CustomerKeyRequired | Self::NotEncrypted | Self::WrongKey => codes::OBJECT_KEY,
             Self::ConfigChanged(_) => codes::CONFIG_CHANGED,

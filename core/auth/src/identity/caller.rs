@@ -67,6 +67,11 @@ impl Caller {
         Self::build(identity, via, conditions, Some(Permits::default()))
     }
 
+    /// Whether the client's connection is encrypted.
+    pub fn is_secure(&self) -> bool {
+        self.identity.origin.conditions.secure
+    }
+
     /// The same request with an administrator's rights, after a role has allowed its route.
     #[must_use]
     pub fn delegated(self) -> Self {
@@ -82,16 +87,14 @@ impl Caller {
         })
     }
 
-    /// A copy with other rights, and therefore without the cached decisions.
+    /// The caller for the steps of an operation whose file permissions were checked as a whole, such as a rename.
+    #[must_use]
+    pub fn without_file_permissions(&self) -> Self {
+        self.with_account(|account| account.ignores_file_permissions = true)
+    }
+
     pub(super) fn with_account(&self, change: impl FnOnce(&mut AccountDetails)) -> Self {
-        let Origin { address, conditions, .. } = &self.identity.origin;
-        let mut identity = self.identity.with_origin(Origin {
-            address: *address,
-            conditions: conditions.clone(),
-            permits: None,
-        });
-        change(&mut identity.account);
-        Self { identity: Arc::new(identity), via: self.via.clone() }
+        Self { identity: Arc::new(self.identity.with_account(change)), via: self.via.clone() }
     }
 
     fn build(identity: &Identity, via: Via, conditions: Conditions, permits: Option<Permits>) -> Self {
@@ -102,6 +105,28 @@ impl Caller {
 }
 
 impl Identity {
+    /// A copy with other rights, and therefore without the cached decisions.
+    fn with_account(&self, change: impl FnOnce(&mut AccountDetails)) -> Self {
+        let Origin { address, conditions, .. } = &self.origin;
+        let mut identity =
+            self.with_origin(Origin { address: *address, conditions: conditions.clone(), permits: None });
+        change(&mut identity.account);
+        identity
+    }
+
+    /// A copy that only roles, shares and policies bind.
+    #[must_use]
+    pub fn without_file_permissions(&self) -> Self {
+        self.with_account(|account| account.ignores_file_permissions = true)
+    }
+
+    /// A copy for the visitors of a link to a folder. From that folder down, file permissions also bind it like an
+    /// anonymous caller.
+    #[must_use]
+    pub fn visiting(&self, folder: &str) -> Self {
+        self.with_account(|account| account.visited_folder = Some(folder.into()))
+    }
+
     pub(crate) fn permits(&self) -> Option<&Permits> {
         self.origin.permits.as_ref()
     }

@@ -5,12 +5,12 @@ use crate::access::policy::RolePolicy;
 use crate::access::{ADMINISTRATOR, Folder, MEMBER, Rights};
 use crate::directory::{Account, Credential, Directory, FolderShare, Role, SHARING_MODULE, TenantRow};
 use crate::keyring::Keyring;
+use crate::scope::KeyScope;
 use crate::tokens::{Claims, TokenError};
 use crate::{ObjectError, SecretBox};
 use parking_lot::RwLock;
 use std::collections::HashMap;
 use std::sync::Arc;
-use stead_event::body::Scope;
 use stead_event::{Position, Principal, Tenant, Timestamp};
 use stead_runtime::Clock;
 use stead_view::{KeyRecord, Views};
@@ -140,8 +140,9 @@ impl Credentials {
         let mut rights = self.own_rights(directory, account, role)?;
         if role.is_none_or(|role| role == MEMBER) {
             for share in self.shares_with(directory, account)? {
-                rights.add_folder(Folder::shared(share));
+                rights.add_folder(Folder::shared(directory, share)?);
             }
+            rights.shorten_paths(&signed(&account.tenant, &account.name, &account.id));
         }
         Ok(Identity {
             account: AccountDetails {
@@ -152,7 +153,7 @@ impl Credentials {
         })
     }
 
-    /// The shares that are in effect for an account.
+    /// The shares that are in effect for an account, oldest first.
     fn shares_with(
         &self,
         directory: &Directory,
@@ -170,6 +171,7 @@ impl Credentials {
                 }
             }
         }
+        shares.sort_by_key(|share| share.created);
         Ok(shares)
     }
 
@@ -261,7 +263,7 @@ impl Credentials {
         found.ok_or_else(|| unknown(access_key))
     }
 
-    /// A key from a `key.created` event. The root user's do not depend on the directory.
+    /// A key from a `key.created` event. The root user's keys without grants do not depend on the directory.
     fn read_key(&self, record: KeyRecord) -> Result<Option<Identity>, CredentialError> {
         let mut identity = signed(&self.home, &record.name, &record.canonical_id);
         if record.name != ADMINISTRATOR {
@@ -280,7 +282,11 @@ impl Credentials {
         }
         let secret = self.secrets.unseal(&record.access_key, &record.sealed_secret);
         let secret = secret.map_err(|_| CredentialError::Sealed(record.access_key.clone()))?;
-        Ok(Some(identity.with_key(record.access_key, secret, record.scope)))
+        let scope = match record.scope.buckets.is_empty() {
+            true => KeyScope::from(&record.scope),
+            false => Directory::open(&self.views)?.key_scope(&record.access_key, &record.scope)?,
+        };
+        Ok(Some(identity.with_key(record.access_key, secret, scope)))
     }
 
     fn read_credential(&self, access_key: &str) -> Result<Option<Identity>, CredentialError> {
@@ -304,8 +310,11 @@ impl Credentials {
             history_start: Some(credential.history_start),
             permit: None,
             delegated: false,
+            ignores_file_permissions: false,
+            visited_folder: None,
         };
-        Ok(Some(identity.with_key(credential.id, secret, credential.scope)))
+        let scope = directory.key_scope(access_key, &credential.scope)?;
+        Ok(Some(identity.with_key(credential.id, secret, scope)))
     }
 }
 
@@ -314,10 +323,10 @@ fn signed(tenant: &Tenant, name: &str, canonical_id: &str) -> Identity {
         principal: Principal(name.to_owned()),
         access_key: String::new(),
         canonical_id: canonical_id.to_owned(),
-        scope: Scope::default(),
+        scope: KeyScope::default(),
         kind: Kind::Signed,
         user: name.to_owned(),
-        key_scope: Scope::default(),
+        key_scope: KeyScope::default(),
         secret: String::new(),
         tenant: Some(tenant.clone()),
         origin: Origin::default(),
@@ -326,7 +335,7 @@ fn signed(tenant: &Tenant, name: &str, canonical_id: &str) -> Identity {
 }
 
 impl Identity {
-    fn with_key(self, access_key: String, secret: String, scope: Scope) -> Self {
+    fn with_key(self, access_key: String, secret: String, scope: KeyScope) -> Self {
         Self { access_key, secret, key_scope: scope.clone(), scope, ..self }
     }
 }

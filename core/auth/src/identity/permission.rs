@@ -21,7 +21,13 @@ pub enum Permission<'a> {
     /// Perform an action on at least some resources. `by_key` is the answer for a key without roles.
     ActionOnAny { action: &'a str, by_key: bool },
     /// Read or restore a resource, by a role for its service or as its owner.
-    UseResource { service: Option<&'a str>, name: &'a str, owner: Option<&'a str>, write: bool },
+    UseResource {
+        kind: &'a str,
+        service: Option<&'a str>,
+        name: &'a str,
+        owner: Option<&'a str>,
+        write: bool,
+    },
     /// Destroy an entry of the trash.
     PurgeTrash { owner: Option<&'a str> },
     /// Share a file or a whole folder.
@@ -91,7 +97,7 @@ impl Permission<'_> {
             Self::ActionOnAny { action, by_key } => {
                 admin || who.rights().map_or(by_key, |rights| rights.may_allow(action))
             }
-            Self::UseResource { service, name, owner, write } => {
+            Self::UseResource { kind, service, name, owner, write } => {
                 let verb = if write { "Write" } else { "Read" };
                 let is_granted = match service {
                     Some(service) if has_roles(who) => who.role_allows(&format!("{service}:{verb}"), name),
@@ -99,7 +105,7 @@ impl Permission<'_> {
                 };
                 match write {
                     true => admin || (is_granted && who.may_administer()),
-                    false => who.may_oversee() || (is_granted && who.may_read(name)),
+                    false => who.may_oversee() || (is_granted && who.scope.reaches(kind, name)),
                 }
             }
             Self::PurgeTrash { owner } => {
@@ -119,7 +125,7 @@ impl Permission<'_> {
             Self::AdministerCluster | Self::ReachPrivateAddresses | Self::SetRedundancy => admin && in_main,
             Self::AccessHost | Self::ManageOtherTenants => own_admin && in_main,
             Self::SeeOtherTenants => {
-                who.is_local() || (in_main && who.is_of_administrator() && who.scope.buckets.is_empty())
+                who.is_local() || (in_main && who.is_of_administrator() && !who.scope.has_grants())
             }
             Self::ReadLog => who.may_oversee(),
             Self::ListAllBuckets => admin || holds("plan:Read"),
@@ -184,10 +190,10 @@ pub fn role_decision<'a>(who: &'a Identity, action: &str, resource: &str) -> Opt
     who.rights()?.decide(who, action, resource)
 }
 
-/// Whether a credential's roles still allow everything that they did when it was authenticated.
+/// Whether a credential's roles and grants still allow everything that they did when it was authenticated.
 pub fn keeps_rights(now: &Identity, earlier: &Identity) -> bool {
     let both = now.rights().zip(earlier.rights());
-    both.is_none_or(|(now, earlier)| now.include(earlier))
+    both.is_none_or(|(now, earlier)| now.include(earlier)) && now.key_scope.keeps(&earlier.key_scope)
 }
 
 #[cfg(test)]

@@ -12,7 +12,8 @@ struct KeyScope {
     /// Allow only reads.
     #[serde(default)]
     read_only: bool,
-    /// Allowed buckets; empty means all.
+    /// The only resources that it reaches; no limit if empty. A request gives `KIND/NAME`, such as `db/shop`, or a name
+    /// that only one kind has. A listed key has the names here, and the kinds in `grants`.
     #[serde(default)]
     buckets: Vec<String>,
 }
@@ -26,6 +27,9 @@ pub struct Key {
     pub id: String,
     #[schemars(with = "KeyScope")]
     pub scope: Scope,
+    /// The only resources that it reaches, as `KIND/NAME`. `*/NAME` waits for the first resource of that name.
+    #[serde(default)]
+    pub grants: Vec<String>,
     /// Description of the key's permissions, before bucket policies apply.
     #[serde(default)]
     pub permissions: String,
@@ -45,12 +49,22 @@ pub struct CreateKey {
     pub scope: Scope,
 }
 
+/// `PUT /api/v1/keys/{access_key}/grants`
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct NarrowKey {
+    /// The grants that the key keeps, as `KIND/NAME`.
+    pub grants: Vec<String>,
+}
+
 /// A new access key. The secret is returned only once.
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
 pub struct NewKey {
     pub access_key: String,
     pub secret_key: String,
     pub id: String,
+    /// The resources that it is limited to, as in a listed key.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub grants: Vec<String>,
 }
 
 /// `POST /api/v1/console/link`

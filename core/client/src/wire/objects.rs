@@ -120,6 +120,9 @@ pub struct Stored {
     pub size: u64,
     pub position: Position,
     pub version: String,
+    /// Whether a copy from the past has narrower permissions than its source, so that nobody gains access.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub closed: bool,
 }
 
 /// An object or a version was deleted.
@@ -192,6 +195,9 @@ pub struct Meta {
     pub object: Object,
     /// Whether it is visible through S3. Unlisted states exist only in history.
     pub listed: bool,
+    /// Whether a restore has narrowed its permissions, so that nobody gains access.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub closed: bool,
     /// The principal that created it.
     pub actor: String,
     /// The interface that created it: `s3`, `api`, `cli`, …
@@ -292,6 +298,9 @@ pub struct At {
 pub struct Undelete {
     pub bucket: String,
     pub key: String,
+    /// Fail with 409 instead of restoring the object with narrower permissions.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_closed: bool,
 }
 
 /// A restored object.

@@ -7,9 +7,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use stead_event::NodeId;
 use stead_log::MachineError;
+use stead_placement::votes::quorum;
 
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum WAL size to retain for a member that is installing a snapshot.
+/// Maximum WAL size to retain for a member that is installing a snapshot, or that needs a witness's entries.
 const HELD_BYTES: u64 = 1024 * 1024 * 1024;
 /// How often a checkpoint is tried while the disk is full.
 const FULL_TICK: Duration = Duration::from_secs(3);
@@ -114,22 +115,50 @@ impl Consensus {
         progress.applied != progress.durable.as_ref().map(|(id, _)| *id)
     }
 
-    /// Whether there is space to retain the WAL during a snapshot install. Without the newer entries, the receiver
-    /// would need another snapshot.
+    /// Whether there is space to retain the WAL behind a checkpoint.
     fn can_retain_wal(&self) -> bool {
         self.wal.file_bytes() < HELD_BYTES && self.space.admits(HELD_BYTES)
+    }
+
+    /// Whether this node is a witness whose WAL is one of the replicas that make up a quorum for the entries before
+    /// `end`. Its checkpoint has no blocks, so a purge would lose that replica.
+    async fn is_needed_as_replica(&self, end: u64) -> bool {
+        if !self.is_witness(self.number) {
+            return false;
+        }
+
+        let members: Vec<NodeId> =
+            self.select_members(|_, member| (!member.witness).then(|| NodeId(member.name.clone())));
+
+        // The regular observations are up to a second old. A stopping node has just made its last ones.
+        let is_connected = |node: &&NodeId| self.link.get().is_some_and(|mesh| mesh.process(node).is_some());
+        let connected = members.iter().filter(is_connected).filter(|_| !self.is_stopping());
+        let refreshes = connected.map(|node| async move {
+            if let Err(error) = self.verify(node, false).await {
+                tracing::debug!(%node, %error, "cannot ask a peer for its progress");
+            }
+        });
+        futures::future::join_all(refreshes).await;
+
+        let needed = quorum(self.voters().len()).min(members.len());
+        let peers = self.link.integrity.peers.lock();
+        let observations = members.iter().filter_map(|node| peers.observation(node));
+        observations.filter(|observation| observation.index + 1 >= end).count() < needed
     }
 
     pub(crate) async fn make_checkpoint(&self) -> Result<(), MachineError> {
         let _guard = self.checkpoints.running.lock().await;
         let written = self.wal.metrics.bytes.load(Ordering::Relaxed);
-        self.machine.checkpoint().await?;
+        let marker = self.machine.checkpoint().await?;
         self.checkpoints.written.store(written, Ordering::Relaxed);
         let taken_over = self.link.has_snapshot_receivers();
         self.checkpoints.purge_pending.store(taken_over, Ordering::Relaxed);
-        if taken_over && self.can_retain_wal() {
+
+        // Without the newer entries, the receiver of a snapshot would need another one.
+        if (taken_over || self.is_needed_as_replica(marker.index).await) && self.can_retain_wal() {
             return Ok(());
         }
+
         // Raft takes the durable marker for its snapshot and purges the log below it.
         if let Err(error) = self.raft.trigger().snapshot().await {
             tracing::warn!(%error, "cannot purge the write-ahead log");

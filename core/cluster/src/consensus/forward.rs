@@ -84,7 +84,13 @@ impl Consensus {
     }
 
     /// Forwards an append and waits until it is applied locally.
-    async fn forward(&self, leader: u64, cbor: Bytes) -> Result<Appended, ProposeError> {
+    async fn forward(&self, leader: u64, mut cbor: Bytes) -> Result<Appended, ProposeError> {
+        if self.is_witness(leader)
+            && let Some(key) = self.link.sealing_key()
+        {
+            cbor = key.seal_append(&cbor).map_err(|error| unavailable(error.to_string()))?;
+        }
+
         let (answer, answered) = oneshot::channel();
         let proposal = ForwardedProposal { leader, cbor, answer };
         let taken = tokio::time::timeout(QUEUE_WAIT, self.forward_queue.send(proposal)).await;

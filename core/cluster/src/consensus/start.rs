@@ -12,6 +12,7 @@ use crate::network::Link;
 use crate::options::ClusterOptions;
 use crate::proposer::{Proposer, QUEUE};
 use crate::recover;
+use crate::sealing::SEALING_FEATURE;
 use crate::store::LogStore;
 use crate::types::{FOUNDER, TypeConfig};
 use crate::wal::{Wal, WalOptions};
@@ -103,6 +104,8 @@ pub(crate) async fn begin(
     // This replays the committed entries.
     let begun = Raft::new(options.number, config()?, link.clone(), LogStore(wal.clone()), machine.clone());
     let raft = unless_full(wal, machine, begun).await?.map_err(raft_error)?;
+    enable_sealing(&link, &raft, options);
+
     let member = options.peers.as_ref().is_some_and(|peer_options| peer_options.member);
     let tasks = TaskScope::new(options.tasks.clone());
     let no_vote_until = member.then(|| delay_elections(&raft, &tasks));
@@ -149,6 +152,19 @@ pub(crate) async fn begin(
     let monitor = stall::monitor(Arc::downgrade(&consensus));
     tasks.spawn(TaskKind::Core, "disk-stalls", monitor);
     Ok(consensus)
+}
+
+/// Seals blocks for witnesses whenever all members report that they can open them.
+fn enable_sealing(link: &Link, raft: &Raft<TypeConfig, MachineThread>, options: &ClusterOptions) {
+    let key = options.peers.as_ref().and_then(|peer_options| peer_options.sealing_key);
+    let metrics = raft.metrics();
+
+    link.set_sealing(Box::new(move || {
+        let config = metrics.borrow_watched().membership_config.clone();
+        let is_supported =
+            config.membership().nodes().all(|(_, member)| member.features.contains(SEALING_FEATURE));
+        key.filter(|_| is_supported)
+    }));
 }
 
 /// A restarted voter has forgotten the leader lease that it granted. Reads rely on that lease, so the voter takes no

@@ -71,6 +71,16 @@ impl Consensus {
         members.filter_map(|(number, member)| select(*number, member)).collect()
     }
 
+    pub(crate) fn is_witness(&self, number: u64) -> bool {
+        self.stored_membership().membership().get_node(&number).is_some_and(|member| member.witness)
+    }
+
+    /// Whether a node is known to be a member that stores data.
+    pub(crate) fn is_storage_member(&self, node: &NodeId) -> bool {
+        let config = self.stored_membership();
+        config.membership().nodes().any(|(_, member)| member.name == node.0 && !member.witness)
+    }
+
     pub(crate) fn voters(&self) -> BTreeSet<u64> {
         self.stored_membership().membership().voter_ids().collect()
     }

@@ -112,7 +112,7 @@ impl Membership {
                 .name_of(h.number)
                 .is_some_and(|node| self.consensus.link.is_snapshot_receiver(&node)),
             drains: draining.contains(&h.number),
-            witness: self.is_witness(h.number),
+            witness: self.consensus.is_witness(h.number),
             number: h.number,
         });
         successors.min()
@@ -121,16 +121,13 @@ impl Membership {
     /// Transfers leadership if this member is draining and the successor is not. Otherwise leadership would circulate
     /// among draining voters. A witness also transfers it, because the leader's workers need keys that a witness lacks.
     async fn transfer_if_draining(&self) -> bool {
-        let (drains, witness) = (self.consensus.drains(), self.is_witness(self.consensus.number));
+        let drains = self.consensus.drains();
+        let witness = self.consensus.is_witness(self.consensus.number);
         (drains || witness)
             && self
                 .successor()
                 .is_some_and(|next| !next.drains && (drains || !(next.witness || next.installing_snapshot)))
             && self.step_down().await.is_ok()
-    }
-
-    fn is_witness(&self, number: u64) -> bool {
-        self.consensus.members().iter().any(|(own, member)| *own == number && member.witness)
     }
 
     /// Learners that are eligible for promotion.

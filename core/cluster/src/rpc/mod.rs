@@ -59,10 +59,19 @@ impl RpcHandler {
         self.membership.upgrade().ok_or_else(|| io::Error::other("this node is stopping"))
     }
 
-    async fn raft(&self, membership: &Membership, request: Request) -> io::Result<Reply> {
+    async fn raft(&self, membership: &Membership, from: &NodeId, request: Request) -> io::Result<Reply> {
         Ok(match request {
             Request::Append(append) => {
-                let answer = membership.consensus.raft.append_entries(append_in(append)?).await;
+                let mut append = append_in(append)?;
+
+                // A leader that this node does not know yet may be a witness too.
+                if let Some(key) = peer_options(membership)?.sealing_key
+                    && !membership.consensus.is_storage_member(from)
+                {
+                    append.entries = key.open_entries(append.entries).await?;
+                }
+
+                let answer = membership.consensus.raft.append_entries(append).await;
                 Reply::Append(appended_out(&answer.map_err(io::Error::other)?))
             }
             // A leader that transfers leadership has given up its lease.
@@ -330,7 +339,7 @@ impl Service for RpcHandler {
         }
         let answered = match request {
             request @ (Request::Append(_) | Request::Vote(_) | Request::Transfer(..)) => {
-                self.raft(&membership, request).await
+                self.raft(&membership, &from, request).await
             }
             Request::Verify(request) => membership.consensus.handle_verify(&from, request).await,
             Request::Snapshot(offer) => self.snapshot(&membership, from, offer).await,

@@ -10,7 +10,7 @@ pub struct Scope {
     /// Reading only.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub read_only: bool,
-    /// Only these buckets; all of them where empty.
+    /// The grants, such as `bucket/photos` or `db/shop`; no limit if empty. `stead_auth::scope` interprets them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub buckets: Vec<String>,
 }

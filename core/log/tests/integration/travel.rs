@@ -70,6 +70,7 @@ fn appends_outcomes_and_points() {
         Precondition::KeyActive(k()),
         Precondition::LogAt(u64::MAX),
         Precondition::SegmentUnsealed { tenant: Tenant::main(), first: 1 },
+        Precondition::FolderAbsent { bucket: b(), prefix: k() },
     ];
     for failed in &require {
         let outcome: Outcome = Err(Rejection(failed.clone()));

@@ -14,6 +14,7 @@ use http::request::Parts;
 use percent_encoding::percent_decode_str;
 use std::sync::{Arc, OnceLock};
 use stead_auth::Permission;
+use stead_auth::access::files::FileAccess;
 use stead_auth::access::policy::{Key, Values};
 use stead_auth::access::{AccessRequest, Action, ObjectState, Requirement};
 use stead_auth::identity::Conditions;
@@ -51,6 +52,11 @@ impl Authorizer {
     /// For work that continues after its request, such as a subscription.
     pub fn for_caller(context: &ReadContext, caller: &Caller) -> Self {
         Self::new(context, caller, None, &http::Request::new(()).into_parts().0)
+    }
+
+    /// The caller.
+    pub fn identity(&self) -> &Identity {
+        &self.identity
     }
 
     fn access_request<'a>(
@@ -108,6 +114,16 @@ impl Authorizer {
             true => may.history(Action::ListBucketVersions, bucket, None),
             false => may.bucket(Action::ListBucket, bucket),
         }
+    }
+
+    /// The caller's access to a bucket's files, if their permissions bind it.
+    pub fn files<'a>(&'a self, bucket: &'a str) -> Result<Option<FileAccess<'a>>, ApiError> {
+        Ok(self.context.access().files(&self.identity, bucket)?)
+    }
+
+    /// Whether the permissions of the folders above a key let the caller learn its name.
+    pub fn may_find(&self, bucket: &str, key: &str) -> Result<bool, ApiError> {
+        Ok(self.files(bucket)?.map_or(Ok(true), |files| files.may_find(key))?)
     }
 
     /// Fails if a policy explicitly denies an action that is otherwise implied.

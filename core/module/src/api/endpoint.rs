@@ -20,7 +20,7 @@ type Guard = fn(&Parts) -> Result<(), ApiError>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Access {
-    /// Anyone. The request is not authenticated and has no caller.
+    /// Anyone. The request has no caller, unless it sends credentials to a route with [`Endpoint::bearer_keys`].
     Public,
     /// Any valid key or token. The service or the handler authorizes the operation.
     Authenticated,
@@ -192,6 +192,9 @@ impl Endpoint {
     pub async fn call(&self, request: Request, mut context: ApiContext) -> Result<Response, ApiError> {
         let (parts, body) = request.into_parts();
         let caller = parts.extensions.get::<Caller>();
+        if let Some(caller) = caller {
+            self.authorize_owners(caller, parts.uri.path(), &context)?;
+        }
         self.authorize(caller)?;
         let redaction = caller.and_then(|caller| Redaction::new(&self.spec, &caller.identity, &context));
         self.spec.check_keys(&context)?;

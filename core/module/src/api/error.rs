@@ -120,7 +120,7 @@ impl From<Failure> for ApiError {
     fn from(failure: Failure) -> Self {
         let status = match codes::explain(&failure.code).map(|page| page.code) {
             Some(codes::USAGE | codes::INVALID | codes::SETTINGS) => StatusCode::BAD_REQUEST,
-            Some(codes::ACCESS_DENIED) => StatusCode::FORBIDDEN,
+            Some(codes::ACCESS_DENIED | codes::PLAINTEXT) => StatusCode::FORBIDDEN,
             Some(codes::CLUSTER | codes::MODULE_STATE | codes::CONFLICT) => StatusCode::CONFLICT,
             Some(codes::PRECONDITION) => StatusCode::PRECONDITION_FAILED,
             Some(codes::DISK_FULL) => StatusCode::INSUFFICIENT_STORAGE,
@@ -160,6 +160,8 @@ impl From<ObjectError> for ApiError {
                 StatusCode::CONFLICT
             }
             E::LockTaken { .. } | E::LockLost { .. } | E::ConfigChanged(_) => StatusCode::CONFLICT,
+            E::NameConflict { .. } => StatusCode::CONFLICT,
+            E::InUse { .. } => StatusCode::LOCKED,
             E::TooManyLocks(_) => StatusCode::TOO_MANY_REQUESTS,
             E::QuotaExceeded { .. } => {
                 return Self::new(StatusCode::INSUFFICIENT_STORAGE, error.code(), error.to_string())
@@ -168,7 +170,7 @@ impl From<ObjectError> for ApiError {
             E::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             E::Range { .. } => StatusCode::RANGE_NOT_SATISFIABLE,
             E::Precondition(_) => StatusCode::PRECONDITION_FAILED,
-            E::Denied { .. } | E::Locked { .. } => StatusCode::FORBIDDEN,
+            E::Denied { .. } | E::Plaintext | E::Locked { .. } => StatusCode::FORBIDDEN,
             E::Full => StatusCode::INSUFFICIENT_STORAGE,
             E::Busy | E::Unavailable(_) | E::Behind(_) => StatusCode::SERVICE_UNAVAILABLE,
             E::Damaged(_) | E::State(_) | E::LogDamaged(_) | E::Diverged(_) | E::File(_) | E::Internal(_) => {

@@ -104,6 +104,21 @@ impl<S> Endpoint<S> {
         self
     }
 
+    /// The group of the route in the OpenAPI document.
+    pub fn tag(&self) -> &'static str {
+        self.spec.operation.tag
+    }
+
+    /// Whether the request body is a JSON document, as opposed to an object's content.
+    pub fn takes_document(&self) -> bool {
+        self.spec.operation.body.is_some_and(|(kind, _)| kind == JSON)
+    }
+
+    /// The content type of a response that has a schema. An object's content never has one.
+    pub fn document_type(&self) -> Option<&'static str> {
+        self.spec.operation.response.and_then(|(kind, schema)| schema.map(|_| kind))
+    }
+
     /// Documents the status of a successful response.
     pub fn status(mut self, status: u16) -> Self {
         self.spec.operation.status = status;

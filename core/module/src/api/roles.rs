@@ -2,11 +2,11 @@
 
 use super::endpoint::Spec;
 use super::{Access, ApiContext, ApiError, Endpoint, StatusCode};
-use crate::{Witness, codes};
+use crate::{Witness, codes, owners};
 use http::Method;
 use percent_encoding::percent_decode_str;
-use stead_auth::with_permit;
-use stead_auth::{Caller, ObjectError};
+use std::borrow::Cow;
+use stead_auth::{Caller, ObjectError, role_decision, with_permit};
 
 /// Tags whose administrator routes reveal keys or data, or send them elsewhere.
 const RESERVED_TAGS: [&str; 7] = ["access", "backup", "config", "import", "mirror", "stores", "tls"];
@@ -29,10 +29,33 @@ impl<S> Endpoint<S> {
     /// Gives the caller a permit for the route's action, if a role allows it. The resource is the first parameter in
     /// the path. On an outside module's route, the caller is [delegated](Caller::delegated) instead.
     pub fn delegate(&self, caller: Caller, path: &str) -> Caller {
+        with_permit(caller, self.action().as_deref(), &self.resource(path), is_built_in(self.spec.module))
+    }
+
+    /// Refuses a caller whose role allows the route's action, but not the matching one on the resource's owner.
+    pub(super) fn authorize_owners(
+        &self,
+        caller: &Caller,
+        path: &str,
+        context: &ApiContext,
+    ) -> Result<(), ApiError> {
+        let Some(action) = self.action() else {
+            return Ok(());
+        };
+        let resource = self.resource(path);
+
+        // Other callers get the route's own refusal, which does not name the owner.
+        let ruling = role_decision(&caller.identity, &action, &resource);
+        if ruling.is_some_and(|ruling| ruling.allows || ruling.lacks.is_some()) {
+            owners::authorize(context.registry(), &caller.identity, &action, &resource)?;
+        }
+        Ok(())
+    }
+
+    fn resource<'a>(&self, path: &'a str) -> Cow<'a, str> {
         let mut segments = self.spec.path.split('/').zip(path.split('/'));
         let resource = segments.find(|(pattern, _)| pattern.starts_with('{')).map_or("", |(_, value)| value);
-        let resource = percent_decode_str(resource).decode_utf8_lossy();
-        with_permit(caller, self.action().as_deref(), &resource, is_built_in(self.spec.module))
+        percent_decode_str(resource).decode_utf8_lossy()
     }
 }
 

@@ -53,7 +53,7 @@ impl Staged {
 
 impl Transaction {
     /// Sends the following blocks only to their replicas. Otherwise small ones travel with the event, which saves a sync
-    /// but stores them on witnesses too.
+    /// but passes them through the write-ahead logs of witnesses, encrypted.
     pub fn keep_blocks_off_witnesses(&mut self) {
         let store = &self.state.host.context().store;
         self.blocks.writer.get_or_insert_with(|| store.writer());

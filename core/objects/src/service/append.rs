@@ -1,8 +1,9 @@
 //! Builds appends, and converts their rejections into errors.
 
 use super::ingest::Attached;
-use super::{ObjectError, Objects};
+use super::{ObjectError, Objects, conflicts};
 use crate::Fence;
+use crate::file_protocols::Changes;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use stead_auth::Identity;
@@ -23,6 +24,7 @@ impl Objects {
         }
     }
 
+    /// Use [`Self::append_changes`] for events that put, delete or rename objects.
     pub(super) async fn append(
         &self,
         mut require: Vec<Precondition>,
@@ -31,6 +33,19 @@ impl Objects {
     ) -> Result<Appended, ObjectError> {
         require.extend(self.fence.as_ref().map(Fence::precondition));
         self.append_to(self.context().tenant.clone(), require, events, blocks).await
+    }
+
+    /// Appends puts, deletes and renames, unless they conflict with an open file, a lock or a name.
+    pub(super) async fn append_changes(
+        &self,
+        who: &Identity,
+        mut require: Vec<Precondition>,
+        events: Vec<Draft>,
+        blocks: Vec<(Cid, Bytes)>,
+    ) -> Result<Appended, ObjectError> {
+        let free_names = self.admit(&Changes::of(who, &events)).await?;
+        require.extend(self.fence.as_ref().map(Fence::precondition));
+        self.submit(self.context().tenant.clone(), require, free_names, events, blocks).await
     }
 
     /// Appends `draft` as the last event, after what is attached to it.
@@ -45,7 +60,7 @@ impl Objects {
         let (record, _upload) = attached.external.unzip();
         events.extend(record.map(|record| Draft { at: draft.at, ..self.draft(who, record) }));
         events.push(draft);
-        self.append(require, events, attached.blocks).await
+        self.append_changes(who, require, events, attached.blocks).await
     }
 
     /// An append to another tenant's log: the system's, which has the keys.
@@ -56,8 +71,21 @@ impl Objects {
         events: Vec<Draft>,
         blocks: Vec<(Cid, Bytes)>,
     ) -> BoxFuture<'_, Result<Appended, ObjectError>> {
+        self.submit(tenant, require, Vec::new(), events, blocks)
+    }
+
+    /// `free_names` are further preconditions, whose failure is a conflict between a file and a folder.
+    fn submit(
+        &self,
+        tenant: Tenant,
+        mut require: Vec<Precondition>,
+        free_names: Vec<Precondition>,
+        events: Vec<Draft>,
+        blocks: Vec<(Cid, Bytes)>,
+    ) -> BoxFuture<'_, Result<Appended, ObjectError>> {
         Box::pin(async move {
             let context = self.context();
+            require.extend_from_slice(&free_names);
             let has_packs = matches!(&events[..], [Draft { body: Body::Ext(_), .. }, _]);
             let append = Append { node: None, tenant, require, events, blocks };
             super::quota::check_log_quota(context, &append)?;
@@ -65,6 +93,9 @@ impl Objects {
                 Err(LogError::Rejected(Rejection(Precondition::LogAt(_)))) if has_packs => {
                     let why = "the external store was removed or collected during the upload; try again";
                     return Err(ObjectError::Behind(why.into()));
+                }
+                Err(LogError::Rejected(Rejection(failed))) if free_names.contains(&failed) => {
+                    return Err(conflicts::conflict_of(failed));
                 }
                 appended => appended?,
             };

@@ -111,6 +111,11 @@ impl Batch {
         self.events.extend(events);
     }
 
+    /// The events, for an append that has its own preconditions.
+    pub(super) fn into_events(self) -> Vec<Draft> {
+        self.events
+    }
+
     /// Returns the position of the first event once all are durable.
     pub async fn commit(mut self) -> Result<Position, ObjectError> {
         if let Some(binding) = self.objects.binding(&self.bucket)? {
@@ -134,6 +139,7 @@ impl Batch {
         }
         let sizes = self.sizes.iter().map(|(key, size)| (key.as_str(), *size));
         self.objects.check_quota(&self.bucket, sizes)?;
-        Ok(self.objects.append(self.require, self.events, self.blocks).await?.first)
+        let who = &self.caller.identity;
+        Ok(self.objects.append_changes(who, self.require, self.events, self.blocks).await?.first)
     }
 }

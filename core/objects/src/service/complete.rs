@@ -74,7 +74,7 @@ impl Objects {
                 size,
                 checksum,
             });
-            let put = ObjectPut {
+            let mut put = ObjectPut {
                 encryption: upload.encryption,
                 acl: upload.acl,
                 hold: upload.hold,
@@ -95,6 +95,7 @@ impl Objects {
                 upload: Some(id),
                 via,
             };
+            self.apply_part_sources(&identity, &upload.id, &mut put)?;
             self.append_put(&identity, put, require, expect, Default::default()).await
         })
     }

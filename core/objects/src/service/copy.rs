@@ -4,6 +4,7 @@ use super::cipher::{CustomerKey, Runs, Secret};
 use super::digest::{Claims, Digester};
 use super::ingest::{Attached, StorageOptions, ingest};
 use super::put::{check_metadata, check_tags};
+use super::restores::Source;
 use super::{
     Algorithm, BodyError, ChecksumSpec, CopyRequest, EncryptionMode, GetRequest, ObjectError, Objects,
     PutOutput, Verify, rules,
@@ -32,7 +33,7 @@ struct Stored {
 }
 
 impl Objects {
-    /// Creates an object that shares the blocks of another. The source's ACL is never copied.
+    /// Creates an object that shares the blocks of another. It keeps the source's file permissions, but not its S3 ACL.
     pub async fn copy(&self, request: CopyRequest) -> Result<PutOutput, ObjectError> {
         self.copy_boxed(request).await
     }
@@ -97,8 +98,14 @@ impl Objects {
             if let Some((_, metadata)) = &metadata {
                 check_metadata(&self.context().limits, metadata)?;
             }
-            let (headers, metadata) =
+            let (headers, mut metadata) =
                 metadata.unwrap_or_else(|| (record.headers.clone(), record.metadata.clone()));
+            self.context().access().keep_restrictions(&source_bucket, &source_key, &record, &mut metadata)?;
+            if !current {
+                let source =
+                    Source { bucket: &source_bucket, key: &source_key, at: source_at, record: &record };
+                self.restrict_restore(&identity, &source, (&bucket, &key), &mut metadata)?;
+            }
             let tags = tags.unwrap_or_else(|| record.tags.clone());
 
             check_tags(&self.context().limits, &tags)?;

@@ -2,6 +2,7 @@
 
 use super::{DeleteOutput, DeleteRequest, DeleteTarget, ObjectError, Objects, TagRequest, put, rules};
 use crate::SizeLimit;
+use crate::file_protocols::Changes;
 use futures::future::BoxFuture;
 use stead_auth::access::Action;
 use stead_auth::{Caller, Identity};
@@ -18,6 +19,8 @@ struct Plan {
     done: DeleteOutput,
     event: Option<Draft>,
     require: Option<Precondition>,
+    /// The put that keeps an older version from gaining readers, and its precondition.
+    cover: Option<(Vec<Draft>, Precondition)>,
 }
 
 impl Objects {
@@ -60,9 +63,7 @@ impl Objects {
         caller: &'a Caller,
     ) -> BoxFuture<'a, Result<Vec<Result<DeleteOutput, ObjectError>>, ObjectError>> {
         Box::pin(async move {
-            let mut require = vec![Precondition::BucketExists(bucket.to_owned())];
-            let mut events = Vec::with_capacity(targets.len());
-            let mut outcomes = Vec::with_capacity(targets.len());
+            let mut plans = Vec::with_capacity(targets.len());
             {
                 let names = self.context().views.names()?;
                 let Some(record) = names.bucket(bucket)? else {
@@ -71,15 +72,30 @@ impl Objects {
                 for target in targets {
                     let plan = self
                         .authorize_delete(&caller.identity, bucket, target)
-                        .and_then(|()| self.plan_delete(&names, record.versioning, bucket, target, caller));
-                    outcomes.push(plan.map(|plan| {
-                        let at = plan.event.as_ref().map(|_| events.len() as u64);
-                        events.extend(plan.event);
-                        require.extend(plan.require);
-                        (plan.done, at)
-                    }));
+                        .and_then(|()| self.plan_delete(&names, record.versioning, bucket, target, caller))
+                        .and_then(|plan| self.add_cover(plan, &names, bucket, (target, targets), caller));
+                    plans.push(plan);
                 }
             }
+            self.refuse_files_in_use(&caller.identity, &mut plans).await?;
+
+            let mut require = vec![Precondition::BucketExists(bucket.to_owned())];
+            let mut events = Vec::with_capacity(targets.len());
+            let mut outcomes = Vec::with_capacity(targets.len());
+            for plan in plans {
+                outcomes.push(plan.map(|plan| {
+                    // The cover comes first, so that the older version is current at no position of the log.
+                    if let Some((put, unchanged)) = plan.cover {
+                        events.extend(put);
+                        require.push(unchanged);
+                    }
+                    let at = plan.event.as_ref().map(|_| events.len() as u64);
+                    events.extend(plan.event);
+                    require.extend(plan.require);
+                    (plan.done, at)
+                }));
+            }
+
             let first =
                 if events.is_empty() { 0 } else { self.append(require, events, Vec::new()).await?.first };
             let placed = |(done, at): (DeleteOutput, Option<u64>)| DeleteOutput {
@@ -88,6 +104,30 @@ impl Objects {
             };
             Ok(outcomes.into_iter().map(|outcome| outcome.map(placed)).collect())
         })
+    }
+
+    /// Fails the plans of open and locked files, so that the other keys of the request are still deleted.
+    async fn refuse_files_in_use(
+        &self,
+        who: &Identity,
+        plans: &mut [Result<Plan, ObjectError>],
+    ) -> Result<(), ObjectError> {
+        let changes = Changes::of(who, plans.iter().flatten().filter_map(|plan| plan.event.as_ref()));
+        let holds = self.holds(&changes).await?;
+
+        let mut refusals = Vec::new();
+        for (index, plan) in plans.iter().enumerate() {
+            if let Ok(plan) = plan
+                && let Some(hold) = holds.iter().find(|hold| hold.key == plan.done.key)
+            {
+                refusals.push((index, self.in_use(&changes, hold)));
+            }
+        }
+
+        for (index, error) in refusals {
+            plans[index] = Err(error);
+        }
+        Ok(())
     }
 
     fn authorize_delete(
@@ -130,10 +170,10 @@ impl Objects {
             || DeleteOutput { key: key.clone(), version: version.clone(), marker: false, position: None };
         let makes_marker = version.is_none() && versioning != Versioning::Off;
         if current.is_none() && !makes_marker {
-            return Ok(Plan { done: nothing(), event: None, require: None });
+            return Ok(Plan { done: nothing(), event: None, require: None, cover: None });
         }
         if version.is_none() && !makes_marker && current.as_ref().is_some_and(|record| record.marker) {
-            return Ok(Plan { done: nothing(), event: None, require: None });
+            return Ok(Plan { done: nothing(), event: None, require: None, cover: None });
         }
         let draft = self.deletion(&caller.identity, caller.via.clone(), bucket, target);
         // Check the lock here, so that a locked key does not fail the other keys of the request.
@@ -155,7 +195,27 @@ impl Objects {
             expect: expect.clone(),
         };
         let require = expect.as_ref().map(condition);
-        Ok(Plan { done, event: Some(draft), require })
+        Ok(Plan { done, event: Some(draft), require, cover: None })
+    }
+
+    fn add_cover(
+        &self,
+        mut plan: Plan,
+        names: &Names,
+        bucket: &str,
+        (target, all): (&DeleteTarget, &[DeleteTarget]),
+        caller: &Caller,
+    ) -> Result<Plan, ObjectError> {
+        plan.cover = self.cover_older_version(names, bucket, target, all, caller)?;
+
+        // While versioning is suspended, the put itself replaces the null version.
+        if plan.cover.is_some()
+            && target.version.as_deref() == Some("null")
+            && names.bucket(bucket)?.is_some_and(|record| record.versioning != Versioning::Enabled)
+        {
+            plan.event = None;
+        }
+        Ok(plan)
     }
 
     fn deletion(&self, who: &Identity, via: Via, bucket: &str, target: &DeleteTarget) -> Draft {

@@ -10,7 +10,7 @@ use stead_log::{Draft, Expect, Precondition};
 const BATCH: usize = 100;
 
 impl Objects {
-    /// Deletes the entries that are neither locked nor changed since they were listed. Returns their number.
+    /// Deletes the entries that are not locked, in use, or changed since they were listed. Returns their number.
     pub async fn expire(&self, bucket: &str, due: Vec<Expiry>, caller: &Caller) -> Result<u64, ObjectError> {
         let who = &caller.identity;
         for Expiry { key, version, .. } in &due {
@@ -64,17 +64,18 @@ impl Objects {
             };
             events.push(self.draft(&caller.identity, deleted));
         }
-        self.append(require, events, Vec::new()).await?;
+        self.append_changes(&caller.identity, require, events, Vec::new()).await?;
         Ok(())
     }
 }
 
-/// Whether an append was rejected because of a concurrent change.
+/// Whether an append was rejected because of a concurrent change, a lock or an open file.
 fn is_stale(error: &ObjectError) -> bool {
     matches!(
         error,
         ObjectError::Precondition(_)
             | ObjectError::Locked { .. }
+            | ObjectError::InUse { .. }
             | ObjectError::NoSuchVersion { .. }
             | ObjectError::NoSuchBucket(_)
     )

@@ -6,6 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use stead_auth::Caller;
 use stead_auth::Permission;
+use stead_auth::scope::KeyScope;
 use stead_event::Tenant;
 use stead_event::body::{KeyCreated, KeyRevoked, Scope};
 use stead_log::Precondition;
@@ -15,13 +16,14 @@ use stead_runtime::Rng;
 const ALPHABET: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 
 impl Objects {
-    /// Creates an access key. Its secret is returned only here.
+    /// Creates an access key. Its secret is returned only here. A bare name in its scope is that of a bucket.
     pub async fn create_key(&self, request: KeyRequest, caller: Caller) -> Result<CreatedKey, ObjectError> {
         let KeyRequest { name, scope, given } = request;
         let Caller { identity, via } = caller;
         self.context.check_caller(&identity)?;
         Permission::AdministerCluster.require(&identity)?;
         check_key_name(&name)?;
+        let scope = KeyScope::for_new_key(&scope)?;
         let context = self.context();
         let (access_key, secret_key) = match given {
             Some(given) => check_given(given)?,

@@ -3,6 +3,7 @@
 //! Permission to list does not include an object's content, metadata or tags. Use [`Reader::head`] for those.
 
 use super::multipart::no_upload;
+use super::visible::visible_page;
 use super::{ObjectError, Reader};
 use crate::bucket_history::check_bucket_kept;
 use stead_auth::Identity;
@@ -67,7 +68,10 @@ impl Reader {
         let names = self.open_bucket(&listing.ask(Action::ListBucket, bucket))?;
         let page = match query.max {
             0 => Page::default(),
-            _ => names.list(bucket, query)?,
+            _ => {
+                let files = self.context.access().files(who, bucket)?;
+                visible_page(files.as_ref(), &query.prefix, query, |query| names.list(bucket, query))?
+            }
         };
         Ok((page, names.position()?))
     }
@@ -87,7 +91,13 @@ impl Reader {
         if names.bucket_at(bucket, at)?.is_none() {
             return Err(ObjectError::NoSuchBucket(bucket.to_owned()));
         }
-        Ok(names.list_at(bucket, query, at)?)
+
+        let files = self.context.access().files(who, bucket)?.map(|files| files.at(at));
+        if !files.as_ref().map_or(Ok(true), |files| files.may_list(&query.prefix))? {
+            let on = format!("{bucket}/{}", query.prefix);
+            return Err(ObjectError::Denied { who: who.principal.0.clone(), what: "list".into(), on });
+        }
+        visible_page(files.as_ref(), &query.prefix, query, |query| names.list_at(bucket, query, at))
     }
 
     /// A page of versions and delete markers, and the log position that it reflects.
@@ -101,7 +111,10 @@ impl Reader {
         let names = self.open_bucket(&listing.ask(Action::ListBucketVersions, bucket))?;
         let page = match query.max {
             0 => VersionPage::default(),
-            _ => names.list_versions(bucket, query)?,
+            _ => {
+                let files = self.context.access().files(who, bucket)?;
+                visible_page(files.as_ref(), &query.prefix, query, |query| names.list_versions(bucket, query))?
+            }
         };
         Ok((page, names.position()?))
     }
@@ -117,7 +130,11 @@ impl Reader {
             self.open_bucket(&AccessRequest::bucket(who, Action::ListBucketMultipartUploads, bucket))?;
         Ok(match query.max {
             0 => UploadPage::default(),
-            _ => names.uploads(bucket, query)?,
+            _ => {
+                // The prefix of this listing is not authorized, so every folder is checked.
+                let files = self.context.access().files(who, bucket)?;
+                visible_page(files.as_ref(), "", query, |query| names.uploads(bucket, query))?
+            }
         })
     }
 

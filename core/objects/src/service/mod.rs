@@ -13,6 +13,7 @@ pub mod checksum;
 mod cipher;
 mod complete;
 mod config;
+mod conflicts;
 mod copies;
 mod copy;
 mod delete;
@@ -29,13 +30,16 @@ mod leaves;
 mod list;
 mod lock;
 mod multipart;
+mod part_sources;
 mod put;
 mod quota;
 mod read;
 mod request;
+mod restores;
 mod restripe;
 pub mod rules;
 mod typed;
+mod visible;
 
 pub use batch::{Batch, Content, Version};
 pub use checksum::{Algorithm, ChecksumSpec, TrailerValue, Verify};
@@ -73,6 +77,7 @@ pub struct Objects {
     hashers: UploadHashers,
     /// A precondition that is added to every write.
     fence: Option<Fence>,
+    skips_name_rule: bool,
 }
 
 /// An object's bytes, opened.
@@ -120,6 +125,7 @@ impl Objects {
             context,
             hashers: UploadHashers::default(),
             fence: None,
+            skips_name_rule: false,
         }
     }
 

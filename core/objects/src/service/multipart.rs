@@ -210,6 +210,9 @@ impl Objects {
             }
             Some(_) => return Err(ObjectError::Range { size: record.size }),
         };
+        let upload = self.open_upload(&part)?;
+        self.add_part_source(&part, &upload.id, (&source_bucket, &source_key), &record).await?;
+
         let opened = self.body(&record, range, source_customer_key.as_ref()).await?;
         let verify = Verify { content_length: Some(opened.body.remaining()), ..Verify::default() };
         let body = opened.body.map(|frame| frame.map_err(|error| BodyError::Interrupted(error.to_string())));

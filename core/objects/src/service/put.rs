@@ -5,6 +5,7 @@ use super::ingest::{Attached, Incoming, Ingested, ingest};
 use super::{BodyError, Lock, ObjectError, Objects, PutOutput, PutRequest, Verify, rules, typed};
 use crate::Limits;
 use crate::SizeLimit;
+use crate::file_protocols::{Changes, Effect};
 use bytes::Bytes;
 use futures::Stream;
 use futures::future::BoxFuture;
@@ -65,6 +66,8 @@ impl Objects {
                 // The append checks this for all; here it spares a client from sending gigabytes in vain.
                 self.require_bucket(&bucket)?;
                 self.check_quota(&bucket, [(&*key, verify.content_length)])?;
+                self.check_conflicts(&Changes::one(&identity, &via.protocol, &bucket, &key, Effect::Replace))
+                    .await?;
                 crate::wait_for_budget(&self.context, &bucket, verify.content_length.unwrap_or(0)).await?;
             }
             let (cipher, encryption) = self.begin(self.secret_for(&bucket, mode)?).unzip();
@@ -129,6 +132,7 @@ impl Objects {
             if let Some(binding) = self.binding(&bucket)? {
                 attached.events = Box::pin(self.check_type(&binding, &mut put, &attached.blocks)).await?;
             }
+            self.context().access().inherit_restrictions(who, &bucket, &put.key, &mut put.metadata)?;
             let asked = Lock { retention: put.retention, hold: put.hold };
             let at = self.context().now();
             put.retention = self.effective_lock(&bucket, asked, at)?.retention;

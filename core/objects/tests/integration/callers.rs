@@ -83,13 +83,14 @@ async fn module_actions_follow_the_access_key() {
     let reader = node.user("reader", true, &[]).await;
     context.authorize(&reader, get).unwrap();
     assert_denied(context.authorize(&reader, set));
-    let writer = node.user("writer", false, &["box"]).await;
+    assert_denied(context.authorize(&node.user("uploader", false, &["box"]).await, get));
+    let writer = node.user("writer", false, &["kv/box"]).await;
     context.authorize(&writer, set).unwrap();
     assert_denied(context.authorize(&writer, flush));
     context.authorize(&node.caller(), flush).unwrap();
     for key in [writer.identity.access_key.as_str(), "unknown", ""] {
         for secret in ["", reader.identity.secret()] {
-            assert_denied(context.authenticate(key, secret, Via::default()));
+            assert_denied(context.authenticate(key, secret, Via::default(), false));
         }
     }
 }

@@ -4,6 +4,7 @@
 mod authorization;
 mod callers;
 mod common;
+mod conflicts;
 mod encryption;
 mod keys;
 mod locks;

@@ -52,6 +52,7 @@ struct Written {
     purged: Purged,
     /// Whether a bucket was created, deleted or configured.
     configured: bool,
+    changes_folder: bool,
     /// The blocks are the collector's to take until the views that name them can be read.
     _pin: Pin,
 }
@@ -64,6 +65,7 @@ struct Batch<'t> {
     touched: BTreeSet<Tenant>,
     purged: Purged,
     configured: bool,
+    changes_folder: bool,
 }
 
 impl Core {
@@ -140,6 +142,9 @@ impl Core {
                 if written.configured {
                     self.shared.count_configured();
                 }
+                if written.changes_folder {
+                    self.shared.count_folder_change();
+                }
                 for tenant in &written.touched {
                     if let Some(writer) = self.writers.get(tenant) {
                         tail.publish(tenant, writer.head());
@@ -177,6 +182,7 @@ impl Core {
             touched: BTreeSet::new(),
             purged: Purged::new(),
             configured: false,
+            changes_folder: false,
         };
         let mut outcomes = Vec::with_capacity(entries.len());
         for entry in entries {
@@ -203,6 +209,7 @@ impl Core {
             touched: batch.touched,
             purged: batch.purged,
             configured: batch.configured,
+            changes_folder: batch.changes_folder,
             _pin: pin,
         })
     }
@@ -238,6 +245,7 @@ impl Core {
         let last = writer.head().seq;
         for event in &events {
             batch.configured |= configures(&event.body);
+            batch.changes_folder |= changes_folder(&event.body);
             batch.projections.fold(&mut batch.tables, &append.tenant, event)?;
             if let Some(Purge { tenant, position }) = Purge::decode(&append.tenant, &event.body) {
                 batch.touched.remove(&tenant);
@@ -317,6 +325,16 @@ fn configures(body: &Body) -> bool {
             | Body::BucketVersioned(_)
             | Body::BucketConfigured(_)
     )
+}
+
+/// The `files` module records the attributes of root folders.
+fn changes_folder(body: &Body) -> bool {
+    match body {
+        Body::ObjectPut(put) => put.key.ends_with('/'),
+        Body::ObjectDeleted(deleted) => deleted.key.ends_with('/'),
+        Body::Ext(ext) => ext.owner == "files" || ext.renamed_bucket().is_some(),
+        _ => false,
+    }
 }
 
 impl Drop for Core {

@@ -53,6 +53,7 @@ fn holds(
         | Precondition::BucketAbsent(_)
         | Precondition::BucketEmpty(_)
         | Precondition::Object { .. }
+        | Precondition::FolderAbsent { .. }
         | Precondition::VersionExists { .. }
         | Precondition::UploadOpen { .. }
         | Precondition::Unlocked { .. }

@@ -1,6 +1,8 @@
 //! Preconditions that are about names.
 
+use super::locations::Layout;
 use super::read::{bucket, newest, version};
+use super::scan::{Scan, Start};
 use super::stored::StoredPart;
 use super::{DirectoryRename, rows, uploads};
 use crate::error::ViewError;
@@ -18,6 +20,14 @@ pub(crate) fn holds(read: &impl Read, precondition: &Precondition) -> Result<boo
             None => true,
         },
         Precondition::Object { bucket, key, expect } => object(read, bucket, key, expect)?,
+        Precondition::FolderAbsent { bucket: name, prefix } => match bucket(read, name)? {
+            Some(bucket) => {
+                let start = Start::At(prefix.clone());
+                let mut scan = Scan::new(Layout::new(read, &bucket), TableId::Current, prefix, &start)?;
+                scan.next()?.is_none()
+            }
+            None => true,
+        },
         Precondition::VersionExists { bucket: name, key, version: id } => match bucket(read, name)? {
             Some(bucket) => version(read, &bucket, key, id)?.is_some(),
             None => false,

@@ -31,6 +31,12 @@ impl Names {
         Ok(upload(&*self.snapshot, bucket, key, id)?.map(|upload| upload.record(key.to_owned())))
     }
 
+    /// One part of an open upload.
+    pub fn part(&self, upload: &EventId, number: u32) -> Result<Option<PartRecord>, ViewError> {
+        let part = self.snapshot.value::<StoredPart>(TableId::Parts, &rows::part(upload, number))?;
+        Ok(part.map(StoredPart::record))
+    }
+
     /// Up to `max` parts of an open upload after number `after`, in ascending order.
     pub fn parts(&self, upload: &str, after: u32, max: usize) -> Result<Vec<PartRecord>, ViewError> {
         let (Ok(id), Some(from)) = (upload.parse::<EventId>(), after.checked_add(1)) else {

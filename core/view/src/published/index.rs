@@ -29,6 +29,8 @@ const DIRECTORIES: TableDefinition<(u64, &'static str), Bytes> =
 const DONE: TableDefinition<u64, Bytes> = TableDefinition::new("published.done");
 /// Pins that are counted, by bucket, key and CID.
 const PINS: TableDefinition<&'static str, Bytes> = TableDefinition::new("published.pins");
+/// Exists in every index that was built with file permissions applied.
+const CHECKED: TableDefinition<(), ()> = TableDefinition::new("published.checked");
 
 /// Memory for pages (8 MiB).
 const CACHE: usize = 8 << 20;
@@ -95,12 +97,27 @@ impl Index {
             }
             other => other?,
         };
-        Ok(Self {
+        let index = Self {
             database: Arc::new(database),
             path,
             grace: i64::from(grace_secs) * 1_000_000,
             seen: Arc::default(),
-        })
+        };
+
+        index.clear_unchecked()?;
+        Ok(index)
+    }
+
+    /// The index of an earlier release can contain private files.
+    fn clear_unchecked(&self) -> Result<(), ViewError> {
+        if self.database.begin_read()?.open_table(CHECKED).is_ok() {
+            return Ok(());
+        }
+
+        self.clear()?;
+        let transaction = self.database.begin_write()?;
+        transaction.open_table(CHECKED)?;
+        Ok(transaction.commit()?)
     }
 
     /// The file's path.

@@ -65,7 +65,7 @@ struct RecoveryCodes {
 struct NewOwnKey {
     label: String,
     read_only: bool,
-    /// Limits the key to these buckets.
+    /// Limits the key to these resources: each is `KIND/NAME`, or a name that only one kind has.
     buckets: Vec<String>,
     /// The days until the key expires.
     days: Option<std::num::NonZeroU16>,

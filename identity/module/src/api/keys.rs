@@ -1,13 +1,30 @@
-//! Adds the keys of accounts and tenants to `/api/v1/keys`.
+//! Adds the keys of accounts and tenants to `/api/v1/keys`, and narrows keys.
 
+use super::{Directory, no_content};
 use std::sync::Arc;
 use stead_accounts::{Account, Accounts, Credential, CredentialKind, Result};
 use stead_event::Tenant;
 use stead_module::accounts::AccountKeys;
-use stead_module::api::wire;
-use stead_module::async_trait;
+use stead_module::api::{Endpoint, JsonBody, Path, Service, StatusCode, put, wire};
 use stead_module::auth::Caller;
 use stead_module::auth::access::ADMINISTRATOR;
+use stead_module::{async_trait, grants};
+
+pub fn routes() -> [Endpoint; 1] {
+    [put("/api/v1/keys/{access_key}/grants", "access", "Removes all but some of a key's grants", narrow)
+        .takes::<wire::NarrowKey>()
+        .status(204)
+        .for_tenants()]
+}
+
+async fn narrow(
+    Service(accounts): Directory,
+    caller: Caller,
+    Path(access_key): Path<String>,
+    JsonBody(keep): JsonBody<wire::NarrowKey>,
+) -> Result<StatusCode> {
+    accounts.narrow_key(&caller, &access_key, keep.grants).await.map(no_content)
+}
 
 pub struct Keys(pub Arc<Accounts>);
 
@@ -15,7 +32,14 @@ pub struct Keys(pub Arc<Accounts>);
 impl AccountKeys for Keys {
     async fn create(&self, caller: &Caller, tenant: &Tenant, key: wire::CreateKey) -> Result<wire::NewKey> {
         let issued = self.0.create_tenant_key(caller, tenant, &key.name, key.scope).await?;
-        Ok(wire::NewKey { access_key: issued.access_key, secret_key: issued.secret_key, id: issued.id })
+        let stored = self.0.rows()?.get::<Credential>(&issued.access_key)?;
+        let grants = stored.map(|key| key.scope.buckets).unwrap_or_default();
+        Ok(wire::NewKey {
+            access_key: issued.access_key,
+            secret_key: issued.secret_key,
+            id: issued.id,
+            grants,
+        })
     }
 
     fn list(&self, caller: &Caller, tenant: &Tenant) -> Result<Vec<wire::Key>> {
@@ -28,15 +52,19 @@ impl AccountKeys for Keys {
                 .credentials(&rows, &account)?
                 .into_iter()
                 .filter(|own| own.kind == CredentialKind::Key);
-            keys.extend(own.map(|key| wire::Key {
-                permissions: permissions(&account, &key),
-                access_key: key.id,
-                name: account.name.clone(),
-                id: key.user,
-                scope: key.scope,
-                created: key.created,
-                revoked: key.revoked.or(key.expires.filter(|expires| *expires <= now)),
-            }));
+            for key in own {
+                let (scope, grants) = grants::listed(&rows.key_scope(&key.id, &key.scope)?);
+                keys.push(wire::Key {
+                    permissions: permissions(&account, &key, &grants),
+                    access_key: key.id,
+                    name: account.name.clone(),
+                    id: key.user,
+                    scope,
+                    grants,
+                    created: key.created,
+                    revoked: key.revoked.or(key.expires.filter(|expires| *expires <= now)),
+                });
+            }
         }
         Ok(keys)
     }
@@ -46,17 +74,17 @@ impl AccountKeys for Keys {
     }
 }
 
-fn permissions(account: &Account, key: &Credential) -> String {
+fn permissions(account: &Account, key: &Credential, grants: &[String]) -> String {
     let verb = if key.scope.read_only { "read" } else { "read and write" };
-    match (key.ignores_roles, key.scope.buckets.join(", ").as_str()) {
+    match (key.ignores_roles, grants.join(", ").as_str()) {
         (false, "") => format!("{verb} as its user's roles allow"),
-        (false, buckets) => format!("{verb} {buckets} as its user's roles allow"),
+        (false, grants) => format!("{verb} {grants} as its user's roles allow"),
         (true, "")
             if account.name == ADMINISTRATOR || (key.scope.read_only && !account.had_unrestricted_key) =>
         {
             format!("{verb} everything in the tenant")
         }
         (true, "") => format!("{verb} its user's own and shared buckets"),
-        (true, buckets) => format!("{verb} {buckets}"),
+        (true, grants) => format!("{verb} {grants}"),
     }
 }

@@ -16,6 +16,9 @@ use stead_module::auth::access::{Folder, MEMBER};
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub struct UserGroup {
     pub name: String,
+    /// The Unix id of the group.
+    #[serde(default)]
+    pub gid: Option<u64>,
     pub roles: BTreeSet<String>,
     pub members: Vec<String>,
 }
@@ -108,10 +111,10 @@ async fn groups(
 ) -> Result<Json<GroupList>> {
     let (tenant, rows) = (accounts.manage(&caller, query.tenant.as_ref())?, accounts.rows()?);
     let users = rows.accounts(&tenant)?;
-    let describe = |Group { name, roles, .. }| {
+    let describe = |Group { name, number, roles, .. }| {
         let members =
             users.iter().filter(|user| user.groups.contains(&name)).map(|user| user.name.clone()).collect();
-        UserGroup { name, roles, members }
+        UserGroup { name, gid: Some(number), roles, members }
     };
     Ok(Json(GroupList { groups: rows.list(&format!("{tenant}/"))?.into_iter().map(describe).collect() }))
 }

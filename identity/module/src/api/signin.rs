@@ -5,7 +5,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use stead_accounts::{DeviceCode, DeviceRequest, Issued, Result, passkey};
 use stead_event::Via;
-use stead_module::api::{Access, Endpoint, Extension, Json, JsonBody, Service, post};
+use stead_module::api::{Access, Endpoint, Extension, HeaderMap, Json, JsonBody, Service, post};
+use stead_module::net::listen::is_secure;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub struct PasswordSignIn {
@@ -61,9 +62,13 @@ pub fn routes() -> [Endpoint; 6] {
 async fn password(
     Service(accounts): Directory,
     Extension(via): Extension<Via>,
+    headers: HeaderMap,
     JsonBody(body): JsonBody<PasswordSignIn>,
 ) -> Result<Json<Issued>> {
-    accounts.sign_in(&body.user, &body.password, body.code.as_deref(), &via).await.map(Json)
+    accounts
+        .sign_in(&body.user, &body.password, body.code.as_deref(), &via, is_secure(&headers))
+        .await
+        .map(Json)
 }
 
 async fn challenge(Service(accounts): Directory) -> Json<PasskeyChallenge> {
@@ -81,10 +86,15 @@ async fn passkey(
 async fn invitation(
     Service(accounts): Directory,
     Extension(via): Extension<Via>,
+    headers: HeaderMap,
     JsonBody(body): JsonBody<InvitationUse>,
 ) -> Result<Json<InvitedUser>> {
+    // The page checks the invitation first, so it shows this error instead of asking for a password.
+    let secure = is_secure(&headers);
+    accounts.context().plaintext().check(&via, secure)?;
+
     let account = match &body.password {
-        Some(password) => accounts.accept_invitation(&body.token, password, &via).await?,
+        Some(password) => accounts.accept_invitation(&body.token, password, &via, secure).await?,
         None => accounts.invited(&accounts.rows()?, &body.token)?,
     };
     Ok(Json(InvitedUser { user: account.sign_in_name() }))

@@ -15,6 +15,9 @@ pub struct User {
     pub name: String,
     /// The canonical id, as in S3.
     pub id: String,
+    /// The Unix id that owns the user's files.
+    #[serde(default)]
+    pub uid: Option<u64>,
     pub tenant: String,
     pub display_name: String,
     pub email: String,
@@ -94,6 +97,7 @@ pub fn describe(accounts: &Accounts, rows: &stead_accounts::Directory, account: 
         suspended: accounts.is_suspended(rows, &account)?,
         name: account.name,
         id: account.id,
+        uid: Some(account.number),
         tenant: account.tenant.to_string(),
         groups: account.groups,
         provider: account.external.map(|external| external.provider),

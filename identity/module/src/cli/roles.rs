@@ -161,11 +161,12 @@ async fn group(global: &Global, tenant: InTenant, action: GroupAction) -> Result
         }
         GroupAction::List => {
             return report(global, client.get(url).await?, |list: GroupList| {
-                let mut table = Table::new(&["Name", "Roles", "Members"].map(|name| (name, Align::Left)))
+                let mut table = Table::new(&["Name", "Roles", "Members", "Unix id"].map(|name| (name, Align::Left)))
                     .or("No groups.");
-                list.groups
-                    .into_iter()
-                    .for_each(|group| table.row([group.name, joined(group.roles), joined(group.members)]));
+                for group in list.groups {
+                    let gid = group.gid.map(|gid| gid.to_string()).unwrap_or_default();
+                    table.row([group.name, joined(group.roles), joined(group.members), gid]);
+                }
                 table.print();
             });
         }

@@ -55,7 +55,7 @@ pub enum Action {
         #[arg(long)]
         reset_mfa: bool,
     },
-    /// Print a link that sets or resets a user's password; it works once, for seven days
+    /// End a user's password, SMB password and sessions, and print a link that sets a new password; it works once, for seven days
     #[command(
         visible_alias = "reset-password",
         after_help = "Examples:\n  stead user invite ben\n  stead user reset-password ben"
@@ -253,6 +253,7 @@ fn print_user(user: User) {
         ("Sign-in", methods),
         ("State", state),
         ("Id", user.id),
+        ("Unix id", user.uid.map(|uid| uid.to_string()).unwrap_or_default()),
     ];
     facts
         .into_iter()

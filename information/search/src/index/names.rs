@@ -103,6 +103,27 @@ pub fn matching(db: &Connection, query: &Terms, languages: &[Language]) -> Resul
     Ok(matches)
 }
 
+/// Matches keys that are not in the index.
+pub struct Matcher(Connection);
+
+impl Matcher {
+    pub fn new() -> Result<Self> {
+        let db = Connection::open_in_memory()?;
+        db.execute_batch("CREATE VIRTUAL TABLE names USING fts5 (name, folder, tokenize = ascii, columnsize = 0)")?;
+        Ok(Self(db))
+    }
+
+    /// The result that [`matching`] would have for a key.
+    pub fn check(&self, key: &str, query: &Terms, languages: &[Language]) -> Result<NameMatch> {
+        let transaction = self.0.unchecked_transaction()?;
+        let id = add(&transaction, key)?;
+        let found = matching(&transaction, query, languages)?.remove(&id);
+
+        transaction.rollback()?;
+        Ok(found.unwrap_or_default())
+    }
+}
+
 /// The bucket, the key, the content and its identity of a name's document.
 pub fn document(db: &Connection, name: i64) -> Result<Option<(String, String, i64, String)>> {
     db.prepare_cached(

@@ -140,10 +140,11 @@ impl Streams {
     }
 
     fn authorize_subscriber(&self, caller: &Caller, source: &str) -> Result<(), ApiError> {
-        Ok(self.host.context().authorize_granted(
-            caller,
-            Operation::write(WRITE, source.strip_prefix("bucket/").unwrap_or(source)),
-        )?)
+        let operation = match source.strip_prefix("bucket/") {
+            Some(bucket) => Operation::write(WRITE, bucket).on_kind(stead_module::auth::scope::BUCKET),
+            None => Operation::write(WRITE, source),
+        };
+        Ok(self.host.context().authorize_granted(caller, operation)?)
     }
 
     fn subscription(&self, caller: &Caller, name: &str, write: bool) -> Result<Subscription, ApiError> {

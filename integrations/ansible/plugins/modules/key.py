@@ -14,7 +14,7 @@ options:
   name: {type: str, required: true, description: The user. The key is identified by its user and its scope.}
   state: {type: str, choices: [present, absent], default: present, description: Absent revokes every key of this user with this scope.}
   read_only: {type: bool, default: false, description: Allow only reads.}
-  buckets: {type: list, elements: str, default: [], description: Limit the key to these buckets.}
+  buckets: {type: list, elements: str, default: [], description: "Limit the key to these buckets, or to other resources as KIND/NAME."}
 """
 
 EXAMPLES = """
@@ -24,6 +24,14 @@ EXAMPLES = """
 """
 
 
+def has_scope(key: dict, read_only: bool, wanted: list[str]) -> bool:
+    """Whether a listed key has the wanted grants. A bare name stands for the key's grants of that name."""
+    grants = key.get("grants") or key["scope"].get("buckets", [])
+    spellings = [{grant, grant.split("/", 1)[-1]} for grant in grants]
+    is_same = all(own & set(wanted) for own in spellings) and set(wanted) <= set().union(*spellings)
+    return is_same and key["scope"].get("read_only", False) == read_only
+
+
 def main() -> None:
     scope = {"read_only": {"type": "bool", "default": False}, "buckets": {"type": "list", "elements": "str", "default": []}}
     stead = Stead({"name": {"type": "str", "required": True}, "state": STATE, **scope})
@@ -31,9 +39,7 @@ def main() -> None:
     keys = [
         key["access_key"]
         for key in stead.read("key", "list")["keys"]
-        if key["name"] == name
-        and not key.get("revoked")
-        and (key["scope"].get("read_only", False), set(key["scope"].get("buckets", []))) == (read_only, set(buckets))
+        if key["name"] == name and not key.get("revoked") and has_scope(key, read_only, buckets)
     ]
     if stead.options["state"] == "absent":
         for key in keys:

@@ -7,7 +7,7 @@ use http::StatusCode;
 use stead_auth::Caller;
 use stead_auth::access::{AclSpec, Action};
 use stead_module::api::Authorizer;
-use stead_objects::restore::{has_attributes, has_lost_block, missing_parents};
+use stead_objects::restore::{RestorePlan, has_attributes, has_lost_block, missing_parents};
 use stead_objects::{CopyRequest, Expect, Lock, ObjectError, Objects, PutOutput};
 use stead_view::ObjectRecord;
 
@@ -34,6 +34,24 @@ pub(crate) async fn prepare(
         }
     }
     Ok(())
+}
+
+/// Fails if a past state would return with narrower permissions.
+pub(super) fn refuse_closed(
+    shared: &Shared,
+    caller: &Caller,
+    bucket: &str,
+    key: &str,
+    state: &ObjectRecord,
+) -> Result<(), ApiError> {
+    let mut plan = RestorePlan::new(shared.context(), &caller.identity, (bucket, bucket), None)?;
+    if !plan.restrict((key, None), state, key, &mut state.metadata.clone())? {
+        return Ok(());
+    }
+
+    let message = format!("{bucket}/{key} would gain readers, so it can return only for its owner");
+    Err(ApiError::new(StatusCode::CONFLICT, stead_codes::CONFLICT, message)
+        .next("restore it without `skip_closed`"))
 }
 
 /// The last states of the missing folders above a key. Fails unless the caller may restore all of them, because the

@@ -9,6 +9,7 @@ mod names;
 
 use crate::gateway::Shared;
 use crate::objects::position;
+use crate::short_paths::Translation;
 use crate::{ApiError, body, wire};
 use axum::Extension;
 use axum::body::Body;
@@ -67,10 +68,11 @@ pub(crate) async fn get(
     State(shared): State<Arc<Shared>>,
     Extension(caller): Extension<Caller>,
     Extension(may): Extension<Authorizer>,
+    translation: Option<Extension<Translation>>,
     RawQuery(query): RawQuery,
 ) -> Result<Response, ApiError> {
     let query = query.unwrap_or_default();
-    answer(&shared, caller, &may, asked(&query), &query)
+    answer(&shared, caller, &may, asked(&query), &query, translation.as_deref())
 }
 
 /// `POST /api/v1/zip`
@@ -78,12 +80,13 @@ pub(crate) async fn post(
     State(shared): State<Arc<Shared>>,
     Extension(caller): Extension<Caller>,
     Extension(may): Extension<Authorizer>,
+    translation: Option<Extension<Translation>>,
     RawQuery(query): RawQuery,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
     let wanted = body::json(&headers, body).await?;
-    answer(&shared, caller, &may, wanted, &query.unwrap_or_default())
+    answer(&shared, caller, &may, wanted, &query.unwrap_or_default(), translation.as_deref())
 }
 
 fn asked(query: &str) -> wire::Zip {
@@ -109,9 +112,12 @@ fn answer(
     may: &Authorizer,
     wanted: wire::Zip,
     query: &str,
+    translation: Option<&Translation>,
 ) -> Result<Response, ApiError> {
     let base = query_value(query, "base").unwrap_or_default();
-    let (plan, at) = plan(shared, &caller, may, &wanted, &base)?;
+    let short_paths = translation.map(|translation| translation.paths_in(&wanted.bucket).cloned().collect());
+    let names = Names::below(&base, short_paths.unwrap_or_default());
+    let (plan, at) = plan(shared, &caller, may, &wanted, names)?;
     let length = format::length(plan.iter().map(|item| (item.name.as_str(), item.size)));
     let making = Making {
         shared: shared.clone(),
@@ -156,12 +162,12 @@ fn plan(
     caller: &Caller,
     may: &Authorizer,
     wanted: &wire::Zip,
-    base: &str,
+    mut names: Names,
 ) -> Result<(Vec<Item>, Position), ApiError> {
     if wanted.keys.is_empty() && wanted.prefixes.is_empty() {
         return Err(ApiError::invalid("specify the keys or prefixes to include"));
     }
-    if !wanted.keys.iter().chain(&wanted.prefixes).all(|key| key.starts_with(base)) {
+    if !wanted.keys.iter().chain(&wanted.prefixes).all(|key| names.is_below_base(key)) {
         return Err(ApiError::invalid("every key and prefix must start with `base`"));
     }
     let past = wanted.at.is_some();
@@ -179,7 +185,7 @@ fn plan(
     if view.bucket_at(&wanted.bucket, at)?.is_none() {
         return Err(ObjectError::NoSuchBucket(wanted.bucket.clone()).into());
     }
-    let (mut items, mut names) = (Vec::new(), Names::below(base));
+    let mut items = Vec::new();
     for key in &wanted.keys {
         if !past {
             // Before anything is told of it, also that it is not there.
@@ -199,14 +205,30 @@ fn plan(
         readable(key, &record)?;
         push(&mut items, &mut names, key, &record)?;
     }
+
+    let files = may.files(&wanted.bucket)?.map(|files| if past { files.at(at) } else { files });
+    // One private file must not prevent the download of its folder.
+    let is_closed = |prefix: &str, key: &str, record: &ObjectRecord| -> Result<bool, ObjectError> {
+        let Some(files) = &files else {
+            return Ok(false);
+        };
+        Ok(files.hiding_folder(prefix, key)?.is_some() || !files.may_see(key, record)?)
+    };
     for prefix in &wanted.prefixes {
         may.list(&wanted.bucket, prefix, past)?;
+        if past {
+            let folder = ListQuery { prefix: prefix.clone(), ..ListQuery::default() };
+            shared.reader.list_at(&caller.identity, &wanted.bucket, &folder, at)?;
+        }
         stead_objects::check_bucket_kept(&view, &wanted.bucket, at, "the folder")?;
         let mut after = None;
         loop {
             let query = ListQuery { prefix: prefix.clone(), after, delimiter: None, max: PAGE };
             let page = view.list_at(&wanted.bucket, &query, at)?;
             for (key, record) in &page.objects {
+                if is_closed(prefix, key, record)? {
+                    continue;
+                }
                 readable(key, record)?;
                 push(&mut items, &mut names, key, record)?;
             }

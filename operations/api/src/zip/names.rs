@@ -1,6 +1,7 @@
 //! Names in a zip: none leads out of the folder that it is unpacked into, and no two are the same.
 
 use std::collections::HashSet;
+use stead_auth::access::ShortPath;
 
 /// The longest name, in bytes: what most file systems take for a path.
 const LONGEST: usize = 4096;
@@ -11,12 +12,23 @@ pub(super) struct Names {
     keys: HashSet<String>,
     names: HashSet<String>,
     base: String,
+    short_paths: Vec<ShortPath>,
 }
 
 impl Names {
-    /// Names that omit a prefix of their keys.
-    pub(super) fn below(base: &str) -> Self {
-        Self { base: base.to_owned(), ..Self::default() }
+    /// Names that use the recipient's short paths, and omit a prefix.
+    pub(super) fn below(base: &str, short_paths: Vec<ShortPath>) -> Self {
+        let names = Self { short_paths, ..Self::default() };
+        Self { base: names.shown(base), ..names }
+    }
+
+    fn shown(&self, key: &str) -> String {
+        self.short_paths.iter().find_map(|path| path.shorten(key)).unwrap_or_else(|| key.to_owned())
+    }
+
+    /// Whether a key starts with the prefix that the names omit.
+    pub(super) fn is_below_base(&self, key: &str) -> bool {
+        self.shown(key).starts_with(&self.base)
     }
 
     /// Whether the key is in already.
@@ -27,7 +39,8 @@ impl Names {
     /// A name for the key.
     pub(super) fn safe(&mut self, key: &str) -> String {
         self.keys.insert(key.to_owned());
-        let name = safe(key.strip_prefix(&self.base).unwrap_or(key));
+        let shown = self.shown(key);
+        let name = safe(shown.strip_prefix(&self.base).unwrap_or(&shown));
         let mut unique = name.clone();
         let mut number = 1;
         // Case does not tell names apart everywhere.

@@ -57,7 +57,8 @@ async fn a_handler_gets_its_service_caller_and_body() {
     let (status, problem) = client.send("POST multiply", json!(u64::MAX)).await;
     assert_eq!((status, &problem["next"]), (400, &json!("send less")));
     let context = node.context().read_only();
-    assert!(context.metrics.render(context).contains(r#"operation="Multiply""#));
+    let metrics = context.metrics.render(context, stead_metrics::Audience::Public);
+    assert!(metrics.contains(r#"operation="Multiply""#));
     node.stop().await.unwrap();
 }
 

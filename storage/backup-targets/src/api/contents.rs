@@ -184,7 +184,8 @@ async fn restore_files(
         };
         let scope = Scope::new(&backups.host, &caller);
         let restore = Restore::new(snapshot.0.replayed.main.clone(), progress);
-        let bucket = BucketRestore::new(&scope, &restore, &request.bucket, &request.bucket)?;
+        let created = snapshot.0.replayed.created;
+        let bucket = BucketRestore::new(&scope, &restore, created, &request.bucket, &request.bucket)?;
         bucket.restore_files(number, &request).await
     })
 }

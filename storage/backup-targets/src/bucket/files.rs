@@ -62,7 +62,7 @@ impl BucketRestore<'_> {
                 .next("restore the whole bucket, or create it first"));
         }
         let (names, is_folder) = (self.backup.context.views.names()?, path.is_empty() || path.ends_with('/'));
-        let (mut report, mut batch) = (FilesRestored::default(), self.batch());
+        let (mut report, mut batch) = (FilesRestored::default(), self.batch()?);
         let last_existing = views.names()?.position()?;
         // A node that embeds Stead may lack the module.
         let files = self.scope.host.registry().service::<Files>();
@@ -115,6 +115,7 @@ impl BucketRestore<'_> {
             share.restore_links_from(source, last_existing).await.map_err(Failure::from)?;
         }
         report.written.snapshot = snapshot;
+        report.written.note_closed(self.into);
         Ok(report)
     }
 
@@ -132,7 +133,10 @@ impl BucketRestore<'_> {
         report.add_changed("/", request);
         if request.replace && !request.dry_run {
             share.restore_root_from(source).await.map_err(Failure::from)?;
-            report.written.restored += 1;
+            match root_matches_backup(share, source).map_err(Failure::from)? {
+                true => report.written.restored += 1,
+                false => report.written.notes.push("kept the root folder's narrower permissions".to_owned()),
+            }
         }
         Ok(())
     }

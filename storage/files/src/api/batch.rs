@@ -147,7 +147,9 @@ pub async fn set_all(share: &Share, changes: &[(Node, Change)]) -> Result<Vec<Re
         if *node == Node::ROOT || change.size.is_some() {
             return Err(ErrorKind::Invalid.with("a batch can change only the attributes of subdirectories"));
         }
-        edit.update(&[edit.tree.directory(*node)?], change, None)
+        let directory = edit.tree.directory(*node)?;
+        edit.tree.authorize_change(&directory, change)?;
+        edit.update(&[directory], change, None)
     })
     .await?;
     let tree = share.local_tree(0)?;
@@ -161,5 +163,5 @@ pub async fn set_all(share: &Share, changes: &[(Node, Change)]) -> Result<Vec<Re
 fn with_path(tree: &Tree<'_>, directory: Node, name: &str, error: Error) -> Error {
     let directory = tree.directory(directory).ok().filter(|entry| tree.authorize_stat(entry).is_ok());
     let prefix = directory.map(|entry| entry.key).unwrap_or_default();
-    error.kind.with(format!("{:?}: {error}", prefix + name))
+    tree.share.shown_error(error.kind.with(format!("{:?}: {error}", prefix + name)))
 }

@@ -4,7 +4,7 @@ use super::{LIST_PAGE, check_batch_size};
 use crate::tree::{Entry, Tree};
 use crate::wire::{Description, Listed, MAX_BULK_FILE_BYTES};
 use crate::xattrs::ACCESS_ACL;
-use crate::{Change, DirEntry, Kind, NewFile, Node, Result, Share, Stat, attributes};
+use crate::{Change, DirEntry, Kind, NewFile, Node, Result, Share, Stat, attributes, is_acl};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 
@@ -12,7 +12,6 @@ use futures::{StreamExt, stream};
 const MAX_XATTR_BYTES: usize = 8 << 10;
 const MAX_BULK_BYTES: u64 = 2 << 20;
 const PARALLEL_READS: usize = 16;
-const ACL_PREFIX: &str = "system.posix_acl_";
 
 /// The result of a change, and the descriptions of the changed nodes.
 type Described<T> = (T, Vec<Description>);
@@ -23,8 +22,11 @@ pub fn entry(tree: &Tree<'_>, entry: &Entry, stat: Stat) -> Description {
     let latest = tree.share.try_xattrs(stat.node, entry);
     let is_latest = latest.is_some();
     let mut xattrs = latest.unwrap_or_else(|| attributes::xattrs(&entry.metadata));
-    // The kernel needs the ACLs wherever it needs the mode.
-    xattrs.retain(|name, _| readable || name.starts_with(ACL_PREFIX));
+    // The kernel and Samba need the ACLs wherever they need the mode.
+    xattrs.retain(|name, _| readable || is_acl(name));
+    if let Err(error) = tree.show_acls(entry, &mut xattrs) {
+        tracing::debug!(%error, "cannot read a file's permissions; showing its stored ACLs");
+    }
     let bytes: usize = xattrs.iter().map(|(name, value)| name.len() + value.len()).sum();
     // A pending `chmod` changes the access ACL too, which only `Share::xattrs` shows.
     let is_current = is_latest && (entry.posix.mode == stat.mode || !xattrs.contains_key(ACCESS_ACL));

@@ -49,7 +49,7 @@ async fn set(
     Path(bucket): Path<String>,
     JsonBody(defaults): JsonBody<FileDefaults>,
 ) -> Result<StatusCode, ApiError> {
-    let defaults = defaults.validated()?;
+    let defaults = super::validated(defaults)?;
     let document = (defaults != FileDefaults::default()).then(|| serde_json::json!(defaults).to_string());
     Objects::new(api.write()?.clone()).configure_bucket(&bucket, FILE_DEFAULTS, document, caller).await?;
     Ok(StatusCode::NO_CONTENT)

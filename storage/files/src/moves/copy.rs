@@ -1,10 +1,9 @@
 //! Copies or moves the single files and folders of a transfer.
 
+use super::attributes::Original;
 use super::transfer::FileTransfer;
-use crate::namespace::claim;
 use crate::tree::{Entry, parent};
-use crate::xattrs::{ACCESS_ACL, xattrs};
-use crate::{Change, ErrorKind, Kind, MAX_IO_BYTES, NewFile, Result, Share, Time};
+use crate::{ErrorKind, Kind, MAX_IO_BYTES, Result, Share};
 use bytes::Bytes;
 use md5::{Digest, Md5};
 use stead_module::auth::access::Action;
@@ -82,8 +81,6 @@ impl Copier {
         }
         let mut private = record.clone();
         private.acl.clear();
-        // Names with a colon hold the file's ACLs and its large extended attributes. `create` adds the latter again.
-        private.metadata.retain(|name, _| !name.contains(':'));
         let mut version = Version::of(&private)?;
         version.source = Some(format!("{}/{}", self.source.bucket, file.key));
         let target_encrypts = context.views.names()?.config(&self.target.bucket, ENCRYPTION)?.is_some();
@@ -159,42 +156,15 @@ impl Copier {
         let key = self.target_key(entry);
         let folder = parent(&key);
         let name = key[folder.len()..].trim_end_matches('/');
-        let new = Self::attributes(entry);
+        let original = Original::new(&self.source.local_tree(0)?, entry)?;
         self.target
             .edit(|edit| {
                 let Some(folder) = edit.tree.get(folder)? else {
                     return Err(ErrorKind::NotFound.with("its folder is missing in the destination"));
                 };
-                let key = claim(edit, &folder, name, entry.is_directory())?;
-                let new = edit.inherit(&folder, &new)?;
-                edit.create(&key, &new, version.clone())
+                original.create_copy(edit, &folder, name, version.clone())
             })
             .await
-    }
-
-    /// The attributes that a copy keeps. Its ACLs come from the destination, as those of an upload do.
-    fn attributes(entry: &Entry) -> NewFile {
-        let mtime = crate::attributes::mtime(&entry.metadata);
-        let mtime = mtime.unwrap_or(crate::attributes::nanos(entry.event.1));
-        let mut attributes = Change {
-            atime: Some(Time::At(entry.posix.atime.unwrap_or(mtime))),
-            mtime: Some(Time::At(mtime)),
-            ..Change::default()
-        };
-        let extended = xattrs(&entry.metadata);
-        // With an ACL, the mode holds its mask, which means something else without it.
-        if !extended.contains_key(ACCESS_ACL) {
-            attributes.mode = entry.posix.mode.map(|mode| mode & 0o777);
-            attributes.uid = entry.posix.uid;
-            attributes.gid = entry.posix.gid;
-        }
-        for (name, value) in extended {
-            if name.starts_with("user.") {
-                attributes.xattrs.push((name, Some(value)));
-            }
-        }
-        let kind = if entry.is_directory() { Kind::Directory } else { entry.posix.kind };
-        NewFile { kind, attributes, ..NewFile::default() }
     }
 
     /// Deletes the marker of a source folder. A folder that still has entries keeps it, and thus its permissions.

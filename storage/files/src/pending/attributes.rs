@@ -4,9 +4,8 @@
 //! alternate data stream, which must be durable when its own handle is closed.
 
 use super::{MAX_DIRTY_LEAVES, Pending, windows_acl};
-use crate::acl::Acl;
 use crate::tree::Entry;
-use crate::xattrs::{ACCESS_ACL, WINDOWS_ACL, xattrs};
+use crate::xattrs::{ACCESS_ACL, WINDOWS_ACL, parse_acl, xattrs};
 use crate::{Change, Node, Result, Share, Stat, Xattrs};
 
 const DOS_ATTRIBUTES: &str = "user.DOSATTRIB";
@@ -42,7 +41,7 @@ impl Share {
         if change.size.is_some() || change.mode.is_some() || value.len() > MAX_HELD_BYTES {
             return Ok(None);
         }
-        let slot = self.write_slot(node).await?;
+        let slot = self.write_slot(node, false).await?;
         let mut guard = slot.pending.lock().await;
         self.commit_other_writer(&mut guard).await?;
         let tree = self.local_tree(0)?;
@@ -61,7 +60,7 @@ impl Share {
         let mut change = change.clone();
         // An ACL that says no more than the mode would otherwise be repeated in every version of the file.
         let stored = match name.as_str() {
-            ACCESS_ACL if Acl::parse(value)?.is_some_and(|acl| acl.is_unrestricted(&stat)) => {
+            ACCESS_ACL if parse_acl(value)?.is_some_and(|acl| acl.is_unrestricted(stat.uid, stat.gid)) => {
                 change.mode = Some(mode | ALL_PERMISSIONS);
                 None
             }

@@ -9,7 +9,7 @@ impl Share {
         if len == 0 {
             return Err(ErrorKind::Invalid.with("a hole must have at least 1 byte"));
         }
-        let slot = self.write_slot(node).await?;
+        let slot = self.write_slot(node, true).await?;
         let mut slot = slot.pending.lock().await;
         let (mut pending, mut stat) = self.begin(node, &mut slot, |size| size).await?;
         let verifier = self.files.writes.verifiers.get(node.inode);

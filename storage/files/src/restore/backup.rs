@@ -3,7 +3,8 @@
 use super::compare::{Attributes, FileState};
 use super::{SCAN_PAGE, without_inode};
 use crate::attributes::{POSIX, Posix, Signer};
-use crate::state::{MOVED, ROOTS};
+use crate::state::MOVED;
+use stead_module::auth::access::files::ROOTS;
 use crate::{ErrorKind, Result, Share};
 use stead_event::{Position, TextMap};
 use stead_objects::ReadContext;
@@ -73,7 +74,7 @@ impl Share {
         Ok(root.map(|(metadata, ..)| metadata).unwrap_or_default())
     }
 
-    /// Gives the root directory the attributes that it has in a backup.
+    /// Gives the root directory the attributes that it has in a backup, unless they would add a reader.
     pub async fn restore_root_from(&self, source: Bucket<'_>) -> Result<()> {
         if root_matches_backup(self, source)? {
             return Ok(());
@@ -83,7 +84,10 @@ impl Share {
         sign_restored(&mut metadata, "", source, target)?;
         self.edit(|edit| {
             edit.tree.authorize_write("")?;
-            edit.root = Some(metadata.clone());
+            let rules = edit.tree.rules()?;
+            if !rules.adds_readers("", &*rules.folder("")?, &rules.of_metadata("", &metadata)) {
+                edit.root = Some(metadata.clone());
+            }
             Ok(())
         })
         .await

@@ -2,7 +2,8 @@
 //!
 //! Samba's `catia` module has the same mapping, but cannot open files and streams that are stored in the private-use form.
 
-use crate::tree::{Entry, Tree, parent};
+use crate::names::{Substitute, check_name};
+use crate::tree::Tree;
 use crate::{MAX_NAME_BYTES, Result};
 use std::borrow::Cow;
 
@@ -30,6 +31,26 @@ pub fn smb_name(segment: &str) -> Cow<'_, str> {
     }
 }
 
+/// The paths below a share at which Samba may see a key. A file has a second one while a directory has its name.
+pub fn smb_paths(key: &str) -> Vec<String> {
+    let substitute = |segment, is_directory| {
+        let names = Substitute::all(segment, is_directory).take(1);
+        names.map(|name| smb_name(&name.to_string()).into_owned()).collect::<String>()
+    };
+    let file = key.rsplit('/').next().unwrap_or_default();
+
+    let mut directory = String::new();
+    for segment in key[..key.len() - file.len()].split_terminator('/') {
+        match check_name(segment) {
+            Ok(()) => directory.push_str(&smb_name(segment)),
+            Err(_) => directory.push_str(&substitute(segment, true)),
+        }
+        directory.push('/');
+    }
+
+    vec![format!("{directory}{}", smb_name(file)), format!("{directory}{}", substitute(file, false))]
+}
+
 /// A path from Samba with its substitutes translated back, if it has any.
 pub fn with_reserved_characters(path: &str) -> Option<String> {
     translate(path, SUBSTITUTES, RESERVED)
@@ -37,10 +58,10 @@ pub fn with_reserved_characters(path: &str) -> Option<String> {
 
 impl Tree<'_> {
     /// The key segment for a name in a request. An exact match takes precedence.
-    pub fn stored_name<'n>(&self, directory: &Entry, name: &'n str) -> Result<Cow<'n, str>> {
+    pub fn stored_name<'n>(&self, directory: &str, name: &'n str) -> Result<Cow<'n, str>> {
         if self.share.samba.is_some()
             && let Some(segment) = translate(name, SUBSTITUTES, RESERVED)
-            && self.find(&format!("{}{name}", directory.key))?.is_none()
+            && self.find(&format!("{directory}{name}"))?.is_none()
         {
             return Ok(Cow::Owned(segment));
         }
@@ -48,14 +69,14 @@ impl Tree<'_> {
     }
 
     /// The inverse of [`Self::stored_name`]. Samba gives a short name to an entry that keeps a reserved character.
-    pub fn listed_name(&self, entry: &Entry) -> Result<String> {
+    pub fn client_name(&self, directory: &str, segment: &str) -> Result<String> {
         if self.share.samba.is_some()
-            && let Cow::Owned(name) = smb_name(entry.name())
-            && self.find(&format!("{}{name}", parent(&entry.key)))?.is_none()
+            && let Cow::Owned(name) = smb_name(segment)
+            && self.find(&format!("{directory}{name}"))?.is_none()
         {
             return Ok(name);
         }
-        Ok(entry.name().to_owned())
+        Ok(segment.to_owned())
     }
 }
 

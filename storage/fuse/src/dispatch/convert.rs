@@ -4,7 +4,7 @@ use crate::attributes::Process;
 use crate::locks::Lock;
 use crate::mount::{Mount, Result};
 use crate::shared::{CHECK_INTERVAL, KERNEL_TTL, Source};
-use fuser::{Errno, FopenFlags, Generation, LockOwner, ReplyEntry, ReplyXattr, Request as Call, TimeOrNow};
+use fuser::{Errno, FopenFlags, Generation, INodeNo, LockOwner, ReplyEntry, ReplyXattr, Request as Call, TimeOrNow};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::time::{Duration, UNIX_EPOCH};
@@ -66,12 +66,13 @@ pub fn send_xattr(reply: ReplyXattr, size: u32, bytes: &[u8]) {
 }
 
 impl Mount {
-    pub fn send_entry(&self, reply: ReplyEntry, stat: Stat) {
-        self.remember(stat.node);
+    pub fn send_entry(&self, reply: ReplyEntry, parent: INodeNo, name: &str, stat: Stat) {
+        let number = self.number_in(parent, name, &stat);
+        self.remember(number, stat.node);
         let ttl = self.attribute_ttl(stat.node);
         let is_name_kept = self.shared.is_none() && (self.is_write_back || stat.kind == Kind::Directory);
         let name_ttl = if is_name_kept { ttl } else { Duration::ZERO };
-        reply.entry_with_ttls(&ttl, &name_ttl, &self.attributes(stat), Generation(0));
+        reply.entry_with_ttls(&ttl, &name_ttl, &self.attributes_as(number, stat), Generation(0));
     }
 
     pub fn open_flags(&self) -> FopenFlags {

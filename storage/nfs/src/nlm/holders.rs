@@ -1,6 +1,7 @@
 //! The locks of this node's clients, and their sessions in the leader's table.
 
 use super::Client;
+use super::leases::Leases;
 use super::message::Lock;
 use crate::Server;
 use crate::xdr::Writer;
@@ -18,7 +19,7 @@ const MAX_WAITERS: usize = 256;
 const CONCURRENT_RENEWALS: usize = 32;
 
 /// A bucket's id, and a file in it.
-type File = (u64, Node);
+pub type File = (u64, Node);
 pub type SharedHolder = Arc<tokio::sync::Mutex<Holder>>;
 
 /// One process's locks in one file.
@@ -30,18 +31,23 @@ pub struct Holder {
     /// The ranges of blocked requests.
     pub waiting: Vec<LockRange>,
     host: Bytes,
-    file: File,
-    session: u64,
+    pub file: File,
+    pub session: u64,
 }
 
 pub struct Holders {
     by_session: Mutex<HashMap<(File, u64), SharedHolder>>,
     pub(super) waiters: Arc<Semaphore>,
+    pub leases: Leases,
 }
 
 impl Default for Holders {
     fn default() -> Self {
-        Self { by_session: Mutex::default(), waiters: Arc::new(Semaphore::new(MAX_WAITERS)) }
+        Self {
+            by_session: Mutex::default(),
+            waiters: Arc::new(Semaphore::new(MAX_WAITERS)),
+            leases: Leases::default(),
+        }
     }
 }
 
@@ -111,8 +117,12 @@ impl Server {
             holds: !holder.ranges.is_empty(),
         };
         let (share, _) = self.open(holder.file.0, holder.client.address).await?;
+        let sent = self.host.context().clock.instant();
         let conflict = share.lock(holder.file.1, request).await?;
         if conflict.is_none() {
+            if !ranges.is_empty() {
+                self.holders.leases.confirm(holder, sent + LOCK_LEASE);
+            }
             holder.ranges = ranges;
         }
         Ok(conflict)
@@ -137,12 +147,16 @@ impl Server {
             let _ = self.submit(holder, ranges.clone(), None).await;
             holder.ranges = ranges;
         }
+        if holder.ranges.is_empty() {
+            self.holders.leases.release(holder);
+        }
     }
 
     /// Releases the locks that a client took before it rebooted, in the exports that admit the notification's source port.
     pub async fn release_client(&self, address: SocketAddr, host: &[u8], state: u32) {
         // The lock manager and the status monitor may disagree about the domain.
         let short = |name: &[u8]| name.split(|byte| *byte == b'.').next().map(<[u8]>::to_ascii_lowercase);
+        self.holders.leases.forget_losses(address.ip().to_canonical());
         for holder in self.holders.active() {
             let mut holder = holder.lock().await;
             if holder.client.pair().client == address.ip().to_canonical()
@@ -172,6 +186,7 @@ impl Server {
             return;
         }
         if self.is_served_elsewhere(pair) {
+            self.holders.leases.release(&holder);
             holder.waiting.clear();
             return holder.ranges.clear();
         }
@@ -181,8 +196,19 @@ impl Server {
                 tracing::warn!(client = %pair.client, %error, "cannot renew an NFS lock; will retry");
                 return;
             }
-            Ok(Some(_)) => "another client holds it".into(),
-            Err(error) => error.message,
+            Ok(Some(_)) => {
+                self.holders.leases.lose(&holder);
+                "another client holds it".into()
+            }
+            Err(error) if error.kind == ErrorKind::Stale => {
+                self.holders.leases.lose(&holder);
+                error.message
+            }
+            Err(error) => {
+                // The client has lost its access, so it can neither write nor unlock.
+                self.holders.leases.release(&holder);
+                error.message
+            }
         };
         tracing::warn!(client = %pair.client, cause, "an NFS client lost a lock");
         holder.ranges.clear();

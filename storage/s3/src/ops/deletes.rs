@@ -66,7 +66,10 @@ impl S3Gateway {
         let facts = self.keys.facts(&caller, &request.headers, request.uri.query());
         let mut errors = Vec::new();
         let mut targets = Vec::with_capacity(delete.objects.len());
-        for object in delete.objects {
+        let mut named = Vec::with_capacity(delete.objects.len());
+        for mut object in delete.objects {
+            let real_key = caller.identity.real_key(bucket, &object.key).into_owned();
+            let sent_key = std::mem::replace(&mut object.key, real_key);
             let permitted = target(&object, self.bypasses(&facts, bucket, &object.key)).and_then(|target| {
                 let ask = access::AccessRequest::object(
                     &caller.identity,
@@ -88,12 +91,13 @@ impl S3Gateway {
                 Ok(DeleteTarget { expect, ..target })
             });
             match permitted {
-                Ok(target) => targets.push(target),
-                Err(error) => errors.push(reported(error, &object.key, object.version_id.as_deref())),
+                Ok(target) => {
+                    named.push((sent_key, target.version.clone()));
+                    targets.push(target);
+                }
+                Err(error) => errors.push(reported(error, &sent_key, object.version_id.as_deref())),
             }
         }
-        let named: Vec<_> =
-            targets.iter().map(|target| (target.key.clone(), target.version.clone())).collect();
         let outcomes = match targets.is_empty() {
             true => Vec::new(),
             false => self.objects.delete_many(bucket, targets, caller.clone()).await.map_err(failed)?,
@@ -108,6 +112,9 @@ impl S3Gateway {
                 }
                 Err(error) => errors.push(reported(failed(error), &key, version.as_deref())),
             }
+        }
+        for message in errors.iter_mut().filter_map(|error| error.message.as_mut()) {
+            *message = caller.identity.shown_message(message, str::to_owned);
         }
         let quiet = delete.quiet == Some(true);
         let output = DeleteObjectsOutput {

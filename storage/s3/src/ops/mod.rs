@@ -22,7 +22,7 @@ mod tagging;
 mod website;
 
 use crate::service::S3Gateway;
-use crate::{auth, dates, errors, headers};
+use crate::{auth, dates, errors, headers, short_paths};
 use http::HeaderMap;
 use s3s::dto::*;
 use s3s::{S3, S3Request, S3Response, S3Result};
@@ -100,7 +100,15 @@ macro_rules! operations {
         impl S3 for Operations {
             $(async fn $name(&self, mut request: S3Request<$input>) -> S3Result<S3Response<$output>> {
                 crate::redispatch::restore(&mut request);
-                self.0.$name(request).await
+                let who = request.extensions.get::<Caller>().map(|caller| &caller.identity);
+                let who = who.filter(|who| !who.short_paths().is_empty());
+                let sent_key = who.and_then(|who| short_paths::expand(who, &mut request.input));
+
+                let mut response = self.0.$name(request).await?;
+                if let Some(key) = sent_key {
+                    short_paths::echo(&mut response.output, &key);
+                }
+                Ok(response)
             })*
         }
     };

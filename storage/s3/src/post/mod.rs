@@ -75,13 +75,15 @@ impl S3Gateway {
         let mut caller = arrival.is_of(&identity).caller(&identity);
         caller.via.protocol = NAME.into();
         let headers = headers(&form, &head.headers)?;
+        crate::sse::check_transport(self.context(), &via, &headers)?;
         let facts = ConditionValues {
             form_signed: signature::signed_at(&form),
             ..self.keys.facts(&caller, &headers, None)
         };
         self.keys.check_payer(&facts, bucket)?;
-        actions::check_put(self.context().access(), &facts, bucket, &key)?;
-        let ask = ObjectRequest { headers: &headers, query: None, bucket, key: &key, caller: &caller };
+        let real_key = identity.real_key(bucket, &key);
+        actions::check_put(self.context().access(), &facts, bucket, &real_key)?;
+        let ask = ObjectRequest { headers: &headers, query: None, bucket, key: &real_key, caller: &caller };
         let verify = Verify {
             content_length: None,
             md5: claims::md5(&headers)?,

@@ -13,7 +13,7 @@ pub enum Command {
         subcommand,
         after_help = "Examples:
   stead volume create vm1 --size 10G
-  qemu-img info nbd://127.0.0.1/vm1
+  sudo qemu-img info nbd://127.0.0.1/vm1
 
 Nodes serve volumes over NBD when started with `--enable nbd`."
     )]

@@ -15,7 +15,7 @@ enum Quantifier {
     Any,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct Condition {
     quantifier: Option<Quantifier>,
     operator: Operator,

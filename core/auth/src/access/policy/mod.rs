@@ -14,12 +14,15 @@ mod operator;
 mod pattern;
 mod principal;
 mod public;
+mod readers;
 mod role;
 #[cfg(test)]
 mod tests;
 
 pub use evaluate::{Decision, Subject};
 pub use keys::Key;
+pub use readers::denials_for_copy;
+pub(super) use readers::{Reader, Terms};
 pub use role::{BUILT_IN_ROLES, RolePolicy};
 
 use crate::access::Action;

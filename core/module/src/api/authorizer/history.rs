@@ -1,7 +1,8 @@
 //! Authorization of individual object states and log events.
 //!
 //! The current policy applies to every state, evaluated with that state's own tags. A scoped key sees no state that
-//! was deleted or overwritten before the key was created, and no earlier event.
+//! was deleted or overwritten before the key was created, and no earlier event. File permissions hide the states and
+//! events of closed files, and all names in closed folders.
 
 use super::Authorizer;
 use crate::api::ApiError;
@@ -62,6 +63,10 @@ impl Authorizer {
             && self.context.access().bucket(bucket)?.is_some_and(|access| access.denies_reads()))
     }
 
+    fn may_hide_events(&self, bucket: &str) -> Result<bool, ApiError> {
+        Ok(self.identity.obeys_file_permissions() || self.may_be_denied(bucket)?)
+    }
+
     fn is_denied(
         &self,
         bucket: &str,
@@ -81,9 +86,10 @@ impl Authorizer {
         !start.is_ok_and(|start| record.listed || removed >= start)
     }
 
-    /// Whether the caller may see a state's metadata.
+    /// Whether a listing may show a state with its metadata.
     pub fn sees(&self, bucket: &str, key: &str, record: &ObjectRecord) -> Result<bool, ApiError> {
         Ok(self.sees_unless_moved(bucket, key, record)?
+            && self.files(bucket)?.map_or(Ok(true), |files| files.may_see_listed(key, record))?
             && self.withdrawn_through(bucket, key, record.seq)? == 0)
     }
 
@@ -117,9 +123,14 @@ impl Authorizer {
         states: Vec<ObjectRecord>,
     ) -> Result<Vec<ObjectRecord>, ApiError> {
         let since = self.history_start(bucket)?;
+        let files = self.files(bucket)?;
+
         let mut visible = Vec::new();
         for state in states {
-            if state.seq >= since && self.sees_unless_moved(bucket, key, &state)? {
+            if state.seq >= since
+                && self.sees_unless_moved(bucket, key, &state)?
+                && files.as_ref().map_or(Ok(true), |files| files.may_see(key, &state))?
+            {
                 visible.push(state);
             }
         }
@@ -146,9 +157,15 @@ impl Authorizer {
         Ok(found?)
     }
 
-    /// Whether the policy lets the caller see an event. Events carry an object's metadata, tags and CID.
+    /// Whether the caller may see an event. Events carry an object's metadata, tags and CID.
     pub fn sees_event(&self, event: &Event) -> Result<bool, ApiError> {
         if let Some(DirectoryRename { bucket, from, to, .. }) = DirectoryRename::decode(&event.body) {
+            if let Some(files) = self.files(&bucket)?
+                && !(files.clone().at(event.seq - 1).may_find(&from)? && files.at(event.seq).may_find(&to)?)
+            {
+                return Ok(false);
+            }
+
             let is_denied = |key| self.is_denied(&bucket, key, None, &TextMap::new());
             return Ok(!self.may_be_denied(&bucket)? || !is_denied(&from)? && !is_denied(&to)?);
         }
@@ -167,9 +184,10 @@ impl Authorizer {
             Body::IpfsUnpinned(body) => (&body.bucket, &body.key, None),
             _ => return Ok(true),
         };
-        if !self.may_be_denied(bucket)? {
+        if !self.may_hide_events(bucket)? {
             return Ok(true);
         }
+
         // The stored state has the latest tags; the event's own count for uploads and pruned states.
         let at = event.seq - u64::from(matches!(event.body, Body::ObjectDeleted(_)));
         let names = self.context.views.names()?;
@@ -177,6 +195,17 @@ impl Authorizer {
             Body::UploadStarted(_) => None,
             _ => names.object_at(bucket, key, at)?,
         };
+        if let Some(files) = self.files(bucket)? {
+            let (state, metadata) = match &event.body {
+                Body::ObjectPut(put) => (state.as_ref().filter(|state| state.seq == at), Some(&put.metadata)),
+                Body::UploadStarted(upload) => (None, Some(&upload.metadata)),
+                _ => (state.as_ref(), None),
+            };
+            if !files.at(at).may_see_event(key, state, metadata)? {
+                return Ok(false);
+            }
+        }
+
         let none = TextMap::new();
         let tags = state.as_ref().map(|state| &state.tags).or(tags).unwrap_or(&none);
         let version = state.as_ref().map(ObjectRecord::version_id);
@@ -191,7 +220,7 @@ impl Authorizer {
 
     /// Whether the caller may see a line of a bucket's stream. A line that cannot be checked is hidden.
     pub fn sees_line(&self, bucket: &str, line: &[u8]) -> bool {
-        matches!(self.may_be_denied(bucket), Ok(false))
+        matches!(self.may_hide_events(bucket), Ok(false))
             || Event::from_line(line).is_ok_and(|event| self.sees_event(&event).unwrap_or(false))
     }
 
@@ -249,6 +278,6 @@ fn denied_by_policy() -> ApiError {
     ApiError::new(
         StatusCode::FORBIDDEN,
         codes::ACCESS_DENIED,
-        "a role or the bucket policy denies reading this object",
+        "a role, the bucket policy or a file's permissions deny reading this object",
     )
 }

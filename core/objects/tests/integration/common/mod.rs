@@ -87,7 +87,7 @@ impl Node {
         let buckets = buckets.iter().map(ToString::to_string).collect();
         let request = KeyRequest { name: name.into(), scope: Scope { read_only, buckets }, given: None };
         let key = self.objects.create_key(request, self.caller()).await.unwrap();
-        self.objects.context().authenticate(&key.access_key, &key.secret_key, Via::default()).unwrap()
+        self.objects.context().authenticate(&key.access_key, &key.secret_key, Via::default(), false).unwrap()
     }
 
     /// Callers without any access: anonymous, out of scope, revoked, and of another tenant.

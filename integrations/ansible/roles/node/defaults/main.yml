@@ -5,5 +5,5 @@ stead_package_remote: false
 stead_seed: "{{ ansible_play_hosts_all[0] }}"
 # Set stead_address for each host if ansible_host is not the IP address that the other nodes reach.
 stead_witness: false
-# Further options of `stead service install`, such as --tls=auto.
+# Further options of `stead service install`, such as --enable=apps.
 stead_options: []

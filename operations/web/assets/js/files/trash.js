@@ -8,6 +8,7 @@ import { ago, bytes, leaf, many } from '../format.js';
 import { attempt, empty, form, toast, waiting } from '../ui.js';
 import { exists, forEach, keysBelow, putMarker, subject } from './actions.js';
 import { foldersBetween, isFolder, parentOf } from './folders.js';
+import { reportClosed } from './reopen.js';
 
 /** Deletions in one folder that are further apart are listed separately. */
 const SAME_DELETION_MS = 60000;
@@ -33,12 +34,15 @@ export async function restore(bucket, keys, name) {
   let skipped = 0;
   /** @type {string[]} */
   const outdated = [];
+  /** @type {string[]} */
+  const closed = [];
   /** @type {Map<string, import('../api.js').Problem>} */
   const failures = new Map();
   await withProgress(`Restoring ${name}`, keys, async (key) => {
     try {
       const restored = await post(path('undelete'), { bucket, key });
       if (restored.from_snapshot) outdated.push(key);
+      if (restored.closed) closed.push(key);
     } catch (error) {
       // One failure must not stop the restore of the other files.
       const problem = /** @type {import('../api.js').Problem} */ (error);
@@ -50,7 +54,8 @@ export async function restore(bucket, keys, name) {
   if (failure) toast(`Cannot restore ${subject([...failures.keys()])}: ${failure.message}`, { bad: true, next: failure.next });
   if (outdated.length) toast(`Restored ${subject(outdated)} from a snapshot`, { bad: true, next: 'The history has expired, so later changes may be missing.' });
   if (skipped) toast(`${many(skipped, 'file')} not restored, because the name is in use again`, { bad: true, next: 'Look under Versions of the new file.' });
-  if (!failure && !skipped && !outdated.length) toast(`Restored ${name}`);
+  if (closed.length) reportClosed(bucket, closed);
+  if (!failure && !skipped && !outdated.length && !closed.length) toast(`Restored ${name}`);
 }
 
 /**

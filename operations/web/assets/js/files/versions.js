@@ -7,6 +7,7 @@ import { h } from '../dom.js';
 import { bytes, leaf, moment } from '../format.js';
 import { contentUrl } from '../preview.js';
 import { dialog, form, toast } from '../ui.js';
+import { reportClosed } from './reopen.js';
 import { view } from './viewer.js';
 
 /** @typedef {{key: string, position: number, size: number, at: string, actor: string, current: boolean}} Version */
@@ -18,9 +19,10 @@ export async function showVersions(bucket, key, signal, restored) {
 
   /** @param {Version} version */
   const restore = (version) => form('Restore this version?', h('p', {}, 'The current content stays available as an earlier version.'), 'Restore', async () => {
-    await post(path('copy'), { source_bucket: bucket, source_key: version.key, source_at: String(version.position), bucket, key });
+    const { closed } = await post(path('copy'), { source_bucket: bucket, source_key: version.key, source_at: String(version.position), bucket, key });
     box.close();
-    toast(`Restored the version from ${moment(version.at)}`);
+    if (closed) reportClosed(bucket, [key]);
+    else toast(`Restored the version from ${moment(version.at)}`);
     restored();
   });
 

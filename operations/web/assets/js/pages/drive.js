@@ -8,6 +8,7 @@ import { breadcrumbs, folderOf, folderUrl, isFolder, loadFolders, quotaMeters } 
 import { orderList } from '../files/order.js';
 import { transfer } from '../files/picker.js';
 import { inBucket } from '../files/places.js';
+import { reopen } from '../files/reopen.js';
 import { moveToTrash, progressTray, showTrash } from '../files/trash.js';
 import { showVersions } from '../files/versions.js';
 import { view } from '../files/viewer.js';
@@ -161,6 +162,7 @@ class FolderPage {
       [root.writable, 'Move', 'folder', () => transfer('Move', bucket, keys, destinations, reload)],
       [destinations.length > 0, 'Copy', 'copy', () => transfer('Copy', bucket, keys, destinations, reload)],
       [root.writable && isFile, 'Versions', 'clock', () => showVersions(bucket, key, this.context.signal, reload)],
+      [root.writable && isSingle, 'Reopen', 'back', () => reopen(bucket, keys)],
       [root.writable, 'Delete', 'trash', () => moveToTrash(bucket, this.prefix, keys, reload)],
     ];
     return all.filter(([isOffered]) => isOffered).map(([, ...action]) => action);

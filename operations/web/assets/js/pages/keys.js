@@ -1,7 +1,7 @@
 // Keys: who may come in through S3 and the API.
 
 import { get, path, post, query, remove } from '../api.js';
-import { bucketNames, choices, chosen, showKey } from '../controls.js';
+import { bucketNames, choices, chosen, showKey, words } from '../controls.js';
 import { h, icon, put } from '../dom.js';
 import { ago, moment } from '../format.js';
 import { attempt, card, cidText, empty, failed, field, form, waiting } from '../ui.js';
@@ -24,10 +24,13 @@ async function create(reload) {
   const buckets = choices('Restrict to buckets', 'buckets', await bucketNames(tenant()));
   form('New access key', [
     field('User name', 'name', { required: true, maxLength: 64, autofocus: true, spellcheck: false }, 'An existing user gets an additional key.'),
-    buckets && [buckets, h('p', { class: 'quiet' }, 'With none chosen, the key uses its user’s own and shared buckets; a read-only key of a user who has no unrestricted key reads all buckets.')],
+    buckets,
+    field('Restrict to other resources', 'grants', { spellcheck: false }, 'Such as db/shop or stream/orders, separated by commas.'),
+    h('p', { class: 'quiet' }, 'With none chosen, the key uses its user’s own and shared buckets; a read-only key of a user who has no unrestricted key reads all buckets.'),
     h('label', { class: 'row tight' }, h('input', { type: 'checkbox', name: 'readOnly' }), 'Read-only'),
-  ], 'Create key', async ({ name, readOnly }, element) => {
-    const wanted = { name: name.trim(), scope: { read_only: Boolean(readOnly), buckets: chosen(element, 'buckets') } };
+  ], 'Create key', async ({ name, readOnly, grants }, element) => {
+    const resources = [...chosen(element, 'buckets').map((bucket) => `bucket/${bucket}`), ...words(grants)];
+    const wanted = { name: name.trim(), scope: { read_only: Boolean(readOnly), buckets: resources } };
     const key = await post(path('keys') + query({ tenant: tenant() }), wanted);
     showKey(`Key for ${wanted.name}`, key);
     reload();

@@ -6,6 +6,7 @@ import { bucketUrl, objectUrl, proof, sentence } from '../facts.js';
 import { rename } from '../files/actions.js';
 import { breadcrumbs, folderOf, loadFolders } from '../files/folders.js';
 import { transfer } from '../files/picker.js';
+import { reopen, reportClosed } from '../files/reopen.js';
 import { ago, bytes, count, leaf, many, moment, short, through } from '../format.js';
 import { contentUrl, preview } from '../preview.js';
 import { share } from '../share.js';
@@ -112,7 +113,7 @@ class Page {
   }
 
   gone(meta) {
-    const back = h('button', { class: 'primary', type: 'button', onclick: () => attempt(async () => { await post(path('undelete'), { bucket: this.bucket, key: this.key }); this.load(); }, 'Restored') }, icon('back'), 'Restore');
+    const back = h('button', { class: 'primary', type: 'button', onclick: () => attempt(async () => { if ((await post(path('undelete'), { bucket: this.bucket, key: this.key })).closed) reportClosed(this.bucket, [this.key]); this.load(); }, 'Restored') }, icon('back'), 'Restore');
     put(this.top, h('h1', {}, leaf(this.key)), h('span', { class: 'badge bad' }, icon('trash'), this.at ? 'not found' : 'deleted'), this.at || this.readOnly ? null : h('div', { class: 'row end' }, back));
     put(this.look, empty('trash', this.at ? 'The object did not exist at this time' : 'This object was deleted', h('p', {}, 'Its history stays in the log. You can restore it during the retention period.')));
     put(this.about, h('p', { class: 'quiet' }, 'This key has no current version.'));
@@ -131,7 +132,8 @@ class Page {
       h('button', { type: 'button', id: 'copy-cid', onclick: () => copy(object.cid, 'CID') }, icon('copy'), 'Copy CID'),
       past || this.readOnly ? null : [
         h('button', { type: 'button', onclick: () => rename(this.bucket, this.key, moved) }, icon('edit'), 'Rename'),
-        h('button', { type: 'button', onclick: () => transfer('Move', this.bucket, [this.key], roots, moved) }, icon('folder'), 'Move')],
+        h('button', { type: 'button', onclick: () => transfer('Move', this.bucket, [this.key], roots, moved) }, icon('folder'), 'Move'),
+        object.closed && h('button', { type: 'button', onclick: () => reopen(this.bucket, [this.key]) }, icon('back'), 'Reopen')],
       past || this.readOnly ? null : h('button', { type: 'button', class: 'danger', onclick: () => this.remove() }, icon('trash'), 'Delete')));
   }
 
@@ -144,7 +146,8 @@ class Page {
   restore(object) {
     return attempt(async () => {
       const source = object.version && object.version !== 'null' ? { source_version: object.version } : { source_at: String(object.position) };
-      await post(path('copy'), { source_bucket: this.bucket, source_key: this.key, ...source, bucket: this.bucket, key: this.key });
+      const { closed } = await post(path('copy'), { source_bucket: this.bucket, source_key: this.key, ...source, bucket: this.bucket, key: this.key });
+      if (closed) reportClosed(this.bucket, [this.key]);
       if (this.version || this.at) this.go(objectUrl(this.bucket, this.key));
       else await this.load();
     }, `Restored the version from ${moment(object.at)}`);

@@ -1,6 +1,7 @@
 //! POSIX access control lists, in the binary form of Linux's extended attributes.
 
-use crate::{ErrorKind, Result, Stat};
+use super::UnixUser;
+use std::collections::BTreeMap;
 
 const VERSION: [u8; 4] = 2_u32.to_le_bytes();
 const OWNER: u16 = 0x01;
@@ -24,8 +25,8 @@ struct Rule {
 
 impl Acl {
     /// Validates an attribute's value. One without entries stands for no ACL.
-    pub(crate) fn parse(value: &[u8]) -> Result<Option<Self>> {
-        let invalid = |cause: &str| Err(ErrorKind::Invalid.with(format!("invalid POSIX ACL: {cause}")));
+    pub fn parse(value: &[u8]) -> Result<Option<Self>, String> {
+        let invalid = |cause: &str| Err(format!("invalid POSIX ACL: {cause}"));
         if value.is_empty() || value == VERSION {
             return Ok(None);
         }
@@ -49,7 +50,8 @@ impl Acl {
         }
     }
 
-    pub(crate) fn to_bytes(&self) -> Vec<u8> {
+    /// The value of its extended attribute.
+    pub fn to_bytes(&self) -> Vec<u8> {
         let mut value = VERSION.to_vec();
         for rule in &self.0 {
             value.extend(rule.tag.to_le_bytes());
@@ -75,27 +77,28 @@ impl Acl {
     }
 
     /// Whether it says more than a mode can.
-    pub(crate) fn is_extended(&self) -> bool {
+    pub fn is_extended(&self) -> bool {
         self.has(MASK)
     }
 
     /// Whether it grants everything to everyone, and names only the file's own user and group.
-    pub(crate) fn is_unrestricted(&self, stat: &Stat) -> bool {
+    pub fn is_unrestricted(&self, uid: Option<u32>, gid: Option<u32>) -> bool {
         self.0.iter().all(|rule| match rule.tag {
-            USER if stat.uid != Some(rule.id) => false,
-            GROUP if stat.gid != Some(rule.id) => false,
+            USER if uid != Some(rule.id) => false,
+            GROUP if gid != Some(rule.id) => false,
             _ => rule.permissions == 0o7,
         })
     }
 
     /// The nine permission bits of the mode.
-    pub(crate) fn mode(&self) -> u32 {
+    pub fn mode(&self) -> u32 {
         let bits = |(tag, shift): (u16, u32)| self.permissions(tag).unwrap_or(0) << shift;
         self.classes().into_iter().map(bits).sum()
     }
 
     /// The ACL after a `chmod`.
-    pub(crate) fn with_mode(mut self, mode: u32) -> Self {
+    #[must_use]
+    pub fn with_mode(mut self, mode: u32) -> Self {
         for (tag, shift) in self.classes() {
             for rule in self.0.iter_mut().filter(|rule| rule.tag == tag) {
                 rule.permissions = (mode >> shift & 7) as u16;
@@ -104,29 +107,69 @@ impl Acl {
         self
     }
 
-    /// Whether a user who does not own the file has all of `bits` (4 read, 2 write, 1 execute).
-    pub fn grants(
-        &self,
-        uid: u32,
-        is_member: impl Fn(u32) -> bool,
-        file_gid: Option<u32>,
-        bits: u32,
-    ) -> bool {
-        let mask = self.permissions(MASK).unwrap_or(7);
-        let allows = |rule: &Rule| u32::from(rule.permissions) & mask & bits == bits;
-        if let Some(rule) = self.0.iter().find(|rule| rule.tag == USER && rule.id == uid) {
-            return allows(rule);
+    /// The ids of the users that it names.
+    pub fn users(&self) -> impl Iterator<Item = u32> {
+        self.0.iter().filter(|rule| rule.tag == USER).map(|rule| rule.id)
+    }
+
+    /// The ids of the groups that it names.
+    pub fn groups(&self) -> impl Iterator<Item = u32> {
+        self.0.iter().filter(|rule| rule.tag == GROUP).map(|rule| rule.id)
+    }
+
+    /// Replaces the ids of users and groups. Entries that get the same id are merged.
+    #[must_use]
+    pub fn with_ids(mut self, users: &BTreeMap<u32, u32>, groups: &BTreeMap<u32, u32>) -> Self {
+        for rule in &mut self.0 {
+            let ids = match rule.tag {
+                USER => users,
+                GROUP => groups,
+                _ => continue,
+            };
+            rule.id = ids.get(&rule.id).copied().unwrap_or(rule.id);
         }
+
+        self.0.sort_by_key(|rule| (rule.tag, rule.id));
+        self.0.dedup_by(|later, earlier| {
+            let is_same = (later.tag, later.id) == (earlier.tag, earlier.id);
+            if is_same {
+                earlier.permissions |= later.permissions;
+            }
+            is_same
+        });
+        self
+    }
+
+    /// The access ACL of a file that is created with a mode below this default ACL.
+    #[must_use]
+    pub fn inherited(&self, requested_mode: u32) -> Self {
+        self.clone().with_mode(self.mode() & requested_mode)
+    }
+
+    fn effective(&self, rule: &Rule) -> u32 {
+        let mask = self.permissions(MASK).filter(|_| rule.tag != OTHER);
+        u32::from(rule.permissions) & mask.unwrap_or(7)
+    }
+
+    /// The permission bits of a user who does not own the file.
+    pub(super) fn granted(&self, user: &UnixUser, file_gid: Option<u32>) -> u32 {
+        if let Some(rule) = self.0.iter().find(|rule| rule.tag == USER && rule.id == user.uid) {
+            return self.effective(rule);
+        }
+
         let is_own_group = |rule: &&Rule| match rule.tag {
-            OWNING_GROUP => file_gid.is_some_and(&is_member),
-            GROUP => is_member(rule.id),
+            OWNING_GROUP => file_gid.is_some_and(|gid| user.gids.contains(&gid)),
+            GROUP => user.gids.contains(&rule.id),
             _ => false,
         };
-        let mut groups = self.0.iter().filter(is_own_group).peekable();
-        match groups.peek() {
-            Some(_) => groups.any(allows),
-            None => self.permissions(OTHER).unwrap_or(0) & bits == bits,
-        }
+        let of_groups = self.0.iter().filter(is_own_group).map(|rule| self.effective(rule));
+        of_groups.reduce(|all, bits| all | bits).or(self.permissions(OTHER)).unwrap_or(0)
+    }
+
+    /// The permission bits that everyone besides the owner has.
+    pub(super) fn granted_to_all(&self) -> u32 {
+        let others = self.0.iter().filter(|rule| !matches!(rule.tag, OWNER | MASK));
+        others.fold(7, |all, rule| all & self.effective(rule))
     }
 }
 
@@ -163,6 +206,19 @@ pub fn fuzz_acl(bytes: &[u8]) {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+
+    #[test]
+    fn entries_that_are_mapped_to_one_id_are_merged() {
+        let acl = |named: &[(u16, u32, u16)]| {
+            let base = [OWNER, OWNING_GROUP, MASK, OTHER].map(|tag| Rule { tag, id: NO_ID, permissions: 7 });
+            let named = named.iter().map(|&(tag, id, permissions)| Rule { tag, id, permissions });
+            Acl::parse(&Acl(base.into_iter().chain(named).collect()).to_bytes()).unwrap().unwrap()
+        };
+
+        let old = acl(&[(USER, 1, 4), (USER, 2, 2), (USER, 3, 0), (GROUP, 1, 5)]);
+        let new = old.with_ids(&[(1, 9), (2, 9)].into(), &BTreeMap::new());
+        assert_eq!(new, acl(&[(USER, 3, 0), (USER, 9, 6), (GROUP, 1, 5)]));
+    }
 
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..Default::default() })]

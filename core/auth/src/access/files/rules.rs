@@ -1,0 +1,206 @@
+//! Reads the permissions of a bucket's files and folders, and caches those of the folders.
+
+use super::{FileDefaults, FilePermissions};
+use crate::ObjectError;
+use crate::access::{Access, BucketAccess, Users};
+use parking_lot::RwLock;
+use std::collections::HashMap;
+use std::sync::Arc;
+use stead_event::{Body, Position, TextMap, Timestamp};
+use stead_view::modules::{StateError, Table};
+use stead_view::{ListQuery, Names, ObjectRecord};
+
+/// The module that stores the attributes of each bucket's root folder, which has no object.
+const FILES_MODULE: &str = "files";
+/// The metadata of each root folder by bucket id, with the position and time of its last change.
+pub const ROOTS: Table<(TextMap, Position, Timestamp)> = Table::new("roots");
+const MAX_CACHED_FOLDERS: usize = 1024;
+
+/// The bucket whose root folder an event gives other attributes.
+pub fn changed_root(body: &Body) -> Option<String> {
+    let envelope = match body {
+        Body::Ext(ext) if ext.owner == FILES_MODULE => ext.envelope()?,
+        _ => return None,
+    };
+    (envelope.kind == "root_changed").then_some(envelope.subject)
+}
+
+type Cached<T> = RwLock<HashMap<String, Option<T>>>;
+
+/// The permissions of recently used folders. It is dropped with its bucket's configuration when any folder changes.
+#[derive(Debug, Default)]
+pub(in crate::access) struct FolderCache {
+    markers: Cached<Arc<FilePermissions>>,
+    /// The last marker of a folder that has none now, if it restricted access, and the position of its removal.
+    removed: Cached<(Position, Arc<FilePermissions>)>,
+}
+
+fn cached<T: Clone>(
+    cache: &Cached<T>,
+    folder: &str,
+    read: impl FnOnce() -> Result<Option<T>, ObjectError>,
+) -> Result<Option<T>, ObjectError> {
+    if let Some(found) = cache.read().get(folder) {
+        return Ok(found.clone());
+    }
+
+    let found = read()?;
+    let mut cache = cache.write();
+    if cache.len() >= MAX_CACHED_FOLDERS {
+        cache.clear();
+    }
+    cache.insert(folder.to_owned(), found.clone());
+    Ok(found)
+}
+
+/// The key of the folder that contains a key. A folder's key ends with a slash, and the root's is empty.
+pub fn parent(key: &str) -> &str {
+    folder_of(key.strip_suffix('/').unwrap_or(key))
+}
+
+/// The folder in which a listing with this prefix starts.
+pub fn folder_of(prefix: &str) -> &str {
+    &prefix[..prefix.rfind('/').map_or(0, |slash| slash + 1)]
+}
+
+/// A folder and all folders above it, starting with the root.
+pub fn path_to(folder: &str) -> impl DoubleEndedIterator<Item = &str> {
+    std::iter::once("").chain(folder.match_indices('/').map(|(slash, _)| &folder[..=slash]))
+}
+
+pub(super) fn is_folder(key: &str) -> bool {
+    key.is_empty() || key.ends_with('/')
+}
+
+/// The permissions of one bucket's files and folders, at one moment.
+#[derive(Clone)]
+pub struct FileRules<'a> {
+    access: &'a Access,
+    pub(super) name: &'a str,
+    pub(super) bucket: Arc<BucketAccess>,
+    pub(super) users: Arc<Users>,
+    pub(super) names: Names,
+}
+
+impl Access {
+    /// The current permissions of a bucket, or `None` if it does not exist.
+    pub fn file_rules<'a>(&'a self, name: &'a str) -> Result<Option<FileRules<'a>>, ObjectError> {
+        let Some(bucket) = self.bucket(name)? else {
+            return Ok(None);
+        };
+
+        // Opened after the bucket, so that its cache receives nothing older than itself.
+        let names = self.views.names()?;
+        Ok(Some(FileRules { access: self, name, bucket, users: self.users()?, names }))
+    }
+
+    /// Like [`Self::file_rules`], in a given snapshot.
+    pub fn file_rules_in<'a>(
+        &'a self,
+        names: &Names,
+        name: &'a str,
+    ) -> Result<Option<FileRules<'a>>, ObjectError> {
+        let users = self.users()?;
+        let bucket = BucketAccess::read(names, name, &users)?;
+        Ok(bucket.map(|bucket| FileRules {
+            access: self,
+            name,
+            bucket: Arc::new(bucket),
+            users,
+            names: names.clone(),
+        }))
+    }
+}
+
+impl FileRules<'_> {
+    /// The permissions that `metadata` gives a key, with the bucket's defaults.
+    pub fn of_metadata(&self, key: &str, metadata: &TextMap) -> FilePermissions {
+        FilePermissions::read(metadata, is_folder(key), None, &self.bucket.file_defaults, &self.users)
+    }
+
+    /// The permissions of a version, with the bucket's defaults.
+    pub fn of(&self, key: &str, record: &ObjectRecord) -> FilePermissions {
+        self.decode(key, record, &self.bucket.file_defaults)
+    }
+
+    /// The permissions that a version carries itself, and keeps when it is copied.
+    pub fn own(&self, key: &str, record: &ObjectRecord) -> FilePermissions {
+        self.decode(key, record, &FileDefaults::default())
+    }
+
+    fn decode(&self, key: &str, record: &ObjectRecord, defaults: &FileDefaults) -> FilePermissions {
+        let writer = record.owner.as_deref().unwrap_or(&self.bucket.owner);
+        FilePermissions::read(&record.metadata, is_folder(key), Some(writer), defaults, &self.users)
+    }
+
+    /// The current version of a key.
+    pub(super) fn current(&self, key: &str) -> Result<Option<ObjectRecord>, ObjectError> {
+        Ok(self.names.object(self.name, key)?.filter(|record| !record.marker))
+    }
+
+    /// The first object below a folder, after its marker.
+    pub(super) fn first_entry(&self, folder: &str) -> Result<Option<ObjectRecord>, ObjectError> {
+        let query =
+            ListQuery { prefix: folder.to_owned(), after: Some(folder.to_owned()), delimiter: None, max: 1 };
+        Ok(self.names.list(self.name, &query)?.objects.pop().map(|(_, record)| record))
+    }
+
+    /// The permissions in a folder's marker. The root always has some.
+    pub(super) fn marker(&self, folder: &str) -> Result<Option<Arc<FilePermissions>>, ObjectError> {
+        cached(&self.bucket.folders.markers, folder, || {
+            let permissions = match folder {
+                "" => Some(self.root()?),
+                _ => self.current(folder)?.map(|record| self.of(folder, &record)),
+            };
+            Ok(permissions.map(Arc::new))
+        })
+    }
+
+    fn root(&self) -> Result<FilePermissions, ObjectError> {
+        let tables = self.access.views.module(FILES_MODULE, self.names.tenant());
+        match tables.and_then(|tables| tables.get(&ROOTS, self.bucket.record.id.to_be_bytes())) {
+            Ok(stored) => Ok(self.of_metadata("", &stored.map(|(metadata, ..)| metadata).unwrap_or_default())),
+            Err(StateError::Unavailable(error)) => {
+                // Administrators and service keys can still use the bucket.
+                tracing::warn!(bucket = self.name, %error, "cannot read the root folder's permissions; closing it");
+                let closed = FileDefaults { directory_mode: Some("0".into()), ..FileDefaults::default() };
+                Ok(FilePermissions::read(&TextMap::new(), true, None, &closed, &self.users))
+            }
+            Err(error) => Err(ObjectError::Behind(error.to_string())),
+        }
+    }
+
+    /// The permissions of a file or folder that exists.
+    pub fn existing(&self, key: &str) -> Result<Option<Arc<FilePermissions>>, ObjectError> {
+        if !is_folder(key) {
+            return Ok(self.current(key)?.map(|record| Arc::new(self.of(key, &record))));
+        }
+
+        let exists = self.marker(key)?.is_some() || self.first_entry(key)?.is_some();
+        exists.then(|| self.folder(key)).transpose()
+    }
+
+    /// The permissions of a folder.
+    ///
+    /// S3 clients delete a folder's marker before its files. The marker therefore still applies while a file that it
+    /// protected comes first in the folder.
+    pub fn folder(&self, folder: &str) -> Result<Arc<FilePermissions>, ObjectError> {
+        if let Some(marker) = self.marker(folder)? {
+            return Ok(marker);
+        }
+
+        let removed = cached(&self.bucket.folders.removed, folder, || {
+            let last = self.names.versions(self.name, folder)?;
+            let removal = last.first().map_or(0, |state| state.superseded.map_or(state.seq, |(at, _)| at));
+            let last = last.iter().find(|state| !state.marker).map(|record| self.of(folder, record));
+            Ok(last.filter(|last| !last.is_open()).map(|last| (removal, Arc::new(last))))
+        })?;
+        if let Some((removal, permissions)) = removed
+            && self.first_entry(folder)?.is_some_and(|first| first.seq < removal)
+        {
+            return Ok(permissions);
+        }
+
+        Ok(Arc::new(self.of_metadata(folder, &TextMap::new())))
+    }
+}

@@ -1,0 +1,146 @@
+//! Finds two kinds of past events that the views do not keep: copies, and changes of a bucket's access documents.
+//!
+//! The index is in memory. It reads each part of the log once, when a request first needs that part.
+
+use crate::{ObjectError, ReadContext};
+use parking_lot::Mutex;
+use std::collections::{BTreeSet, HashMap};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::Range;
+use stead_auth::access::document::{POLICY, PUBLIC_ACCESS_BLOCK};
+use stead_event::{Body, EventId, Position};
+use stead_log::archive::read_kept;
+use tokio::runtime::{Handle, RuntimeFlavor};
+
+/// The number of positions in one part of the log.
+const PART: u64 = 4096;
+/// A line that contains neither text needs no parsing.
+const NEEDLES: [&str; 2] = ["\"source\":", "\"bucket.configured\""];
+
+/// The index of one tenant's log.
+#[derive(Default)]
+pub(crate) struct LogIndex(Mutex<Entries>);
+
+#[derive(Default)]
+struct Entries {
+    /// The first unread position of each part that was started.
+    unread: HashMap<u64, Position>,
+    /// The fingerprint of an event's subject, and its position.
+    events: BTreeSet<(u64, Position)>,
+}
+
+/// The subject of an indexed event.
+#[derive(Hash)]
+pub(crate) enum Subject<'a> {
+    /// A copy of a file. The folders above it may be renamed, so only its own name counts.
+    Copy { name: &'a str, size: u64 },
+    /// A change of a bucket's policy or Block Public Access settings.
+    Document { bucket: &'a str, name: &'a str },
+}
+
+impl<'a> Subject<'a> {
+    pub fn copy_of(key: &'a str, size: u64) -> Self {
+        Self::Copy { name: key.trim_end_matches('/').rsplit('/').next().unwrap_or_default(), size }
+    }
+
+    fn of(body: &'a Body) -> Option<Self> {
+        match body {
+            Body::ObjectPut(put) => Some(Self::copy_of(split_source(put.source.as_deref()?)?.1, put.size)),
+            Body::BucketConfigured(set) if [POLICY, PUBLIC_ACCESS_BLOCK].contains(&set.name.as_str()) => {
+                Some(Self::Document { bucket: &set.bucket, name: &set.name })
+            }
+            _ => None,
+        }
+    }
+
+    fn fingerprint(&self) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        self.hash(&mut hasher);
+        hasher.finish()
+    }
+}
+
+/// The bucket and key in the `source` of a put. A key can itself contain the separator of a version id.
+pub(crate) fn split_source(source: &str) -> Option<(&str, &str)> {
+    let is_version = |version: &str| version == "null" || version.parse::<EventId>().is_ok();
+    match source.rsplit_once("?versionId=") {
+        Some((path, version)) if is_version(version) => path.split_once('/'),
+        _ => source.split_once('/'),
+    }
+}
+
+pub(crate) fn log_error(error: impl ToString) -> ObjectError {
+    ObjectError::State(error.to_string())
+}
+
+impl Entries {
+    /// Reads a part up to the position before `end`.
+    fn read_part(&mut self, context: &ReadContext, part: u64, end: Position) -> Result<(), ObjectError> {
+        let end = end.min((part + 1) * PART);
+        let mut next = self.unread.get(&part).copied().unwrap_or((part * PART).max(1));
+
+        while next < end {
+            let lines =
+                read_kept(&context.tail, &context.tenant, next, (end - next) as usize).map_err(log_error)?;
+            let last = lines.last().ok_or_else(|| log_error(format!("the log has no position {next}")))?;
+            next = (last.seq + 1).min(end);
+
+            for line in lines.iter().take_while(|line| line.seq < end) {
+                let text = std::str::from_utf8(&line.bytes).map_err(log_error)?;
+                if NEEDLES.iter().any(|needle| text.contains(needle))
+                    && let Some(subject) = Subject::of(&line.event().map_err(log_error)?.body)
+                {
+                    self.events.insert((subject.fingerprint(), line.seq));
+                }
+            }
+            self.unread.insert(part, next);
+        }
+        Ok(())
+    }
+}
+
+impl LogIndex {
+    /// The positions of the events about a subject, newest first. Others may have the same fingerprint, so check them.
+    /// The log must have reached the end of `range`.
+    pub fn find(
+        &self,
+        context: &ReadContext,
+        subject: &Subject<'_>,
+        range: Range<Position>,
+    ) -> Result<Vec<Position>, ObjectError> {
+        if range.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        let fingerprint = subject.fingerprint();
+        let search = || -> Result<Vec<Position>, ObjectError> {
+            for part in range.start / PART..=range.end / PART {
+                // Other requests can proceed between two parts.
+                self.0.lock().read_part(context, part, range.end)?;
+            }
+
+            let entries = self.0.lock();
+            let found = entries.events.range((fingerprint, range.start)..(fingerprint, range.end));
+            Ok(found.rev().map(|(_, position)| *position).collect())
+        };
+
+        // The first search of a long log takes seconds.
+        match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+            Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(search),
+            _ => search(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_valid_version_id_is_split_from_a_source() {
+        assert_eq!(split_source("box/a/b"), Some(("box", "a/b")));
+        assert_eq!(split_source("box/a?versionId=null"), Some(("box", "a")));
+        assert_eq!(split_source("box/a?versionId=x"), Some(("box", "a?versionId=x")));
+        assert_eq!(split_source("box"), None);
+    }
+}

@@ -1,0 +1,261 @@
+//! Applies the object service's [file permissions](stead_module::auth::access::files) to operations that only file
+//! systems have, and shows its answers to the programs that check modes themselves: Samba, NFS and the kernel.
+
+use crate::tree::{Entry, Tree, parent};
+use crate::xattrs::{ACCESS_ACL, DEFAULT_ACL, WINDOWS_ACL};
+use crate::{Change, Error, ErrorKind, Node, Result, Share, Stat, Xattrs};
+use stead_event::TextMap;
+use stead_module::auth::access::files::{FileAccess, FilePermissions, FileRules, UnixUser, right};
+use stead_module::auth::access::{Folder, HOME_BUCKET};
+use stead_module::auth::directory::{Account, Directory};
+use stead_objects::moves::changes_owner;
+
+/// The request header in which a mount that has only one user names that user's id on its machine.
+pub const MOUNT_USER_HEADER: &str = "x-stead-mount-uid";
+const SCAN_PAGE: usize = 1000;
+
+/// The rights of a user whom an NFS client names.
+pub struct Granted {
+    /// 4 read, 2 write, 1 execute.
+    pub bits: u32,
+    /// Whether the user may change the attributes that only an owner may.
+    pub is_owner: bool,
+}
+
+fn denied(key: &str) -> Error {
+    ErrorKind::Denied.with(format!("the permissions of {key:?} or of its folder deny it"))
+}
+
+/// Whether an extended attribute decides access. Such attributes are visible wherever the mode is.
+pub fn is_acl(name: &str) -> bool {
+    [ACCESS_ACL, DEFAULT_ACL, WINDOWS_ACL].contains(&name)
+}
+
+impl<'a> Tree<'a> {
+    pub fn rules(&self) -> Result<FileRules<'a>> {
+        let rules = self.share.files.host.context().access().file_rules(&self.share.bucket)?;
+        rules.ok_or_else(|| ErrorKind::NotFound.with(format!("bucket {} does not exist", self.share.bucket)))
+    }
+
+    fn permissions(&self, entry: &Entry) -> Result<FilePermissions> {
+        let rules = self.rules()?;
+        Ok(match &entry.record {
+            Some(record) => rules.of(&entry.key, record),
+            None => rules.of_metadata(&entry.key, &entry.metadata),
+        })
+    }
+
+    /// Authorizes looking up a name. A folder's permissions can allow that without allowing a listing.
+    pub fn authorize_lookup(&self, directory: &str) -> Result<()> {
+        let Err(refusal) = self.authorize_list(directory) else {
+            return Ok(());
+        };
+
+        match self.share.file_access()? {
+            Some(files) if self.at == 0 && files.may_enter(directory)? => {
+                self.share.without_file_permissions().local_tree(0)?.authorize_list(directory)
+            }
+            _ => Err(refusal),
+        }
+    }
+
+    /// Authorizes a change of attributes, as far as it changes who has access.
+    pub fn authorize_change(&self, entry: &Entry, change: &Change) -> Result<()> {
+        let stat = self.stored_stat(entry)?;
+        // Any writer clears the setuid bit.
+        let access_bits = |mode: u32| mode & 0o1777;
+        let changes_access = change.mode.is_some_and(|mode| Some(access_bits(mode)) != stat.mode.map(access_bits))
+            || change.uid.is_some_and(|uid| Some(uid) != stat.uid)
+            || change.gid.is_some_and(|gid| Some(gid) != stat.gid)
+            || change.xattrs.iter().any(|(name, _)| is_acl(name));
+
+        match self.share.file_access()? {
+            Some(files) if changes_access && !files.may_control(&entry.key)? => Err(ErrorKind::NotPermitted
+                .with(format!("only the owner of {:?} may change its permissions", entry.key))),
+            _ => Ok(()),
+        }
+    }
+
+    /// The user who stands in for the unknown owner of a new version, if that version is closed; 0 for nobody.
+    pub fn closed_by(&self, key: &str, metadata: &TextMap, previous: Option<&Entry>) -> Result<Option<u32>> {
+        let rules = self.rules()?;
+        let permissions = rules.of_metadata(key, metadata);
+        if !permissions.is_closed_for_unknown_owner() {
+            return Ok(None);
+        }
+
+        let previous = previous.map(|entry| self.permissions(entry)).transpose()?;
+        let user = match previous.filter(|old| !old.is_open() && old.uid() == permissions.uid()) {
+            Some(previous) => previous.owner(),
+            None => rules.bound_uid(&self.share.caller.identity),
+        };
+        Ok(Some(user.unwrap_or(0)))
+    }
+
+    /// Adjusts the attributes where Samba or the kernel would refuse something that the node allows. The node itself
+    /// refuses everything else.
+    pub fn show_access(&self, entry: &Entry, stat: &mut Stat) -> Result<()> {
+        let Some((viewer, mode)) = self.share.viewer().zip(stat.mode) else {
+            return Ok(());
+        };
+        let usable = if entry.is_directory() { 0o7 } else { 0o6 };
+        let is_unrestricted = mode & (usable * 0o111) == usable * 0o111;
+        if stat.uid == Some(viewer.uid) || is_unrestricted && !crate::xattrs::may_have_acl(&entry.metadata) {
+            return Ok(());
+        }
+
+        let permissions = self.permissions(entry)?;
+        if self.is_shown_open(&permissions) {
+            stat.mode = Some((mode & !0o1000) | (usable * 0o111));
+            return Ok(());
+        }
+
+        let folders = self.share.caller.identity.folders_below(&self.share.bucket, &entry.key);
+        let is_on_way = entry.is_directory() && folders.iter().any(|folder| folder.len() > entry.key.len());
+        let granted = self.share.file_access()?.map_or(right::ALL, |files| files.granted(&entry.key, &permissions));
+        let granted = (granted | if is_on_way { right::READ | right::SEARCH } else { 0 }) & usable;
+        if granted & !permissions.granted_as_stored(&viewer) != 0 {
+            stat.uid = Some(viewer.uid);
+            stat.mode = Some(mode & !(usable << 6) | granted << 6);
+        }
+        Ok(())
+    }
+
+    /// All SMB users share one mount, whose kernel caches must not differ between them for a file that all of them use.
+    fn is_shown_open(&self, permissions: &FilePermissions) -> bool {
+        self.share.samba.is_some() && permissions.is_open() && !permissions.has_known_owner()
+    }
+
+    /// Removes the ACLs that would contradict [`Self::show_access`].
+    pub fn show_acls(&self, entry: &Entry, xattrs: &mut Xattrs) -> Result<()> {
+        let has_acl = xattrs.contains_key(ACCESS_ACL) || xattrs.contains_key(WINDOWS_ACL);
+        if self.share.samba.is_some() && has_acl && entry.posix.uid.is_some() {
+            let permissions = self.permissions(entry)?;
+            if self.is_shown_open(&permissions) {
+                xattrs.retain(|name, _| name != ACCESS_ACL && name != WINDOWS_ACL);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Share {
+    /// The caller's access to the files, if their permissions bind it.
+    pub(crate) fn file_access(&self) -> Result<Option<FileAccess<'_>>> {
+        Ok(self.files.host.context().access().files(&self.caller.identity, &self.bucket)?)
+    }
+
+    pub(crate) fn without_file_permissions(&self) -> Self {
+        Self { caller: self.caller.without_file_permissions(), ..self.clone() }
+    }
+
+    /// The user for whom Samba or the kernel checks the attributes that this share returns.
+    fn viewer(&self) -> Option<UnixUser> {
+        let of_mount = || {
+            let uid = self.mount_uid.filter(|_| self.caller.identity.has_restricted_file_access())?;
+            Some(UnixUser { uid, gids: Vec::new() })
+        };
+        self.samba.as_deref().cloned().or_else(of_mount)
+    }
+
+    /// Applies the file permissions to a rename. As in any file system, the folders on both sides decide, and the
+    /// restrictions of everything that moves go with it.
+    pub(crate) fn authorize_rename(
+        &self,
+        tree: &Tree<'_>,
+        source: &Entry,
+        to: &str,
+        replaced: Option<&Entry>,
+    ) -> Result<()> {
+        let Some(files) = self.file_access()? else {
+            return Ok(());
+        };
+
+        if !files.may_remove(&source.key)? {
+            return Err(denied(&source.key));
+        }
+        match replaced {
+            Some(old) => require_all(tree, old, |key, _| Ok(files.may_remove(key)?))?,
+            None if !files.may_write(to)? => return Err(denied(to)),
+            None => {}
+        }
+
+        // A home's owner can read everything that arrives in it. A resource fork is protected only by its name.
+        if changes_owner(&self.bucket, &source.key, to) || source.name().starts_with("._") {
+            require_all(tree, source, |key, record| Ok(files.may_read(key, record)?))?;
+        }
+        Ok(())
+    }
+
+    /// The rights that a file's permissions give the user whom an NFS client names. An account's id gets the same
+    /// answer as the account, and any other id only what the stored mode and ACLs say.
+    pub fn granted_to(&self, stat: &Stat, user: &UnixUser) -> Result<Granted> {
+        let Some(mode) = stat.mode.filter(|_| stat.node != Node::SNAPSHOTS) else {
+            let bits = stat.mode.unwrap_or(if stat.kind == crate::Kind::File { 0o6 } else { 0o7 }) & 7;
+            return Ok(Granted { bits, is_owner: stat.uid.is_none_or(|uid| uid == user.uid) });
+        };
+        let as_owner = Granted { bits: mode >> 6 & 7, is_owner: true };
+        if stat.uid == Some(user.uid) {
+            return Ok(as_owner);
+        }
+
+        let tree = self.local_tree(stat.node.at)?;
+        let entry = tree.inode(stat.node.inode)?;
+        let permissions = tree.permissions(&entry)?;
+        let users = self.files.host.context().access().users()?;
+        let account = users.id_of_uid(user.uid).and_then(|id| Some((id, users.unix_user(id)?)));
+        let Some((id, account)) = account else {
+            // Every client counts as the owner of a file that has none, unless a user has closed it.
+            let is_ownerless = stat.uid.is_none() && permissions.owner().is_none();
+            let as_other = Granted { bits: permissions.granted_as_stored(user) & 7, is_owner: false };
+            return Ok(if is_ownerless { as_owner } else { as_other });
+        };
+
+        let is_owner = permissions.owner() == Some(user.uid)
+            || stat.uid.is_none() && permissions.is_open()
+            || self.is_home_of(id, &entry.key)?;
+        let gids = [&account.gids[..], &user.gids[..]].concat();
+        let granted = if is_owner { right::ALL } else { permissions.granted(&UnixUser { uid: user.uid, gids }) };
+        let usable = if entry.is_directory() || mode & 0o111 != 0 { 0o7 } else { 0o6 };
+        Ok(Granted { bits: granted & usable, is_owner })
+    }
+
+    fn is_home_of(&self, id: &str, key: &str) -> Result<bool> {
+        if self.bucket != HOME_BUCKET || parent(key).is_empty() && !key.ends_with('/') {
+            return Ok(false);
+        }
+
+        let context = self.files.host.context();
+        let directory = Directory::open(&context.views)?;
+        match directory.of_tenant::<Account>(&context.tenant, id)? {
+            Some(account) if directory.is_member(&account)? => {
+                Ok(Folder::home(&directory, &account)?.contains(&self.bucket, key))
+            }
+            _ => Ok(false),
+        }
+    }
+}
+
+/// Requires a condition of a file, or of every object in a folder.
+fn require_all(
+    tree: &Tree<'_>,
+    root: &Entry,
+    allows: impl Fn(&str, &stead_view::ObjectRecord) -> Result<bool>,
+) -> Result<()> {
+    if let Ok(record) = root.file() {
+        return allows(&root.key, record)?.then_some(()).ok_or_else(|| denied(&root.key));
+    }
+
+    let mut after = None;
+    loop {
+        let page = tree.list(&root.key, after, false, SCAN_PAGE)?;
+        for (key, record) in &page.objects {
+            // The error must not name a key that the caller cannot see.
+            allows(key, record)?.then_some(()).ok_or_else(|| denied(&root.key))?;
+        }
+        after = page.next;
+        if after.is_none() {
+            return Ok(());
+        }
+    }
+}

@@ -1,0 +1,249 @@
+"""No restore, clone or copy gives a file a reader that it did not have."""
+
+import json
+import os
+
+import pytest
+from access import fetch
+from conftest import made
+from shares import Dav
+from test_file_trash import command, delete, move, undelete, write
+from test_sharing import family  # noqa: F401
+
+PRIVATE_FILE = {"stead-posix": '- {"mode":384,"uid":1026}'}
+PRIVATE_FOLDER = {"stead-posix": '- {"mode":448,"uid":1026}'}
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory):
+    for cluster in made():
+        server = cluster.found("--enable", "webdav")
+        server.run("backup", "target", "add", "nas", "dir", "--path", tmp_path_factory.mktemp("nas"), "--every", "off")
+        yield server
+
+
+class Site:
+    """A bucket that can become public."""
+
+    def __init__(self, node):
+        self.node = node
+        self.name = f"site-{os.urandom(3).hex()}"
+        self.s3 = node.s3()
+        self.s3.create_bucket(Bucket=self.name)
+
+    def put(self, key, body=b"content", **options):
+        return self.s3.put_object(Bucket=self.name, Key=key, Body=body, **options)
+
+    def delete(self, key, **options):
+        return self.s3.delete_object(Bucket=self.name, Key=key, **options)
+
+    def statement(self, effect, keys, **fields):
+        return {"Effect": effect, "Principal": "*", "Action": "s3:GetObject", "Resource": f"arn:aws:s3:::{self.name}/{keys}", **fields}
+
+    def publish(self, *statements):
+        document = {"Version": "2012-10-17", "Statement": [self.statement("Allow", "*"), *statements]}
+        self.s3.put_bucket_policy(Bucket=self.name, Policy=json.dumps(document))
+
+    def is_public(self, key):
+        return fetch(f"{self.s3.meta.endpoint_url}/{self.name}/{key}").status == 200
+
+    def save(self):
+        self.node.run("snapshot", "create", self.name, "saved")
+        self.node.run("backup", "create", "--target", "nas")
+
+    def restore(self, how):
+        """Restores the whole bucket, and returns the command's notes."""
+        words = {
+            "undelete": ("undelete", f"{self.name}/"),
+            "snapshot": ("snapshot", "restore", self.name, "saved"),
+            "files": ("backup", "restore-files", "--target", "nas", f"{self.name}/", "--replace"),
+            "bucket": ("backup", "restore", "--target", "nas", "--bucket", self.name),
+        }
+        return self.node.run(*words[how]).stderr
+
+
+@pytest.fixture
+def site(node):
+    return Site(node)
+
+
+@pytest.mark.parametrize("how", ["undelete", "snapshot", "files", "bucket"])
+def test_a_file_that_was_never_public_returns_closed(node, site, how):
+    for key in ("page", "passwords", "moved"):
+        site.put(key, key.encode())
+    site.save()
+    site.delete("passwords")
+    site.publish()
+    site.delete("page")
+    other = Site(node)
+    site.s3.copy_object(Bucket=other.name, Key="moved", CopySource=f"{site.name}/moved")
+    other.put("unrelated")
+    site.delete("moved")
+    # A later change of the policy that adds no reader closes nothing.
+    site.publish(site.statement("Deny", "drafts/*"))
+
+    notes = site.restore(how)
+    assert f"{site.name}/moved, {site.name}/passwords;" in notes and "stead reopen" in notes
+    assert [site.is_public(key) for key in ("page", "passwords", "moved")] == [True, False, False]
+
+    assert node.json("reopen", f"{site.name}/passwords")["reopened"] == ["passwords"]
+    assert site.is_public("passwords") and not site.is_public("moved")
+    assert site.s3.head_object(Bucket=site.name, Key="passwords")["Metadata"] == {}
+
+
+@pytest.mark.parametrize("versioning", ["Enabled", "Suspended"])
+def test_removing_a_delete_marker_adds_no_reader(site, versioning):
+    site.s3.put_bucket_versioning(Bucket=site.name, VersioningConfiguration={"Status": "Enabled"})
+    versions = {key: site.put(key)["VersionId"] for key in ("page", "passwords", "purged")}
+    site.s3.put_bucket_versioning(Bucket=site.name, VersioningConfiguration={"Status": versioning})
+    markers = {key: site.delete(key)["VersionId"] for key in ("passwords", "purged")}
+    site.publish()
+    markers["page"] = site.delete("page")["VersionId"]
+
+    for key in ("page", "passwords"):
+        site.delete(key, VersionId=markers[key])
+        assert site.s3.get_object(Bucket=site.name, Key=key)["Body"].read() == b"content"
+    assert site.is_public("page") and not site.is_public("passwords")
+
+    both = [{"Key": "purged", "VersionId": ids["purged"]} for ids in (markers, versions)]
+    site.s3.delete_objects(Bucket=site.name, Delete={"Objects": both})
+    assert "Versions" not in site.s3.list_object_versions(Bucket=site.name, Prefix="purged")
+
+
+@pytest.mark.parametrize("how", ["snapshot", "files"])
+def test_a_file_or_folder_that_was_closed_since_stays_closed(node, site, how):
+    site.publish()
+    for key in ("file", "folder/", "folder/file"):
+        site.put(key, b"")
+    site.save()
+    site.put("file", b"", Metadata=PRIVATE_FILE)
+    site.put("folder/", b"", Metadata=PRIVATE_FOLDER)
+
+    site.restore(how)
+    assert not site.is_public("file") and not site.is_public("folder/file")
+
+    assert node.json("reopen", f"{site.name}/")["reopened"] == ["file", "folder/"]
+    assert site.is_public("file") and site.is_public("folder/file")
+
+
+def test_a_file_of_a_closed_folder_does_not_return_into_an_open_one(node, site):
+    site.publish()
+    site.put("folder/", b"", Metadata=PRIVATE_FOLDER)
+    site.put("folder/old")
+    node.run("rm", "-r", f"{site.name}/folder/")
+    site.put("folder/new")
+    assert site.is_public("folder/new")
+
+    assert node.json("undelete", f"{site.name}/folder/old")["closed"] == [f"{site.name}/folder/old"]
+    assert not site.is_public("folder/old")
+
+
+@pytest.mark.parametrize("how", ["clone", "backup"])
+def test_a_copy_of_a_bucket_gets_its_denials_and_no_grants(node, site, how):
+    site.put("page", ACL="public-read")
+    outside = {"IpAddress": {"aws:SourceIp": "192.0.2.0/24"}}
+    site.publish(site.statement("Deny", "secret/*", Condition=outside))
+    site.s3.put_public_access_block(Bucket=site.name, PublicAccessBlockConfiguration={"BlockPublicPolicy": True})
+    site.save()
+
+    original = site.name
+    site.name += "-copy"
+    if how == "clone":
+        node.run("snapshot", "clone", original, "saved", site.name)
+    else:
+        node.run("backup", "restore", "--target", "nas", "--bucket", original, "--as", site.name)
+
+    policy = json.loads(site.s3.get_bucket_policy(Bucket=site.name)["Policy"])
+    assert policy["Statement"] == [site.statement("Deny", "secret/*", Condition=outside)]
+    assert site.s3.get_public_access_block(Bucket=site.name)["PublicAccessBlockConfiguration"]["BlockPublicPolicy"]
+    assert not site.is_public("page")
+    assert site.s3.head_object(Bucket=site.name, Key="page")["Metadata"] == {}
+
+
+def test_only_the_owner_reopens_a_version_from_before_a_share(family):  # noqa: F811
+    owner, recipient = family
+    key = f"{owner.name}/shared/plan"
+    draft = owner.ok("PUT", f"objects/home/{key}", b"draft")["position"]
+    public = owner.ok("PUT", f"objects/home/{key}", b"public")["position"]
+    owner.share(f"{owner.name}/shared/", user=recipient.name, writable=True)
+    link = owner.link(key)["url"]
+    write(owner, key, b"latest")
+
+    def restore(position):
+        return owner.ok("POST", "copy", {"source_bucket": "home", "source_key": key, "source_at": str(position), "bucket": "home", "key": key})
+
+    assert "closed" not in restore(owner.ok("GET", f"meta/home/{key}")["position"])
+    assert restore(draft)["closed"]
+    assert (owner.get(key), recipient.get(key), fetch(link).status) == (b"draft", 403, 403)
+    assert recipient.call("POST", "reopen", {"bucket": "home", "path": key}).status == 403
+    assert recipient.ok("POST", "reopen", {"bucket": "home", "path": f"{owner.name}/shared/"})["reopened"] == []
+
+    assert restore(public)["closed"]
+    assert command(owner, "reopen", f"home/{key}")["reopened"] == [key]
+    assert recipient.get(key) == b"public"
+
+
+def test_a_move_into_a_closed_folder_takes_the_history_along(family):  # noqa: F811
+    owner, recipient = family
+    folder = f"{owner.name}/shared/"
+    owner.s3.put_object(Bucket="home", Key=f"{folder}closed/", Metadata=PRIVATE_FOLDER)
+    owner.share(folder, user=recipient.name, writable=True)
+    at = write(owner, f"{folder}payslip")
+    move(owner, f"{folder}payslip", f"{folder}closed/payslip")
+
+    assert recipient.get(f"{folder}payslip", at) == 403
+    assert undelete(recipient, f"{folder}payslip") in (403, 404)
+    assert undelete(owner, f"{folder}payslip") == 200
+    assert recipient.get(f"{folder}payslip") == 403
+
+
+def multipart_copy(s3, bucket, source, key):
+    upload = {"Bucket": bucket, "Key": key, "UploadId": s3.create_multipart_upload(Bucket=bucket, Key=key)["UploadId"]}
+    part = s3.upload_part_copy(**upload, PartNumber=1, CopySource=f"{bucket}/{source}")["CopyPartResult"]
+    assert [item["PartNumber"] for item in s3.list_parts(**upload)["Parts"]] == [1]
+    s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": part["ETag"]}]})
+
+
+@pytest.mark.parametrize("how", ["copy", "multipart"])
+def test_a_move_is_recognized_whatever_lies_between_its_steps(family, how):  # noqa: F811
+    owner, recipient = family
+    folder = f"{owner.name}/shared/"
+    write(owner, f"{folder}readme")
+    owner.share(folder, user=recipient.name, writable=True)
+    for name in ("payslip", "list"):
+        write(owner, folder + name)
+    if how == "copy":
+        owner.s3.copy_object(Bucket="home", Key=f"{owner.name}/payslip", CopySource=f"home/{folder}payslip")
+    else:
+        multipart_copy(owner.s3, "home", f"{folder}payslip", f"{owner.name}/payslip")
+    # Another user's copy does not make a deletion a move.
+    recipient.s3.copy_object(Bucket="home", Key=f"{recipient.name}/list", CopySource=f"home/{folder}list")
+    for _ in range(70):
+        write(owner, f"{folder}readme")
+    for name in ("payslip", "list"):
+        delete(owner, folder + name)
+
+    assert recipient.trash(folder) == [f"{folder}list"]
+    assert command(owner, "undelete", f"home/{folder}") == {"restored": 2, "closed": [f"home/{folder}payslip"]}
+
+
+@pytest.mark.parametrize("how", ["mv", "webdav", "multipart"])
+def test_a_copy_keeps_the_restrictions_of_files_and_folders(node, site, how):
+    site.publish()
+    site.put("from/file", Metadata=PRIVATE_FILE)
+    site.put("from/folder/", b"", Metadata=PRIVATE_FOLDER)
+    site.put("from/folder/file")
+    site.put("from/open")
+
+    if how == "mv":
+        node.run("mv", "--keep-source", f"{site.name}/from/", f"{site.name}/to/")
+    elif how == "webdav":
+        assert Dav(node).move(f"/{site.name}/from/", f"/{site.name}/to/", "COPY") == 201
+    else:
+        site.s3.copy_object(Bucket=site.name, Key="to/folder/", CopySource=f"{site.name}/from/folder/")
+        for name in ("file", "folder/file", "open"):
+            multipart_copy(site.s3, site.name, f"from/{name}", f"to/{name}")
+
+    for name, is_public in [("file", False), ("folder/file", False), ("open", True)]:
+        assert site.s3.get_object(Bucket=site.name, Key=f"to/{name}")["Body"].read() == b"content"
+        assert site.is_public(f"to/{name}") == is_public, name
