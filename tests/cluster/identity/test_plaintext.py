@@ -4,6 +4,7 @@ import base64
 import hashlib
 import json
 import sys
+from urllib.parse import quote
 
 from accounts import PASSWORD, call, person, piped, try_sign_in
 from lab import NET
@@ -128,7 +129,7 @@ def test_every_protocol_refuses_secrets_from_another_machine(hosts):
         assert status in (400, 403) and REFUSAL in body and "--tls off" in body, (name, status, body)
         assert REFUSAL not in curl(*arguments, prefix=node.prefix)[1], f"{name} from the node's own machine"
 
-    redis = f"import redis; print(redis.Redis('{NET}.1', {port(node, 'redis')}).auth('{secret}', '{key}') and 'OK')"
+    redis = f"import redis; print(redis.from_url('redis://{key}:{quote(secret, safe='')}@{NET}.1:{port(node, 'redis')}').ping())"
     clients = {
         "redis": [sys.executable, "-c", redis],
         "ldap": ["ldapwhoami", "-x", "-H", urls["ldap"], "-D", "uid=ana,ou=people,dc=stead", "-w", PASSWORD],
@@ -136,7 +137,7 @@ def test_every_protocol_refuses_secrets_from_another_machine(hosts):
     for name, command in clients.items():
         done = run(*command, check=False)
         assert REFUSAL in done.stdout + done.stderr, (name, done)
-        assert run(*node.prefix, *command).stdout.startswith(("OK", "dn:")), name
+        assert run(*node.prefix, *command).stdout.startswith(("True", "dn:")), name
 
 
 def test_a_trusted_proxy_reports_the_transport(hosts):
