@@ -6,6 +6,7 @@ import os
 import re
 import subprocess
 from pathlib import Path
+from urllib.parse import urlencode
 
 import pytest
 from accounts import call, command, own_key, person, piped, policy, send
@@ -179,10 +180,11 @@ def test_a_context_is_encrypted_and_private(node, tmp_path):
 
     log = "".join(file.read_text() for file in Path(node.data).glob("log/*/*.jsonl"))
     (stored,) = {re.search(r"sha256:\w{64}", line)[0] for line in log.splitlines() if "private/build-context" in line}
-    path = f"images/blob?reference=private/build-context@{stored}"
+    path = "images/blob?" + urlencode({"reference": f"private/build-context@{stored}"})
     with send(node, node.ready, "GET", path) as response:
         content = response.read()
-    assert digest(content) == stored and secret.encode() not in content
+    assert digest(content) == stored, content[:200]
+    assert secret.encode() not in content
     reader = own_key(node, person(node, "rita", "--role", "reader"))
     assert call(node, reader, "GET", path).status == 403
 
