@@ -240,6 +240,21 @@ def populate_compute(node):
         shutil.rmtree(Path(node.data, cache))
 
 
+def populate_volume_use(node):
+    """A stopped app whose volume was purged. Run it as root under `unshare --net --mount`."""
+    import compute
+
+    node.stop()
+    node.start("--enable", "apps,registry")
+    compute.Registry(node).push("shop:1", [compute.busybox()])
+    service = {"image": "shop:1", "volumes": ["data:/data"], "stop_grace_period": "1s"}
+    file = {"services": {"web": service}, "volumes": {"data": {"x-stead": {"size": "32M"}}}}
+    compute.up(node, Path(node.data).parent, "shop", json.dumps(file))
+    for command in ("app stop shop", "volume delete shop.data", "trash purge volume/shop.data", "gc --free-now"):
+        compute.stead(node, *command.split())
+    shutil.rmtree(Path(node.data, "compute"))
+
+
 def populate_bindings(node):
     """An object that predates two bindings of its bucket, and a webhook of an administrator's session."""
     steps, bind = Path(node.data).parent / "steps.yaml", ["bucket", "set", "prices", "--schema", "prices:Price"]
@@ -271,6 +286,14 @@ def populate_tls(node):
         other.end()
 
 
+def populate_names(node):
+    """The crash leaves appends with folder preconditions in the Raft log."""
+    node.s3().create_bucket(Bucket="home")
+    for key in ["file", "folder/file"]:
+        node.s3().put_object(Bucket="home", Key=key, Body=key.encode())
+    node.kill()
+
+
 def record(name, node):
     if name.startswith("interface"):
         (FIXTURES / f"{name}.txt").write_text("\n".join(sorted(set(interface_with_modules(node)))) + "\n")
@@ -287,12 +310,16 @@ def record(name, node):
         populate_accounts(node)
     elif name.startswith("compute"):
         populate_compute(node)
+    elif name.startswith("volume-use"):
+        populate_volume_use(node)
     elif name.startswith("bindings"):
         populate_bindings(node)
     elif name.startswith("keys"):
         populate_keys(node)
     elif name.startswith("grants"):
         populate_grants(node)
+    elif name.startswith("names"):
+        populate_names(node)
     elif name.startswith("tls"):
         populate_tls(node)
     elif name.startswith("backup-parity"):
@@ -306,7 +333,7 @@ def record(name, node):
         directory += ".backup"
         if not os.path.exists(directory):
             node.run("backup", "create", directory)
-    assert name.startswith("journals") or node.stop() == 0
+    assert name.startswith(("journals", "names")) or node.stop() == 0
     with tarfile.open(FIXTURES / f"{name}.tar.xz", "w:xz") as archive:
         archive.add(directory, ".", filter=lambda entry: None if entry.name.endswith(("/ballast", ".log")) else entry)
 

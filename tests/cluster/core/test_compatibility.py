@@ -176,6 +176,12 @@ def test_workloads_images_and_functions_of_format_2_open_whole(cluster):
     assert node.run("fn", "call", "probe", "--body", "echo").stdout == "echo\n"
 
 
+def test_an_app_of_format_3_remembers_its_deleted_volume(cluster):
+    node = empty_node(cluster)
+    unpack("volume-use-3", node.data)
+    assert "shop.data of app shop was deleted" in node.start().run("app", "start", "shop", check=False).stderr
+
+
 def test_streams_types_and_pods_of_format_2_open_whole(cluster):
     node = empty_node(cluster)
     unpack("information-2", node.data)
@@ -211,6 +217,16 @@ def test_an_optional_ca_and_its_prepared_replacement_open_whole(cluster):
     node.start("--tls", "auto")
     assert node.json("tls", "replace-ca", "--finish")["next_ca"] is None
     assert public_key(node.run("tls", "ca").stdout) == public_key(Path(node.data, "next-ca.pem").read_text())
+
+
+def test_a_raft_log_with_folder_preconditions_opens_whole(cluster):
+    node = empty_node(cluster)
+    unpack("names-3", node.data)
+    s3 = node.start().s3()
+
+    assert node.run("cat", "home/folder/file").stdout == "folder/file"
+    assert accounts.s3_code(s3.put_object, Bucket="home", Key="folder", Body=b"") == "FileFolderConflict"
+    assert node.json("view", "rebuild")["equal"]
 
 
 def public_key(certificate):

@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 
 import pytest
 import smb2
+from access import User, sign_in
 from accounts import ok, s3_code
 from nodes import wait_for
 from prerequisites import require_fuse
@@ -204,6 +205,15 @@ def test_a_share_keeps_the_names_of_files_and_folders_apart(node):
     assert node.s3().head_object(Bucket="box", Key="pair")["ContentLength"] == len(b"uploaded")
 
 
+def test_the_console_keeps_names_apart_in_any_bucket_and_names_the_holder(node):
+    console = sign_in(User(node).json("console/link", {})["url"])
+    assert console("/api/v1/objects/box/folder", "PUT").status == 409
+
+    with Client(node, "ana").opened("folder/file", smb2.MAY_WRITE):
+        response = console("/api/v1/objects/box/folder/file", "PUT")
+        assert response.status == 423 and b"ana has it open over SMB" in response.read()
+
+
 def test_changes_of_all_protocols_are_reported(node):
     changes = Client(node, "ana").watch()
     upload(node, "new/12:30")
@@ -232,6 +242,23 @@ def test_a_member_is_notified_only_of_visible_names(node):
     ana.create("ana/secret")
     ana.create("ana/shared/photo")
     assert next(changes) == (ADDED, "ana/shared/photo")
+
+
+def test_notifications_and_lease_breaks_use_the_short_path(node):
+    ana = Client(node, "ana", "member", "home")
+    upload(node, "ana/private/shared/file", "home")
+    ben = Client(node, "ben", "member", "home")
+    share = node.json("share", "add", "home/ana/private/shared", "--user", "ben", "--write")
+    short = f"ana/shared-{share['id'][:6]}"
+
+    ben.lease(f"{short}/file")
+    upload(node, "ana/private/shared/file", "home")
+    ben.expect_break()
+
+    changes = (change for change in ben.watch() if change[0] == ADDED and change[1] != "ben")
+    ana.create("ana/private/secret")
+    ana.create("ana/private/shared/photo")
+    assert next(changes) == (ADDED, f"{short}/photo")
 
 
 def test_a_file_deleted_while_open_returns_under_its_own_name(node):
