@@ -83,7 +83,8 @@ def test_archives_histories_events_and_search_omit_closed_files(node, bucket):
             (root / name).unlink()
 
     def archive(session, query=""):
-        with send(node, session, "GET", f"zip?bucket={bucket}&prefix=docs/{query}") as response:
+        with send(node, session, "GET", f"zip?bucket={bucket}&prefix=docs%2F{query}") as response:
+            assert response.status == 200, response.read()
             return archived(response.read())
 
     def found(session):
@@ -96,8 +97,9 @@ def test_archives_histories_events_and_search_omit_closed_files(node, bucket):
     assert found(node.ben) == ["docs/open.txt"]
 
     assert [item["key"] for item in ok(node, node.ben, "GET", f"deleted/{bucket}")["items"]] == ["docs/gone.txt"]
-    log = json.dumps(ok(node, node.ben, "GET", f"log?stream=bucket/{bucket}&from=1&limit=1000"))
-    assert "docs/open.txt" in log and "hidden" not in log and "private.txt" not in log
+    for route in [f"log?stream=bucket%2F{bucket}&from=1&limit=1000", f"stream-events?source=bucket%2F{bucket}"]:
+        events = json.dumps(ok(node, node.ben, "GET", route))
+        assert "docs/open.txt" in events and "hidden" not in events and "private.txt" not in events
     for route in ["history", "meta"]:
         assert call(node, node.ben, "GET", f"{route}/{bucket}/docs/open.txt")[0] == 200
         for key in ["docs/private.txt", "docs/closed/hidden.txt"]:
