@@ -24,6 +24,7 @@ from test_compatibility import (
     test_a_data_directory_of_format_1_opens_whole,
     test_a_raft_log_with_folder_preconditions_opens_whole,
     test_accounts_and_tenants_of_format_2_open_whole,
+    test_an_app_of_format_3_remembers_its_deleted_volume,
     test_an_optional_ca_and_its_prepared_replacement_open_whole,
     test_databases_volumes_and_journals_of_format_2_open_whole,
     test_ended_bindings_and_webhook_owners_of_format_2_open_whole,

@@ -17,7 +17,7 @@ from databases import now, sql
 from grants import populate_grants, populate_keys
 from information import add_schema
 from nbd import FUA, connect, fill
-from nodes import BINARY, Node
+from nodes import BINARY, Node, wait_for
 from pools import Disks
 from shares import mounted
 
@@ -246,10 +246,12 @@ def populate_volume_use(node):
 
     node.stop()
     node.start("--enable", "apps,registry")
-    compute.Registry(node).push("shop:1", [compute.busybox()])
+    # The volume is mounted before the container starts, so the image needs no program.
+    compute.Registry(node).push("shop:1", [compute.layer({"hello": b"world"})])
     service = {"image": "shop:1", "volumes": ["data:/data"], "stop_grace_period": "1s"}
     file = {"services": {"web": service}, "volumes": {"data": {"x-stead": {"size": "32M"}}}}
-    compute.up(node, Path(node.data).parent, "shop", json.dumps(file))
+    compute.up(node, Path(node.data).parent, "shop", json.dumps(file), "--detach")
+    wait_for(lambda: "volume-used" in node.run("log", "--from", "1", "--json").stdout)
     for command in ("app stop shop", "volume delete shop.data", "trash purge volume/shop.data", "gc --free-now"):
         compute.stead(node, *command.split())
     shutil.rmtree(Path(node.data, "compute"))
