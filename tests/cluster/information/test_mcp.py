@@ -167,8 +167,8 @@ def test_a_tenant_reaches_its_own_files(node):
 
 def test_an_assistant_on_the_node_has_the_access_of_the_user_that_it_names(node):
     ana, ben = Member(node, "ana"), Member(node, "ben")
-    ana.put("ana/note.txt", b"of ana")
-    ben.put("ben/note.txt", b"of ben")
+    ana.put("note.txt", b"of ana")
+    ben.put("note.txt", b"of ben")
 
     def read(path, *options):
         call = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": "read", "arguments": {"path": path}}}
@@ -179,10 +179,10 @@ def test_an_assistant_on_the_node_has_the_access_of_the_user_that_it_names(node)
     assert '"isError":true' in read("home/ben/note.txt", "--user", "ana").replace(" ", "")
     assert "of ben" in read("home/ben/note.txt", "--user", "root")
 
-    headers = {"authorization": f"Bearer {api_key(ana.key)}"}
+    headers = {"authorization": f"Bearer {api_key(own_key(node, ana.key))}"}
     assert httpx2.post(node.ready["endpoints"]["api"] + "/mcp?user=ben", content="{}", headers=headers).status_code == 400
 
-    node.run("user", "disable", "ana")
+    node.run("user", "set", "ana", "--disable")
     for user in ("ana", "nobody", "no/such/user"):
         assert "no enabled user" in read("home/ana/note.txt", "--user", user)
 

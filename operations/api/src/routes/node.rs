@@ -14,7 +14,9 @@ pub(super) fn public() -> Vec<Route> {
             probes::readyz,
         )
         .text(),
-        get("/metrics", "node", "Metrics in the OpenMetrics text format", probes::metrics).text().bearer_keys(),
+        get("/metrics", "node", "Metrics in the OpenMetrics text format", probes::metrics)
+            .text()
+            .bearer_keys(),
         get("/api/v1/openapi.json", "node", "This document", explain::openapi).any_json(),
         get("/api/v1/explain/{code}", "node", "Explains an error code", explain::explain)
             .json::<wire::Explanation>(),
