@@ -20,7 +20,7 @@ use stead_module::api::{Endpoint, query_value};
 const TAGS: [&str; 6] = ["files", "objects", "quotas", "search", "sharing", "uploads"];
 const KEY_FIELDS: [&str; 8] = ["base", "from", "key", "keys", "prefix", "prefixes", "source_key", "to"];
 /// These have the form `BUCKET/KEY`.
-const PATH_FIELDS: [&str; 3] = ["path", "scope", "source"];
+const PATH_FIELDS: [&str; 3] = ["in", "path", "source"];
 const CURSOR_FIELDS: [&str; 2] = ["cursor", "next"];
 const MESSAGE_FIELDS: [&str; 5] = ["detail", "problem", "reason", "title", "warnings"];
 /// Users choose the names in these maps.

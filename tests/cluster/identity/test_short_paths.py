@@ -22,6 +22,12 @@ SECRET = "Divorce"
 LOCK = '<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><write/></locktype></lockinfo>'
 
 
+def signable(url):
+    """The signer needs the slashes of a query in their encoded form."""
+    path, mark, query = url.partition("?")
+    return path + mark + query.replace("/", "%2F")
+
+
 @pytest.fixture(scope="module")
 def node():
     for cluster in made():
@@ -72,9 +78,9 @@ def test_s3_uses_the_short_path(shared):
 def test_the_api_uses_the_short_path(node, shared):
     kim, short = shared.kim, shared.short
 
-    def ask(*request):
-        response = kim.ok(*request)
-        assert SECRET not in str(response), request
+    def ask(method, url, *body):
+        response = kim.ok(method, signable(url), *body)
+        assert SECRET not in str(response), url
         return response
 
     assert ask("GET", "folders")["shared"][0]["prefix"] == short
@@ -84,7 +90,7 @@ def test_the_api_uses_the_short_path(node, shared):
         second = ask("GET", f"objects/home?prefix={prefix}&limit=1&cursor={first['next']}")
         assert [page["items"][0]["key"] for page in (first, second)] == [f"{short}a.txt", f"{short}old/b.txt"]
         assert SECRET.encode() not in base64.urlsafe_b64decode(first["next"] + "==")
-    assert kim.ok("GET", f"objects/home?prefix={shared.real}")["items"][0]["key"] == f"{shared.real}a.txt"
+    assert kim.ok("GET", signable(f"objects/home?prefix={shared.real}"))["items"][0]["key"] == f"{shared.real}a.txt"
 
     shared.ben.ok("POST", "move", {"bucket": "home", "from": f"{shared.home}{SECRET}/letter.txt", "to": f"{shared.real}letter.txt"})
     ask("GET", f"meta/home/{short}letter.txt")
@@ -105,7 +111,7 @@ def test_the_api_uses_the_short_path(node, shared):
     with send(node, kim.session, "GET", f"objects/home/{short}missing") as response:
         assert response.status == 404 and SECRET.encode() not in response.read()
     for base, name in (("", f"{short}old/b.txt"), (short, "old/b.txt")):
-        with send(node, kim.session, "GET", f"zip?bucket=home&prefix={short}old/&base={base}") as response:
+        with send(node, kim.session, "GET", signable(f"zip?bucket=home&prefix={short}old/&base={base}")) as response:
             assert zipfile.ZipFile(io.BytesIO(response.read())).namelist() == [name]
 
 
@@ -113,11 +119,11 @@ def test_search_neither_shows_nor_matches_the_hidden_names(node, shared):
     node.run("index", "add", "home", "--wait")
 
     def found(query, user=shared.kim):
-        return sorted(hit["key"] for hit in user.ok("GET", f"search?{query}")["hits"])
+        return sorted(hit["key"] for hit in user.ok("GET", signable(f"search?{query}"))["hits"])
 
     both = [f"{shared.short}a.txt", f"{shared.short}old/b.txt"]
-    assert found("q=seaside") == found("q=photos") == found(f"q=seaside&scope=home/{shared.short}") == both
-    assert found("q=divorce") == found(f"q=seaside&scope=home/{shared.home}D") == []
+    assert found("q=seaside") == found("q=photos") == found(f"q=seaside&in=home/{shared.short}") == both
+    assert found("q=divorce") == found(f"q=seaside&in=home/{shared.home}D") == []
     assert len(found("q=divorce", shared.ben)) == 3
 
 
