@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use stead_auth::access::files::parent;
 use stead_auth::access::{AccessRequest, HOME_BUCKET};
 use stead_event::{Body, Cid, Event, Position};
-use stead_log::archive::line;
+use stead_log::archive::read_kept;
 use stead_view::{Names, ObjectRecord};
 
 /// Limits the work of following one file through its names.
@@ -23,8 +23,6 @@ pub struct Move {
     pub key: String,
     /// Whether one request made both the copy and the deletion.
     pub is_atomic: bool,
-    /// The position of the copy.
-    position: Position,
     content: Cid,
 }
 
@@ -215,37 +213,43 @@ fn find_move(
     (bucket, key): (&str, &str),
     deletion: Position,
 ) -> Result<Option<(String, String, Position)>, ObjectError> {
-    // Most moves are renames, which need no search.
-    if let Some(to) = find_rename(context, names, bucket, deletion)? {
-        return Ok(Some((to.bucket, to.key, to.position)));
-    }
-
     let states = names.versions(bucket, key)?;
     let Some(deleted) = states.iter().find(|state| !state.marker && state.seq < deletion) else {
         return Ok(None);
     };
-    let Some(Event { actor, body: Body::ObjectDeleted(removal), .. }) = read_event(context, deletion)? else {
-        return Ok(None);
-    };
 
+    // Most moves are renames, whose copy directly precedes the deletion. Finding it reads only one part of the log.
     let subject = Subject::copy_of(key, deleted.size);
-    for position in context.log_index().find(context, &subject, deleted.seq + 1..deletion)? {
-        let copy = read_event(context, position)?.filter(|copy| copy.actor == actor);
-        let Some(Body::ObjectPut(put)) = copy.map(|copy| copy.body) else {
-            continue;
-        };
-        let Some((source_bucket, source_key)) = put.source.as_deref().and_then(split_source) else {
-            continue;
-        };
-        if source_bucket != removal.bucket || current_key(names, bucket, source_key, position)? != key {
-            continue;
-        }
+    for range in [deletion - 1..deletion, deleted.seq + 1..deletion - 1] {
+        for position in context.log_index().find(context, &subject, range)? {
+            let Some(copy) = read_events(context, position, 1)?.pop() else {
+                continue;
+            };
+            let Body::ObjectPut(put) = &copy.body else {
+                continue;
+            };
+            let Some((source_bucket, source_key)) = put.source.as_deref().and_then(split_source) else {
+                continue;
+            };
 
-        // The bucket may have been restored under another name since.
-        let to_bucket = if put.bucket == removal.bucket { bucket } else { put.bucket.as_str() };
-        let to_key = current_key(names, to_bucket, &put.key, position)?;
-        if (to_bucket, to_key.as_str()) != (bucket, key) {
-            return Ok(Some((to_bucket.to_owned(), to_key, position)));
+            // The marker may have expired, and the bucket may have been restored under another name.
+            let is_same_user = match states.iter().find(|state| state.seq == deletion) {
+                Some(marker) if source_bucket == bucket => marker.actor == copy.actor,
+                _ => read_events(context, deletion, 1)?.iter().any(|event| {
+                    let is_source =
+                        matches!(&event.body, Body::ObjectDeleted(gone) if gone.bucket == source_bucket);
+                    is_source && event.actor == copy.actor
+                }),
+            };
+            if !is_same_user || current_key(names, bucket, source_key, position)? != key {
+                continue;
+            }
+
+            let to_bucket = if put.bucket == source_bucket { bucket } else { put.bucket.as_str() };
+            let to_key = current_key(names, to_bucket, &put.key, position)?;
+            if (to_bucket, to_key.as_str()) != (bucket, key) {
+                return Ok(Some((to_bucket.to_owned(), to_key, position)));
+            }
         }
     }
     Ok(None)
@@ -258,8 +262,8 @@ fn find_rename(
     bucket: &str,
     deletion: Position,
 ) -> Result<Option<Move>, ObjectError> {
-    let (Some(first), Some(last)) = (read_event(context, deletion - 1)?, read_event(context, deletion)?)
-    else {
+    let events = read_events(context, deletion - 1, 2)?;
+    let [first, last] = &events[..] else {
         return Ok(None);
     };
     let (Body::ObjectPut(put), Body::ObjectDeleted(deleted)) = (&first.body, &last.body) else {
@@ -280,15 +284,30 @@ fn find_rename(
         bucket: bucket.to_owned(),
         key: current_key(names, bucket, &put.key, first.seq)?,
         is_atomic: put.via == deleted.via,
-        position: first.seq,
         content: put.cid,
     }))
 }
 
-/// `None` if the event was archived, and no state refers to it.
-pub(crate) fn read_event(context: &ReadContext, position: Position) -> Result<Option<Event>, ObjectError> {
-    let line = line(&context.tail, &context.tenant, position).map_err(log_error)?;
-    line.map(|line| line.event()).transpose().map_err(log_error)
+/// The events at `count` positions, without those that were archived while no state referred to them.
+pub(crate) fn read_events(
+    context: &ReadContext,
+    first: Position,
+    count: u64,
+) -> Result<Vec<Event>, ObjectError> {
+    let mut events = Vec::new();
+    let mut next = first;
+    let end = first + count;
+
+    // One read ends where the archived lines end.
+    while next < end {
+        let lines =
+            read_kept(&context.tail, &context.tenant, next, (end - next) as usize).map_err(log_error)?;
+        next = lines.last().ok_or_else(|| log_error(format!("the log has no position {next}")))?.seq + 1;
+        for line in lines.iter().filter(|line| line.seq < end) {
+            events.push(line.event().map_err(log_error)?);
+        }
+    }
+    Ok(events)
 }
 
 /// Applies the renames of folders since a position to a key.

@@ -151,7 +151,7 @@ def test_a_copy_of_a_bucket_gets_its_denials_and_no_grants(node, site, how):
     if how == "clone":
         node.run("snapshot", "clone", original, "saved", site.name)
     else:
-        node.run("backup", "restore", "--target", "nas", "--bucket", original, "--as", site.name)
+        node.run("backup", "restore", "--target", "nas", "--bucket", original, "--into", site.name)
 
     policy = json.loads(site.s3.get_bucket_policy(Bucket=site.name)["Policy"])
     assert policy["Statement"] == [site.statement("Deny", "secret/*", Condition=outside)]
@@ -174,7 +174,7 @@ def test_only_the_owner_reopens_a_version_from_before_a_share(family):  # noqa: 
 
     assert "closed" not in restore(owner.ok("GET", f"meta/home/{key}")["position"])
     assert restore(draft)["closed"]
-    assert (owner.get(key), recipient.get(key), fetch(link).status) == (b"draft", 403, 403)
+    assert (owner.get(key), recipient.get(key), fetch(link).status) == (b"draft", 403, 404)
     assert recipient.call("POST", "reopen", {"bucket": "home", "path": key}).status == 403
     assert recipient.ok("POST", "reopen", {"bucket": "home", "path": f"{owner.name}/shared/"})["reopened"] == []
 

@@ -1,7 +1,7 @@
 //! The access documents of buckets: those that a bucket had in the past, and those that a copy of it gets.
 
 use crate::log_index::Subject;
-use crate::moves::read_event;
+use crate::moves::read_events;
 use crate::{ENCRYPTION, ObjectError, ReadContext};
 use stead_auth::access::document::{OWNERSHIP, POLICY, PUBLIC_ACCESS_BLOCK};
 use stead_auth::access::files::FILE_DEFAULTS;
@@ -55,7 +55,8 @@ pub(super) fn place_before(
         }
 
         for position in context.log_index().find(context, &subject, created..end)? {
-            if let Some(Body::BucketConfigured(set)) = read_event(context, position)?.map(|event| event.body)
+            if let Some(Body::BucketConfigured(set)) =
+                read_events(context, position, 1)?.pop().map(|event| event.body)
                 && set.bucket == bucket
                 && set.name == name
             {

@@ -10,8 +10,8 @@ use crate::moves::{current_key, last_withdrawal};
 use crate::{ObjectError, ReadContext};
 use std::sync::{Arc, OnceLock};
 use stead_auth::Identity;
-use stead_auth::access::Place;
 use stead_auth::access::files::{FilePermissions, FileRules};
+use stead_auth::access::{MEMBER, Place};
 use stead_auth::directory::Directory;
 use stead_event::{Position, TextMap, Timestamp};
 use stead_view::{Names, ObjectRecord};
@@ -354,10 +354,19 @@ impl RestorePlan {
             return Ok(Vec::new());
         };
 
-        let accounts = directory.accounts(&self.context.tenant);
-        let accounts = accounts.map_err(|error| ObjectError::State(error.to_string()))?;
-        let identity = |account| self.context.credentials().of_account(&directory, account, None);
-        let identities: Result<Vec<_>, _> = accounts.iter().map(identity).collect();
-        identities.map_err(|error| ObjectError::State(error.to_string()))
+        let unreadable = |error: &dyn ToString| ObjectError::State(error.to_string());
+        let mut identities = Vec::new();
+        for account in directory.accounts(&self.context.tenant).map_err(|error| unreadable(&error))? {
+            // A plain member has only folders, which the audiences cover.
+            let roles = directory.roles(&account).map_err(|error| unreadable(&error))?;
+            let is_member = directory.is_member(&account).map_err(|error| unreadable(&error))?;
+            if roles.iter().all(|role| role == MEMBER && is_member) {
+                continue;
+            }
+
+            let identity = self.context.credentials().of_account(&directory, &account, None);
+            identities.push(identity.map_err(|error| unreadable(&error))?);
+        }
+        Ok(identities)
     }
 }
