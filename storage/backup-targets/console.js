@@ -7,7 +7,7 @@
 /** @typedef {{name: string, state: string, node: string, used_bytes: number | null, offer: {quota_bytes: number}}} Friend */
 /** @typedef {{snapshot: number, created: string | null, complete: boolean, error?: string}} Snapshot */
 /** @typedef {{resource: string, size_bytes: number, exists: boolean}} Resource */
-/** @typedef {Record<'missing' | 'changed' | 'unchanged' | 'restored' | 'skipped' | 'failed', number> & Record<'changed_keys' | 'failed_keys', string[]>} FileReport */
+/** @typedef {Record<'missing' | 'changed' | 'unchanged' | 'restored' | 'skipped' | 'failed', number> & Record<'changed_keys' | 'failed_keys' | 'refusals', string[]>} FileReport */
 /** @typedef {PageContext & {target: string, snapshot: string}} Browser */
 /** @typedef {Record<string, string>} Values */
 
@@ -245,10 +245,11 @@ async function restoreFiles(browser, bucket, key) {
     plan.changed > 0 && [list(plan.changed_keys), checkbox(`Also replace the ${many(plan.changed, 'changed file')}`, 'replace')], element,
   ], 'Restore', async (/** @type {Values} */ { replace }) => {
     /** @type {FileReport} */
-    const { restored, skipped, failed, failed_keys: damaged } = await run('Restoring', url, { ...request, replace: Boolean(replace) });
+    const { restored, skipped, failed, failed_keys: damaged, refusals = [] } = await run('Restoring', url, { ...request, replace: Boolean(replace) });
     setTimeout(() => dialog(failed ? 'Restore incomplete' : 'Restore finished', [
       h('p', {}, `Restored ${many(restored, 'item')}.`, skipped > 0 && ` Kept the current version of ${many(skipped, 'changed file')}.`),
-      failed > 0 && [notice('bad', `This backup has ${many(failed, 'damaged file')}. Try another backup for these:`), list(damaged)],
+      refusals.length > 0 && [notice('bad', `${many(failed, 'file')} could not be restored. Resolve these conflicts, and restore again:`), list(refusals)],
+      failed > 0 && !refusals.length && [notice('bad', `This backup has ${many(failed, 'damaged file')}. Try another backup for these:`), list(damaged)],
     ]));
   });
 }

@@ -4,7 +4,7 @@
 
 use crate::{ObjectError, ReadContext};
 use parking_lot::Mutex;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 use stead_auth::access::document::{POLICY, PUBLIC_ACCESS_BLOCK};
@@ -23,8 +23,8 @@ pub(crate) struct LogIndex(Mutex<Entries>);
 
 #[derive(Default)]
 struct Entries {
-    /// The first unread position of each part that was started.
-    unread: HashMap<u64, Position>,
+    /// The start and end of each range that was read. Adjacent ranges are joined, and each starts with a part.
+    read: BTreeMap<Position, Position>,
     /// The fingerprint of an event's subject, and its position.
     events: BTreeSet<(u64, Position)>,
 }
@@ -74,10 +74,29 @@ pub(crate) fn log_error(error: impl ToString) -> ObjectError {
 }
 
 impl Entries {
-    /// Reads a part up to the position before `end`.
-    fn read_part(&mut self, context: &ReadContext, part: u64, end: Position) -> Result<(), ObjectError> {
-        let end = end.min((part + 1) * PART);
-        let mut next = self.unread.get(&part).copied().unwrap_or((part * PART).max(1));
+    /// The first unread positions that a search of `range` needs. They lie in one part.
+    fn first_gap(&self, range: &Range<Position>) -> Option<Range<Position>> {
+        let first = (range.start / PART * PART).max(1);
+        let start = self.read.range(..=first).next_back().map_or(first, |(_, end)| first.max(*end));
+        let end = range.end.min((start / PART + 1) * PART);
+        (start < end).then_some(start..end)
+    }
+
+    fn mark_read(&mut self, range: Range<Position>) {
+        let before = self.read.range(..range.start).next_back().filter(|(_, end)| **end == range.start);
+        let start = before.map_or(range.start, |(start, _)| *start);
+        let end = self.read.remove(&range.end).unwrap_or(range.end);
+        self.read.insert(start, end);
+    }
+
+    fn positions(&self, fingerprint: u64, range: &Range<Position>) -> Vec<Position> {
+        let found = self.events.range((fingerprint, range.start)..(fingerprint, range.end));
+        found.rev().map(|(_, position)| *position).collect()
+    }
+
+    fn read_gap(&mut self, context: &ReadContext, gap: Range<Position>) -> Result<(), ObjectError> {
+        let end = gap.end;
+        let mut next = gap.start;
 
         while next < end {
             let lines =
@@ -93,8 +112,9 @@ impl Entries {
                     self.events.insert((subject.fingerprint(), line.seq));
                 }
             }
-            self.unread.insert(part, next);
         }
+
+        self.mark_read(gap);
         Ok(())
     }
 }
@@ -113,15 +133,21 @@ impl LogIndex {
         }
 
         let fingerprint = subject.fingerprint();
-        let search = || -> Result<Vec<Position>, ObjectError> {
-            for part in range.start / PART..=range.end / PART {
-                // Other requests can proceed between two parts.
-                self.0.lock().read_part(context, part, range.end)?;
-            }
+        if let Some(entries) = self.0.try_lock()
+            && entries.first_gap(&range).is_none()
+        {
+            return Ok(entries.positions(fingerprint, &range));
+        }
 
-            let entries = self.0.lock();
-            let found = entries.events.range((fingerprint, range.start)..(fingerprint, range.end));
-            Ok(found.rev().map(|(_, position)| *position).collect())
+        let search = || -> Result<Vec<Position>, ObjectError> {
+            loop {
+                // Other requests can proceed between two parts.
+                let mut entries = self.0.lock();
+                match entries.first_gap(&range) {
+                    Some(gap) => entries.read_gap(context, gap)?,
+                    None => return Ok(entries.positions(fingerprint, &range)),
+                }
+            }
         };
 
         // The first search of a long log takes seconds.
@@ -135,6 +161,22 @@ impl LogIndex {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_position_is_read_once_and_read_ranges_are_joined() {
+        let mut entries = Entries::default();
+        let mut count = 0;
+
+        for range in [2 * PART + 5..2 * PART + 9, 7..PART, 3..5 * PART + 1, 1..5 * PART] {
+            while let Some(gap) = entries.first_gap(&range) {
+                count += gap.end - gap.start;
+                entries.mark_read(gap);
+            }
+        }
+
+        assert_eq!(count, 5 * PART);
+        assert_eq!(entries.read, BTreeMap::from([(1, 5 * PART + 1)]));
+    }
 
     #[test]
     fn only_a_valid_version_id_is_split_from_a_source() {

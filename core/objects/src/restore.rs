@@ -2,10 +2,12 @@
 //! readable.
 
 mod audience;
+mod cover;
 mod documents;
 mod plan;
 
 pub use audience::{Audience, ListAudiences};
+pub(crate) use cover::Cover;
 pub use documents::documents_for_copy;
 pub use plan::{Backup, RestorePlan};
 

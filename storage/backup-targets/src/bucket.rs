@@ -18,13 +18,15 @@ use stead_event::body::{
 use stead_event::{Body, Timestamp};
 use stead_files::matches_backup;
 use stead_log::{Expect, Precondition};
+use stead_module::api::ApiError;
 use stead_module::auth::access::document::POLICY;
 use stead_module::resources::{Restore, Result, Scope, Stage, View};
 use stead_module::text::count;
 use stead_module::{Failure, codes};
-use stead_objects::Usage;
+use stead_objects::file_protocols::{Changes, Effect};
 use stead_objects::restore::{Backup, RestorePlan, documents_for_copy};
-use stead_view::{Names, OBJECT_LOCK, ObjectRecord, VersionQuery};
+use stead_objects::{ObjectError, Objects, Usage};
+use stead_view::{ListQuery, Names, OBJECT_LOCK, ObjectRecord, VersionQuery};
 
 const BATCH_EVENTS: usize = 200;
 const BATCH_BYTES: u64 = 256 << 20;
@@ -40,10 +42,13 @@ pub struct BucketRestored {
     pub bytes: u64,
     /// Keys that exist in the destination, and were left as they are.
     pub skipped: u64,
-    /// Keys that are damaged in the backup, or whose encryption key it lacks.
+    /// Keys that are damaged in the backup, whose encryption key it lacks, or that the destination has refused.
     pub failed: u64,
     /// The first 100 of those.
     pub failed_keys: Vec<String>,
+    /// The reasons of the first 100 refusals: a file is in use, or a name would be both a file and a folder.
+    #[serde(default)]
+    pub refusals: Vec<String>,
     /// Keys that were restored with narrower permissions, so that nobody gains access.
     #[serde(default)]
     pub closed: u64,
@@ -66,6 +71,13 @@ impl BucketRestored {
         }
     }
 
+    fn add_refusal(&mut self, key: &str, reason: &ObjectError) {
+        self.add_failure(key);
+        if self.refusals.len() < MAX_LISTED {
+            self.refusals.push(reason.to_string());
+        }
+    }
+
     fn add_closed(&mut self, key: &str) {
         self.closed += 1;
         if self.closed_keys.len() < MAX_LISTED {
@@ -81,6 +93,13 @@ impl BucketRestored {
     }
 
     pub fn require_complete(&self) -> std::result::Result<(), Failure> {
+        if let Some(reason) = self.refusals.first() {
+            let message = format!("{} could not be restored: {reason}", count(self.failed, "key"));
+            return Err(Failure::new(codes::PARTIAL, message).next(
+                "the other keys were restored; close or rename the files in the way, and repeat the command",
+            ));
+        }
+
         let Some(first) = self.failed_keys.first() else {
             return Ok(());
         };
@@ -334,6 +353,42 @@ impl<'a> BucketRestore<'a> {
         self.add_versions(key, versions, Expect::Absent, batch, report).await
     }
 
+    /// Fails if the object service would refuse to write these keys.
+    async fn check_conflicts(
+        &self,
+        objects: &Objects,
+        keys: Vec<&str>,
+    ) -> std::result::Result<(), ObjectError> {
+        let changes = Changes {
+            who: &self.scope.caller.identity,
+            protocol: self.scope.caller.via.protocol.as_str().into(),
+            bucket: self.into.into(),
+            keys: keys.into_iter().map(|key| (key.into(), Effect::Replace)).collect(),
+        };
+        objects.check_conflicts(&changes).await
+    }
+
+    /// The open file, lock or name that prevents the restore of a key.
+    async fn refusal(&self, key: &str, is_deleted: bool) -> Result<Option<ObjectError>> {
+        let objects = Objects::new(self.scope.host.context().clone());
+        let objects = if is_deleted { objects.without_name_rule() } else { objects };
+
+        match self.check_conflicts(&objects, vec![key]).await {
+            Ok(()) => Ok(None),
+            // Refusing one half of a pair that the backup has would make it impossible to restore the bucket whole.
+            Err(ObjectError::NameConflict { name, .. }) if self.has_file_and_folder(&name)? => Ok(None),
+            Err(error @ (ObjectError::InUse { .. } | ObjectError::NameConflict { .. })) => Ok(Some(error)),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn has_file_and_folder(&self, name: &str) -> Result<bool> {
+        let names = self.backup.context.views.names()?;
+        let folder = ListQuery { prefix: format!("{name}/"), max: 1, ..ListQuery::default() };
+        let has_file = names.object(self.bucket, name)?.is_some_and(|record| !record.marker);
+        Ok(has_file && !names.list(self.bucket, &folder)?.objects.is_empty())
+    }
+
     /// Copies the versions of a key. They are committed only if its current state matches `expect`.
     async fn add_versions(
         &self,
@@ -343,11 +398,18 @@ impl<'a> BucketRestore<'a> {
         batch: &mut Batch,
         report: &mut BucketRestored,
     ) -> Result {
+        let is_deleted = versions.first().is_some_and(|newest| newest.marker);
+        if let Some(reason) = self.refusal(key, is_deleted).await? {
+            report.add_refusal(key, &reason);
+            return Ok(());
+        }
+
+        let last_file = versions.iter().position(|record| !record.marker);
         let is_locking = self.scope.host.context().views.names()?.config(self.into, OBJECT_LOCK)?.is_some();
         let (bytes, mut events) = (versions.iter().map(|record| record.size).sum::<u64>(), Vec::new());
         for (age, mut record) in versions.into_iter().enumerate().rev() {
-            // The permissions of the current version also protect the older ones.
-            let current = (age == 0 && !record.marker).then(|| self.translate_access(record.clone()));
+            // The permissions of the last version also protect the older ones, even below a delete marker.
+            let last = (Some(age) == last_file).then(|| self.translate_access(record.clone()));
             let class = batch.content.class_of(&record);
             if !batch.content.copy(&mut record, self.restore).await? {
                 report.add_failure(key);
@@ -356,10 +418,12 @@ impl<'a> BucketRestore<'a> {
             let (source, target) = (&self.backup.context, self.scope.host.context().read_only());
             stead_files::sign_restored(&mut record.metadata, key, (source, self.bucket), (target, self.into))
                 .map_err(stead_module::Failure::from)?;
-            if let Some(saved) = current
-                && batch.plan.restrict((key, None), &saved, key, &mut record.metadata)?
-            {
-                report.add_closed(key);
+            if let Some(saved) = last {
+                if is_deleted {
+                    batch.plan.restrict_deleted(&saved, key, &mut record.metadata)?;
+                } else if batch.plan.restrict((key, None), &saved, key, &mut record.metadata)? {
+                    report.add_closed(key);
+                }
             }
             batch.metadata_bytes += record.metadata.values().map(String::len).sum::<usize>();
             events.push((self.event(key, batch.plan.source_name(key), record, is_locking), class));
@@ -422,6 +486,18 @@ impl<'a> BucketRestore<'a> {
         let context = self.scope.host.context();
         context.check_tenant_quota(batch.usage)?;
         let (_pins, mut events) = batch.content.finish().await?;
+
+        // A client may have opened a file while the batch was copied.
+        let keys = batch.events.iter().filter_map(|(event, _)| match event {
+            Body::ObjectPut(put) => Some(put.key.as_str()),
+            _ => None,
+        });
+        let keys: Vec<_> = keys.collect();
+        let objects = Objects::new(context.clone()).without_name_rule();
+        self.check_conflicts(&objects, keys)
+            .await
+            .map_err(|error| ApiError::from(error).next("repeat the command, which resumes"))?;
+
         let mut classes: BTreeMap<String, Vec<_>> = BTreeMap::new();
         for (event, class) in batch.events {
             if let Some((class, root)) = class.zip(event.content()) {

@@ -6,6 +6,7 @@ use crate::tree::Entry;
 use crate::xattrs::{self, ACCESS_ACL, DEFAULT_ACL};
 use crate::{Change, Kind, NewFile, Node, Result, Stat};
 use stead_event::TextMap;
+use stead_module::auth::access::files::{WITHHELD_METADATA, withheld_with_owner};
 use stead_objects::{Content, Version};
 
 pub const SETGID: u32 = 0o2000;
@@ -55,6 +56,23 @@ impl Edit<'_> {
 
     /// Writes a new version under every name of an inode.
     pub fn update(&mut self, links: &[Entry], change: &Change, content: Option<&Content>) -> Result<()> {
+        // Permissions that somebody has chosen replace those that a restore has withheld. A new owner applies to both.
+        let is_chosen = change.mode.is_some() || change.xattrs.iter().any(|(name, _)| crate::is_acl(name));
+        let uid = change.uid.filter(|uid| links[0].posix.uid != Some(*uid));
+        let gid = change.gid.filter(|gid| links[0].posix.gid != Some(*gid));
+        let withheld = withheld_with_owner(&links[0].metadata, uid, gid).filter(|_| !is_chosen);
+
+        self.update_withholding(links, change, content, withheld)
+    }
+
+    /// Like [`Self::update`], and sets the permissions that the file gets when it is reopened.
+    pub fn update_withholding(
+        &mut self,
+        links: &[Entry],
+        change: &Change,
+        content: Option<&Content>,
+        withheld: Option<String>,
+    ) -> Result<()> {
         links[0].check_changeable()?;
         let mut stat = self.tree.stored_stat(&links[0])?;
         change.apply(&mut stat, self.tree.share.files.now());
@@ -65,10 +83,10 @@ impl Edit<'_> {
         }
         let sets_permissions = change.mode.or(change.uid).or(change.gid).is_some()
             || change.xattrs.iter().any(|(name, _)| name == ACCESS_ACL);
-        // Permissions that somebody has chosen replace those that a restore has withheld.
-        if change.mode.is_some() || change.xattrs.iter().any(|(name, _)| crate::is_acl(name)) {
-            metadata.remove(stead_module::auth::access::files::WITHHELD_METADATA);
-        }
+        match withheld {
+            Some(withheld) => metadata.insert(WITHHELD_METADATA.into(), withheld),
+            None => metadata.remove(WITHHELD_METADATA),
+        };
         match sets_permissions {
             true => xattrs::follow_mode(&mut metadata, stat.mode),
             false => stat = without_defaults(&links[0], &stat),

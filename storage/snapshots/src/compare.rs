@@ -219,6 +219,10 @@ impl Snapshots {
                 ObjectError::Precondition(_) => ObjectError::Precondition(format!(
                     "{target} or the snapshot changed during the restore; stop its writers and restore again"
                 )),
+                ObjectError::InUse { bucket, key, reason } => {
+                    let reason = format!("{reason}. The restore is partial, and must be repeated");
+                    ObjectError::InUse { bucket, key, reason }
+                }
                 error => error,
             })?;
         }

@@ -2,16 +2,23 @@
 
 import json
 import os
+from concurrent.futures import ThreadPoolExecutor
 
+import boto3
 import pytest
 from access import fetch
+from accounts import s3_code
+from botocore import UNSIGNED
+from botocore.config import Config
 from conftest import made
-from shares import Dav
+from shares import Dav, mounted
+from storage import refused
 from test_file_trash import command, delete, move, undelete, write
 from test_sharing import family  # noqa: F401
 
 PRIVATE_FILE = {"stead-posix": '- {"mode":384,"uid":1026}'}
 PRIVATE_FOLDER = {"stead-posix": '- {"mode":448,"uid":1026}'}
+LOCK = b'<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><write/></locktype></lockinfo>'
 
 
 @pytest.fixture(scope="module")
@@ -36,6 +43,23 @@ class Site:
 
     def delete(self, key, **options):
         return self.s3.delete_object(Bucket=self.name, Key=key, **options)
+
+    def set_versioning(self, status):
+        self.s3.put_bucket_versioning(Bucket=self.name, VersioningConfiguration={"Status": status})
+
+    def versions(self):
+        return [item["VersionId"] for item in self.s3.list_object_versions(Bucket=self.name).get("Versions", [])]
+
+    def delete_versions(self, key, *versions):
+        """Deletes them in one request, and returns the error codes."""
+        targets = [{"Key": key, "VersionId": version} for version in versions]
+        return [error["Code"] for error in self.s3.delete_objects(Bucket=self.name, Delete={"Objects": targets}).get("Errors", [])]
+
+    def read(self, key, **options):
+        return self.s3.get_object(Bucket=self.name, Key=key, **options)["Body"].read()
+
+    def anonymous(self):
+        return boto3.client("s3", "us-east-1", endpoint_url=self.s3.meta.endpoint_url, config=Config(signature_version=UNSIGNED))
 
     def statement(self, effect, keys, **fields):
         return {"Effect": effect, "Principal": "*", "Action": "s3:GetObject", "Resource": f"arn:aws:s3:::{self.name}/{keys}", **fields}
@@ -93,9 +117,9 @@ def test_a_file_that_was_never_public_returns_closed(node, site, how):
 
 @pytest.mark.parametrize("versioning", ["Enabled", "Suspended"])
 def test_removing_a_delete_marker_adds_no_reader(site, versioning):
-    site.s3.put_bucket_versioning(Bucket=site.name, VersioningConfiguration={"Status": "Enabled"})
+    site.set_versioning("Enabled")
     versions = {key: site.put(key)["VersionId"] for key in ("page", "passwords", "purged")}
-    site.s3.put_bucket_versioning(Bucket=site.name, VersioningConfiguration={"Status": versioning})
+    site.set_versioning(versioning)
     markers = {key: site.delete(key)["VersionId"] for key in ("passwords", "purged")}
     site.publish()
     markers["page"] = site.delete("page")["VersionId"]
@@ -108,6 +132,131 @@ def test_removing_a_delete_marker_adds_no_reader(site, versioning):
     both = [{"Key": "purged", "VersionId": ids["purged"]} for ids in (markers, versions)]
     site.s3.delete_objects(Bucket=site.name, Delete={"Objects": both})
     assert "Versions" not in site.s3.list_object_versions(Bucket=site.name, Prefix="purged")
+
+
+def test_a_cover_replaces_the_null_version_only_if_the_request_names_it(site):
+    site.put("file", b"null")
+    site.set_versioning("Enabled")
+    middle = site.put("file", b"middle")["VersionId"]
+    newest = site.put("file", b"newest", Metadata=PRIVATE_FILE)["VersionId"]
+    site.set_versioning("Suspended")
+    site.publish()
+
+    assert site.delete_versions("file", newest) == ["InvalidBucketState"]
+    assert site.versions() == [newest, middle, "null"]
+    assert site.read("file", VersionId="null") == b"null"
+
+    assert site.delete_versions("file", newest, "null") == []
+    assert site.read("file") == b"middle" and not site.is_public("file")
+
+
+def test_an_administrator_uncovers_a_version_under_the_present_policy(site):
+    site.set_versioning("Enabled")
+    first, second = (site.put("file", body)["VersionId"] for body in (b"first", b"second"))
+    site.publish()
+
+    site.delete("file", VersionId=second)
+    assert site.versions() == [first] and site.is_public("file")
+
+
+@pytest.mark.parametrize("is_reopened", [False, True])
+def test_deleting_the_listed_versions_also_deletes_their_covers(node, site, is_reopened):
+    site.set_versioning("Enabled")
+    site.publish()
+    listed = [site.put("file")["VersionId"] for _ in range(2)]
+    listed.append(site.put("file", Metadata=PRIVATE_FILE)["VersionId"])
+
+    site.delete("file", VersionId=listed.pop())
+    assert not site.is_public("file")
+    if is_reopened:
+        node.run("reopen", f"{site.name}/file")
+
+    site.delete("file", VersionId=listed.pop())
+    assert site.is_public("file") == is_reopened
+    site.delete("file", VersionId=listed.pop())
+    assert len(site.versions()) == is_reopened
+
+
+def test_a_cover_needs_no_right_to_write_and_gets_no_retention(site):
+    site.set_versioning("Enabled")
+    first, second = (site.put("file", body)["VersionId"] for body in (b"first", b"second"))
+    site.publish(site.statement("Allow", "*", Action="s3:DeleteObjectVersion"))
+    lock = {"ObjectLockEnabled": "Enabled", "Rule": {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 1}}}
+    site.s3.put_object_lock_configuration(Bucket=site.name, ObjectLockConfiguration=lock)
+
+    site.anonymous().delete_object(Bucket=site.name, Key="file", VersionId=second)
+    assert site.read("file") == b"first" and not site.is_public("file")
+
+    site.delete("file", VersionId=site.versions()[0])
+    assert site.versions() == [first]
+
+
+def test_a_refused_deletion_does_not_count_as_done(site):
+    site.set_versioning("Enabled")
+    first, second = (site.put("file", body)["VersionId"] for body in (b"first", b"second"))
+    site.publish(site.statement("Allow", "*", Action="s3:DeleteObjectVersion"))
+
+    targets = [{"Key": "file", "VersionId": second}, {"Key": "file", "VersionId": first, "ETag": '"other"'}]
+    done = site.anonymous().delete_objects(Bucket=site.name, Delete={"Objects": targets})
+    assert [error["VersionId"] for error in done["Errors"]] == [first]
+    assert site.read("file") == b"first" and not site.is_public("file")
+
+
+def test_a_deleted_file_from_a_backup_stays_closed_when_its_marker_is_removed(site):
+    site.set_versioning("Enabled")
+    versions = [site.put("passwords")["VersionId"], site.delete("passwords")["VersionId"]]
+    site.save()
+    assert site.delete_versions("passwords", *versions) == []
+    site.publish()
+
+    site.restore("bucket")
+    (marker,) = site.s3.list_object_versions(Bucket=site.name)["DeleteMarkers"]
+    site.delete("passwords", VersionId=marker["VersionId"])
+    assert site.read("passwords") == b"content" and not site.is_public("passwords")
+
+
+def test_reopening_keeps_a_mapped_or_changed_owner(node, site, family):  # noqa: F811
+    user = family[0].name
+    uid = node.json("user", "show", user)["uid"]
+    for key, old in [("mapped", 1026), ("changed", 1027)]:
+        site.put(key, Metadata={"stead-posix": "- " + json.dumps({"mode": 0o644, "uid": old})})
+        site.delete(key)
+    site.publish()
+    site.restore("undelete")
+
+    node.run("owners", "map", site.name, "--user", f"1026={user}")
+    with mounted(node, bucket=site.name) as root:
+        os.chown(root / "changed", uid, -1)
+    assert node.json("reopen", f"{site.name}/")["reopened"] == ["changed", "mapped"]
+
+    with mounted(node, bucket=site.name) as root:
+        assert {(path.stat().st_uid, path.stat().st_mode & 0o777) for path in root.iterdir()} == {(uid, 0o644)}
+
+
+def test_a_restore_leaves_a_locked_file_and_says_so(node, site):
+    for key in ("free", "locked"):
+        site.put(key, b"old")
+    site.save()
+    for key in ("free", "locked"):
+        site.put(key, b"new")
+    assert Dav(node)("LOCK", f"/{site.name}/locked", LOCK).status == 200
+
+    assert "partial, and must be repeated" in refused(node, "snapshot", "restore", site.name, "saved")
+    message = refused(node, "backup", "restore-files", "--target", "nas", f"{site.name}/", "--replace")
+    assert f"1 key could not be restored: {site.name}/locked is in use" in message
+    assert (site.read("free"), site.read("locked")) == (b"old", b"new")
+
+
+def test_a_backup_puts_no_file_beside_a_folder_of_its_name(node, family):  # noqa: F811
+    owner = family[0]
+    key = f"{owner.name}/notes"
+    owner.put(key)
+    node.run("backup", "create", "--target", "nas")
+    delete(owner, key)
+    owner.put(f"{key}/today")
+
+    assert "both a file and a folder" in refused(node, "backup", "restore-files", "--target", "nas", f"home/{owner.name}/")
+    assert s3_code(owner.s3.head_object, Bucket="home", Key=key) == "404"
 
 
 @pytest.mark.parametrize("how", ["snapshot", "files"])
@@ -247,3 +396,24 @@ def test_a_copy_keeps_the_restrictions_of_files_and_folders(node, site, how):
     for name, is_public in [("file", False), ("folder/file", False), ("open", True)]:
         assert site.s3.get_object(Bucket=site.name, Key=f"to/{name}")["Body"].read() == b"content"
         assert site.is_public(f"to/{name}") == is_public, name
+
+
+def test_parallel_part_copies_keep_every_restriction(site):
+    site.publish()
+    site.put("private", Metadata=PRIVATE_FILE)
+    for number in range(2, 7):
+        site.put(f"open{number}")
+
+    def copy(upload, number):
+        source = "private" if number == 1 else f"open{number}"
+        return site.s3.upload_part_copy(**upload, PartNumber=number, CopySource=f"{site.name}/{source}")["CopyPartResult"]["ETag"]
+
+    for attempt in range(15):
+        upload = {"Bucket": site.name, "Key": f"copy{attempt}"}
+        upload["UploadId"] = site.s3.create_multipart_upload(**upload)["UploadId"]
+        with ThreadPoolExecutor(6) as pool:
+            copies = [pool.submit(copy, upload, number) for number in range(1, 7)]
+        etags = [done.result() for done in copies]
+
+        site.s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": etags[0]}]})
+        assert not site.is_public(upload["Key"])

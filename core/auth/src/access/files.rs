@@ -30,4 +30,4 @@ pub use posix_acl::{Acl, fuzz_acl};
 pub(super) use rules::FolderCache;
 pub use rules::{FileRules, ROOTS, changed_root, folder_of, parent, path_to};
 pub use windows_acl::fuzz_windows_acl;
-pub use withhold::{WITHHELD_METADATA, is_withheld};
+pub use withhold::{WITHHELD_METADATA, is_withheld, withheld_with_ids, withheld_with_owner};

@@ -4,6 +4,7 @@
 //! present. If it was closed in the meantime, it stays as closed as it was. In any other doubtful case it returns for
 //! its owner only, who can reopen it.
 
+use super::Cover;
 use super::audience::{Audience, is_at};
 use super::documents::{place, place_before};
 use crate::moves::{current_key, last_withdrawal};
@@ -38,6 +39,7 @@ pub struct RestorePlan {
     accounts: OnceLock<Vec<Identity>>,
     /// The folders above the last key that the restore writes, and may not have committed yet.
     folders: Vec<(String, Arc<FilePermissions>)>,
+    ignores_policies: bool,
 }
 
 /// The place and moment at which a file was last present.
@@ -61,18 +63,24 @@ struct Arrival<'a> {
 
 /// The position and time of the event after which a state was never again the current one of its key.
 fn end_of(state: &ObjectRecord, states: &[ObjectRecord]) -> Option<(Position, Timestamp)> {
-    let newer = || states.iter().filter(|other| other.seq > state.seq);
-    let stood = |other: &ObjectRecord, at: Position| {
-        other.seq <= at && other.superseded.is_none_or(|(removed, _)| removed > at)
-    };
-    // Removing a newer version or a delete marker makes a state current again.
-    let was_current = |at: Position| stood(state, at) && !newer().any(|other| stood(other, at));
-    if was_current(Position::MAX) {
-        return None;
-    }
+    let removal = |state: &ObjectRecord| state.superseded.map_or(Position::MAX, |(position, _)| position);
+    let newer = states.iter().filter(|other| other.seq > state.seq);
 
-    let ends = newer().map(|other| (other.seq, other.at)).chain(state.superseded);
-    ends.filter(|(position, _)| was_current(position - 1)).max().or(Some((state.seq + 1, state.at)))
+    // Each event that can end the state, and the position until which it hides the state.
+    let mut ends: Vec<_> = newer.map(|other| (other.seq, other.at, removal(other))).collect();
+    ends.extend(state.superseded.map(|(position, time)| (position, time, Position::MAX)));
+    ends.sort_unstable();
+
+    // Removing a newer version or a delete marker makes a state current again.
+    let mut last = (state.seq + 1, state.at);
+    let mut hidden_until = 0;
+    for (position, time, until) in ends {
+        if hidden_until < position {
+            last = (position, time);
+        }
+        hidden_until = hidden_until.max(until);
+    }
+    (hidden_until == Position::MAX).then_some(last)
 }
 
 /// Content that was encrypted again has another CID, but keeps its ETag.
@@ -105,7 +113,13 @@ impl RestorePlan {
             audiences: Audience::list(context)?,
             accounts: OnceLock::new(),
             folders: Vec::new(),
+            ignores_policies: false,
         })
+    }
+
+    /// Accepts the readers that only a bucket policy adds.
+    pub(crate) fn ignoring_policies(self) -> Self {
+        Self { ignores_policies: true, ..self }
     }
 
     /// The `source` of a restored key. The suffix keeps a copy in another bucket from counting as half of a move.
@@ -135,7 +149,7 @@ impl RestorePlan {
         let states = names.versions(&self.source, &source_key)?;
 
         let mut limits = self.limits(&rules, &source_key, saved, &states)?;
-        let replaced = names.object(&target, key)?.filter(|record| !record.marker);
+        let replaced = names.object(&target, key)?.filter(|record| self.is_limit(record));
         limits.extend(replaced.map(|record| rules.of(key, &record)));
         let mut is_narrowed = rules.withhold(&self.who, key, metadata, &limits, false);
 
@@ -160,6 +174,26 @@ impl RestorePlan {
         Ok(is_narrowed)
     }
 
+    /// Like [`Self::restrict`], for the last version of a key that returns with a delete marker above it.
+    pub fn restrict_deleted(
+        &mut self,
+        saved: &ObjectRecord,
+        key: &str,
+        metadata: &mut TextMap,
+    ) -> Result<(), ObjectError> {
+        self.restrict((key, None), saved, key, metadata)?;
+
+        // A deleted folder does not protect the files below it.
+        self.folders.retain(|(folder, _)| folder != key);
+        Ok(())
+    }
+
+    /// Whether the permissions of a later state limit those of a restored one.
+    fn is_limit(&self, state: &ObjectRecord) -> bool {
+        let is_ignored = self.ignores_policies && Cover::of(state).is_some_and(|cover| cover.is_for_policy);
+        !state.marker && !is_ignored
+    }
+
     /// The permissions that the saved state had, and those that its key had last.
     fn limits(
         &self,
@@ -174,7 +208,7 @@ impl RestorePlan {
         let backup = backup.transpose()?.flatten();
 
         let mut limits = vec![backup.as_ref().unwrap_or(live).of(key, saved)];
-        limits.extend(states.iter().find(|state| !state.marker).map(|last| live.of(key, last)));
+        limits.extend(states.iter().find(|state| self.is_limit(state)).map(|last| live.of(key, last)));
         Ok(limits)
     }
 
@@ -211,8 +245,12 @@ impl RestorePlan {
         // The present denials of the source also protect its history.
         let source = place(names, &self.source, key)?;
         let has_denials = source.policy.is_some() || source.block.is_some();
-        Ok(has_denials
-            && self.context.access().documents_add_readers(&source, &arrival.place, arrival.saved)?)
+        Ok(has_denials && self.documents_add_readers(&source, arrival)?)
+    }
+
+    fn documents_add_readers(&self, source: &Place, arrival: &Arrival<'_>) -> Result<bool, ObjectError> {
+        let access = self.context.access();
+        Ok(!self.ignores_policies && access.documents_add_readers(source, &arrival.place, arrival.saved)?)
     }
 
     /// Finds the last state that had the saved content and was no more closed. The history may lack one that a backup has.
@@ -243,7 +281,7 @@ impl RestorePlan {
         let past_key = key_before(names, &self.source, key, end)?;
         // Without a policy or an ACL at the destination, the past documents cannot matter.
         let needs_documents = arrival.place.policy.is_some() || !arrival.saved.acl.is_empty();
-        let place = match removal.filter(|_| needs_documents) {
+        let place = match removal.filter(|_| needs_documents && !self.ignores_policies) {
             Some(_) => place_before(&self.context, names, (&self.source, &past_key), end)?,
             None => place(names, &self.source, &past_key)?,
         };
@@ -290,7 +328,7 @@ impl RestorePlan {
         reaches: &dyn Fn(&Audience) -> Result<bool, ObjectError>,
     ) -> Result<bool, ObjectError> {
         if arrival.rules.folders_add_readers(&arrival.permissions, folders, &arrival.folders)
-            || self.context.access().documents_add_readers(place, &arrival.place, arrival.saved)?
+            || self.documents_add_readers(place, arrival)?
             || self.roles_add_readers(place, arrival)?
         {
             return Ok(true);

@@ -111,11 +111,6 @@ impl Batch {
         self.events.extend(events);
     }
 
-    /// The events, for an append that has its own preconditions.
-    pub(super) fn into_events(self) -> Vec<Draft> {
-        self.events
-    }
-
     /// Returns the position of the first event once all are durable.
     pub async fn commit(mut self) -> Result<Position, ObjectError> {
         if let Some(binding) = self.objects.binding(&self.bucket)? {

@@ -1,13 +1,16 @@
 //! Deleting and tagging.
 
+mod covers;
+
 use super::{DeleteOutput, DeleteRequest, DeleteTarget, ObjectError, Objects, TagRequest, put, rules};
 use crate::SizeLimit;
 use crate::file_protocols::Changes;
+use covers::VersionedKey;
 use futures::future::BoxFuture;
 use stead_auth::access::Action;
 use stead_auth::{Caller, Identity};
 use stead_event::body::{ObjectDeleted, ObjectTagged, Versioning};
-use stead_event::{EventId, Via};
+use stead_event::{Body, EventId, Via};
 use stead_log::{Draft, Expect, Precondition};
 use stead_view::{Names, ObjectRecord};
 
@@ -17,10 +20,24 @@ const ATTEMPTS: usize = 4;
 /// One delete, decided.
 struct Plan {
     done: DeleteOutput,
-    event: Option<Draft>,
-    require: Option<Precondition>,
-    /// The put that keeps an older version from gaining readers, and its precondition.
-    cover: Option<(Vec<Draft>, Precondition)>,
+    /// The deletion that the request names, and those of its covers.
+    events: Vec<Draft>,
+    require: Vec<Precondition>,
+}
+
+type Planned = Result<Plan, ObjectError>;
+
+impl Plan {
+    fn removed_versions(&self) -> impl Iterator<Item = &str> {
+        self.events.iter().filter_map(removed_version)
+    }
+}
+
+fn removed_version(event: &Draft) -> Option<&str> {
+    match &event.body {
+        Body::ObjectDeleted(deleted) => deleted.version.as_deref(),
+        _ => None,
+    }
 }
 
 impl Objects {
@@ -49,7 +66,11 @@ impl Objects {
         }
         for attempt in 1.. {
             match self.try_delete_many(bucket, &targets, &caller).await {
-                Err(ObjectError::Precondition(_) | ObjectError::Locked { .. }) if attempt < ATTEMPTS => {}
+                Err(
+                    ObjectError::Precondition(_)
+                    | ObjectError::Locked { .. }
+                    | ObjectError::NoSuchVersion { .. },
+                ) if attempt < ATTEMPTS => {}
                 done => return done,
             }
         }
@@ -64,7 +85,7 @@ impl Objects {
     ) -> BoxFuture<'a, Result<Vec<Result<DeleteOutput, ObjectError>>, ObjectError>> {
         Box::pin(async move {
             let mut plans = Vec::with_capacity(targets.len());
-            {
+            let (versioning, keys) = {
                 let names = self.context().views.names()?;
                 let Some(record) = names.bucket(bucket)? else {
                     return Err(ObjectError::NoSuchBucket(bucket.to_owned()));
@@ -72,25 +93,29 @@ impl Objects {
                 for target in targets {
                     let plan = self
                         .authorize_delete(&caller.identity, bucket, target)
-                        .and_then(|()| self.plan_delete(&names, record.versioning, bucket, target, caller))
-                        .and_then(|plan| self.add_cover(plan, &names, bucket, (target, targets), caller));
+                        .and_then(|()| self.plan_delete(&names, record.versioning, bucket, target, caller));
                     plans.push(plan);
                 }
+                (record.versioning, VersionedKey::list(&names, bucket, targets, &plans)?)
+            };
+
+            for key in &keys {
+                self.remove_covers(caller, key, &mut plans);
             }
             self.refuse_files_in_use(&caller.identity, &mut plans).await?;
 
-            let mut require = vec![Precondition::BucketExists(bucket.to_owned())];
+            // New covers come first, so that an older version is current at no position of the log.
             let mut events = Vec::with_capacity(targets.len());
+            for key in &keys {
+                events.extend(self.add_cover(caller, key, versioning, &mut plans));
+            }
+
+            let mut require = vec![Precondition::BucketExists(bucket.to_owned())];
             let mut outcomes = Vec::with_capacity(targets.len());
             for plan in plans {
                 outcomes.push(plan.map(|plan| {
-                    // The cover comes first, so that the older version is current at no position of the log.
-                    if let Some((put, unchanged)) = plan.cover {
-                        events.extend(put);
-                        require.push(unchanged);
-                    }
-                    let at = plan.event.as_ref().map(|_| events.len() as u64);
-                    events.extend(plan.event);
+                    let at = (!plan.events.is_empty()).then_some(events.len() as u64);
+                    events.extend(plan.events);
                     require.extend(plan.require);
                     (plan.done, at)
                 }));
@@ -107,12 +132,8 @@ impl Objects {
     }
 
     /// Fails the plans of open and locked files, so that the other keys of the request are still deleted.
-    async fn refuse_files_in_use(
-        &self,
-        who: &Identity,
-        plans: &mut [Result<Plan, ObjectError>],
-    ) -> Result<(), ObjectError> {
-        let changes = Changes::of(who, plans.iter().flatten().filter_map(|plan| plan.event.as_ref()));
+    async fn refuse_files_in_use(&self, who: &Identity, plans: &mut [Planned]) -> Result<(), ObjectError> {
+        let changes = Changes::of(who, plans.iter().flatten().flat_map(|plan| &plan.events));
         let holds = self.holds(&changes).await?;
 
         let mut refusals = Vec::new();
@@ -170,10 +191,10 @@ impl Objects {
             || DeleteOutput { key: key.clone(), version: version.clone(), marker: false, position: None };
         let makes_marker = version.is_none() && versioning != Versioning::Off;
         if current.is_none() && !makes_marker {
-            return Ok(Plan { done: nothing(), event: None, require: None, cover: None });
+            return Ok(Plan { done: nothing(), events: Vec::new(), require: Vec::new() });
         }
         if version.is_none() && !makes_marker && current.as_ref().is_some_and(|record| record.marker) {
-            return Ok(Plan { done: nothing(), event: None, require: None, cover: None });
+            return Ok(Plan { done: nothing(), events: Vec::new(), require: Vec::new() });
         }
         let draft = self.deletion(&caller.identity, caller.via.clone(), bucket, target);
         // Check the lock here, so that a locked key does not fail the other keys of the request.
@@ -194,28 +215,8 @@ impl Objects {
             key: key.clone(),
             expect: expect.clone(),
         };
-        let require = expect.as_ref().map(condition);
-        Ok(Plan { done, event: Some(draft), require, cover: None })
-    }
-
-    fn add_cover(
-        &self,
-        mut plan: Plan,
-        names: &Names,
-        bucket: &str,
-        (target, all): (&DeleteTarget, &[DeleteTarget]),
-        caller: &Caller,
-    ) -> Result<Plan, ObjectError> {
-        plan.cover = self.cover_older_version(names, bucket, target, all, caller)?;
-
-        // While versioning is suspended, the put itself replaces the null version.
-        if plan.cover.is_some()
-            && target.version.as_deref() == Some("null")
-            && names.bucket(bucket)?.is_some_and(|record| record.versioning != Versioning::Enabled)
-        {
-            plan.event = None;
-        }
-        Ok(plan)
+        let require = expect.iter().map(condition).collect();
+        Ok(Plan { done, events: vec![draft], require })
     }
 
     fn deletion(&self, who: &Identity, via: Via, bucket: &str, target: &DeleteTarget) -> Draft {

@@ -5,10 +5,11 @@
 //! and every release can fold it.
 
 use super::{ObjectError, Objects, PartRequest, copy};
+use crate::moves::read_events;
 use serde::{Deserialize, Serialize};
 use stead_auth::Identity;
 use stead_event::body::{ObjectPut, UploadPart};
-use stead_event::{EventId, TextMap};
+use stead_event::{Body, EventId, Position, TextMap};
 use stead_log::Precondition;
 use stead_view::ObjectRecord;
 
@@ -23,11 +24,30 @@ struct Sources {
     restrictions: Vec<TextMap>,
 }
 
+impl Sources {
+    fn parse(etag: &str) -> Result<Self, ObjectError> {
+        serde_json::from_str(etag)
+            .map_err(|error| ObjectError::State(format!("the sources of an upload's parts: {error}")))
+    }
+
+    fn merged(mut self, other: &Self) -> Self {
+        if self.only != other.only {
+            self.only = None;
+        }
+        for restriction in &other.restrictions {
+            if !self.restrictions.contains(restriction) {
+                self.restrictions.push(restriction.clone());
+            }
+        }
+        self
+    }
+}
+
 impl Objects {
-    fn part_sources(&self, upload: &EventId) -> Result<Option<Sources>, ObjectError> {
-        let part = self.context().views.names()?.part(upload, NUMBER)?;
-        let sources = part.map(|part| serde_json::from_str(&part.etag)).transpose();
-        sources.map_err(|error| ObjectError::State(format!("the sources of upload {upload}: {error}")))
+    /// The stored record, and the position of the log at which it was read.
+    fn part_sources(&self, upload: &EventId) -> Result<(Option<String>, Position), ObjectError> {
+        let names = self.context().views.names()?;
+        Ok((names.part(upload, NUMBER)?.map(|part| part.etag), names.position()?))
     }
 
     /// Records the source of a part. Call it before the part is stored.
@@ -40,28 +60,49 @@ impl Objects {
     ) -> Result<(), ObjectError> {
         let mut restriction = TextMap::new();
         self.context().access().keep_restrictions(bucket, key, record, &mut restriction)?;
-        let source = Some((copy::source_name(bucket, key, record.version.as_deref()), record.size));
+        let mut wanted = Sources {
+            only: Some((copy::source_name(bucket, key, record.version.as_deref()), record.size)),
+            restrictions: if restriction.is_empty() { Vec::new() } else { vec![restriction] },
+        };
 
-        // Clients copy parts in parallel, so another request may replace the record.
+        // Clients copy parts in parallel, also through several nodes.
         loop {
-            let known = self.part_sources(upload)?;
-            let mut sources =
-                known.clone().unwrap_or_else(|| Sources { only: source.clone(), restrictions: Vec::new() });
-            if sources.only != source {
-                sources.only = None;
-            }
-            if !restriction.is_empty() && !sources.restrictions.contains(&restriction) {
-                sources.restrictions.push(restriction.clone());
-            }
+            let (stored, read_at) = self.part_sources(upload)?;
+            let known = stored.as_deref().map(Sources::parse).transpose()?;
+            let sources = known.clone().map_or_else(|| wanted.clone(), |known| known.merged(&wanted));
             if known.as_ref() == Some(&sources) {
                 return Ok(());
             }
 
-            self.store_part_sources(part, &sources).await?;
+            let written_at = match self.store_part_sources(part, &sources, stored).await {
+                Err(ObjectError::Precondition(_)) => {
+                    self.context().caught_up().await?;
+                    continue;
+                }
+                result => result?,
+            };
+
+            // No precondition says that a part is absent, so a first record may have replaced others. Add those again.
+            if known.is_none() {
+                for event in read_events(self.context().read_only(), read_at + 1, written_at - read_at - 1)? {
+                    if let Body::UploadPart(other) = &event.body
+                        && other.number == NUMBER
+                        && other.upload == part.upload
+                    {
+                        wanted = wanted.merged(&Sources::parse(&other.etag)?);
+                    }
+                }
+            }
         }
     }
 
-    async fn store_part_sources(&self, part: &PartRequest, sources: &Sources) -> Result<(), ObjectError> {
+    /// Fails if the record `replaced` has changed. Returns the position of the new one.
+    async fn store_part_sources(
+        &self,
+        part: &PartRequest,
+        sources: &Sources,
+        replaced: Option<String>,
+    ) -> Result<Position, ObjectError> {
         let mut editor = self.editor(&part.bucket, None).await?;
         let empty = editor.finish().await?;
         let event = UploadPart {
@@ -83,8 +124,14 @@ impl Objects {
             key: part.key.clone(),
             upload: part.upload.clone(),
         };
+        let mut require = vec![open];
+        require.extend(replaced.map(|etag| Precondition::UploadParts {
+            upload: part.upload.clone(),
+            parts: vec![(NUMBER, etag)],
+        }));
+
         let draft = self.draft(&part.caller.identity, event);
-        self.append(vec![open], vec![draft], empty.inline).await.map(drop)
+        Ok(self.append(require, vec![draft], empty.inline).await?.first)
     }
 
     /// Gives the object of an upload the restrictions of its parts' sources, and names the source of a whole copy.
@@ -94,9 +141,10 @@ impl Objects {
         upload: &EventId,
         put: &mut ObjectPut,
     ) -> Result<(), ObjectError> {
-        let Some(sources) = self.part_sources(upload)? else {
+        let (Some(stored), _) = self.part_sources(upload)? else {
             return Ok(());
         };
+        let sources = Sources::parse(&stored)?;
         put.source = sources.only.filter(|(_, size)| *size == put.size).map(|(name, _)| name);
 
         let Some(rules) = self.context().access().file_rules(&put.bucket)? else {

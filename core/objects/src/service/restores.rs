@@ -1,13 +1,13 @@
 //! Applies the [rule for restores](crate::restore::RestorePlan) to copies from the past, and to the removal of a version
 //! or delete marker that uncovers an older one.
 
-use super::{DeleteTarget, Expect, ObjectError, Objects, Version};
-use crate::restore::RestorePlan;
+use super::{ObjectError, Objects};
+use crate::restore::{Cover, RestorePlan};
 use std::sync::Arc;
 use stead_auth::{Caller, Identity};
+use stead_event::body::ObjectPut;
 use stead_event::{Position, TextMap};
-use stead_log::{Draft, Precondition};
-use stead_view::{Names, ObjectRecord};
+use stead_view::ObjectRecord;
 
 /// The source of a copy.
 pub(super) struct Source<'a> {
@@ -57,50 +57,56 @@ impl Objects {
         Ok(())
     }
 
-    /// The put of a closed copy, with its precondition, if the deletion of `target` would show an older version to new
-    /// readers. `all` are the deletions of the same request.
-    pub(super) fn cover_older_version(
+    /// The [`Cover`] that `uncovered` needs before `above`, the next newer version or delete marker, is deleted.
+    pub(super) fn cover(
         &self,
-        names: &Names,
-        bucket: &str,
-        target: &DeleteTarget,
-        all: &[DeleteTarget],
         caller: &Caller,
-    ) -> Result<Option<(Vec<Draft>, Precondition)>, ObjectError> {
-        let key = &target.key;
-        let Some(version) = &target.version else {
+        (bucket, key): (&str, &str),
+        uncovered: &ObjectRecord,
+        above: &ObjectRecord,
+    ) -> Result<Option<ObjectPut>, ObjectError> {
+        let Some(cid) = uncovered.cid else {
             return Ok(None);
         };
-        let Some(newest) = names.object(bucket, key)?.filter(|newest| newest.version_id() == version) else {
-            return Ok(None);
-        };
+        let who = &caller.identity;
+        let plan = || RestorePlan::new(self.context().read_only(), who, (bucket, bucket), None);
 
-        let now = self.context().retention_now();
-        let is_deleted = |state: &ObjectRecord| {
-            all.iter().any(|other| {
-                other.key == *key
-                    && other.version.as_deref() == Some(state.version_id())
-                    && !state.is_locked(now, other.bypass)
-            })
-        };
-        let mut states = names.versions(bucket, key)?.into_iter();
-        let uncovered = states.find(|state| state.listed && state.seq < newest.seq && !is_deleted(state));
-        let Some(uncovered) = uncovered.filter(|state| !state.marker) else {
-            return Ok(None);
-        };
-
-        let mut copy = Version::of(&uncovered)?;
-        let mut plan =
-            RestorePlan::new(self.context().read_only(), &caller.identity, (bucket, bucket), None)?;
-        if !plan.restrict((key, None), &uncovered, key, &mut copy.metadata)? {
+        let mut metadata = uncovered.metadata.clone();
+        if !plan()?.restrict((key, None), uncovered, key, &mut metadata)? {
             return Ok(None);
         }
-        copy.source = Some(plan.source_name(key));
 
-        let mut batch = self.batch(bucket, caller);
-        batch.put(key, copy)?;
-        let expect = if newest.marker { Expect::Absent } else { Expect::Event(newest.event) };
-        let unchanged = Precondition::Object { bucket: bucket.to_owned(), key: key.clone(), expect };
-        Ok(Some((batch.into_events(), unchanged)))
+        // Programs for AWS expect the previous version to take the place of a deleted one under the bucket's policy.
+        let mut lenient = plan()?.ignoring_policies();
+        let is_for_policy =
+            !lenient.restrict((key, None), uncovered, key, &mut uncovered.metadata.clone())?;
+        if is_for_policy && !above.marker && !who.has_restricted_file_access() {
+            return Ok(None);
+        }
+
+        // The caller only deletes, so the copy needs no right to write, and gets no retention.
+        let cover = Cover { covered: uncovered.event, is_for_policy };
+        let copy = uncovered.clone();
+        Ok(Some(ObjectPut {
+            acl: copy.acl,
+            bucket: bucket.to_owned(),
+            checksum: copy.checksum,
+            cid,
+            encryption: copy.encryption,
+            etag: copy.etag,
+            headers: copy.headers,
+            hold: false,
+            key: key.to_owned(),
+            metadata,
+            owner: copy.owner,
+            parts: copy.parts,
+            retention: None,
+            size: copy.size,
+            source: Some(cover.source(bucket, key, uncovered.version_id())),
+            stripes: copy.stripes,
+            tags: copy.tags,
+            upload: None,
+            via: caller.via.clone(),
+        }))
     }
 }

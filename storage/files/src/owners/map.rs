@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashSet};
 use stead_module::auth::access::files::{
     ACCESS_ACL_METADATA, DEFAULT_ACL_METADATA, FILE_DEFAULTS, FileDefaults, FileRules, POSIX_METADATA,
-    stored_acl,
+    WITHHELD_METADATA, stored_acl, withheld_with_ids,
 };
 
 const KEYS_PER_STEP: usize = 200;
@@ -47,7 +47,8 @@ pub struct Mapping {
 /// The changes of one append.
 #[derive(Default)]
 struct Step {
-    changes: Vec<(Vec<Entry>, Change)>,
+    /// The names of a file, its change, and the permissions that a restore has withheld from it.
+    changes: Vec<(Vec<Entry>, Change, Option<String>)>,
     keys: usize,
     changed: u64,
     foreign_windows_acls: u64,
@@ -129,7 +130,8 @@ impl Mapping {
         for entry in entries {
             let (change, keeps_foreign_acl) = self.change(&rules, &entry);
             step.foreign_windows_acls += u64::from(keeps_foreign_acl);
-            if change == Change::default() {
+            let withheld = withheld_with_ids(&entry.metadata, &self.users, &self.groups);
+            if change == Change::default() && withheld.as_ref() == entry.metadata.get(WITHHELD_METADATA) {
                 continue;
             }
             if self.is_dry_run {
@@ -144,7 +146,7 @@ impl Mapping {
             let links = if entry.keys.len() > 1 { tree.links(entry.inode)? } else { vec![entry] };
             bytes += links.iter().flat_map(|link| link.metadata.values()).map(String::len).sum::<usize>();
             step.changed += links.len() as u64;
-            step.changes.push((links, change));
+            step.changes.push((links, change, withheld));
             if bytes > BYTES_PER_STEP && !key.is_empty() {
                 step.next = Some(key);
                 break;
@@ -203,8 +205,8 @@ impl Share {
     async fn apply(&self, plan: impl Fn(&Tree<'_>) -> Result<Step>) -> Result<Step> {
         let commit = |edit: &mut Edit<'_>| {
             let step = plan(edit.tree)?;
-            for (links, change) in &step.changes {
-                edit.update(links, change, None)?;
+            for (links, change, withheld) in &step.changes {
+                edit.update_withholding(links, change, None, withheld.clone())?;
             }
             Ok(step)
         };

@@ -1,9 +1,13 @@
 //! Narrows the permissions of a restored file so that it gains no reader, and keeps the wider ones for its owner.
 
-use super::metadata::Ownership;
+use super::metadata::{Ownership, set_acl};
 use super::rules::{is_folder, path_to};
-use super::{FileDefaults, FilePermissions, FileRules, POSIX_METADATA, UnixUser, parent, right};
+use super::{
+    ACCESS_ACL_METADATA, DEFAULT_ACL_METADATA, FileDefaults, FilePermissions, FileRules, POSIX_METADATA,
+    UnixUser, parent, right, stored_acl,
+};
 use crate::{Identity, ObjectError};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use stead_event::{Position, TextMap};
 use stead_view::ObjectRecord;
@@ -14,6 +18,44 @@ pub const WITHHELD_METADATA: &str = "stead:withheld";
 /// Whether a restore has narrowed the permissions of a version, and nobody has reopened it or set others since.
 pub fn is_withheld(metadata: &TextMap) -> bool {
     metadata.contains_key(WITHHELD_METADATA)
+}
+
+/// A version's [`WITHHELD_METADATA`] with another owner or group.
+pub fn withheld_with_owner(metadata: &TextMap, uid: Option<u32>, gid: Option<u32>) -> Option<String> {
+    change_withheld(metadata, |saved| {
+        let old = Ownership::read(saved);
+        Ownership { uid: uid.or(old.uid), gid: gid.or(old.gid), ..old }.write(saved);
+    })
+}
+
+/// A version's [`WITHHELD_METADATA`] with other ids in its owner, its group and its POSIX ACLs.
+pub fn withheld_with_ids(
+    metadata: &TextMap,
+    users: &BTreeMap<u32, u32>,
+    groups: &BTreeMap<u32, u32>,
+) -> Option<String> {
+    let mapped = |id: Option<u32>, ids: &BTreeMap<u32, u32>| id.map(|id| ids.get(&id).copied().unwrap_or(id));
+
+    change_withheld(metadata, |saved| {
+        let old = Ownership::read(saved);
+        Ownership { uid: mapped(old.uid, users), gid: mapped(old.gid, groups), ..old }.write(saved);
+
+        for name in [ACCESS_ACL_METADATA, DEFAULT_ACL_METADATA] {
+            let acl = stored_acl(saved, name).map(|acl| acl.with_ids(users, groups));
+            set_acl(saved, name, acl.as_ref());
+        }
+    })
+}
+
+fn change_withheld(metadata: &TextMap, change: impl FnOnce(&mut TextMap)) -> Option<String> {
+    let text = metadata.get(WITHHELD_METADATA)?;
+    // Reopening reports a damaged value.
+    let Ok(mut saved) = serde_json::from_str::<TextMap>(text) else {
+        return Some(text.clone());
+    };
+
+    change(&mut saved);
+    Some(serde_json::json!(saved).to_string())
 }
 
 fn may(user: &UnixUser, permissions: &FilePermissions, wanted: u32) -> bool {
