@@ -33,6 +33,10 @@ impl Resource for FunctionKind {
         Ok(view.rows(&FUNCTIONS)?.into_iter().map(|(name, _)| Item::named(name)).collect())
     }
 
+    fn first_at_or_below(&self, view: &View, name: &str) -> Result<Option<Item>> {
+        view.first_at_or_below(&FUNCTIONS, name)
+    }
+
     async fn restore(&self, scope: &Scope, backup: &Restore, item: &Item, name: &str) -> Result {
         stead_workload::check_name(name).map_err(ApiError::invalid)?;
         let (old, mut transaction) = (backup.view(scope).row(&FUNCTIONS, &item.name)?, scope.transaction());

@@ -34,6 +34,10 @@ impl Resource for Repositories {
         Ok(view.rows(&REPOSITORIES)?.into_iter().map(|(name, _)| Item::named(name)).collect())
     }
 
+    fn first_at_or_below(&self, view: &View, name: &str) -> Result<Option<Item>> {
+        view.first_at_or_below(&REPOSITORIES, name)
+    }
+
     async fn restore(&self, scope: &Scope, backup: &Restore, item: &Item, name: &str) -> Result {
         crate::reference::check_repository(name)?;
         let (view, revision) = (backup.view(scope), scope.view().tables()?.revision(name)?);

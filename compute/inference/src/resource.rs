@@ -52,6 +52,10 @@ impl Resource for ModelKind {
         Ok(items.collect())
     }
 
+    fn first_at_or_below(&self, view: &View, name: &str) -> Result<Option<Item>> {
+        view.first_at_or_below(&MODELS, name)
+    }
+
     async fn delete(&self, scope: &Scope, name: &str) -> Result {
         service(scope)?.delete(&scope.caller, name).await
     }

@@ -37,12 +37,12 @@ impl Resolver {
     }
 
     /// The scope to store for a key that `who` creates.
-    pub async fn for_key(&self, who: &Identity, wanted: &Scope) -> Result<Scope> {
-        self.resolve(who, self.parse(wanted)?, GrantKind::Pending).await
+    pub fn for_key(&self, who: &Identity, wanted: &Scope) -> Result<Scope> {
+        self.resolve(who, self.parse(wanted)?, GrantKind::Pending)
     }
 
     /// The scope to request for a token of `who`.
-    pub async fn for_token(&self, who: &Identity, wanted: &Scope) -> Result<Scope> {
+    pub fn for_token(&self, who: &Identity, wanted: &Scope) -> Result<Scope> {
         let wanted = self.parse(wanted)?;
         if who.scope.has_grants() {
             // A token gets only its issuer's grants, so those decide the kinds.
@@ -50,7 +50,7 @@ impl Resolver {
         }
 
         // A token is not stored, so nothing could bind a pending grant later.
-        self.resolve(who, wanted, GrantKind::Named(BUCKET.to_owned())).await
+        self.resolve(who, wanted, GrantKind::Named(BUCKET.to_owned()))
     }
 
     /// Reads a requested scope, and refuses unknown kinds and malformed names.
@@ -74,13 +74,13 @@ impl Resolver {
         }
     }
 
-    async fn resolve(&self, who: &Identity, mut scope: KeyScope, if_unused: GrantKind) -> Result<Scope> {
+    fn resolve(&self, who: &Identity, mut scope: KeyScope, if_unused: GrantKind) -> Result<Scope> {
         for grant in &mut scope.grants {
             if grant.is_bound() {
                 continue;
             }
 
-            let found = self.existing(Some(who), &grant.name).await?;
+            let found = tokio::task::block_in_place(|| self.existing(Some(who), grant))?;
             match &found[..] {
                 [] => grant.kind = if_unused.clone(),
                 [only] => *grant = only.clone(),
@@ -95,24 +95,23 @@ impl Resolver {
         Ok(scope.stored())
     }
 
-    /// A grant for each kind that has a resource at or below `name`, the bucket first. It omits those that `who` cannot use.
-    pub async fn existing(&self, who: Option<&Identity>, name: &str) -> Result<Vec<Grant>> {
+    /// A grant for each kind in which `grant` reaches a resource, the bucket first. It omits those that `who` cannot use.
+    /// Blocking.
+    pub fn existing(&self, who: Option<&Identity>, grant: &Grant) -> Result<Vec<Grant>> {
+        let name = grant.name.as_str();
+
         let mut grants = Vec::new();
         if self.view.context.views.names()?.bucket(name)?.is_some() {
             grants.push(Grant::new(BUCKET, name));
         }
 
-        for (kind_name, action) in KINDS {
+        for (kind_name, action) in KINDS.into_iter().filter(|(kind, _)| grant.kind.reaches(kind)) {
             let Some(kind) = self.kinds.iter().find(|kind| kind.name == kind_name) else {
                 continue;
             };
 
-            let view = self.view.of_module(kind.module);
-            let resource = kind.resource.clone();
-            let parent = name.to_owned();
-            let item = stead_runtime::blocking(move || resource.first_at_or_below(&view, &parent)).await?;
-
-            if item.is_some_and(|item| who.is_none_or(|who| may_use(who, action, &item))) {
+            let item = kind.resource.first_at_or_below(&self.view.of_module(kind.module), name)?;
+            if item.is_some_and(|item| who.is_none_or(|who| may_use(who, action, name, &item))) {
                 grants.push(Grant::new(kind_name, name));
             }
         }
@@ -127,8 +126,9 @@ impl Resolver {
         let mut grants = Vec::new();
         for kind in self.kinds.iter().filter(|kind| kind.reversible).filter(is_grantable) {
             let entries = kind.resource.trashed(&self.view.of_module(kind.module))?;
-            if entries.iter().any(|entry| entry.kind == kind.name && entry.name == name) {
-                grants.push(Grant::new(kind.name, name));
+            let grant = Grant::new(kind.name, name);
+            if entries.iter().any(|entry| grant.reaches(&entry.kind, &entry.name)) {
+                grants.push(grant);
             }
         }
         Ok(grants)
@@ -141,16 +141,27 @@ impl Resolver {
 }
 
 /// Other users' resources must neither make a name ambiguous nor appear in an error.
-fn may_use(who: &Identity, action: &str, item: &Item) -> bool {
-    let operation = Operation::read(action, &item.name);
+fn may_use(who: &Identity, action: &str, name: &str, first: &Item) -> bool {
+    let service = action.split(':').next().unwrap_or_default();
+    let write_action = format!("{service}:Write");
+
+    // A role may allow only writes. The first resource below the name may be closed although the others are open.
+    let mut operations = [name, first.name.as_str()]
+        .into_iter()
+        .flat_map(|resource| [Operation::read(action, resource), Operation::write(&write_action, resource)]);
+
     match kind_of_action(action) {
         // A model can be open to all users.
         MODEL => true,
         DATABASE => {
-            let is_open = item.owner.as_ref().map_or(who.is_restricted(), |owner| *owner == who.canonical_id);
-            operation.check(who).is_ok() && (is_open || Permission::OpenOthersDatabase.allows(who))
+            let is_open =
+                first.owner.as_ref().map_or(who.is_restricted(), |owner| *owner == who.canonical_id);
+            let may_open = is_open || Permission::OpenOthersDatabase.allows(who);
+            may_open && operations.any(|operation| operation.check(who).is_ok())
         }
-        _ => operation.check_granted(who).is_ok(),
+        // NBD does not require a role or a grant.
+        "volume" => operations.any(|operation| operation.check(who).is_ok()),
+        _ => operations.any(|operation| operation.check_granted(who).is_ok()),
     }
 }
 

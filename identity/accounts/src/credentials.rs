@@ -169,7 +169,7 @@ impl Accounts {
         days: Option<u16>,
     ) -> Result<Issued> {
         check_text("the label", label)?;
-        let scope = self.resolver(&self.tenant_of(caller)).await?.for_key(&caller.identity, &scope).await?;
+        let scope = self.resolver(&self.tenant_of(caller)).await?.for_key(&caller.identity, &scope)?;
         self.store
             .change(caller, |change| {
                 let account = self.recently_signed_in(&change.rows, caller)?;
@@ -201,7 +201,7 @@ impl Accounts {
         if name != ADMINISTRATOR {
             crate::users::check_user_name(name)?;
         }
-        let scope = self.resolver(&tenant).await?.for_key(&caller.identity, &scope).await?;
+        let scope = self.resolver(&tenant).await?.for_key(&caller.identity, &scope)?;
         let exists = self.rows()?.account_named(&tenant, name)?.is_some();
         let key = if exists { None } else { Some(self.new_key().await?) };
         let new = NewCredential {

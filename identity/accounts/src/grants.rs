@@ -5,6 +5,7 @@
 
 use crate::errors::conflict;
 use crate::{Accounts, Credential, Directory, KeyGrants, Result, Row, actor};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_event::Tenant;
@@ -16,6 +17,7 @@ use stead_module::auth::{Caller, ObjectError};
 use stead_module::codes::{self, Code};
 use stead_module::grants::Resolver;
 use stead_module::health::{self, Check};
+use stead_module::state::Position;
 
 /// The shortest interval between two attempts to bind.
 const POLL: Duration = Duration::from_millis(250);
@@ -30,13 +32,30 @@ struct Key {
     stored: Scope,
 }
 
+/// The keys that have a grant without a kind, by tenant.
+#[derive(Default)]
+struct Waiting {
+    /// The position of the system log at which they were listed. Only events in that log change them.
+    listed_at: Option<Position>,
+    keys: BTreeMap<Tenant, Vec<Key>>,
+}
+
+/// A change to the grants of a key.
+struct Binding<'a> {
+    key: &'a Key,
+    before: KeyScope,
+    after: KeyScope,
+    is_ambiguous: bool,
+}
+
 pub(crate) fn start(accounts: &Arc<Accounts>) {
     let this = accounts.clone();
     accounts.host.spawn_on_leader("grants", move || {
         let this = this.clone();
         async move {
+            let mut waiting = Waiting::default();
             loop {
-                if let Err(error) = this.bind_and_wait().await {
+                if let Err(error) = this.bind_and_wait(&mut waiting).await {
                     tracing::warn!(%error, "cannot bind the grants of access keys");
                     tokio::time::sleep(RETRY).await;
                 }
@@ -90,24 +109,28 @@ impl Accounts {
     }
 
     /// Binds every grant that can be bound, and returns once that may be worth repeating.
-    async fn bind_and_wait(&self) -> Result<()> {
+    ///
+    /// While a grant is pending, this follows the writes of its tenant, so it must not list keys or resources each time.
+    async fn bind_and_wait(&self, waiting: &mut Waiting) -> Result<()> {
         let context = self.context();
         context.caught_up().await?;
 
-        let mut watched = vec![(Tenant::system(), context.views.position(&Tenant::system()))];
-        let unbound = self.unbound_keys()?;
-        if !unbound.is_empty() && !self.host.system_state().is_supported(KeyGrants::NAME).await {
+        let position = context.views.position(&Tenant::system());
+        if waiting.listed_at != Some(position) {
+            waiting.keys = tokio::task::block_in_place(|| self.unbound_keys())?;
+            waiting.listed_at = Some(position);
+        }
+        if !waiting.keys.is_empty() && !self.host.system_state().is_supported(KeyGrants::NAME).await {
             tokio::time::sleep(RETRY).await;
             return Ok(());
         }
 
         // One tenant's failure must not keep the keys of the others unbound.
+        let mut watched = vec![(Tenant::system(), position)];
         let mut result = Ok(());
-        for key in &unbound {
-            if !watched.iter().any(|(tenant, _)| *tenant == key.tenant) {
-                watched.push((key.tenant.clone(), context.views.position(&key.tenant)));
-            }
-            result = result.and(self.bind(key).await);
+        for (tenant, keys) in &waiting.keys {
+            watched.push((tenant.clone(), context.views.position(tenant)));
+            result = result.and(self.bind(tenant, keys).await);
         }
         result?;
 
@@ -119,13 +142,13 @@ impl Accounts {
         Ok(())
     }
 
-    fn unbound_keys(&self) -> Result<Vec<Key>> {
+    fn unbound_keys(&self) -> Result<BTreeMap<Tenant, Vec<Key>>> {
         let rows = self.rows()?;
 
-        let mut unbound = Vec::new();
+        let mut unbound = BTreeMap::<Tenant, Vec<Key>>::new();
         for key in self.keys_with_grants(&rows)? {
             if !rows.key_scope(&key.access_key, &key.stored)?.grants.iter().all(Grant::is_bound) {
-                unbound.push(key);
+                unbound.entry(key.tenant.clone()).or_default().push(key);
             }
         }
         Ok(unbound)
@@ -149,53 +172,62 @@ impl Accounts {
         Ok(keys)
     }
 
-    async fn bind(&self, key: &Key) -> Result<()> {
-        let resolver = self.resolver(&key.tenant).await?;
+    async fn bind(&self, tenant: &Tenant, keys: &[Key]) -> Result<()> {
+        let resolver = self.resolver(tenant).await?;
+        let bindings: Vec<_> = tokio::task::block_in_place(|| {
+            keys.iter().filter_map(|key| self.binding(&resolver, key).transpose()).collect()
+        });
+
+        let mut result = Ok(());
+        for binding in bindings {
+            let stored = async { self.store_binding(binding?).await }.await;
+            result = result.and(stored);
+        }
+        result
+    }
+
+    /// The change that a key needs, if any. Blocking.
+    fn binding<'a>(&self, resolver: &Resolver, key: &'a Key) -> Result<Option<Binding<'a>>> {
         let before = self.rows()?.key_scope(&key.access_key, &key.stored)?;
-        // The key of a disabled user has no identity, and keeps every kind that has the name.
-        let who = self.context().credentials().find_in_any_tenant(&key.access_key).ok();
 
         let mut after = KeyScope::default();
         let mut is_ambiguous = false;
         for grant in &before.grants {
-            if grant.is_bound() {
-                after.grants.push(grant.clone());
-                continue;
-            }
+            match grant.kind {
+                GrantKind::Named(_) => after.grants.push(grant.clone()),
+                GrantKind::Pending => {
+                    // The key of a disabled user has no identity, and takes any kind.
+                    let who = self.context().credentials().find_in_any_tenant(&key.access_key).ok();
+                    let first = resolver.existing(who.as_deref(), grant)?.into_iter().next();
+                    after.grants.push(first.unwrap_or_else(|| grant.clone()));
+                }
+                GrantKind::Unbound => {
+                    let found = kinds_in_use(resolver, grant)?;
+                    is_ambiguous |= found.len() > 1;
 
-            let mut found = resolver.existing(who.as_deref(), &grant.name).await?;
-            if grant.kind == GrantKind::Pending {
-                let first = found.into_iter().find(|found| grant.includes(found));
-                after.grants.push(first.unwrap_or_else(|| grant.clone()));
-                continue;
+                    // Nothing shows whether the key uses these, so it keeps them.
+                    let mut unlisted = resolver.unlisted(&grant.name);
+                    unlisted.retain(|extra| !found.iter().any(|own| own.includes(extra)));
+                    after.grants.extend(found.into_iter().chain(unlisted));
+                }
             }
-
-            if found.is_empty() {
-                found = tokio::task::block_in_place(|| resolver.trashed(&grant.name))?;
-            }
-            if found.is_empty() {
-                found.push(Grant { kind: GrantKind::Pending, name: grant.name.clone() });
-            }
-            is_ambiguous |= found.len() > 1;
-
-            // Nothing shows whether the key uses these, so it keeps them.
-            let mut unlisted = resolver.unlisted(&grant.name);
-            unlisted.retain(|extra| !found.iter().any(|own| own.includes(extra)));
-            after.grants.extend(found.into_iter().chain(unlisted));
-        }
-        if after.grants == before.grants {
-            return Ok(());
         }
 
+        Ok((after.grants != before.grants).then_some(Binding { key, before, after, is_ambiguous }))
+    }
+
+    async fn store_binding(&self, binding: Binding<'_>) -> Result<()> {
+        let key = binding.key;
         self.store
             .change(&actor("node", &Default::default()), |change| {
                 // Another leader or an administrator was faster.
-                if change.rows.key_scope(&key.access_key, &key.stored)? != before {
+                if change.rows.key_scope(&key.access_key, &key.stored)? != binding.before {
                     return Ok(());
                 }
 
                 let earlier = change.rows.get::<KeyGrants>(&key.access_key)?;
-                let row = key.row(&after, is_ambiguous || earlier.is_some_and(|row| row.is_ambiguous));
+                let is_ambiguous = binding.is_ambiguous || earlier.is_some_and(|row| row.is_ambiguous);
+                let row = key.row(&binding.after, is_ambiguous);
                 change.put("key.bound", &describe(&row), &row)
             })
             .await
@@ -245,6 +277,24 @@ impl Key {
             is_ambiguous,
         }
     }
+}
+
+/// The grants that replace one of an earlier release: each kind that has the name, also in the trash.
+///
+/// The key reaches all of them already, and roles still apply to each request. Testing its rights here could only drop a
+/// kind that it uses.
+fn kinds_in_use(resolver: &Resolver, grant: &Grant) -> Result<Vec<Grant>> {
+    let mut found = resolver.existing(None, grant)?;
+    for trashed in resolver.trashed(&grant.name)? {
+        if !found.contains(&trashed) {
+            found.push(trashed);
+        }
+    }
+
+    if found.is_empty() {
+        found.push(Grant { kind: GrantKind::Pending, name: grant.name.clone() });
+    }
+    Ok(found)
 }
 
 fn describe(row: &KeyGrants) -> String {

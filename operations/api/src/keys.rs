@@ -111,7 +111,7 @@ pub(crate) async fn create(
     Permission::AdministerCluster.require(&caller.identity)?;
     shared.api.write()?.caught_up().await?;
     let resolver = Resolver::new(shared.api.registry(), shared.context());
-    let scope = resolver.for_key(&caller.identity, &wanted.scope).await?;
+    let scope = resolver.for_key(&caller.identity, &wanted.scope)?;
 
     let grants = scope.buckets.clone();
     let request = KeyRequest { name: wanted.name, scope, given: None };

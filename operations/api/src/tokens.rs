@@ -39,7 +39,7 @@ pub(crate) async fn create(
     }
     let maker = keyed(&shared, &caller)?;
     let name = &caller.identity.principal.0;
-    let scope = Resolver::new(shared.api.registry(), context).for_token(&maker, &wanted.scope).await?;
+    let scope = Resolver::new(shared.api.registry(), context).for_token(&maker, &wanted.scope)?;
     let token = tokens::issue(context, &maker, name, &scope, expires)?;
     Ok((StatusCode::CREATED, Json(wire::NewToken { token, expires })))
 }

@@ -100,7 +100,7 @@ def test_the_keys_of_1d823f41_are_bound_to_what_they_reach(cluster):
         "orders": ["stream/orders", "lock/orders"],
         "trashed": ["db/trashed", "lock/trashed"],
         "unused": ["*/unused"],
-        "member": ["bucket/home"],
+        "member": ["bucket/home", "db/home"],
     }
     wait_for(lambda: {name: grants_of(node, keys[name]) for name in expected} == expected)
     wait_for(lambda: grants_of(node, keys["tenant"], "acme") == ["db/photos", "lock/photos"])
@@ -110,6 +110,11 @@ def test_the_keys_of_1d823f41_are_bound_to_what_they_reach(cluster):
     assert node.stop() == 0
     node.start()
     assert [reached(node, keys[name], name) for name in ["photos", "shop", "both"]] == [{"bucket"}, {"db"}, {"bucket", "db"}]
+
+    # The grant does not open a database that the member could not use before.
+    assert "db" not in reached(node, keys["member"], "home")
+    node.run("key", "narrow", keys["member"]["access_key"], "bucket/home")
+    wait_for(lambda: keys["member"]["access_key"] not in str(warnings(node)))
 
     both = keys["both"]["access_key"]
     [warning] = warnings(node)

@@ -47,6 +47,21 @@ impl View {
         Ok(rows.map(|(key, row)| (String::from_utf8_lossy(&key).into_owned(), row)).collect())
     }
 
+    /// [`super::Resource::first_at_or_below`] for a table whose keys are the names. It reads at most one row.
+    pub fn first_at_or_below<V: DeserializeOwned>(
+        &self,
+        table: &Table<V>,
+        name: &str,
+    ) -> Result<Option<Item>> {
+        let tables = self.tables()?;
+        if tables.get(table, name)?.is_some() {
+            return Ok(Some(Item::named(name)));
+        }
+
+        let below = tables.scan(table, format!("{name}/").as_bytes(), None, 1)?;
+        Ok(below.first().map(|(key, _)| Item::named(String::from_utf8_lossy(key))))
+    }
+
     /// A row that must exist.
     pub fn row<V: DeserializeOwned>(&self, table: &Table<V>, key: &str) -> Result<V> {
         self.tables()?.get(table, key)?.ok_or_else(|| super::not_found(format!("{key} does not exist")))
