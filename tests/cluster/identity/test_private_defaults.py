@@ -64,6 +64,9 @@ def test_a_witness_passes_on_small_files_that_it_cannot_read(cluster):
     cluster.settle()
     objects |= letters(first, "leader") | letters(second, "follower")
     cluster.settle()
+
+    # A scrub must neither miss the blocks nor fetch them.
+    witness.run("scrub")
     assert holds_marker(first.data) and not holds_marker(witness.data)
 
     # Only `first` and the witness get these files. The witness's checkpoint must not drop them.

@@ -12,6 +12,8 @@ use stead_placement::votes::quorum;
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum WAL size to retain for a member that is installing a snapshot, or that needs a witness's entries.
 const HELD_BYTES: u64 = 1024 * 1024 * 1024;
+/// Free space that a witness needs to retain its WAL. It is small, because a purge loses a replica.
+const WITNESS_HEADROOM: u64 = 16 * 1024 * 1024;
 /// How often a checkpoint is tried while the disk is full.
 const FULL_TICK: Duration = Duration::from_secs(3);
 /// Poll interval for the WAL size.
@@ -115,9 +117,9 @@ impl Consensus {
         progress.applied != progress.durable.as_ref().map(|(id, _)| *id)
     }
 
-    /// Whether there is space to retain the WAL behind a checkpoint.
-    fn can_retain_wal(&self) -> bool {
-        self.wal.file_bytes() < HELD_BYTES && self.space.admits(HELD_BYTES)
+    /// Whether the WAL behind a checkpoint is small enough to retain, and the disk has `headroom` to spare.
+    fn can_retain_wal(&self, headroom: u64) -> bool {
+        self.wal.file_bytes() < HELD_BYTES && self.space.admits(headroom)
     }
 
     /// Whether this node is a witness whose WAL is one of the replicas that make up a quorum for the entries before
@@ -155,8 +157,19 @@ impl Consensus {
         self.checkpoints.purge_pending.store(taken_over, Ordering::Relaxed);
 
         // Without the newer entries, the receiver of a snapshot would need another one.
-        if (taken_over || self.is_needed_as_replica(marker.index).await) && self.can_retain_wal() {
+        if taken_over && self.can_retain_wal(HELD_BYTES) {
             return Ok(());
+        }
+
+        if self.is_needed_as_replica(marker.index).await {
+            if self.can_retain_wal(WITNESS_HEADROOM) {
+                return Ok(());
+            }
+            tracing::warn!(
+                wal_bytes = self.wal.file_bytes(),
+                "this witness has no room for the small writes that a storage node has missed; \
+                 they lack a replica until that node catches up"
+            );
         }
 
         // Raft takes the durable marker for its snapshot and purges the log below it.
