@@ -83,7 +83,7 @@ impl Manager {
             sources: Mutex::default(),
             served: Mutex::default(),
         });
-        if !manager.store.is_in_use() {
+        if !manager.store.has_certificates() {
             // There is no previous certificate to keep.
             manager
                 .load_files()

@@ -170,8 +170,17 @@ impl Store {
 
     /// Whether this node has used TLS, or its cluster has turned TLS on.
     pub fn is_in_use(&self) -> bool {
-        self.host.data().join(TLS_CACHE).exists()
-            || self.read_local().is_ok_and(|snapshot| snapshot.revision > 0 && !snapshot.is_optional)
+        self.host.data().join(TLS_CACHE).exists() || self.is_on_in_cluster()
+    }
+
+    /// Like [`Self::is_in_use`], but false for the empty cache with which a new node chooses TLS.
+    pub fn has_certificates(&self) -> bool {
+        let cache = std::fs::metadata(self.host.data().join(TLS_CACHE));
+        cache.is_ok_and(|cache| cache.len() > 0) || self.is_on_in_cluster()
+    }
+
+    fn is_on_in_cluster(&self) -> bool {
+        self.read_local().is_ok_and(|snapshot| snapshot.revision > 0 && !snapshot.is_optional)
     }
 
     /// Whether every member understands [`Snapshot::is_optional`].

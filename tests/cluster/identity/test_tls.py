@@ -146,6 +146,17 @@ def test_a_new_address_is_added_to_the_certificate(lab, cluster):
     wait_for(lambda: serial(node, ca, "127.0.0.9"))
 
 
+def test_a_node_that_defaults_to_tls_refuses_unusable_files(cluster, tmp_path):
+    node = cluster.found()
+    assert node.stop() == 0
+
+    # A first start beyond loopback leaves this empty cache.
+    pathlib.Path(node.data, "tls.json").touch()
+    missing = str(tmp_path / "missing.pem")
+    refused = node.run("up", "--listen", "localhost:0", "--tls-cert", missing, "--tls-key", missing, check=False)
+    assert refused.returncode == 1 and "STEAD-0400" in refused.stderr
+
+
 def test_certificate_files_are_shared_and_bad_ones_keep_the_previous(cluster, tmp_path):
     old, new = self_signed(tmp_path / "old.pem", age_days=80), self_signed(tmp_path / "new.pem")
     live = tmp_path / "live.pem"
