@@ -156,7 +156,7 @@ async fn plan(
     }
     if prepared.digest.is_none() {
         let scheduler = context.service::<Scheduler>()?;
-        prepared.is_encrypted = request.encrypted_context.is_some() && scheduler.is_upgraded().await;
+        prepared.is_encrypted = request.encrypted_context.is_some() && scheduler.is_upgraded();
         request.encrypted_context.take_if(|_| !prepared.is_encrypted);
 
         let (context, expires_micros) = (context.read(), context.read().clock.now_micros() + TICKET_MICROS);

@@ -6,7 +6,7 @@ use crate::state::{SUBJECT, USED_VOLUMES, VolumeUsed, key, used_volume_key};
 use stead_module::Failure;
 use stead_module::auth::Identity;
 use stead_module::owners::{self, Owners};
-use stead_module::state::EventKind;
+use stead_module::state::{EventKind, feature};
 use stead_volumes::Volumes;
 use stead_workload::{Kind, Workload, database_of};
 
@@ -69,7 +69,7 @@ impl Scheduler {
     /// Records that an app has mounted a volume. A failure, such as a full disk, must not keep the app from starting.
     pub(crate) async fn record_use(&self, app: &Workload, volume: &str) {
         let record = async {
-            if app.kind != Kind::App || self.has_used(app, volume)? || !self.is_upgraded().await {
+            if app.kind != Kind::App || self.has_used(app, volume)? || !self.is_upgraded() {
                 return Ok(());
             }
 
@@ -90,8 +90,10 @@ impl Scheduler {
     }
 
     /// Whether every member records the volumes of apps, and decrypts build contexts. One release added both.
-    pub async fn is_upgraded(&self) -> bool {
-        self.host.state().is_supported(VolumeUsed::KIND).await
+    ///
+    /// It does not wait for reports, because that would delay each start and build during a rolling upgrade.
+    pub fn is_upgraded(&self) -> bool {
+        self.host.cluster().members_lacking(&feature(self.host.name(), VolumeUsed::KIND)).is_empty()
     }
 
     fn has_used(&self, app: &Workload, volume: &str) -> Result<bool, Failure> {
