@@ -51,6 +51,7 @@ const TARGETS: &[(&str, Target)] = &[
     ("lab_toml", Text(lab_toml::run)),
     ("ldap", Bytes(stead_gateway_ldap::fuzz_requests)),
     ("line_protocol", Bytes(stead_models::series::fuzz_lines)),
+    ("metrics_filter", Text(stead_metrics::fuzz_filter)),
     ("mirror_fleet", Text(mirror_fleet::run)),
     ("mirror_index", Bytes(mirror_index::run)),
     ("mirror_request", Bytes(mirror_request::run)),

@@ -108,6 +108,16 @@ impl Audience {
     }
 }
 
+/// Asserts that an operator sees every public line, and that no label value reveals a hidden series.
+pub fn fuzz_filter(text: &str) {
+    assert!(Audience::Operator.sees(text) || !Audience::Public.sees(text), "{text}");
+
+    for labels in [format!("bucket=\"{text}\""), format!("kind=\"a\",bucket=\"{text}\",mode=\"b\"")] {
+        let line = format!("stead_future{{{labels}}} 1");
+        assert!(!Audience::Public.sees(&line) && !Audience::Operator.sees(&line), "{line}");
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::Audience::{Administrator, Operator, Public};
@@ -140,10 +150,7 @@ mod tests {
 
         for _ in 0..10_000 {
             let name: String = (0..6).map(|_| parts[rng.below(parts.len() as u64) as usize]).collect();
-            for labels in [format!("bucket=\"{name}\""), format!("kind=\"a\",bucket=\"{name}\",mode=\"b\"")] {
-                let line = format!("stead_future{{{labels}}} 1");
-                assert!(!Public.sees(&line) && !Operator.sees(&line), "{line}");
-            }
+            super::fuzz_filter(&name);
         }
     }
 }

@@ -11,7 +11,7 @@ mod totals;
 mod transfers;
 mod webhooks;
 
-pub use audience::Audience;
+pub use audience::{Audience, fuzz_filter};
 pub use links::Link;
 pub use mesh::Peer;
 pub use power::{PowerSample, UpsReading};
