@@ -9,7 +9,6 @@ import types
 from pathlib import Path
 
 
-
 def tiny_model(weights=b""):
     """A GGUF file with a valid header and one tensor, which contains `weights`. llama.cpp cannot load it."""
 

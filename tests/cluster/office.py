@@ -10,9 +10,17 @@ from accounts import ok, own_key, person, s3, send
 from botocore.exceptions import ClientError
 from shares import Dav, Nfs, NfsError
 from smb import port_of
-from smb2 import MAY_WRITE, OVERWRITE_OR_CREATE, SET_INFO, Connection, SmbError
+from smb2 import (
+    MAY_DELETE,
+    MAY_WRITE,
+    OVERWRITE_OR_CREATE,
+    SET_INFO,
+    Connection,
+    SmbError,
+)
 
 SETTINGS = '[modules]\nenable = ["nfs", "smb", "webdav"]\n'
+PROTOCOLS = ["console", "s3", "webdav", "smb", "nfs"]
 FULL_CONTROL, READ_AND_EXECUTE = 0x1F01FF, 0x1200A9
 ALLOW, DENY = 0, 1
 EVERYONE = struct.pack("<BB5xBI", 1, 1, 1, 0)
@@ -128,6 +136,28 @@ class User:
         }
         answers |= {"nfs": unless_refused(over_nfs)} if bucket == "office" else {}
         return {protocol: answer is not None for protocol, answer in answers.items()}
+
+    def delete(self, path, protocol):
+        """Tries to delete a file. Samba may not report a refusal, so check the result."""
+        bucket, key = path.split("/", 1)
+
+        def over_smb():
+            with self.smb(bucket).opened(key, MAY_DELETE) as handle:
+                self.smb(bucket).delete(handle)
+
+        def over_nfs():
+            folder, _, name = key.rpartition("/")
+            with self.nfs() as (client, root):
+                client.remove(client.lookup(root, folder), name)
+
+        actions = {
+            "console": lambda: self.api("DELETE", f"objects/{quote(path)}"),
+            "s3": lambda: self.s3.delete_object(Bucket=bucket, Key=key),
+            "webdav": lambda: self.dav("DELETE", f"/{path}"),
+            "smb": over_smb,
+            "nfs": over_nfs,
+        }
+        unless_refused(actions[protocol])
 
     def listings(self, path):
         """Maps each protocol to the names in a folder, or to None. `path` ends with a slash."""

@@ -123,18 +123,3 @@ impl Scheduler {
         Ok(())
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::is_app_name;
-
-    #[test]
-    fn only_names_below_the_clusters_are_free() {
-        for host in ["blog.nas.test", "a.b.nas.test", "s3.blog.nas.test"] {
-            assert!(is_app_name(host, "nas.test"), "{host}");
-        }
-        for host in ["nas.test", "othernas.test", "mail.example.org", "s3.nas.test", "box.s3.nas.test"] {
-            assert!(!is_app_name(host, "nas.test"), "{host}");
-        }
-    }
-}

@@ -133,6 +133,7 @@ impl Accounts {
             None => self.key_of(&rows, &tenant, user)?,
         };
         let name = resource.rsplit(":::").next().unwrap_or_default().trim_start_matches("s3://");
+        let real_key;
         let (allowed, reason, role) = match Action::ALL
             .iter()
             .find(|known| known.name().eq_ignore_ascii_case(action))
@@ -145,6 +146,8 @@ impl Accounts {
                         .next("give the resource as BUCKET/KEY"));
                 }
 
+                real_key = key.map(|key| who.real_key(bucket, key));
+                let key = real_key.as_deref();
                 let by_rights = {
                     let request = AccessRequest { key, ..AccessRequest::bucket(&who, *action, bucket) };
                     host.context().access().explain(&request)?
@@ -228,7 +231,9 @@ async fn explain_conflict(
     let objects = Objects::new(host.context().clone());
     match objects.check_conflicts(&Changes::one(who, "s3", bucket, key, effect)).await {
         Ok(()) => Ok(None),
-        Err(error @ (ObjectError::InUse { .. } | ObjectError::NameConflict { .. })) => Ok(Some(error.to_string())),
+        Err(error @ (ObjectError::InUse { .. } | ObjectError::NameConflict { .. })) => {
+            Ok(Some(error.to_string()))
+        }
         Err(error) => Err(error.into()),
     }
 }

@@ -95,7 +95,14 @@ impl Replayed {
             .declared::<AttachStores>()
             .next()
             .map(|(_, attach)| attach.0(&main.context, directory.path()));
-        Ok(Self { number: snapshot.number, created: snapshot.created, main, has_same_key, _engine: engine, _directory: directory })
+        Ok(Self {
+            number: snapshot.number,
+            created: snapshot.created,
+            main,
+            has_same_key,
+            _engine: engine,
+            _directory: directory,
+        })
     }
 
     pub fn tenant(&self, tenant: &Tenant) -> Result<View> {

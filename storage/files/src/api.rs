@@ -117,10 +117,12 @@ async fn run(share: &Share, request: Request) -> Result<Vec<Bytes>> {
         Request::List(directory, cookie) => reply(share, share.list(directory, cookie, LIST_PAGE).await),
         Request::Read(node, offset, len) => {
             let read = share.read_parts(node, offset, len as usize).await;
-            return wire::encode_read(read.map_err(|error| share.shown_error(error)).map(|(parts, stat, ahead)| {
-                ahead.start();
-                (parts, stat)
-            }));
+            return wire::encode_read(read.map_err(|error| share.shown_error(error)).map(
+                |(parts, stat, ahead)| {
+                    ahead.start();
+                    (parts, stat)
+                },
+            ));
         }
         Request::Xattrs(node) => reply(share, share.xattrs(node).await),
         Request::Permits(node) => reply(share, share.permits(node).await),
@@ -150,7 +152,9 @@ async fn run(share: &Share, request: Request) -> Result<Vec<Bytes>> {
             reply(share, Box::pin(describe::files(share, directory, names)).await)
         }
         Request::Punch(node, offset, len) => reply(share, Box::pin(share.punch(node, offset, len)).await),
-        Request::Seek(node, offset, for_data) => reply(share, Box::pin(share.seek(node, offset, for_data)).await),
+        Request::Seek(node, offset, for_data) => {
+            reply(share, Box::pin(share.seek(node, offset, for_data)).await)
+        }
         Request::CreateAll(entries) => reply(share, Box::pin(batch::create_all(share, &entries)).await),
         Request::SetAll(changes) => reply(share, Box::pin(batch::set_all(share, &changes)).await),
         Request::CreateDescribed(directory, name, new) => {

@@ -27,7 +27,8 @@ fn validated(mut defaults: FileDefaults) -> Result<FileDefaults, ApiError> {
         return Err(ApiError::invalid(format!("{} is not a valid user or group id", u32::MAX)));
     }
 
-    let modes = [("file", &mut defaults.file_mode, 0o777), ("directory", &mut defaults.directory_mode, 0o3777)];
+    let modes =
+        [("file", &mut defaults.file_mode, 0o777), ("directory", &mut defaults.directory_mode, 0o3777)];
     for (kind, text, max) in modes {
         let Some(text) = text else { continue };
         let mode = u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= max);

@@ -185,6 +185,11 @@ impl<'a> Edit<'a> {
         Ok(self.batch.put(key, version)?)
     }
 
+    /// Writes another name of a file that this change has put.
+    pub fn put_link(&mut self, key: &str, version: Version) -> Result<()> {
+        Ok(self.batch.put_link(key, version)?)
+    }
+
     pub fn commit(mut self) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let (share, bucket) = (self.tree.share, self.tree.bucket.id);

@@ -51,7 +51,9 @@ pub use permissions::{Granted, MOUNT_USER_HEADER, is_acl};
 pub use restore::{Comparison, matches_backup, root_matches_backup, sign_restored};
 pub use samba::names::{smb_name, smb_paths, with_reserved_characters};
 pub use share::{DirEntry, MAX_IO_BYTES, Share, Usage};
-pub use shared_mount::{CALLERS_PATH, CLIENT_HEADER, Callers, SHORT_PATH_ETAG, VERSIONS_PATH, Versions, open_files_directory};
+pub use shared_mount::{
+    CALLERS_PATH, CLIENT_HEADER, Callers, SHORT_PATH_ETAG, VERSIONS_PATH, Versions, open_files_directory,
+};
 pub use stead_module::auth::access::files::{FILE_DEFAULTS, UnixUser, fuzz_acl, fuzz_windows_acl};
 pub use transfer::{Download, Upload};
 pub use windows::ReadAhead;

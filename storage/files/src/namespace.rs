@@ -117,7 +117,7 @@ impl Share {
             if !self.file_access()?.map_or(Ok(true), |files| files.may_enter(&from_directory.key))? {
                 return Err(ErrorKind::Denied.into());
             }
-            let source = existing(tree, &from_directory, from.1)?;
+            let mut source = existing(tree, &from_directory, from.1)?;
             if source.is_directory() && to_directory.key.starts_with(&source.key) {
                 return Err(ErrorKind::Invalid.with("a directory cannot be moved into itself"));
             }
@@ -143,6 +143,7 @@ impl Share {
                 Some(old) => {
                     old.check_changeable()?;
                     check_removable(tree, &old, source.is_directory())?;
+                    tree.keep_restrictions(&old, &mut source)?;
                     release(edit, &old)?;
                     if old.is_directory() {
                         edit.delete(&old)?;

@@ -1,9 +1,10 @@
 //! Applies the object service's [file permissions](stead_module::auth::access::files) to operations that only file
 //! systems have, and shows its answers to the programs that check modes themselves: Samba, NFS and the kernel.
 
-use crate::tree::{Entry, Tree, parent};
+use crate::tree::{Entry, Tree};
 use crate::xattrs::{ACCESS_ACL, DEFAULT_ACL, WINDOWS_ACL};
 use crate::{Change, Error, ErrorKind, Node, Result, Share, Stat, Xattrs};
+use std::sync::Arc;
 use stead_event::TextMap;
 use stead_module::auth::access::files::{FileAccess, FilePermissions, FileRules, UnixUser, right};
 use stead_module::auth::access::{Folder, HOME_BUCKET};
@@ -20,6 +21,18 @@ pub struct Granted {
     pub bits: u32,
     /// Whether the user may change the attributes that only an owner may.
     pub is_owner: bool,
+}
+
+/// The account whose id an NFS client sends, with the groups that the client adds.
+struct NfsAccount {
+    user: Arc<UnixUser>,
+    home: Option<Folder>,
+}
+
+impl NfsAccount {
+    fn access<'a>(&'a self, rules: FileRules<'a>) -> FileAccess<'a> {
+        rules.for_user(self.user.clone(), self.home.as_slice())
+    }
 }
 
 fn denied(key: &str) -> Error {
@@ -64,16 +77,34 @@ impl<'a> Tree<'a> {
         let stat = self.stored_stat(entry)?;
         // Any writer clears the setuid bit.
         let access_bits = |mode: u32| mode & 0o1777;
-        let changes_access = change.mode.is_some_and(|mode| Some(access_bits(mode)) != stat.mode.map(access_bits))
-            || change.uid.is_some_and(|uid| Some(uid) != stat.uid)
-            || change.gid.is_some_and(|gid| Some(gid) != stat.gid)
-            || change.xattrs.iter().any(|(name, _)| is_acl(name));
+        let changes_access =
+            change.mode.is_some_and(|mode| Some(access_bits(mode)) != stat.mode.map(access_bits))
+                || change.uid.is_some_and(|uid| Some(uid) != stat.uid)
+                || change.gid.is_some_and(|gid| Some(gid) != stat.gid)
+                || change.xattrs.iter().any(|(name, _)| is_acl(name));
 
         match self.share.file_access()? {
             Some(files) if changes_access && !files.may_control(&entry.key)? => Err(ErrorKind::NotPermitted
                 .with(format!("only the owner of {:?} may change its permissions", entry.key))),
             _ => Ok(()),
         }
+    }
+
+    /// One user must not close a whole bucket to the others, although its root has no owner at first.
+    pub fn authorize_root(&self, old: &Entry, new: &TextMap) -> Result<()> {
+        let who = &self.share.caller.identity;
+        let access = self.share.files.host.context().access();
+        if !who.has_restricted_file_access() || access.existing(&self.share.bucket)?.is_owned_by(who) {
+            return Ok(());
+        }
+
+        let old = self.permissions(old)?;
+        let new = self.rules()?.of_metadata("", new);
+        if old.is_open() && !old.has_known_owner() && (!new.is_open() || new.has_known_owner()) {
+            let message = "only an administrator or the bucket's owner may restrict its root directory";
+            return Err(ErrorKind::NotPermitted.with(message));
+        }
+        Ok(())
     }
 
     /// The user who stands in for the unknown owner of a new version, if that version is closed; 0 for nobody.
@@ -92,6 +123,29 @@ impl<'a> Tree<'a> {
         Ok(Some(user.unwrap_or(0)))
     }
 
+    /// Editors save by renaming a new file over the old one. A WebDAV client cannot give it the old permissions itself.
+    pub fn keep_restrictions(&self, replaced: &Entry, new: &mut Entry) -> Result<()> {
+        let (Ok(old_record), Ok(new_record)) = (replaced.file(), new.file()) else {
+            return Ok(());
+        };
+        if self.share.caller.via.protocol != "webdav" || new.keys.len() > 1 {
+            return Ok(());
+        }
+
+        let rules = self.rules()?;
+        let permissions = rules.own(&replaced.key, old_record);
+        let own = rules.own(&new.key, new_record);
+        if permissions.is_open() || rules.adds_readers(&new.key, &own, &permissions) {
+            return Ok(());
+        }
+
+        permissions.write_to(&mut new.metadata);
+        new.posix.mode = replaced.posix.mode;
+        new.posix.uid = replaced.posix.uid;
+        new.posix.gid = replaced.posix.gid;
+        Ok(())
+    }
+
     /// Adjusts the attributes where Samba or the kernel would refuse something that the node allows. The node itself
     /// refuses everything else.
     pub fn show_access(&self, entry: &Entry, stat: &mut Stat) -> Result<()> {
@@ -106,13 +160,14 @@ impl<'a> Tree<'a> {
 
         let permissions = self.permissions(entry)?;
         if self.is_shown_open(&permissions) {
-            stat.mode = Some((mode & !0o1000) | (usable * 0o111));
+            stat.mode = Some(mode | (usable * 0o111));
             return Ok(());
         }
 
         let folders = self.share.caller.identity.folders_below(&self.share.bucket, &entry.key);
         let is_on_way = entry.is_directory() && folders.iter().any(|folder| folder.len() > entry.key.len());
-        let granted = self.share.file_access()?.map_or(right::ALL, |files| files.granted(&entry.key, &permissions));
+        let granted =
+            self.share.file_access()?.map_or(right::ALL, |files| files.granted(&entry.key, &permissions));
         let granted = (granted | if is_on_way { right::READ | right::SEARCH } else { 0 }) & usable;
         if granted & !permissions.granted_as_stored(&viewer) != 0 {
             stat.uid = Some(viewer.uid);
@@ -202,37 +257,61 @@ impl Share {
         let tree = self.local_tree(stat.node.at)?;
         let entry = tree.inode(stat.node.inode)?;
         let permissions = tree.permissions(&entry)?;
-        let users = self.files.host.context().access().users()?;
-        let account = users.id_of_uid(user.uid).and_then(|id| Some((id, users.unix_user(id)?)));
-        let Some((id, account)) = account else {
+        let Some(account) = self.account_of(user)? else {
             // Every client counts as the owner of a file that has none, unless a user has closed it.
             let is_ownerless = stat.uid.is_none() && permissions.owner().is_none();
             let as_other = Granted { bits: permissions.granted_as_stored(user) & 7, is_owner: false };
             return Ok(if is_ownerless { as_owner } else { as_other });
         };
 
+        let files = account.access(tree.rules()?);
+        let mut granted = files.granted(&entry.key, &permissions);
+        if let Ok(record) = entry.file()
+            && !files.may_read_entry(&entry.key, record)?
+        {
+            granted &= !(right::READ | right::SEARCH);
+        }
+
         let is_owner = permissions.owner() == Some(user.uid)
-            || stat.uid.is_none() && permissions.is_open()
-            || self.is_home_of(id, &entry.key)?;
-        let gids = [&account.gids[..], &user.gids[..]].concat();
-        let granted = if is_owner { right::ALL } else { permissions.granted(&UnixUser { uid: user.uid, gids }) };
+            || (stat.uid.is_none() && permissions.is_open())
+            || account.home.as_ref().is_some_and(|home| home.contains(&self.bucket, &entry.key));
         let usable = if entry.is_directory() || mode & 0o111 != 0 { 0o7 } else { 0o6 };
         Ok(Granted { bits: granted & usable, is_owner })
     }
 
-    fn is_home_of(&self, id: &str, key: &str) -> Result<bool> {
-        if self.bucket != HOME_BUCKET || parent(key).is_empty() && !key.ends_with('/') {
-            return Ok(false);
+    /// Whether the account that an NFS client names may remove an entry. `None` if the id is not an account's.
+    pub fn may_remove_as(&self, directory: Node, name: &str, user: &UnixUser) -> Result<Option<bool>> {
+        let Some(account) = self.account_of(user)? else {
+            return Ok(None);
+        };
+
+        let tree = self.local_tree(directory.at)?;
+        let Some(entry) = tree.child(&tree.directory(directory)?, name)? else {
+            return Ok(Some(true));
+        };
+        Ok(Some(account.access(tree.rules()?).may_remove(&entry.key)?))
+    }
+
+    fn account_of(&self, user: &UnixUser) -> Result<Option<NfsAccount>> {
+        let context = self.files.host.context();
+        let users = context.access().users()?;
+        let Some((id, own)) = users.id_of_uid(user.uid).and_then(|id| Some((id, users.unix_user(id)?)))
+        else {
+            return Ok(None);
+        };
+
+        let mut home = None;
+        if self.bucket == HOME_BUCKET {
+            let directory = Directory::open(&context.views)?;
+            if let Some(account) = directory.of_tenant::<Account>(&context.tenant, id)?
+                && directory.is_member(&account)?
+            {
+                home = Some(Folder::home(&directory, &account)?);
+            }
         }
 
-        let context = self.files.host.context();
-        let directory = Directory::open(&context.views)?;
-        match directory.of_tenant::<Account>(&context.tenant, id)? {
-            Some(account) if directory.is_member(&account)? => {
-                Ok(Folder::home(&directory, &account)?.contains(&self.bucket, key))
-            }
-            _ => Ok(false),
-        }
+        let gids = [&own.gids[..], &user.gids[..]].concat();
+        Ok(Some(NfsAccount { user: Arc::new(UnixUser { uid: user.uid, gids }), home }))
     }
 }
 

@@ -139,18 +139,24 @@ impl Share {
             .edit(|edit| {
                 let states = self.compare(at, target, 0)?;
                 let present = self.local_tree(0)?.get("")?;
-                let (Some(old), Some(present), Some(current)) = (states.source.get("")?, present, states.target.get("")?)
+                let (Some(old), Some(present), Some(current)) =
+                    (states.source.get("")?, present, states.target.get("")?)
                 else {
                     return Ok(());
                 };
 
                 let rules = edit.tree.rules()?;
                 let widens = |from: &Entry, to: &Entry| {
-                    rules.adds_readers("", &rules.of_metadata("", &from.metadata), &rules.of_metadata("", &to.metadata))
+                    rules.adds_readers(
+                        "",
+                        &rules.of_metadata("", &from.metadata),
+                        &rules.of_metadata("", &to.metadata),
+                    )
                 };
                 let saved = if widens(&present, &old) { present } else { old };
                 if !widens(&current, &saved)
-                    && states.source.portable("", &saved.metadata)? != states.target.portable("", &current.metadata)?
+                    && states.source.portable("", &saved.metadata)?
+                        != states.target.portable("", &current.metadata)?
                 {
                     states.source.authorize_list("")?;
                     edit.tree.authorize_write("")?;

@@ -264,15 +264,23 @@ impl Tree<'_> {
         let location = self.locate(key)?;
         let (inode, keys) =
             self.first_free(key, |attempt| xxh3_64_with_seed(location.as_bytes(), attempt) >> 2 | IMPLICIT)?;
+
+        let mut metadata = TextMap::new();
+        if self.at == 0
+            && let Some(permissions) = self.rules()?.removed_marker(key)?
+        {
+            permissions.write_to(&mut metadata);
+        }
+
         Ok(Entry {
             key: key.to_owned(),
+            posix: Posix::decode(&metadata, &self.signer(&location)),
             location,
             inode,
             record: None,
-            metadata: TextMap::new(),
+            metadata,
             event,
             keys,
-            posix: Posix::default(),
             is_content: false,
         })
     }
@@ -357,6 +365,19 @@ impl Tree<'_> {
             let found = if entry.inode == inode { Some(entry) } else { entry.content() };
             links.extend(found.filter(|found| found.inode == inode));
         }
+
+        // Callers authorize the first name, and a file is open to a user who can reach any of its names.
+        if links.len() > 1
+            && let Some(files) = self.share.file_access()?
+        {
+            for index in 0..links.len() {
+                if files.may_enter(parent(&links[index].key))? {
+                    links.swap(0, index);
+                    break;
+                }
+            }
+        }
+
         match links.is_empty() {
             true => Err(ErrorKind::Stale.with("the file was deleted or replaced")),
             false => Ok(links),
@@ -507,7 +528,11 @@ impl Tree<'_> {
         // A directory's entries are authorized by their own keys.
         let writable = match entry.is_directory() {
             true => self.share.caller.identity.may_write(&self.share.bucket),
-            false => !entry.is_content && self.authorize_write(&entry.key).is_ok() && !self.is_locked_for_samba(&entry.key),
+            false => {
+                !entry.is_content
+                    && self.authorize_write(&entry.key).is_ok()
+                    && !self.is_locked_for_samba(&entry.key)
+            }
         };
         (self.authorize_read(entry).is_ok(), writable && self.at == 0)
     }

@@ -91,7 +91,7 @@ impl Edit<'_> {
             true => xattrs::follow_mode(&mut metadata, stat.mode),
             false => stat = without_defaults(&links[0], &stat),
         }
-        for entry in links {
+        for (index, entry) in links.iter().enumerate() {
             let mut version = self.version_with(entry, &entry.key, &stat, metadata.clone())?;
             if let Some(content) = content {
                 version.content = content.clone();
@@ -99,10 +99,14 @@ impl Edit<'_> {
             }
             if entry.key.is_empty() {
                 self.tree.authorize_write("")?;
+                self.tree.authorize_root(entry, &version.metadata)?;
                 self.root = Some(version.metadata);
             } else {
                 self.expect(entry);
-                self.put(&entry.key, version)?;
+                match index {
+                    0 => self.put(&entry.key, version)?,
+                    _ => self.put_link(&entry.key, version)?,
+                }
             }
         }
         Ok(())
@@ -121,13 +125,7 @@ impl Edit<'_> {
         Ok(version)
     }
 
-    fn encode(
-        &self,
-        key: &str,
-        stat: &Stat,
-        previous: Option<&Entry>,
-        metadata: &mut TextMap,
-    ) -> Result<()> {
+    fn encode(&self, key: &str, stat: &Stat, previous: Option<&Entry>, metadata: &mut TextMap) -> Result<()> {
         let mut posix = Posix {
             kind: stat.kind,
             mode: stat.mode,
@@ -141,7 +139,8 @@ impl Edit<'_> {
             token: stat.token,
         };
         // A copy arrives with the attributes of its original, and keeps the user who has closed that.
-        let copied = Posix::unverified(metadata).filter(|_| previous.is_none()).and_then(|posix| posix.closed_by);
+        let copied =
+            Posix::unverified(metadata).filter(|_| previous.is_none()).and_then(|posix| posix.closed_by);
         let location = self.tree.locate(key)?;
         posix.encode(metadata, &self.tree.signer(&location));
 

@@ -43,9 +43,13 @@ macro_rules! respond {
 impl Dispatcher {
     fn make(&self, call: &Call, parent: INodeNo, name: &OsStr, new: NewFile, umask: u32, reply: ReplyEntry) {
         let name = text(name);
-        respond!(self, caller(call), reply, |mount| mount.create(parent, name.clone()?, new, umask).await, |stat| {
-            mount.send_entry(reply, parent, &name.unwrap_or_default(), stat)
-        })
+        respond!(
+            self,
+            caller(call),
+            reply,
+            |mount| mount.create(parent, name.clone()?, new, umask).await,
+            |stat| { mount.send_entry(reply, parent, &name.unwrap_or_default(), stat) }
+        )
     }
 }
 

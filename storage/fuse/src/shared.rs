@@ -8,11 +8,13 @@ use crate::mount::{Mount, Result};
 use fuser::{Errno, FileHandle, INodeNo};
 use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::hash::BuildHasher;
 use std::fs;
+use std::hash::BuildHasher;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use stead_files::{CALLERS_PATH, Callers, Kind, Node, SHORT_PATH_ETAG, Stat, VERSIONS_PATH, Versions, open_files_directory};
+use stead_files::{
+    CALLERS_PATH, Callers, Kind, Node, SHORT_PATH_ETAG, Stat, VERSIONS_PATH, Versions, open_files_directory,
+};
 use stead_module::Failure;
 
 /// One check of the versions covers the lookups of this period. Samba makes several for each of its own requests.

@@ -61,7 +61,9 @@ impl Module for NfsModule {
             .settings::<Settings>()
             .state(nlm::with_events(exports::schema()))
             .routes(api::routes())
-            .declare(FileProtocol::Nfs(|context, bucket| has_bucket_row(context, NAME, &exports::EXPORTS, bucket)))
+            .declare(FileProtocol::Nfs(|context, bucket| {
+                has_bucket_row(context, NAME, &exports::EXPORTS, bucket)
+            }))
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))
     }
 

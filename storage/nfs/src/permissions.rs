@@ -58,6 +58,10 @@ impl User {
         self.uid == 0
     }
 
+    pub fn unix(&self) -> UnixUser {
+        UnixUser { uid: self.uid, gids: [&[self.gid][..], &self.groups[..]].concat() }
+    }
+
     fn is_in(&self, gid: u32) -> bool {
         self.is_root() || self.gid == gid || self.groups.contains(&gid)
     }
@@ -68,8 +72,7 @@ impl User {
             let is_executable = stat.kind == Kind::Directory || mode(&stat) & 0o111 != 0;
             Granted { bits: READ | WRITE | u32::from(is_executable), is_owner: true }
         } else {
-            let gids = [&[self.gid][..], &self.groups[..]].concat();
-            share.granted_to(&stat, &UnixUser { uid: self.uid, gids })?
+            share.granted_to(&stat, &self.unix())?
         };
         Ok(File { stat, granted })
     }

@@ -265,7 +265,8 @@ impl Request<'_> {
         };
         match size.filter(|size| *size != stat.size) {
             Some(size) => {
-                self.set(&user.with_rights(share, stat)?, Change { size: Some(size), ..Change::default() }).await
+                self.set(&user.with_rights(share, stat)?, Change { size: Some(size), ..Change::default() })
+                    .await
             }
             None => Ok(stat),
         }
@@ -273,6 +274,9 @@ impl Request<'_> {
 
     async fn check_removal(&self, directory: &File, name: &str) -> Result<()> {
         self.user.require(directory, WRITE | EXECUTE)?;
+        if let Some(is_allowed) = self.share.may_remove_as(directory.node, name, &self.user.unix())? {
+            return is_allowed.then_some(()).ok_or_else(|| ErrorKind::NotPermitted.into());
+        }
         if !self.user.is_restricted_in(directory) {
             return Ok(());
         }

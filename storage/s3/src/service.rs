@@ -467,9 +467,10 @@ impl listen::Service for Service {
         let about = RequestInfo { method: &method, path: uri.path(), request: &arrival.id, target: None };
         let answer = match is_site {
             true => answer, // its errors are pages
-            false => {
-                crate::short_paths::shorten_error(arrival.who(), self.rendered(answer, &about, named_host.as_ref()))
-            }
+            false => crate::short_paths::shorten_error(
+                arrival.who(),
+                self.rendered(answer, &about, named_host.as_ref()),
+            ),
         };
         let mut answer =
             finish(answer, &arrival).map(|body| crate::download::log_abort(body, &arrival.id, &uri));

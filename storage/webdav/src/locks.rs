@@ -145,7 +145,10 @@ impl Session {
             )),
             shared: lock.shared,
             deep: lock.deep,
-            ..refusal(&DavPath::new(&lock.path).map_or_else(|_| requested.clone(), |root| self.shown_root(root, requested)))
+            ..refusal(
+                &DavPath::new(&lock.path)
+                    .map_or_else(|_| requested.clone(), |root| self.shown_root(root, requested)),
+            )
         }
     }
 

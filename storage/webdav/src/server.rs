@@ -125,6 +125,7 @@ impl Server {
         let principal = caller.identity.access_key.clone();
         let session = Session(Arc::new(Context::new(self.clone(), caller, &parts)));
         check_paths(&session, &parts).await?;
+        check_listing(&session, &parts).await?;
         let config = DavHandler::builder().principal(principal).autoindex(true).read_buf_size(READ_BYTES);
         let handler = config
             .filesystem(Box::new(session.clone()))
@@ -218,7 +219,8 @@ async fn patch_properties(
 async fn set_mtime(session: &Session, uri: &Uri, nanos: i64) -> Result<(), Refusal> {
     let path = DavPath::new(uri.path()).map_err(|_| (StatusCode::BAD_REQUEST, "Invalid path".to_owned()))?;
     session.set_mtime(&path, nanos).await.map_err(|error| {
-        let refusal = (StatusCode::FORBIDDEN, format!("Cannot set the modification time: {}", session.message(&error)));
+        let refusal =
+            (StatusCode::FORBIDDEN, format!("Cannot set the modification time: {}", session.message(&error)));
         session.report(error);
         session.0.failure.get().cloned().unwrap_or(refusal)
     })
@@ -240,6 +242,17 @@ pub fn check_xml(xml: &[u8]) -> Result<(), Refusal> {
     match text.windows(8).any(|window| window == b"<!ENTITY") {
         true => Err((StatusCode::BAD_REQUEST, "XML entities are not supported".into())),
         false => Ok(()),
+    }
+}
+
+/// The library sends the status of a listing before it reads the folder.
+async fn check_listing(session: &Session, parts: &Parts) -> Result<(), Refusal> {
+    let lists = parts.method == "PROPFIND" && parts.headers.get("depth").is_none_or(|depth| depth != "0");
+    match DavPath::new(parts.uri.path()) {
+        Ok(path) if lists && session.is_closed_folder(&path).await => {
+            Err((StatusCode::FORBIDDEN, "You may not list this folder".into()))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -138,6 +138,14 @@ impl Session {
         Ok(self.resolve(path).await?.1)
     }
 
+    /// Whether a path is a folder that the caller can see, but not list. The library reports other errors itself.
+    pub async fn is_closed_folder(&self, path: &DavPath) -> bool {
+        let Ok((share, stat)) = self.resolve(path).await else {
+            return false;
+        };
+        stat.kind == Kind::Directory && matches!(share.permits(stat.node).await, Ok((false, _)))
+    }
+
     /// An outage must not read as an absent file, which `If-None-Match: *` would then overwrite.
     async fn current_etag(&self, path: &DavPath) -> Result<Option<String>> {
         match self.stat(path).await {
@@ -200,7 +208,8 @@ impl Session {
         let Some((source, depth)) = self.0.copy.get() else {
             return Ok(false);
         };
-        let original: Vec<String> = source.iter().cloned().chain(segments(path)?.into_iter().skip(*depth)).collect();
+        let original: Vec<String> =
+            source.iter().cloned().chain(segments(path)?.into_iter().skip(*depth)).collect();
         let Some((bucket, names)) = original.split_first() else {
             return Ok(false);
         };

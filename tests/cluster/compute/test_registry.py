@@ -237,7 +237,7 @@ def test_token_servers_redirects_and_the_names_of_docker_hub(node):
             assert [resolve(node, name).json[key] for key in ("repository", "digest")] == ["docker.io/library/tool", pinned]
         assert mock.logins == {None, "Basic dXNlcjpwYXNzd29yZA=="}
         assert resolve(node, f"tool:1@{digest(b'other')}").status == 400
-        assert "add unlisted.test to images.upstreams" in str(resolve(node, "unlisted.test/other").json)
+        assert "add unlisted.test to images.upstreams" in str(resolve(node, "unlisted.test/absent").json)
 
 
 def test_a_writer_cannot_take_a_public_name(node, registry):

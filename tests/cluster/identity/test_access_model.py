@@ -15,7 +15,15 @@ import time
 import office
 import pytest
 from accounts import call
-from office import ALLOW, DENY, EVERYONE, FULL_CONTROL, READ_AND_EXECUTE, agreed, posix_acl
+from office import (
+    ALLOW,
+    DENY,
+    EVERYONE,
+    FULL_CONTROL,
+    READ_AND_EXECUTE,
+    agreed,
+    posix_acl,
+)
 from prerequisites import require_fuse
 from shares import keys, mounted
 from smb2 import SmbError
@@ -156,7 +164,10 @@ class Model:
         path = self.any_file()
         user = self.random.choice(self.users)
         is_allowed = user.is_allowed("s3:DeleteObject", path)
-        assert (user.api("DELETE", f"objects/{path}") is not None) == is_allowed, (user.name, path, self.log)
+        protocol = self.random.choice([name for name in office.PROTOCOLS if name != "nfs" or path.startswith("office/")])
+        user.delete(path, protocol)
+        self.scan()
+        assert (path not in self.contents) == is_allowed, (user.name, path, protocol, self.log)
         self.deleted.append(path)
         return user.name, path, is_allowed
 
@@ -196,7 +207,7 @@ class Model:
         if not self.snapshots:
             return None
         snapshot = self.random.choice(self.snapshots)
-        self.node.run("snapshot", "restore", *snapshot, "--yes")
+        self.node.run("snapshot", "restore", *snapshot)
         return snapshot
 
     def end_share(self):
@@ -226,8 +237,7 @@ class Model:
                 assert user.is_allowed("s3:GetObject", path) == (answer is not None), (user.name, path, self.log)
                 readers[content] |= {user.name} if answer is not None else set()
 
-        if self.folders:
-            folder = self.random.choice(self.folders)
+        for folder in self.random.sample(self.folders, min(len(self.folders), 3)):
             for user in self.users:
                 agreed(user.listings(folder), user.name, folder, self.log)
 

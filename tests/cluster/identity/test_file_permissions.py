@@ -13,7 +13,7 @@ from mounts import remote
 from office import ALLOW, DENY, EVERYONE, FULL_CONTROL, agreed, posix_acl
 from prerequisites import require_fuse
 from shares import mounted
-from smb2 import CREATE_NEW, DIRECTORY, MAY_DELETE, MAY_WRITE
+from smb2 import CREATE_NEW, DIRECTORY, MAY_DELETE, MAY_WRITE, SmbError
 
 OLD_OWNER = 1026
 
@@ -99,6 +99,37 @@ def test_a_windows_acl_can_deny_one_user(place):
 
     assert agreed(place.ben.reads(path)) is None
     assert agreed(place.kim.reads(path)) == b"secret"
+    assert agreed(place.ben.listings(f"{place.path}/")) == ["plan"]
+
+    link = ok(place.node, place.node.ready, "POST", "shares/links", {"path": f"{place.path}/"})["url"]
+    assert fetch(f"{link}/plan").status in (403, 404)
+
+
+def test_a_member_cannot_close_a_whole_bucket(place):
+    with pytest.raises(SmbError):
+        place.kim.set_windows_acl("office/", (ALLOW, place.kim.sid, FULL_CONTROL))
+
+    assert agreed(place.ben.reads(place.save("menu", b"soup"))) == b"soup"
+
+
+@pytest.mark.parametrize("protocol", office.PROTOCOLS)
+def test_other_users_cannot_delete_a_closed_file_or_one_in_a_sticky_folder(place, protocol):
+    place.mkdir("Sticky")
+    closed, sticky, other = (place.save(name) for name in ("closed", "Sticky/file", "other"))
+    place.close("closed")
+    os.chown(place.local / "Sticky", 0, 0)
+    (place.local / "Sticky").chmod(0o1777)
+
+    for path in (closed, sticky, other):
+        place.ben.delete(path, protocol)
+    assert [agreed(place.ana.reads(path)) for path in (closed, sticky, other)] == [b"secret", b"secret", None]
+
+
+def test_the_recipient_of_a_bucket_has_its_whole_trash(place):
+    place.ben.s3.put_object(Bucket="office", Key=f"{place.key}.txt", Body=b"top")
+    place.ben.s3.delete_object(Bucket="office", Key=f"{place.key}.txt")
+
+    assert f"{place.key}.txt".encode() in place.ben.api("GET", "deleted/office")
 
 
 def test_replacing_or_copying_a_file_keeps_its_restrictions(place):
@@ -111,6 +142,73 @@ def test_replacing_or_copying_a_file_keeps_its_restrictions(place):
     for name in ("secret", "copy"):
         assert agreed(place.ana.reads(f"{place.path}/{name}")) == b"new"
         assert agreed(place.ben.reads(f"{place.path}/{name}")) is None
+
+
+def test_saving_over_a_closed_file_does_not_open_it(place):
+    path = place.save("secret")
+    place.close("secret")
+    (place.local / "template").write_bytes(b"template")
+    os.chown(place.local / "template", place.kim.uid, place.kim.uid)
+
+    place.ana.s3.copy_object(Bucket="office", Key=f"{place.key}/secret", CopySource=f"{place.path}/template")
+    assert agreed(place.ben.reads(path)) is None
+    assert place.ana.dav("PUT", f"/{path}.tmp", b"new").status < 300
+    assert place.ana.dav.move(f"/{path}.tmp", f"/{path}") < 300
+    assert agreed(place.ana.reads(path)) == b"new"
+    assert agreed(place.ben.reads(path)) is None
+
+
+def test_a_user_can_edit_their_copy_of_a_read_only_file(place):
+    (place.local / "template").write_bytes(b"template")
+    (place.local / "template").chmod(0o644)
+    os.chown(place.local / "template", place.ana.uid, place.ana.uid)
+    assert not agreed(place.ben.writes(f"{place.path}/template", b"changed"))
+
+    place.ben.s3.copy_object(Bucket="office", Key=f"{place.key}/by-s3", CopySource=f"{place.path}/template")
+    assert place.ben.dav.move(f"/{place.path}/template", f"/{place.path}/by-webdav", "COPY") < 300
+    for name in ("by-s3", "by-webdav"):
+        assert agreed(place.ben.writes(f"{place.path}/{name}", b"changed"))
+
+
+def test_a_hard_link_in_a_closed_folder_does_not_lock_out_the_other_name(place):
+    place.mkdir("Closed")
+    place.save("Closed/first")
+    os.link(place.local / "Closed" / "first", place.local / "second")
+    place.close("Closed")
+
+    assert agreed(place.ben.reads(f"{place.path}/second")) == b"secret"
+    assert place.ben.dav("PUT", f"/{place.path}/second", b"changed").status < 300
+    assert agreed(place.ana.reads(f"{place.path}/Closed/first")) == b"changed"
+
+
+def test_a_folder_without_its_marker_stays_closed(place):
+    place.mkdir("Payroll")
+    path = place.save("Payroll/salaries")
+    place.close("Payroll")
+    place.ana.s3.delete_object(Bucket="office", Key=f"{place.key}/Payroll/")
+    for name in ("a", "salaries"):
+        place.ana.s3.put_object(Bucket="office", Key=f"{place.key}/Payroll/{name}", Body=b"new")
+    assert agreed(place.ben.reads(path)) is None
+
+    assert place.ana.dav.move(f"/{place.path}/Payroll", f"/{place.path}/Renamed") < 300
+    assert agreed(place.ben.reads(f"{place.path}/Renamed/salaries")) is None
+    assert agreed(place.ana.reads(f"{place.path}/Renamed/salaries")) == b"new"
+
+
+def test_a_deleted_closed_file_keeps_its_versions_from_other_users(started):
+    node = started[0]
+    writer = office.User(node, "wendy", "writer")
+    node.s3().create_bucket(Bucket="versioned")
+    node.s3().put_bucket_versioning(Bucket="versioned", VersioningConfiguration={"Status": "Enabled"})
+    with mounted(node, bucket="versioned") as mount:
+        (mount / "secret").write_bytes(b"secret")
+        (mount / "secret").chmod(0o600)
+        (mount / "secret").unlink()
+
+    for version in node.s3().list_object_versions(Bucket="versioned")["Versions"]:
+        target = {"Bucket": "versioned", "Key": "secret", "VersionId": version["VersionId"]}
+        assert s3_code(writer.s3.get_object, **target) == "AccessDenied"
+        assert s3_code(writer.s3.delete_object, **target) == "AccessDenied"
 
 
 def test_an_upload_inherits_the_default_acl(place):
@@ -150,14 +248,15 @@ def test_a_folder_moves_with_the_closed_files_in_it(place):
 
 def test_moved_in_files_take_the_access_of_their_place_if_everyone_could_read_them(place):
     (place.local / "Plans").mkdir(0o755)
-    for name, mode in ("open", 0o644), ("private", 0o640):
+    for name, mode in ("open", 0o644), ("private", 0o640), ("not-staff", 0o604):
         (place.local / "Plans" / name).write_bytes(b"old")
         (place.local / "Plans" / name).chmod(mode)
     for path in (place.local / "Plans", *(place.local / "Plans").iterdir()):
         os.chown(path, OLD_OWNER, 100)
 
     assert agreed(place.ben.writes(f"{place.path}/Plans/new", b"new"))
-    assert agreed(place.ben.reads(f"{place.path}/Plans/private")) is None
+    for name in ("private", "not-staff"):
+        assert agreed(place.ben.reads(f"{place.path}/Plans/{name}")) is None
     assert place.ben.dav("PUT", f"/{place.path}/Plans/open", b"new").status < 300
     kept = (place.local / "Plans" / "open").stat()
     assert (kept.st_uid, stat.S_IMODE(kept.st_mode)) == (OLD_OWNER, 0o644)
@@ -193,7 +292,9 @@ def test_a_member_keeps_the_private_files_of_their_own_mount(place):
 
         with pytest.raises(PermissionError):
             (other / "notes").chmod(0o644)
-        (other / "notes").rename(other / "renamed")
+        with pytest.raises(PermissionError):
+            (other / "notes").unlink()
+        (own / "notes").rename(own / "renamed")
 
     assert agreed(place.ana.reads(f"{place.path}/renamed")) == b"notes"
     assert agreed(place.ben.reads(f"{place.path}/renamed")) is None

@@ -52,7 +52,7 @@ def test_modules_support_check_mode_and_change_nothing_twice(cluster, tmp_path):
     (tmp_path / "compose.yaml").write_text("services: {idle: {image: 'base:1', command: [sleep, '999'], stop_grace_period: 1s}}")
     resources = {
         "bucket": {"name": "notes", "copies": 1, "versioned": True, "schema": "notes:Note"},
-        "key": {"name": "viewer", "read_only": True, "buckets": ["notes"]},
+        "key": {"name": "viewer", "read_only": True, "buckets": ["bucket/notes"]},
         "app": {"name": "idle", "file": str(tmp_path / "compose.yaml")},
     }
 

@@ -70,7 +70,8 @@ def test_large_attributes_stay_out_of_s3_headers_and_survive_copies(node):  # no
     node.run("undelete", "box/copy")
     verify(node, {"file": b"content", "copy": b"content"})
     with mounted(node) as box:
-        assert [xattrs(box / name) for name in ["file", "copy", "bare"]] == [expected, expected, {}]
+        acls = {name: value for name, value in expected.items() if not name.startswith("user.")}
+        assert [xattrs(box / name) for name in ["file", "copy", "bare"]] == [expected, expected, acls]
         assert (box / "file").stat().st_mtime == 7
 
 

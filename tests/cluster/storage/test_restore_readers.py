@@ -159,22 +159,15 @@ def test_an_administrator_uncovers_a_version_under_the_present_policy(site):
     assert site.versions() == [first] and site.is_public("file")
 
 
-@pytest.mark.parametrize("is_reopened", [False, True])
-def test_deleting_the_listed_versions_also_deletes_their_covers(node, site, is_reopened):
+def test_pruning_old_versions_keeps_a_cover(site):
     site.set_versioning("Enabled")
     site.publish()
-    listed = [site.put("file")["VersionId"] for _ in range(2)]
-    listed.append(site.put("file", Metadata=PRIVATE_FILE)["VersionId"])
+    old = site.put("file")["VersionId"]
+    site.delete("file", VersionId=site.put("file", Metadata=PRIVATE_FILE)["VersionId"])
 
-    site.delete("file", VersionId=listed.pop())
+    site.delete("file", VersionId=old)
     assert not site.is_public("file")
-    if is_reopened:
-        node.run("reopen", f"{site.name}/file")
-
-    site.delete("file", VersionId=listed.pop())
-    assert site.is_public("file") == is_reopened
-    site.delete("file", VersionId=listed.pop())
-    assert len(site.versions()) == is_reopened
+    assert len(site.versions()) == 1
 
 
 def test_a_cover_needs_no_right_to_write_and_gets_no_retention(site):

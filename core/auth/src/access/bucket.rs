@@ -4,7 +4,9 @@ use super::files::{FileDefaults, FolderCache};
 use super::policy::{Policy, PolicyError};
 use super::{Ownership, PublicAccessBlock, Users, grants};
 use crate::{Identity, ObjectError};
+use parking_lot::RwLock;
 use serde::de::DeserializeOwned;
+use std::sync::Arc;
 use stead_event::body::Grant;
 use stead_view::{BucketRecord, Names, ObjectRecord};
 
@@ -40,7 +42,7 @@ pub struct BucketAccess {
     /// Whether Requester Pays is enabled.
     pub requester_pays: bool,
     pub(super) file_defaults: FileDefaults,
-    pub(super) folders: FolderCache,
+    pub(super) folders: RwLock<Arc<FolderCache>>,
 }
 
 impl BucketAccess {
@@ -62,7 +64,7 @@ impl BucketAccess {
             ownership: json(names, bucket, document::OWNERSHIP)?,
             requester_pays: names.config(bucket, document::REQUEST_PAYMENT)?.is_some(),
             file_defaults: FileDefaults::read(names, bucket)?,
-            folders: FolderCache::default(),
+            folders: RwLock::default(),
             record,
         }))
     }

@@ -24,12 +24,20 @@ impl Access {
         };
 
         let owner = match (permissions.owner(), permissions.uid()) {
-            (Some(uid), _) => self.users()?.name_of_uid(uid).map_or_else(|| uid.to_string(), str::to_owned),
+            (Some(uid), _) => {
+                let name = self.users()?.name_of_uid(uid).map_or_else(|| uid.to_string(), str::to_owned);
+                if permissions.has_known_owner() { name } else { format!("unknown, closed by {name}") }
+            }
             (None, Some(uid)) => format!("{uid}, which is not a user"),
             (None, None) => "unknown".to_owned(),
         };
         let acl = if permissions.has_acl() { " with an ACL" } else { "" };
-        Ok(format!("{reason} (mode {:04o}{acl}, owner {owner})", permissions.mode()))
+        let unknown = if permissions.refuses_unknown() {
+            "; they refuse an id that is not mapped to a user or group"
+        } else {
+            ""
+        };
+        Ok(format!("{reason} (mode {:04o}{acl}, owner {owner}{unknown})", permissions.mode()))
     }
 
     /// The result of [`Self::check`], its reason, and the role that decided it, if any.

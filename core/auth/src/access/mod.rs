@@ -74,7 +74,7 @@ pub struct Access {
     users: RwLock<(Option<Position>, Arc<Users>)>,
 }
 
-/// The cached buckets. They are valid until a bucket, a folder or the system log changes.
+/// The cached buckets. They are valid for one configuration count and one position of the system log.
 #[derive(Default)]
 struct Buckets {
     at: (u64, Position),
@@ -107,8 +107,7 @@ impl Access {
     /// # Errors
     /// If the views cannot be read, or a document is damaged.
     pub fn bucket(&self, bucket: &str) -> Result<Option<Arc<BucketAccess>>, ObjectError> {
-        let changes = self.views.configured() + self.views.folder_changes();
-        let at = (changes, self.views.position(&Tenant::system()));
+        let at = (self.views.configured(), self.views.position(&Tenant::system()));
         {
             let known = self.buckets.read();
             if known.at == at

@@ -33,6 +33,7 @@ pub struct Users {
     /// The Unix identities of accounts, by canonical id.
     unix: HashMap<String, Arc<UnixUser>>,
     by_uid: HashMap<u32, String>,
+    gids: HashSet<u32>,
 }
 
 impl Users {
@@ -80,6 +81,7 @@ impl Users {
 
     fn add_unix_users(&mut self, accounts: &[Account], groups: &[Group]) {
         let gids: HashMap<&String, u64> = groups.iter().map(|group| (&group.name, group.number)).collect();
+        self.gids.extend(groups.iter().map(|group| group.number as u32));
         for account in accounts {
             let numbers = account.groups.iter().filter_map(|name| gids.get(name)).chain([&account.number]);
             let user =
@@ -117,6 +119,11 @@ impl Users {
     /// Whether a Unix id is that of an account, even a deleted one, or of an access key.
     pub fn has_uid(&self, uid: u32) -> bool {
         self.by_uid.contains_key(&uid) || KEY_UIDS.contains(&uid.into())
+    }
+
+    /// Whether a Unix id is that of a group, including the one that each user has.
+    pub fn has_gid(&self, gid: u32) -> bool {
+        self.gids.contains(&gid) || self.has_uid(gid)
     }
 
     /// Like [`Self::id_of`], but not for a deleted user.

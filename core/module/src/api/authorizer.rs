@@ -168,6 +168,11 @@ impl Authorizer {
         }
     }
 
+    /// Whether a whole bucket is shared with the caller.
+    pub fn has_received(&self, bucket: &str) -> bool {
+        self.identity.folders().iter().any(|folder| folder.contains(bucket, ""))
+    }
+
     /// Whether the caller owns a bucket, or may read its history through a role.
     pub fn owns(&self, bucket: &str) -> bool {
         self.context.access().check_history(&self.identity, bucket).is_ok()

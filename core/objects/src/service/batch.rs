@@ -8,8 +8,8 @@ pub use content::{Content, Version};
 use super::{Expect, Lock, ObjectError, Objects, rules};
 use bytes::Bytes;
 use std::collections::HashSet;
-use stead_auth::Caller;
 use stead_auth::access::{AclSpec, Action};
+use stead_auth::{Caller, Identity};
 use stead_event::body::{ObjectDeleted, ObjectPut};
 use stead_event::{Body, Cid, Position};
 use stead_log::{Draft, Precondition};
@@ -52,7 +52,17 @@ impl Batch {
 
     /// Adds a version, with the bucket's default retention. An ACL that the caller may not set is dropped.
     pub fn put(&mut self, key: &str, version: Version) -> Result<(), ObjectError> {
-        let (objects, who, bucket) = (&self.objects, &*self.caller.identity, &self.bucket);
+        self.put_as(&self.caller.identity.clone(), key, version)
+    }
+
+    /// Like [`Self::put`], for another name of a file that the batch has put. The folders above that name do not matter.
+    pub fn put_link(&mut self, key: &str, version: Version) -> Result<(), ObjectError> {
+        self.put_as(&self.caller.identity.without_file_permissions(), key, version)
+    }
+
+    fn put_as(&mut self, who: &Identity, key: &str, version: Version) -> Result<(), ObjectError> {
+        let objects = &self.objects;
+        let bucket = &self.bucket;
         let Version { content, headers, metadata, source, tags, acl } = version;
         rules::path(key)?;
         let authorize = |acl: &AclSpec| {

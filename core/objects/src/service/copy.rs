@@ -101,7 +101,9 @@ impl Objects {
             let (headers, mut metadata) =
                 metadata.unwrap_or_else(|| (record.headers.clone(), record.metadata.clone()));
             self.context().access().keep_restrictions(&source_bucket, &source_key, &record, &mut metadata)?;
-            if !current {
+            if current {
+                self.context().access().own_copy(&identity, &bucket, &key, &mut metadata)?;
+            } else {
                 let source =
                     Source { bucket: &source_bucket, key: &source_key, at: source_at, record: &record };
                 self.restrict_restore(&identity, &source, (&bucket, &key), &mut metadata)?;

@@ -20,7 +20,7 @@ const ATTEMPTS: usize = 4;
 /// One delete, decided.
 struct Plan {
     done: DeleteOutput,
-    /// The deletion that the request names, and those of its covers.
+    /// The deletion, unless there is nothing to delete or a cover replaces the version.
     events: Vec<Draft>,
     require: Vec<Precondition>,
 }
@@ -99,9 +99,6 @@ impl Objects {
                 (record.versioning, VersionedKey::list(&names, bucket, targets, &plans)?)
             };
 
-            for key in &keys {
-                self.remove_covers(caller, key, &mut plans);
-            }
             self.refuse_files_in_use(&caller.identity, &mut plans).await?;
 
             // New covers come first, so that an older version is current at no position of the log.

@@ -113,7 +113,9 @@ impl Reader {
             0 => VersionPage::default(),
             _ => {
                 let files = self.context.access().files(who, bucket)?;
-                visible_page(files.as_ref(), &query.prefix, query, |query| names.list_versions(bucket, query))?
+                visible_page(files.as_ref(), &query.prefix, query, |query| {
+                    names.list_versions(bucket, query)
+                })?
             }
         };
         Ok((page, names.position()?))

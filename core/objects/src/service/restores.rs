@@ -85,7 +85,7 @@ impl Objects {
         }
 
         // The caller only deletes, so the copy needs no right to write, and gets no retention.
-        let cover = Cover { covered: uncovered.event, is_for_policy };
+        let cover = Cover { is_for_policy };
         let copy = uncovered.clone();
         Ok(Some(ObjectPut {
             acl: copy.acl,

@@ -20,6 +20,9 @@ pub(super) trait Listed {
 
     fn continue_after(&mut self, key: String);
 
+    /// Lets the next page start after the last entry of this one.
+    fn continue_after_last(&mut self);
+
     /// Turns the query of this page into that of the next.
     fn advance(self, query: &mut Self::Query);
 }
@@ -49,17 +52,18 @@ pub(super) fn visible_page<P: Listed>(
             return Err(error);
         }
 
-        // The marker of the next page must not name a hidden key, so it moves to the end of the closed folder.
         let Some(next) = page.next_key() else {
             return Ok(page);
         };
+        if !page.is_empty() {
+            // The marker of the next page must not name a hidden key.
+            page.continue_after_last();
+            return Ok(page);
+        }
+
         let end = files.hiding_folder(prefix, next)?.map(|folder| format!("{folder}{}", char::MAX));
         if let Some(end) = end.filter(|end| end.as_str() > next) {
             page.continue_after(end);
-        }
-
-        if !page.is_empty() {
-            return Ok(page);
         }
         page.advance(&mut query);
     }
@@ -96,6 +100,10 @@ impl Listed for Page {
         self.next = Some(key);
     }
 
+    fn continue_after_last(&mut self) {
+        self.next = self.objects.last().map(|(key, _)| key).max(self.prefixes.last()).cloned();
+    }
+
     fn advance(self, query: &mut ListQuery) {
         query.after = self.next;
     }
@@ -119,6 +127,12 @@ impl Listed for VersionPage {
 
     fn continue_after(&mut self, key: String) {
         self.next = Some((key, None));
+    }
+
+    fn continue_after_last(&mut self) {
+        let version =
+            self.versions.last().map(|last| (last.key.clone(), Some(last.record.version_id().to_owned())));
+        self.next = version.max(self.prefixes.last().map(|prefix| (prefix.clone(), None)));
     }
 
     fn advance(self, query: &mut VersionQuery) {
@@ -146,6 +160,11 @@ impl Listed for UploadPage {
 
     fn continue_after(&mut self, key: String) {
         self.next = Some((key, None));
+    }
+
+    fn continue_after_last(&mut self) {
+        let upload = self.uploads.last().map(|last| (last.key.clone(), Some(last.id.to_string())));
+        self.next = upload.max(self.prefixes.last().map(|prefix| (prefix.clone(), None)));
     }
 
     fn advance(self, query: &mut UploadQuery) {

@@ -10,6 +10,7 @@ use crate::purge::Purged;
 use crate::shared::{Fault, Shared};
 use crate::tables::Tables;
 use bytes::Bytes;
+use ipld_core::ipld::Ipld;
 use redb::{Durability, WriteTransaction};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Error, ErrorKind};
@@ -332,7 +333,11 @@ fn changes_folder(body: &Body) -> bool {
     match body {
         Body::ObjectPut(put) => put.key.ends_with('/'),
         Body::ObjectDeleted(deleted) => deleted.key.ends_with('/'),
-        Body::Ext(ext) => ext.owner == "files" || ext.renamed_bucket().is_some(),
+        Body::Ext(ext) => {
+            let is_of_root = |kind: &Ipld| matches!(kind, Ipld::String(kind) if kind == "root_changed");
+            ext.renamed_bucket().is_some()
+                || (ext.owner == "files" && ext.body.get("type").ok().flatten().is_some_and(is_of_root))
+        }
         _ => false,
     }
 }

@@ -161,8 +161,9 @@ async fn group(global: &Global, tenant: InTenant, action: GroupAction) -> Result
         }
         GroupAction::List => {
             return report(global, client.get(url).await?, |list: GroupList| {
-                let mut table = Table::new(&["Name", "Roles", "Members", "Unix id"].map(|name| (name, Align::Left)))
-                    .or("No groups.");
+                let mut table =
+                    Table::new(&["Name", "Roles", "Members", "Unix id"].map(|name| (name, Align::Left)))
+                        .or("No groups.");
                 for group in list.groups {
                     let gid = group.gid.map(|gid| gid.to_string()).unwrap_or_default();
                     table.row([group.name, joined(group.roles), joined(group.members), gid]);

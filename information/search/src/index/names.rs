@@ -109,7 +109,9 @@ pub struct Matcher(Connection);
 impl Matcher {
     pub fn new() -> Result<Self> {
         let db = Connection::open_in_memory()?;
-        db.execute_batch("CREATE VIRTUAL TABLE names USING fts5 (name, folder, tokenize = ascii, columnsize = 0)")?;
+        db.execute_batch(
+            "CREATE VIRTUAL TABLE names USING fts5 (name, folder, tokenize = ascii, columnsize = 0)",
+        )?;
         Ok(Self(db))
     }
 

@@ -83,7 +83,9 @@ fn check(request: &Parts, rule: fn(bool, &str) -> Rule) -> Result<(), ApiError> 
             "" if !may.owns(&bucket) => may.object(Action::GetObject, &bucket, key, None),
             _ => Err(denial),
         }),
-        (Rule::Filtered, None) if !prefix().is_empty() && !may.owns(&bucket) => {
+        (Rule::Filtered, None)
+            if (!prefix().is_empty() || may.has_received(&bucket)) && !may.owns(&bucket) =>
+        {
             may.list(&bucket, &prefix(), false)
         }
         (Rule::States | Rule::Filtered, None) => may.history(Action::ListBucketVersions, &bucket, None),

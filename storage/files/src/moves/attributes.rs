@@ -6,7 +6,7 @@ use crate::tree::{Entry, Tree};
 use crate::xattrs::xattrs;
 use crate::{Change, Kind, NewFile, Node, Result, Share, Time, is_acl};
 use stead_event::TextMap;
-use stead_module::auth::access::files::{FilePermissions, WITHHELD_METADATA, right};
+use stead_module::auth::access::files::{FilePermissions, WITHHELD_METADATA};
 use stead_objects::Version;
 
 /// A file or folder to copy.
@@ -55,13 +55,8 @@ impl<'a> Original<'a> {
         let kept = xattrs(&metadata).into_iter().filter(|(name, _)| is_kept(name));
         attributes.xattrs = kept.map(|(name, value)| (name, Some(value))).collect();
 
-        // The user must be able to fill the copy of a folder that it may only read.
-        let share = edit.tree.share;
-        if let Some(files) = share.file_access()?
-            && entry.is_directory()
-            && files.granted(key, &self.permissions) & right::WRITE == 0
-        {
-            attributes.uid = files.rules().bound_uid(&share.caller.identity).or(attributes.uid);
+        if let Some(files) = edit.tree.share.file_access()? {
+            attributes.uid = files.owner_of_copy(key, &self.permissions).or(attributes.uid);
         }
         Ok(attributes)
     }

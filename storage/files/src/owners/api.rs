@@ -81,7 +81,8 @@ struct Target {
 impl Target {
     async fn open(files: &Arc<Files>, caller: Caller, bucket: &str, key: &str) -> Result<Self, ApiError> {
         let context = files.host.context();
-        context.authorize_administrator(&caller.identity)?;
+        context.check_caller(&caller.identity)?;
+        stead_module::auth::Permission::AdministerTenant.require(&caller.identity)?;
         context.access().existing(bucket)?;
 
         let share = files.share(bucket, caller);

@@ -4,9 +4,9 @@ use super::compare::{Attributes, FileState};
 use super::{SCAN_PAGE, without_inode};
 use crate::attributes::{POSIX, Posix, Signer};
 use crate::state::MOVED;
-use stead_module::auth::access::files::ROOTS;
 use crate::{ErrorKind, Result, Share};
 use stead_event::{Position, TextMap};
+use stead_module::auth::access::files::ROOTS;
 use stead_objects::ReadContext;
 use stead_view::ObjectRecord;
 

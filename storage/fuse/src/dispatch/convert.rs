@@ -4,7 +4,9 @@ use crate::attributes::Process;
 use crate::locks::Lock;
 use crate::mount::{Mount, Result};
 use crate::shared::{CHECK_INTERVAL, KERNEL_TTL, Source};
-use fuser::{Errno, FopenFlags, Generation, INodeNo, LockOwner, ReplyEntry, ReplyXattr, Request as Call, TimeOrNow};
+use fuser::{
+    Errno, FopenFlags, Generation, INodeNo, LockOwner, ReplyEntry, ReplyXattr, Request as Call, TimeOrNow,
+};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::time::{Duration, UNIX_EPOCH};

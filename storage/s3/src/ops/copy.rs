@@ -314,7 +314,7 @@ fn copy_range(text: &str, size: u64) -> S3Result<(u64, u64)> {
 /// A client cannot see a file's ACLs and large attributes, whose names have a colon. It keeps them by sending back the
 /// file's other attributes, as rclone does when it sets a time.
 fn with_file_attributes(mut new: stead_event::TextMap, old: &stead_event::TextMap) -> stead_event::TextMap {
-    if new.get("stead-posix") == old.get("stead-posix") {
+    if new.get(access::files::POSIX_METADATA) == old.get(access::files::POSIX_METADATA) {
         let hidden = old.iter().filter(|(name, _)| name.starts_with("stead:"));
         new.extend(hidden.map(|(name, value)| (name.clone(), value.clone())));
     }

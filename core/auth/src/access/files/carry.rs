@@ -2,7 +2,10 @@
 
 use super::metadata::{Ownership, set_acl};
 use super::rules::{is_folder, path_to};
-use super::{ACCESS_ACL_METADATA, DEFAULT_ACL_METADATA, FileRules, POSIX_METADATA, parent};
+use super::{
+    ACCESS_ACL_METADATA, DEFAULT_ACL_METADATA, FileAccess, FilePermissions, FileRules, POSIX_METADATA,
+    parent, right,
+};
 use crate::access::Access;
 use crate::{Identity, ObjectError};
 use stead_event::TextMap;
@@ -56,13 +59,44 @@ impl Access {
             return Ok(());
         }
 
-        // A copy keeps its own restrictions, if the caller may change those of the destination.
-        let has_own = metadata.contains_key(POSIX_METADATA) && !rules.of_metadata(key, metadata).is_open();
+        let own = rules.of_metadata(key, metadata);
+        let has_own = metadata.contains_key(POSIX_METADATA) && !own.is_open();
         let may_control = self.files(who, bucket)?.map_or(Ok(true), |files| files.may_control(key))?;
-        if !(has_own && may_control) {
-            replaced.write_to(metadata);
+        if has_own && may_control && !rules.adds_readers(key, &replaced, &own) {
+            return Ok(());
+        }
+
+        replaced.write_to(metadata);
+        if has_own {
+            // A copy keeps its own restrictions too.
+            rules.withhold(who, key, metadata, &[replaced, own], false);
         }
         Ok(())
+    }
+
+    /// Makes the caller the owner of a copy that it could not change otherwise, as `cp` does.
+    pub fn own_copy(
+        &self,
+        who: &Identity,
+        bucket: &str,
+        key: &str,
+        metadata: &mut TextMap,
+    ) -> Result<(), ObjectError> {
+        let owner = self
+            .files(who, bucket)?
+            .and_then(|files| files.owner_of_copy(key, &files.rules.of_metadata(key, metadata)));
+        if let Some(uid) = owner {
+            Ownership { uid: Some(uid), closed_by: None, ..Ownership::read(metadata) }.write(metadata);
+        }
+        Ok(())
+    }
+}
+
+impl FileAccess<'_> {
+    /// The user's id, if a copy with these permissions needs it as its owner for the user to change it.
+    pub fn owner_of_copy(&self, key: &str, permissions: &FilePermissions) -> Option<u32> {
+        let is_read_only = self.granted(key, permissions) & (right::READ | right::WRITE) == right::READ;
+        Some(self.uid()).filter(|uid| is_read_only && self.rules.users.has_uid(*uid))
     }
 }
 
@@ -80,7 +114,12 @@ impl FileRules<'_> {
         user.map(|user| user.uid)
     }
 
-    fn apply_default_acl(&self, who: &Identity, key: &str, metadata: &mut TextMap) -> Result<(), ObjectError> {
+    fn apply_default_acl(
+        &self,
+        who: &Identity,
+        key: &str,
+        metadata: &mut TextMap,
+    ) -> Result<(), ObjectError> {
         if metadata.contains_key(POSIX_METADATA) {
             return Ok(());
         }

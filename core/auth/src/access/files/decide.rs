@@ -5,7 +5,7 @@ use super::{FilePermissions, FileRules, UnixUser, parent, right};
 use crate::access::policy::Key;
 use crate::access::{Access, AccessLevel, AccessRequest, Action, Folder, ObjectState, ResourceType};
 use crate::{Identity, ObjectError};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use stead_event::Position;
 use stead_view::ObjectRecord;
 
@@ -24,8 +24,6 @@ pub struct FileAccess<'a> {
     pub(super) at: Option<Position>,
     /// From this many bytes of a key on, the user has only the rights that everyone has.
     visited: Option<usize>,
-    /// The states of the first key whose history was read. Callers often check all of them in turn.
-    pub(super) history: OnceLock<(String, Arc<[ObjectRecord]>)>,
 }
 
 impl Access {
@@ -85,17 +83,10 @@ fn is_in_home(folders: &[Folder], bucket: &str, key: &str) -> bool {
     folders.iter().any(|folder| folder.share.is_none() && folder.contains(bucket, key))
 }
 
-/// The key of the file that a resource fork belongs to.
-pub(super) fn file_of_fork(key: &str) -> Option<String> {
-    let folder = folder_of(key);
-    let name = key[folder.len()..].strip_prefix("._").filter(|name| !name.is_empty())?;
-    Some(format!("{folder}{name}"))
-}
-
 impl<'a> FileRules<'a> {
     /// The access of a user who has this home and these shared folders.
     pub fn for_user(self, user: Arc<UnixUser>, folders: &'a [Folder]) -> FileAccess<'a> {
-        FileAccess { rules: self, user, folders, start: 0, at: None, visited: None, history: OnceLock::new() }
+        FileAccess { rules: self, user, folders, start: 0, at: None, visited: None }
     }
 
     /// The access of visitors to a published folder. The folders above it do not count.
@@ -258,8 +249,7 @@ impl<'a> FileAccess<'a> {
             Action::PutObject => return self.write_obstacle(key),
             Action::DeleteObject => return self.deletion_obstacle(key),
             Action::AbortMultipartUpload | Action::ListMultipartUploadParts => 0,
-            // Removing the newest version brings back the permissions of an older one.
-            Action::DeleteObjectVersion => right::CONTROL,
+            Action::DeleteObjectVersion => return self.erasure_obstacle(key, request.version),
             action => match action.access_level() {
                 AccessLevel::Read => right::READ,
                 AccessLevel::Write => right::WRITE,
@@ -292,11 +282,18 @@ impl<'a> FileAccess<'a> {
     }
 
     /// macOS and Samba store a file's resource fork in `._NAME`, without the file's permissions.
-    fn may_use_fork(&self, key: &str, wanted: u32) -> Result<bool, ObjectError> {
-        let Some(file) = file_of_fork(key) else {
+    pub(super) fn may_use_fork(&self, key: &str, wanted: u32) -> Result<bool, ObjectError> {
+        let folder = folder_of(key);
+        let Some(name) = key[folder.len()..].strip_prefix("._").filter(|name| !name.is_empty()) else {
             return Ok(true);
         };
-        let permissions = self.rules.existing(&file)?;
+
+        // Some protocols leave the fork behind when they move or delete its file. It can be replaced, but stays private.
+        let file = format!("{folder}{name}");
+        let permissions = match wanted {
+            right::READ => self.rules.newest(&file)?.map(Arc::new),
+            _ => self.rules.existing(&file)?,
+        };
         Ok(permissions.is_none_or(|permissions| self.has(&file, &permissions, wanted)))
     }
 
@@ -346,14 +343,27 @@ impl<'a> FileAccess<'a> {
         let around = self.rules.folder(folder)?;
         let in_folder = self.granted(folder, &around);
         let is_owner = |permissions: &FilePermissions| permissions.owner() == Some(self.user.uid);
-        let is_kept =
-            around.is_sticky() && !around.is_open() && !is_owner(&around) && !is_owner(&permissions);
+        let is_ownerless = permissions.is_open() && !permissions.has_known_owner();
+        let is_kept = around.is_sticky() && !is_ownerless && !is_owner(&around) && !is_owner(&permissions);
         if in_folder & right::WRITE == 0 || is_kept {
             return Ok(Some(folder));
         }
 
         let may_delete = in_folder & right::DELETE_CHILD != 0 || self.has(key, &permissions, right::DELETE);
-        Ok((!may_delete).then_some(key))
+        // Unlike Linux, Samba cannot remove what its user may not read.
+        Ok((!may_delete || !self.has(key, &permissions, right::READ)).then_some(key))
+    }
+
+    /// Unlike a deletion, destroying a version cannot be undone, so it needs the rights to the file too.
+    fn erasure_obstacle<'k>(&self, key: &'k str, version: Option<&str>) -> Obstacle<'k> {
+        if let Some(obstacle) = self.deletion_obstacle(key)? {
+            return Ok(Some(obstacle));
+        }
+
+        let named = version.map(|id| self.rules.names.version(self.rules.name, key, id)).transpose()?;
+        let named = named.flatten().map(|record| self.rules.of(key, &record));
+        let mut all = named.into_iter().chain(self.rules.newest(key)?);
+        Ok((!all.all(|permissions| self.has(key, &permissions, right::READ | right::WRITE))).then_some(key))
     }
 
     /// Deleting only the marker of a folder discards its permissions.

@@ -1,16 +1,12 @@
 //! Permissions for past states. A reader needs both those of the time and those of today: closing a file or folder
 //! closes its history, and opening or deleting it reveals none.
 
-use super::decide::file_of_fork;
-use super::rules::path_to;
+use super::rules::{States, path_to};
 use super::{FileAccess, FilePermissions, FileRules, parent, right};
 use crate::ObjectError;
 use std::sync::Arc;
 use stead_event::{Position, TextMap};
 use stead_view::ObjectRecord;
-
-/// States of one key, newest first.
-type States = Arc<[ObjectRecord]>;
 
 /// The position from which a state was no longer current.
 fn end_of(state: &ObjectRecord) -> Position {
@@ -25,7 +21,7 @@ impl FileRules<'_> {
         record: &ObjectRecord,
         end: Position,
     ) -> Result<Option<Arc<FilePermissions>>, ObjectError> {
-        let markers = self.names.versions(self.name, folder)?;
+        let markers = self.states(folder)?;
         let last = markers.iter().find(|state| !state.marker && state.seq < end);
 
         // A marker that was removed before the file was written belonged to an earlier folder of the same name.
@@ -76,19 +72,10 @@ impl FileAccess<'_> {
             return Ok(true);
         }
 
-        let is_readable =
-            |key: &str, state: &ObjectRecord| self.has(key, &self.rules.of(key, state), right::READ);
-        let is_newest_readable = |key: &str, states: &[ObjectRecord]| {
-            states.iter().find(|state| !state.marker).is_none_or(|newest| is_readable(key, newest))
-        };
-        if let Some(file) = file_of_fork(&key)
-            && !is_newest_readable(&file, &self.rules.names.versions(self.rules.name, &file)?)
-        {
-            return Ok(false);
-        }
-
-        Ok(is_readable(&key, record)
-            && is_newest_readable(&key, &states)
+        let is_readable = |state: &ObjectRecord| self.has(&key, &self.rules.of(&key, state), right::READ);
+        Ok(is_readable(record)
+            && states.iter().find(|state| !state.marker).is_none_or(is_readable)
+            && self.may_use_fork(&key, right::READ)?
             && self.passed_folders(&key, record, right::SEARCH)?)
     }
 
@@ -143,22 +130,8 @@ impl FileAccess<'_> {
         Ok(own.into_iter().chain(current).all(|permissions| self.has(key, &permissions, right::READ)))
     }
 
-    fn states(&self, key: &str) -> Result<Arc<[ObjectRecord]>, ObjectError> {
-        if let Some((_, states)) = self.history.get().filter(|(known, _)| known == key) {
-            return Ok(states.clone());
-        }
-
-        let states: Arc<[ObjectRecord]> = self.rules.names.versions(self.rules.name, key)?.into();
-        self.history.get_or_init(|| (key.to_owned(), states.clone()));
-        Ok(states)
-    }
-
     /// The present path of a state, and states of that path, newest first. History moves with a renamed folder.
-    fn find_states(
-        &self,
-        key: &str,
-        record: &ObjectRecord,
-    ) -> Result<Option<(String, States)>, ObjectError> {
+    fn find_states(&self, key: &str, record: &ObjectRecord) -> Result<Option<(String, States)>, ObjectError> {
         let names = &self.rules.names;
         // A key that is often overwritten has many states, and only the newest is needed.
         let has_renames = names.locations(self.rules.name, None)?.is_some_and(|now| now.is_redirected());
@@ -167,7 +140,7 @@ impl FileAccess<'_> {
         }
 
         let with_record = |key: String| -> Result<_, ObjectError> {
-            let states = self.states(&key)?;
+            let states = self.rules.states(&key)?;
             Ok(states.iter().any(|state| state.seq == record.seq).then_some((key, states)))
         };
         if let Some(found) = with_record(key.to_owned())? {

@@ -57,6 +57,8 @@ pub struct FilePermissions {
     pub(super) default_acl: Option<Acl>,
     windows_acl: Option<(Bytes, WindowsAcl)>,
     is_open: bool,
+    /// Whether it refuses an id that belongs to no user or group. Any user may be the person whom that id meant.
+    refuses_unknown: bool,
     /// The encoded permissions that a restore has replaced with these.
     pub(super) withheld: Option<String>,
 }
@@ -82,14 +84,18 @@ impl FilePermissions {
             is_directory,
             ownership,
             has_known_owner: ownership.uid.is_some_and(|uid| users.has_uid(uid)),
-            acl: stored_acl(metadata, ACCESS_ACL_METADATA).zip(ownership.mode).map(|(acl, mode)| acl.with_mode(mode)),
+            acl: stored_acl(metadata, ACCESS_ACL_METADATA)
+                .zip(ownership.mode)
+                .map(|(acl, mode)| acl.with_mode(mode)),
             default_acl: stored_acl(metadata, DEFAULT_ACL_METADATA),
             windows_acl: windows_acl.map(|value| (value.clone(), WindowsAcl::parse(&value))),
             is_open: false,
+            refuses_unknown: false,
             withheld: metadata.get(WITHHELD_METADATA).cloned(),
         };
 
         permissions.is_open = permissions.restricts_nobody();
+        permissions.refuses_unknown = !permissions.is_open && permissions.has_unknown_denial(users);
         if permissions.is_closed_for_unknown_owner() {
             // A mount stores the ids of its own machine. Its user must not be locked out of its own private files.
             let writer = || Some(users.unix_user(writer?)?.uid);
@@ -98,10 +104,26 @@ impl FilePermissions {
         permissions
     }
 
-    fn restricts_nobody(&self) -> bool {
+    fn has_unknown_denial(&self, users: &Users) -> bool {
+        let gid = self.ownership.gid;
+        let by_mode = match &self.acl {
+            Some(acl) => acl.refuses_unknown(users, gid),
+            None => self.mode() & 0o044 == 0o004 && !gid.is_some_and(|gid| users.has_gid(gid)),
+        };
+        by_mode || self.windows_acl.as_ref().is_some_and(|(_, acl)| acl.refuses_unknown(users))
+    }
+
+    /// The rights that everyone has by the mode or POSIX ACL, and by the Windows ACL.
+    fn granted_to_all(&self) -> (u32, u32) {
         let mode = self.mode();
         let by_mode = self.acl.as_ref().map_or(mode >> 3 & mode & 7, Acl::granted_to_all);
-        let by_windows = self.windows_acl.as_ref().map_or(right::ALL, |(_, acl)| acl.granted_to_all(self.is_directory));
+        let by_windows =
+            self.windows_acl.as_ref().map_or(right::ALL, |(_, acl)| acl.granted_to_all(self.is_directory));
+        (by_mode, by_windows)
+    }
+
+    fn restricts_nobody(&self) -> bool {
+        let (by_mode, by_windows) = self.granted_to_all();
         let has = |rights: u32, wanted: u32| rights & wanted == wanted;
         let read = if self.is_directory { right::READ | right::SEARCH } else { right::READ };
 
@@ -165,10 +187,25 @@ impl FilePermissions {
 
     /// The [rights](right) of a user of this cluster. An owner has all, because it can change the permissions anyway.
     pub fn granted(&self, user: &UnixUser) -> u32 {
-        if self.is_open || self.owner() == Some(user.uid) {
+        if (self.is_open && !self.has_known_owner) || self.owner() == Some(user.uid) {
             return right::ALL;
         }
-        self.granted_as_stored(user)
+        if self.refuses_unknown {
+            return 0;
+        }
+
+        let granted = self.granted_as_stored(user);
+        if *user != UnixUser::NOBODY {
+            return granted;
+        }
+        // An anonymous caller may be any user, including one whom the permissions refuse.
+        let (by_mode, by_windows) = self.granted_to_all();
+        granted & (by_mode | !7) & by_windows
+    }
+
+    /// Whether only the owner has access, because the permissions refuse an id that belongs to no user or group.
+    pub fn refuses_unknown(&self) -> bool {
+        self.refuses_unknown
     }
 
     /// The rights that a program derives from the stored ids, mode and ACLs alone, as Linux and Samba do.
@@ -248,7 +285,9 @@ mod tests {
         for mode in [0o640, 0o604, 0o600] {
             assert!(file(1026, mode, "root").is_closed_for_unknown_owner());
         }
-        assert_eq!(access(&file(1026, 0o660, "root"), ANA), 0);
+        for mode in [0o660, 0o604] {
+            assert_eq!(access(&file(1026, mode, "root"), ANA), 0);
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! POSIX access control lists, in the binary form of Linux's extended attributes.
 
-use super::UnixUser;
+use super::{UnixUser, right};
+use crate::access::Users;
 use std::collections::BTreeMap;
 
 const VERSION: [u8; 4] = 2_u32.to_le_bytes();
@@ -164,6 +165,17 @@ impl Acl {
         };
         let of_groups = self.0.iter().filter(is_own_group).map(|rule| self.effective(rule));
         of_groups.reduce(|all, bits| all | bits).or(self.permissions(OTHER)).unwrap_or(0)
+    }
+
+    /// Whether an entry keeps an unknown user or group from reading, who might otherwise be allowed to.
+    pub(super) fn refuses_unknown(&self, users: &Users, file_gid: Option<u32>) -> bool {
+        let others_read = self.mode() & right::READ != 0;
+        self.0.iter().filter(|rule| self.effective(rule) & right::READ == 0).any(|rule| match rule.tag {
+            USER => !users.has_uid(rule.id),
+            GROUP => others_read && !users.has_gid(rule.id),
+            OWNING_GROUP => others_read && !file_gid.is_some_and(|gid| users.has_gid(gid)),
+            _ => false,
+        })
     }
 
     /// The permission bits that everyone besides the owner has.

@@ -15,6 +15,10 @@ const FILES_MODULE: &str = "files";
 /// The metadata of each root folder by bucket id, with the position and time of its last change.
 pub const ROOTS: Table<(TextMap, Position, Timestamp)> = Table::new("roots");
 const MAX_CACHED_FOLDERS: usize = 1024;
+/// Enough for a key and the folders above it.
+const MAX_CACHED_HISTORIES: usize = 32;
+/// The files that are searched for one which a deleted marker protected.
+const MAX_SEARCHED_FILES: usize = 32;
 
 /// The bucket whose root folder an event gives other attributes.
 pub fn changed_root(body: &Body) -> Option<String> {
@@ -25,11 +29,15 @@ pub fn changed_root(body: &Body) -> Option<String> {
     (envelope.kind == "root_changed").then_some(envelope.subject)
 }
 
+/// States of one key, newest first.
+pub(super) type States = Arc<[ObjectRecord]>;
 type Cached<T> = RwLock<HashMap<String, Option<T>>>;
 
-/// The permissions of recently used folders. It is dropped with its bucket's configuration when any folder changes.
+/// The permissions of recently used folders. It is replaced when any folder changes.
 #[derive(Debug, Default)]
 pub(in crate::access) struct FolderCache {
+    /// The count of folder changes that it is valid for.
+    changes: u64,
     markers: Cached<Arc<FilePermissions>>,
     /// The last marker of a folder that has none now, if it restricted access, and the position of its removal.
     removed: Cached<(Position, Arc<FilePermissions>)>,
@@ -80,6 +88,9 @@ pub struct FileRules<'a> {
     pub(super) bucket: Arc<BucketAccess>,
     pub(super) users: Arc<Users>,
     pub(super) names: Names,
+    folders: Arc<FolderCache>,
+    /// Callers often check all states of a key in turn.
+    histories: Arc<RwLock<HashMap<String, States>>>,
 }
 
 impl Access {
@@ -89,9 +100,17 @@ impl Access {
             return Ok(None);
         };
 
-        // Opened after the bucket, so that its cache receives nothing older than itself.
+        let changes = self.views.folder_changes();
+        let mut folders = bucket.folders.read().clone();
+        if folders.changes != changes {
+            folders = Arc::new(FolderCache { changes, ..FolderCache::default() });
+            *bucket.folders.write() = folders.clone();
+        }
+
+        // Opened after the count was read, so that the cache receives nothing older than itself.
         let names = self.views.names()?;
-        Ok(Some(FileRules { access: self, name, bucket, users: self.users()?, names }))
+        let users = self.users()?;
+        Ok(Some(FileRules { access: self, name, bucket, users, names, folders, histories: Arc::default() }))
     }
 
     /// Like [`Self::file_rules`], in a given snapshot.
@@ -108,6 +127,8 @@ impl Access {
             bucket: Arc::new(bucket),
             users,
             names: names.clone(),
+            folders: Arc::default(),
+            histories: Arc::default(),
         }))
     }
 }
@@ -138,6 +159,29 @@ impl FileRules<'_> {
         Ok(self.names.object(self.name, key)?.filter(|record| !record.marker))
     }
 
+    /// All retained states of a key.
+    pub(super) fn states(&self, key: &str) -> Result<States, ObjectError> {
+        if let Some(states) = self.histories.read().get(key) {
+            return Ok(states.clone());
+        }
+
+        let states: States = self.names.versions(self.name, key)?.into();
+        let mut histories = self.histories.write();
+        if histories.len() >= MAX_CACHED_HISTORIES {
+            histories.clear();
+        }
+        histories.insert(key.to_owned(), states.clone());
+        Ok(states)
+    }
+
+    /// The permissions of a key's newest version, even if the file was deleted since.
+    pub(super) fn newest(&self, key: &str) -> Result<Option<FilePermissions>, ObjectError> {
+        if let Some(current) = self.current(key)? {
+            return Ok(Some(self.of(key, &current)));
+        }
+        Ok(self.states(key)?.iter().find(|state| !state.marker).map(|newest| self.of(key, newest)))
+    }
+
     /// The first object below a folder, after its marker.
     pub(super) fn first_entry(&self, folder: &str) -> Result<Option<ObjectRecord>, ObjectError> {
         let query =
@@ -147,7 +191,7 @@ impl FileRules<'_> {
 
     /// The permissions in a folder's marker. The root always has some.
     pub(super) fn marker(&self, folder: &str) -> Result<Option<Arc<FilePermissions>>, ObjectError> {
-        cached(&self.bucket.folders.markers, folder, || {
+        cached(&self.folders.markers, folder, || {
             let permissions = match folder {
                 "" => Some(self.root()?),
                 _ => self.current(folder)?.map(|record| self.of(folder, &record)),
@@ -159,7 +203,9 @@ impl FileRules<'_> {
     fn root(&self) -> Result<FilePermissions, ObjectError> {
         let tables = self.access.views.module(FILES_MODULE, self.names.tenant());
         match tables.and_then(|tables| tables.get(&ROOTS, self.bucket.record.id.to_be_bytes())) {
-            Ok(stored) => Ok(self.of_metadata("", &stored.map(|(metadata, ..)| metadata).unwrap_or_default())),
+            Ok(stored) => {
+                Ok(self.of_metadata("", &stored.map(|(metadata, ..)| metadata).unwrap_or_default()))
+            }
             Err(StateError::Unavailable(error)) => {
                 // Administrators and service keys can still use the bucket.
                 tracing::warn!(bucket = self.name, %error, "cannot read the root folder's permissions; closing it");
@@ -181,26 +227,37 @@ impl FileRules<'_> {
     }
 
     /// The permissions of a folder.
-    ///
-    /// S3 clients delete a folder's marker before its files. The marker therefore still applies while a file that it
-    /// protected comes first in the folder.
     pub fn folder(&self, folder: &str) -> Result<Arc<FilePermissions>, ObjectError> {
         if let Some(marker) = self.marker(folder)? {
             return Ok(marker);
         }
+        Ok(self
+            .removed_marker(folder)?
+            .unwrap_or_else(|| Arc::new(self.of_metadata(folder, &TextMap::new()))))
+    }
 
-        let removed = cached(&self.bucket.folders.removed, folder, || {
-            let last = self.names.versions(self.name, folder)?;
-            let removal = last.first().map_or(0, |state| state.superseded.map_or(state.seq, |(at, _)| at));
-            let last = last.iter().find(|state| !state.marker).map(|record| self.of(folder, record));
+    /// The restrictions of a folder that has no marker.
+    ///
+    /// S3 clients delete a folder's marker before its files. It therefore applies until the files that it protected are gone.
+    pub fn removed_marker(&self, folder: &str) -> Result<Option<Arc<FilePermissions>>, ObjectError> {
+        let removed = cached(&self.folders.removed, folder, || {
+            let states = self.names.versions(self.name, folder)?;
+            let removal = states.first().map_or(0, |state| state.superseded.map_or(state.seq, |(at, _)| at));
+            let last = states.iter().find(|state| !state.marker).map(|record| self.of(folder, record));
             Ok(last.filter(|last| !last.is_open()).map(|last| (removal, Arc::new(last))))
         })?;
-        if let Some((removal, permissions)) = removed
-            && self.first_entry(folder)?.is_some_and(|first| first.seq < removal)
-        {
-            return Ok(permissions);
-        }
+        let Some((removal, permissions)) = removed else {
+            return Ok(None);
+        };
 
-        Ok(Arc::new(self.of_metadata(folder, &TextMap::new())))
+        let query = ListQuery { prefix: folder.to_owned(), max: MAX_SEARCHED_FILES, ..ListQuery::default() };
+        for (key, record) in self.names.list(self.name, &query)?.objects {
+            let is_older = |state: &ObjectRecord| state.seq < removal;
+            if is_older(&record) || self.states(&key)?.iter().take_while(|state| !state.marker).any(is_older)
+            {
+                return Ok(Some(permissions));
+            }
+        }
+        Ok(None)
     }
 }

@@ -2,6 +2,7 @@
 //! (MS-DTYP 2.4.6).
 
 use super::{UnixUser, right};
+use crate::access::Users;
 
 const ACCESS_ALLOWED: u8 = 0;
 const ACCESS_DENIED: u8 = 1;
@@ -115,6 +116,16 @@ impl WindowsAcl {
         self.0.iter().filter_map(|entry| match entry.trustee {
             Trustee::User(id) | Trustee::Group(id) => Some(id),
             Trustee::Everyone | Trustee::Other => None,
+        })
+    }
+
+    /// Whether an entry denies reading to an unknown user or group.
+    pub fn refuses_unknown(&self, users: &Users) -> bool {
+        let denials = self.0.iter().filter(|entry| !entry.allows && entry.mask & READ_DATA != 0);
+        denials.map(|entry| entry.trustee).any(|trustee| match trustee {
+            Trustee::User(uid) => !users.has_uid(uid),
+            Trustee::Group(gid) => !users.has_gid(gid),
+            Trustee::Everyone | Trustee::Other => false,
         })
     }
 

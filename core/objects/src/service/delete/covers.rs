@@ -1,7 +1,6 @@
-//! Adds and removes [covers](Cover) when a request deletes versions.
+//! Adds [covers](crate::restore::Cover) when a request deletes versions.
 
 use super::{Plan, Planned};
-use crate::restore::Cover;
 use crate::{DeleteTarget, ObjectError, Objects};
 use std::collections::{BTreeMap, HashSet};
 use stead_auth::Caller;
@@ -64,29 +63,6 @@ impl<'a> VersionedKey<'a> {
 }
 
 impl Objects {
-    /// Deletes each cover with the version that it covers, because the client may have listed the key before it existed.
-    pub(super) fn remove_covers(&self, caller: &Caller, key: &VersionedKey<'_>, plans: &mut [Planned]) {
-        let now = self.context().retention_now();
-
-        // A cover can itself be covered, so start with the oldest.
-        for state in key.versions.iter().rev() {
-            let Some(cover) = Cover::of(state).filter(|_| !state.is_locked(now, false)) else {
-                continue;
-            };
-            let covered = key.versions.iter().find(|old| old.event == cover.covered && old.cid == state.cid);
-
-            if let Some(index) = covered.and_then(|covered| key.remover(plans, covered))
-                && key.remover(plans, state).is_none()
-                && let Ok(plan) = &mut plans[index]
-            {
-                let version = Some(state.version_id().to_owned());
-                let target = DeleteTarget { key: key.key.to_owned(), version, expect: None, bypass: false };
-                plan.events.push(self.deletion(&caller.identity, caller.via.clone(), key.bucket, &target));
-                plan.require.push(key.unchanged());
-            }
-        }
-    }
-
     /// Returns the put that keeps an older version from gaining readers. If it needs one that is impossible, the deletion
     /// of the newest version fails.
     pub(super) fn add_cover(
