@@ -26,7 +26,7 @@ pub enum Command {
     /// Serve an assistant with the Model Context Protocol, on standard input
     #[command(
         after_help = "Examples:\n  stead mcp --context home\n  stead mcp --user ana --write home/ana/Notes/\n\n\
-        An assistant runs this command, and acts with its access key, or on a node as --user.\nThe node needs `stead module enable mcp`."
+        An assistant runs this command. It acts with its key, or on a node as --user.\nThe node needs `stead module enable mcp`."
     )]
     Mcp {
         /// Act with this user's access; required on a node, where no key is used

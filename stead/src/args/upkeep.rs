@@ -297,7 +297,8 @@ Examples:
     #[command(after_help = "Example:\n  stead key narrow SDEXAMPLE234567ABCDE db/shop")]
     Narrow {
         /// The access key, from `stead key list`
-        access_key: String,
+        #[arg(value_name = "ACCESS_KEY")]
+        key: String,
         /// The grants to keep
         #[arg(required = true, value_name = "KIND/NAME", value_parser = grant)]
         grants: Vec<String>,

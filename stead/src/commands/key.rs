@@ -39,7 +39,7 @@ pub(super) async fn run(global: &Global, command: KeyCommand) -> Result<u8, Fail
         KeyCommand::Import { .. } => return Err(crate::features::not_built("`stead key import`", "storage")),
         #[cfg(feature = "storage")]
         KeyCommand::Import(args) => stead_import::import_key(global, args).await?,
-        KeyCommand::Narrow { access_key, grants } => narrow(global, &access_key, grants).await?,
+        KeyCommand::Narrow { key, grants } => narrow(global, &key, grants).await?,
         KeyCommand::Rotate { abandon_lost_keys } => rotate(global, abandon_lost_keys).await?,
         KeyCommand::List { tenant } => {
             let client = find(global, Needs::Read).await?;

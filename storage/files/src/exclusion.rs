@@ -263,13 +263,22 @@ impl Files {
         Ok(held.map(|change| change.hold(HoldKind::RangeLock, None)).collect())
     }
 
+    fn only_creates(&self, changes: &Changes<'_>) -> Result<bool> {
+        let [(key, Effect::Put(_))] = &changes.keys[..] else {
+            return Ok(false);
+        };
+        Ok(self.host.context().views.names()?.object(&changes.bucket, key)?.is_none())
+    }
+
     async fn find_holds(self: &Arc<Self>, changes: &Changes<'_>) -> Result<Vec<Hold>> {
         let state = self.bucket_state(&changes.bucket)?;
         // Samba enforces share modes between its own clients.
         let checks_share_modes = state.has_share && changes.protocol != "smb";
         let is_file_system = state.has_share || state.has_export || changes.bucket == HOME_BUCKET;
         let checks_range_locks = is_file_system && !changes.is_from_mount();
-        if state.locks.is_empty() && !checks_share_modes && !checks_range_locks {
+        // Nobody has a new file open, so most uploads need no tree.
+        let checks_open_files = (checks_share_modes || checks_range_locks) && !self.only_creates(changes)?;
+        if state.locks.is_empty() && !checks_open_files {
             return Ok(Vec::new());
         }
 

@@ -22,8 +22,8 @@ const EXAMPLES: &str = "Examples:
   stead reopen home/ana/Trip/ticket.pdf   one file
   stead reopen site/                      all closed files in a bucket or folder
 
-A restore adds no reader, so it closes a file that somebody could not read before.
-This command lets everybody read it whom its saved permissions and its place allow.";
+A restore closes a file that would otherwise gain readers. This command gives
+it back its saved permissions.";
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
