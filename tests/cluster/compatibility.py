@@ -288,6 +288,28 @@ def populate_tls(node):
         other.end()
 
 
+def populate_permissions(node):
+    """A file that ana has closed through a mount, a cover that withholds permissions, and an unfinished copy of that file."""
+    from mounts import remote
+    from shares import mounted
+
+    s3 = node.s3()
+    s3.create_bucket(Bucket="box")
+    s3.put_bucket_versioning(Bucket="box", VersioningConfiguration={"Status": "Enabled"})
+    s3.put_object(Bucket="box", Key="covered", Body=b"covered")
+    marker = s3.delete_object(Bucket="box", Key="covered")["VersionId"]
+    for name in ("ana", "ben"):
+        node.run("user", "create", name, "--role", "member")
+        node.run("share", "add", "box", "--user", name, "--write")
+    s3.delete_object(Bucket="box", Key="covered", VersionId=marker)
+
+    with mounted(node, connection=remote(node, node.json("key", "create", "ana"))) as mount:
+        (mount / "closed").write_bytes(b"closed")
+        (mount / "closed").chmod(0o600)
+    upload = s3.create_multipart_upload(Bucket="box", Key="copy")["UploadId"]
+    s3.upload_part_copy(Bucket="box", Key="copy", UploadId=upload, PartNumber=1, CopySource="box/closed")
+
+
 def populate_names(node):
     """The crash leaves appends with folder preconditions in the Raft log."""
     node.s3().create_bucket(Bucket="home")
@@ -320,6 +342,8 @@ def record(name, node):
         populate_keys(node)
     elif name.startswith("grants"):
         populate_grants(node)
+    elif name.startswith("permissions"):
+        populate_permissions(node)
     elif name.startswith("names"):
         populate_names(node)
     elif name.startswith("tls"):

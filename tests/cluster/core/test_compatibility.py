@@ -219,6 +219,24 @@ def test_an_optional_ca_and_its_prepared_replacement_open_whole(cluster):
     assert public_key(node.run("tls", "ca").stdout) == public_key(Path(node.data, "next-ca.pem").read_text())
 
 
+def test_closed_files_of_format_3_keep_their_readers(cluster):
+    node = empty_node(cluster)
+    unpack("permissions-3", node.data)
+    s3 = node.start().s3()
+
+    def readers(key):
+        checks = {name: node.run("access", "check", name, "s3:GetObject", f"box/{key}", check=False) for name in ("ana", "ben")}
+        return [name for name, done in checks.items() if done.returncode == 0]
+
+    upload = {"Bucket": "box", "Key": "copy", "UploadId": s3.list_multipart_uploads(Bucket="box")["Uploads"][0]["UploadId"]}
+    (part,) = s3.list_parts(**upload)["Parts"]
+    s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": part["ETag"]}]})
+    assert [readers(key) for key in ("closed", "copy", "covered")] == [["ana"], ["ana"], []]
+
+    node.run("reopen", "box/covered")
+    assert readers("covered") == ["ana", "ben"]
+
+
 def test_a_raft_log_with_folder_preconditions_opens_whole(cluster):
     node = empty_node(cluster)
     unpack("names-3", node.data)
