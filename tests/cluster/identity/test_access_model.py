@@ -51,6 +51,7 @@ class Model:
         self.shares = []
         # The users who could read each content when it last existed.
         self.readers = {}
+        self.reader_counts = set()
         self.contents = {}
         self.folders = []
 
@@ -244,6 +245,7 @@ class Model:
         for content, names in readers.items():
             assert is_grant or names <= self.readers.get(content, names), (content, names, self.readers[content], self.log)
         self.readers |= readers
+        self.reader_counts |= {len(names) for names in readers.values()}
 
     def step(self, operation, is_grant):
         description = operation()
@@ -279,5 +281,5 @@ def test_protocols_agree_and_only_a_grant_adds_a_reader(cluster, seed):
         model = Model(seed, node, users, {"office": shared, "home": homes})
         model.run()
 
-    assert any(len(names) < len(users) for names in model.readers.values()), model.log
-    assert any(len(names) > 1 for names in model.readers.values()), model.log
+    # A run in which access never differs would prove nothing.
+    assert len(model.reader_counts) > 1, model.log
