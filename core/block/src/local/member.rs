@@ -105,6 +105,16 @@ impl PackStore {
         self.0.append(Size::Large, &[(key, bytes)], stored_at)
     }
 
+    /// Marks a readable record as damaged unless it has these bytes.
+    pub(crate) fn expect_record(&self, key: &Key, expected: &Bytes) -> Result<(), BlockError> {
+        if let Some(loc) = self.0.index.lookup(key)?
+            && self.0.read_at(key, loc)? != *expected
+        {
+            self.0.mark_bad(key, loc);
+        }
+        Ok(())
+    }
+
     pub(crate) fn begin_writeback(&self) {
         self.0.begin_writeback();
     }

@@ -161,11 +161,42 @@ impl Pool {
             if plan.iter().all(is_durable) && block.stored_at == before.stored_at && self.is_current(&layout)
             {
                 pass.rewritten += u64::from(block.pieces != before.pieces);
-                layout.release_pieces(&block, &plan, &mut removals, pass)?;
+                self.release_pieces(&layout, &block, &plan, &mut removals, pass)?;
             }
             pass.count(&layout, &layout.find(&block.key)?);
         }
         removals.settle()
+    }
+
+    /// Gives up the pieces that the durable `plan` replaces, once it has been read back.
+    fn release_pieces(
+        &self,
+        layout: &Layout,
+        block: &Stored,
+        plan: &[Piece],
+        removals: &mut Removals,
+        pass: &mut Pass,
+    ) -> Result<(), BlockError> {
+        let surplus = layout.surplus(block, plan);
+        let is_leaving = layout.is_leaving(block);
+        if surplus.is_empty() && !is_leaving {
+            return Ok(());
+        }
+
+        if let Err(error) = layout.verify_pieces(block, plan) {
+            tracing::warn!(cid = %block.key.cid(), %error, "cannot verify the new pieces of a block; keeping the old ones");
+            // The next pass replaces the piece that this marks.
+            if let Err(error) = self.read_despite_wrong_piece(layout, block) {
+                tracing::warn!(cid = %block.key.cid(), %error, "cannot tell which piece of a block is wrong");
+            }
+            pass.stranded += u64::from(is_leaving);
+            return Ok(());
+        }
+        for piece in surplus {
+            removals.remove(&piece)?;
+            pass.removed += 1;
+        }
+        Ok(())
     }
 
     pub(super) fn is_current(&self, layout: &Arc<Layout>) -> bool {
@@ -174,10 +205,13 @@ impl Pool {
 
     /// Writes the planned pieces. Those that are stored already are read, and replaced if they are damaged.
     fn rewrite(&self, layout: &Layout, block: &Stored, plan: &[Piece]) -> Result<(), BlockError> {
-        let bytes = self.read(layout, block)?;
-        if !cids::verify(&block.key.cid(), &bytes) {
-            return Err(BlockError::damaged(block.key.cid(), HASH_MISMATCH));
-        }
+        let bytes = match self.read(layout, block) {
+            Ok(bytes) if cids::verify(&block.key.cid(), &bytes) => bytes,
+            Ok(_) | Err(BlockError::Damaged { why: HASH_MISMATCH, .. }) => {
+                self.read_despite_wrong_piece(layout, block)?
+            }
+            Err(error) => return Err(error),
+        };
         layout.write(block, &bytes, plan)?.pop().map_or(Ok(()), |(_, error)| Err(error))
     }
 }
@@ -237,32 +271,6 @@ impl Layout {
 
     fn is_leaving(&self, block: &Stored) -> bool {
         block.pieces.iter().any(|(piece, _)| self.disks[piece.disk].is_draining())
-    }
-
-    /// Gives up the pieces that the durable `plan` replaces, once it has been read back.
-    fn release_pieces(
-        &self,
-        block: &Stored,
-        plan: &[Piece],
-        removals: &mut Removals,
-        pass: &mut Pass,
-    ) -> Result<(), BlockError> {
-        let surplus = self.surplus(block, plan);
-        let is_leaving = self.is_leaving(block);
-        if surplus.is_empty() && !is_leaving {
-            return Ok(());
-        }
-
-        if let Err(error) = self.verify_pieces(block, plan) {
-            tracing::warn!(cid = %block.key.cid(), %error, "cannot verify the new pieces of a block; keeping the old ones");
-            pass.stranded += u64::from(is_leaving);
-            return Ok(());
-        }
-        for piece in surplus {
-            removals.remove(&piece)?;
-            pass.removed += 1;
-        }
-        Ok(())
     }
 
     /// The pieces to remove once `plan` is durable.

@@ -313,6 +313,11 @@ fn a_copy_with_a_valid_checksum_and_wrong_bytes_replaces_nothing() {
 
     machine.open[&1].set_draining(true);
     assert!(machine.repair().stranded > 0);
+
+    // The first pass has found the wrong copy.
+    assert_eq!(machine.repair().stranded, 0);
+    machine.attach(&[2], 0, 0);
+    machine.assert_has(&[good]);
 }
 
 #[test]

@@ -6,6 +6,7 @@ use super::{Layout, Pool};
 use crate::backend::Backend;
 use crate::error::HASH_MISMATCH;
 use crate::{BlockError, ScrubOptions};
+use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::path::Path;
 use stead_event::cids;
@@ -45,6 +46,32 @@ impl Pool {
             done += report.blocks;
         }
         Ok(true)
+    }
+}
+
+impl Pool {
+    /// Reads a block in which a piece has a valid checksum but wrong bytes, as faulty memory can cause. It marks that
+    /// piece as damaged, so that repair replaces it.
+    pub(super) fn read_despite_wrong_piece(
+        &self,
+        layout: &Layout,
+        block: &Stored,
+    ) -> Result<Bytes, BlockError> {
+        let cid = block.key.cid();
+        let read_without = |position: usize| {
+            let mut pieces = block.pieces.clone();
+            pieces.remove(position);
+            self.read(layout, &Stored { pieces, ..*block }).ok().filter(|bytes| cids::verify(&cid, bytes))
+        };
+        let content = (0..block.pieces.len()).find_map(read_without);
+        let content = content.ok_or(BlockError::damaged(cid, HASH_MISMATCH))?;
+
+        for (piece, _) in block.pieces.iter().filter(|(_, state)| state.is_readable()) {
+            let key = piece.key;
+            let expected = piece.code.encode(&content)?.swap_remove(piece.index.into());
+            layout.disks[piece.disk].start(move |disk| disk.packs.expect_record(&key, &expected)).wait()?;
+        }
+        Ok(content)
     }
 }
 
