@@ -54,7 +54,7 @@ impl Projections {
             Box::<config::ConfigFold>::default(),
             Box::<segments::SegmentsFold>::default(),
             Box::<times::TimesFold>::default(),
-            Box::<published::PublishedFold>::default(),
+            Box::new(published::PublishedFold { released: modules.released.clone() }),
             Box::new(ModulesFold::new(modules.clone())),
             Box::new(purge::PurgeFold),
             Box::new(archive::ArchiveFold),

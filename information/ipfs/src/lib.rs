@@ -13,6 +13,7 @@ mod blocks;
 pub mod car;
 mod car_in;
 mod cli;
+mod erasure;
 mod export;
 pub mod file;
 mod follower;

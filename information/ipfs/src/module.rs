@@ -19,6 +19,7 @@ impl Module for IpfsModule {
         Manifest::new("ipfs-publish", "IPFS publishing, pins, import and export")
             .always_on()
             .routes(crate::routes())
+            .declare(stead_module::space::FindPins(crate::erasure::find_pins))
             .declare(stead_cli::Commands::new(crate::cli::run))
     }
 

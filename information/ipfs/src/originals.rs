@@ -15,6 +15,8 @@ use stead_view::{Names, ObjectRecord};
 
 /// Stands for the key of a DAG's root while its files are listed.
 const PLACEHOLDER: &str = "_";
+/// An archive has one root or several.
+const LAYOUTS: usize = 2;
 
 /// The pins below published prefixes, by their name in the index.
 pub(super) type Originals = BTreeMap<String, Original>;
@@ -78,14 +80,10 @@ impl Original {
             None => list_files(store, &pin.cid)?,
         };
         let files = self.files.insert(files);
-        // A pin does not record whether its archive had several roots, so try both layouts.
-        'layouts: for root_key in [pin.key.clone(), import::key_of_root(&pin.key, &pin.cid)] {
+        'layouts: for layout in 0..LAYOUTS {
             for (path, file) in files.iter_mut() {
-                let key = match path.strip_prefix('/') {
-                    Some(path) => import::join(&root_key, path),
-                    None => root_key.clone(),
-                };
-                if !file.is_stored_at(store, names, is_open, pin, &key)? {
+                let key = &keys_of(pin, path)[layout];
+                if !file.is_stored_at(store, names, is_open, pin, key)? {
                     continue 'layouts;
                 }
             }
@@ -134,18 +132,31 @@ impl File {
     }
 }
 
-fn list_files(store: &BlockStore, root: &Cid) -> Result<BTreeMap<String, File>, ObjectError> {
-    let mut planned = Vec::new();
-    import::plan(store, root, PLACEHOLDER, &mut planned)?;
-    let mut files = BTreeMap::new();
-    for Planned { key, cid, size } in planned {
-        let path = key[PLACEHOLDER.len()..].to_owned();
-        files.insert(path, File { cid, size, compared: None });
+/// The keys that the file at a path of a DAG may have. A pin does not record whether its archive had several roots.
+pub(super) fn keys_of(pin: &Pinned, path: &str) -> [String; LAYOUTS] {
+    let roots = [pin.key.clone(), import::key_of_root(&pin.key, &pin.cid)];
+    roots.map(|root| match path.strip_prefix('/') {
+        Some(path) => import::join(&root, path),
+        None => root,
+    })
+}
+
+/// The files of a DAG, with their paths in place of keys.
+pub(super) fn list_paths(store: &BlockStore, root: &Cid) -> Result<Vec<Planned>, ObjectError> {
+    let mut files = Vec::new();
+    import::plan(store, root, PLACEHOLDER, &mut files)?;
+    for file in &mut files {
+        file.key.drain(..PLACEHOLDER.len());
     }
     Ok(files)
 }
 
-fn digest(store: &BlockStore, root: Cid, size: u64) -> Result<Vec<u8>, ObjectError> {
+fn list_files(store: &BlockStore, root: &Cid) -> Result<BTreeMap<String, File>, ObjectError> {
+    let files = list_paths(store, root)?.into_iter();
+    Ok(files.map(|Planned { key, cid, size }| (key, File { cid, size, compared: None })).collect())
+}
+
+pub(super) fn digest(store: &BlockStore, root: Cid, size: u64) -> Result<Vec<u8>, ObjectError> {
     let mut hash = Context::new(&SHA256);
     for piece in FilePieces::new(store.clone(), root, size, 0..size) {
         hash.update(&piece?);

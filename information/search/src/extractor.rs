@@ -14,6 +14,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::time::Duration;
 use stead_documents::{Extraction, Gap, Kind, NO_TEXT_IN_PICTURE, Options, TESSERACT};
+use stead_module::Host;
 use stead_module::api::ApiError;
 use stead_objects::Reader;
 use stead_runtime::{Backoff, blocking};
@@ -165,7 +166,7 @@ async fn extract(
     if let Some(Err(gap)) = (kind == Kind::Picture).then(|| TESSERACT.find()) {
         return Ok(Outcome::Read(Vec::new(), Some(gap)));
     }
-    let scratch = (worker == Worker::Programs).then(scratch_directory).transpose()?;
+    let scratch = (worker == Worker::Programs).then(|| scratch_directory(&search.host)).transpose()?;
     let options = Options {
         scratch: scratch.as_ref().map(|directory| directory.path().to_owned()),
         ocr_languages: settings.ocr_languages,
@@ -180,9 +181,25 @@ async fn extract(
     Ok(blocking(move || outcome(extraction, &usual)).await)
 }
 
+fn scratch_prefix(host: &Host) -> String {
+    format!("stead-documents-{:.12}-", host.context().node.to_string())
+}
+
+/// Deletes the copies of documents that a crash of this node has left. Blocking.
+pub fn remove_old_scratch(host: &Host) -> std::io::Result<()> {
+    let prefix = scratch_prefix(host);
+    for entry in std::fs::read_dir(tempfile::env::temp_dir())? {
+        let entry = entry?;
+        if entry.file_name().to_string_lossy().starts_with(&prefix) {
+            std::fs::remove_dir_all(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
 /// It is outside the data directory, because the programs run as another user.
-fn scratch_directory() -> std::io::Result<tempfile::TempDir> {
-    let directory = tempfile::TempDir::with_prefix("stead-documents-")?;
+fn scratch_directory(host: &Host) -> std::io::Result<tempfile::TempDir> {
+    let directory = tempfile::TempDir::with_prefix(scratch_prefix(host))?;
     std::fs::set_permissions(directory.path(), Permissions::from_mode(0o711))?;
     Ok(directory)
 }

@@ -79,6 +79,14 @@ impl Module for SearchModule {
     }
 
     async fn start(&self, host: &Host) -> Result<(), Failure> {
+        // The main tenant starts before all others, so no extraction is running yet.
+        if host.context().is_main() {
+            let host = host.clone();
+            if let Err(error) = stead_runtime::blocking(move || extractor::remove_old_scratch(&host)).await {
+                tracing::warn!(%error, "cannot remove the temporary copies of documents");
+            }
+        }
+
         let search = Arc::new(Search::new(host));
         let reporter = search.clone();
         host.health_check(move || reporter.health());

@@ -11,10 +11,12 @@ use std::collections::{BTreeMap, HashMap};
 use std::hash::BuildHasher;
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use stead_module::Failure;
 use stead_module::api::{
     Access, ApiContext, ApiError, Authorizer, Endpoint, Extension, Json, Path, Query, Service, get,
 };
 use stead_module::auth::Caller;
+use stead_module::space::Erasable;
 use stead_objects::{ByteRange, ObjectError, Reader};
 use stead_runtime::blocking;
 use stead_view::{ListQuery, ObjectRecord};
@@ -130,6 +132,14 @@ impl Dates {
         }
         known.insert(id, date.as_deref().map(Into::into));
         Ok(date)
+    }
+}
+
+#[stead_module::async_trait]
+impl Erasable for Dates {
+    async fn erase(&self) -> Result<(), Failure> {
+        self.known.lock().clear();
+        Ok(())
     }
 }
 

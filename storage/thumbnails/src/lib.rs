@@ -15,6 +15,7 @@ mod taken;
 pub use taken::fuzz_date;
 
 use std::sync::Arc;
+use stead_module::space::Erasable;
 use stead_module::{Failure, Host, Manifest, Module, async_trait};
 
 /// Serves thumbnails through the HTTP API.
@@ -32,7 +33,12 @@ impl Module for ThumbnailsModule {
         let thumbnails = Arc::new(service::Thumbnails::new(host));
         host.spawn("thumbnail-expiry", thumbnails.clone().expire());
         host.provide(thumbnails.clone());
-        host.provide(Arc::new(dates::Dates::new()));
+        host.provide(Arc::new(thumbnails.clone() as Arc<dyn Erasable>));
+
+        let dates = Arc::new(dates::Dates::new());
+        host.provide(dates.clone());
+        host.provide(Arc::new(dates as Arc<dyn Erasable>));
+
         host.health_check(move || thumbnails.checks());
         Ok(())
     }

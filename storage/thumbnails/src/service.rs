@@ -15,7 +15,8 @@ use stead_metrics::prometheus_client::metrics::counter::Counter;
 use stead_metrics::prometheus_client::metrics::family::Family;
 use stead_metrics::prometheus_client::metrics::gauge::Gauge;
 use stead_module::codes::{self, Code};
-use stead_module::{Host, health};
+use stead_module::space::Erasable;
+use stead_module::{Failure, Host, health};
 use stead_objects::{ByteRange, ObjectError, Reader};
 use stead_runtime::{Clock, blocking};
 use stead_sandbox as sandbox;
@@ -225,6 +226,14 @@ impl Thumbnails {
                 self.change_cache(Cache::rotate);
             }
         }
+    }
+}
+
+#[stead_module::async_trait]
+impl Erasable for Thumbnails {
+    async fn erase(&self) -> Result<(), Failure> {
+        self.change_cache(|cache| *cache = Cache::default());
+        Ok(())
     }
 }
 

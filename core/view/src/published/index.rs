@@ -21,8 +21,6 @@ type Bytes = &'static [u8];
 
 const COUNTS: TableDefinition<Bytes, u64> = TableDefinition::new("published.counts");
 const RETIRED: TableDefinition<Bytes, i64> = TableDefinition::new("published.retired");
-/// Roots that were current, by when they ceased to be.
-const OLD_ROOTS: TableDefinition<(i64, Bytes), ()> = TableDefinition::new("published.old_roots");
 const DIRECTORIES: TableDefinition<(u64, &'static str), Bytes> =
     TableDefinition::new("published.directories");
 /// The log position and root of each publication.
@@ -183,16 +181,17 @@ impl Index {
         Ok(Some(Directory { cid, total_size, entries, basic_bytes, left_out }))
     }
 
-    /// Roots that ceased to be current within the grace before `now`: the collector keeps them, too.
-    pub fn old_roots(&self, now: i64) -> Result<Vec<Cid>, ViewError> {
-        let table = self.database.begin_read()?.open_table(OLD_ROOTS)?;
-        let from = now.saturating_sub(self.grace);
-        let mut roots = Vec::new();
-        for row in table.range((from, &[][..])..)? {
-            let (key, _) = row?;
-            roots.extend(<&Key>::try_from(key.value().1).map(cid_of));
+    /// The replaced directory nodes that are still served at `now`. GC keeps them, but not the deleted files in them.
+    pub fn old_directories(&self, now: i64) -> Result<Vec<Cid>, ViewError> {
+        let table = self.database.begin_read()?.open_table(RETIRED)?;
+        let mut directories = Vec::new();
+        for row in table.range::<&[u8]>(..)? {
+            let (key, since) = row?;
+            if now.saturating_sub(since.value()) < self.grace {
+                directories.extend(<&Key>::try_from(key.value()).map(cid_of));
+            }
         }
-        Ok(roots)
+        Ok(directories)
     }
 
     /// Up to `limit` public blocks, in no particular order.
@@ -223,7 +222,6 @@ impl Index {
         {
             let mut counts = transaction.open_table(COUNTS)?;
             let mut retired = transaction.open_table(RETIRED)?;
-            let mut old_roots = transaction.open_table(OLD_ROOTS)?;
             let mut references = References {
                 counts: &mut counts,
                 retired: &mut retired,
@@ -257,11 +255,6 @@ impl Index {
                 }
                 if let Some(old) = before.get(id) {
                     references.add(&old.root, -1)?;
-                    if old.root != applied.root
-                        && let Some(key) = key_of(&old.root)
-                    {
-                        old_roots.insert((update.now, key.as_slice()), ())?;
-                    }
                 }
             }
             let mut counted = transaction.open_table(PINS)?;
@@ -279,7 +272,6 @@ impl Index {
             }
             references.run()?;
             let expired = update.now.saturating_sub(self.grace);
-            old_roots.retain_in(..(expired, &[][..]), |_, ()| false)?;
             // Scan the retired nodes only after a removal, or on the infrequent durable writes.
             if durably || !update.gone.is_empty() {
                 let all = !update.gone.is_empty();
@@ -294,7 +286,6 @@ impl Index {
         let transaction = self.database.begin_write()?;
         transaction.delete_table(COUNTS)?;
         transaction.delete_table(RETIRED)?;
-        transaction.delete_table(OLD_ROOTS)?;
         transaction.delete_table(DIRECTORIES)?;
         transaction.delete_table(DONE)?;
         transaction.delete_table(PINS)?;
@@ -306,7 +297,6 @@ impl Index {
 fn tables(transaction: &redb::WriteTransaction) -> Result<(), ViewError> {
     transaction.open_table(COUNTS)?;
     transaction.open_table(RETIRED)?;
-    transaction.open_table(OLD_ROOTS)?;
     transaction.open_table(DIRECTORIES)?;
     transaction.open_table(DONE)?;
     transaction.open_table(PINS)?;

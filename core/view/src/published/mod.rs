@@ -16,8 +16,10 @@ pub use index::{Applied, Index, Update};
 
 use crate::DATA_TENANT;
 use crate::error::ViewError;
+use crate::modules::ReleasedRoots;
 use crate::projection::Projection;
 use crate::tables::{Read, Row, Snapshot, TableId, Tables};
+use std::sync::Arc;
 use stead_event::body::{IpfsPinned, IpfsPublished, IpfsRooted};
 use stead_event::{Body, Cid, Event, Position, Tenant, Timestamp};
 use stored::{StoredPin, StoredPublication};
@@ -87,8 +89,9 @@ fn pin_key(bucket: &str, key: &str, cid: &Cid) -> Vec<u8> {
 }
 
 /// Folds publications and pins.
-#[derive(Default)]
-pub(crate) struct PublishedFold;
+pub(crate) struct PublishedFold {
+    pub released: Arc<ReleasedRoots>,
+}
 
 impl Projection for PublishedFold {
     const NAME: &'static str = "published";
@@ -108,6 +111,8 @@ impl Projection for PublishedFold {
             Body::IpfsPinned(pinned) => pin(tables, event, pinned),
             Body::IpfsUnpinned(gone) => {
                 let key = pin_key(&gone.bucket, &gone.key, &gone.cid);
+                // An erasure removes pins too, and their blocks must not wait for the grace period.
+                self.released.push_erased(gone.cid);
                 tables.remove(TableId::Pins, &key).map(drop)
             }
             Body::BucketDeleted(deleted) => forget(tables, &deleted.bucket),
