@@ -121,19 +121,37 @@ modules! {
 
 #[cfg(test)]
 mod tests {
-    use stead_module::log_archive::RoutineKinds;
+    use stead_module::log_archive::omitted_kinds;
     use stead_module::state::Schema;
 
     /// Before you change a version here, migrate that module's rows when a state checkpoint is loaded.
     #[test]
     fn the_modules_whose_events_can_be_dropped_keep_their_schema_version() {
-        let released =
-            [("databases", 2), ("files", 2), ("functions", 1), ("streams", 3), ("volumes", 1), ("webdav", 1)];
+        let released = [
+            ("backups", 1),
+            ("ci", 1),
+            ("compute", 2),
+            ("databases", 2),
+            ("files", 2),
+            ("floating-ip", 1),
+            ("functions", 1),
+            ("images", 1),
+            ("models", 1),
+            ("nfs", 1),
+            ("resources", 1),
+            ("smb", 1),
+            ("snapshots", 1),
+            ("stores", 1),
+            ("streams", 3),
+            ("tls", 1),
+            ("volumes", 1),
+            ("webdav", 1),
+        ];
         let registry = super::registry().unwrap();
-        for (module, routine) in registry.declared::<RoutineKinds>() {
+        for (module, kind) in omitted_kinds(&registry) {
             let (_, schema) = registry.declared::<Schema>().find(|(name, _)| *name == module).unwrap();
             assert!(released.contains(&(module, schema.version())), "{module}");
-            assert!(routine.0.iter().all(|kind| schema.kinds().any(|own| own == *kind)), "{module}");
+            assert!(schema.kinds().any(|own| own == kind), "{module} {kind}");
         }
     }
 

@@ -39,6 +39,8 @@ impl Module for CiModule {
             .declare(Requirement::Root)
             .declare(stead_scheduler::required_programs(Some(vec![driver::GIT])))
             .state(state::schema())
+            .declare(stead_module::log_archive::RoutineKinds(&["delivered", "scheduled"]))
+            .declare(stead_module::log_archive::UnattendedKinds(&["started"]))
             .routes(stead_scheduler::api::routes(Kind::Run).into_iter().chain(api::routes()))
             .declare(stead_cli::Commands::new(cli::run))
             .declare(ConsolePage { title: "Pipelines", icon: "plan", script: CONSOLE_SCRIPT })

@@ -72,6 +72,7 @@ impl Module for FloatingIpModule {
             .declare(Requirement::Programs(PROGRAMS.into()))
             .settings::<Settings>()
             .state(schema)
+            .declare(stead_module::log_archive::RoutineKinds(&["claimed"]))
             .error_page(page)
     }
 

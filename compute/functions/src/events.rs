@@ -6,8 +6,10 @@ use crate::triggers::matches;
 use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
-use stead_event::{Position, Timestamp};
-use stead_module::auth::ObjectError;
+use stead_event::{Event, Position, Timestamp};
+use stead_module::api::Authorizer;
+use stead_module::auth::identity::CredentialError;
+use stead_module::auth::{Identity, ObjectError};
 use stead_module::delivery::{self, Attempt, Consumer};
 use stead_module::log_archive::{LogReaders, PendingReader, read_kept};
 use stead_module::{Failure, FollowsKeys, codes};
@@ -64,7 +66,7 @@ pub fn follows_keys() -> FollowsKeys {
 
 /// Keeps the events that a trigger has not handled when their segment is archived.
 pub fn log_readers() -> LogReaders {
-    LogReaders(|views, tenant| {
+    LogReaders(|_, views, tenant| {
         let all = views.module(crate::NAME, tenant)?.scan(&FUNCTIONS, b"", None, usize::MAX)?;
         let reader = |(_, function): (_, Function)| PendingReader {
             position: function.cursor,
@@ -78,6 +80,23 @@ pub fn log_readers() -> LogReaders {
 
 fn damaged(error: impl ToString) -> Failure {
     Failure::new(codes::LOG_DAMAGED, error.to_string())
+}
+
+impl Trigger<'_> {
+    /// Whether file permissions show an event to the function's key. Without a key, it has its administrator's reach.
+    fn is_visible(&self, event: &Event) -> Result<bool, Failure> {
+        let Some(key) = &self.function.settings.key else {
+            return Ok(true);
+        };
+
+        let context = self.functions.host.context().read_only();
+        let credentials = context.credentials();
+        let who = match credentials.find(&credentials.successor(key)) {
+            Err(CredentialError::Unknown(_)) => Identity::anonymous(),
+            found => found.map_err(ObjectError::from)?,
+        };
+        Ok(Authorizer::for_delivery(context, who).sees_event(event)?)
+    }
 }
 
 impl Consumer for Trigger<'_> {
@@ -96,7 +115,9 @@ impl Consumer for Trigger<'_> {
             let event = line.event().map_err(damaged)?;
             self.cursor = line.seq;
             // The cursor's own events would trigger it forever.
-            if event.stream != "ext/functions" && is_wanted(&self.function, event.body.kind(), &event.stream)
+            if event.stream != "ext/functions"
+                && is_wanted(&self.function, event.body.kind(), &event.stream)
+                && self.is_visible(&event)?
             {
                 messages.push((line.seq, line.bytes));
             }

@@ -81,6 +81,8 @@ impl Module for ImagesModule {
             .needs_keys()
             .settings::<Settings>()
             .state(state::schema())
+            .declare(stead_module::log_archive::RoutineKinds(&["condemned"]))
+            .declare(stead_module::log_archive::UnattendedKinds(&["removed"]))
             .routes(api::routes())
             .declare(PolicyActions(&[store::READ, store::WRITE]))
             .declare(stead_cli::Commands::new(cli::run));

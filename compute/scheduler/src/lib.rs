@@ -150,6 +150,19 @@ impl Module for ComputeModule {
         .settings::<Settings>()
         .settings::<auto_update::Settings>()
         .state(state::schema())
+        .declare(stead_module::log_archive::RoutineKinds(&[
+            "deleted",
+            "peers-changed",
+            "planned",
+            "updates-checked",
+            "volume-used",
+        ]))
+        .declare(stead_module::log_archive::UnattendedKinds(&[
+            "deployed",
+            "options-used",
+            "removing",
+            "stopping",
+        ]))
         .routes([api::nodes_route(), assess::risks_route(), launcher::route()])
         .declare(stead_module::accounts::PolicyActions(&[ingress::CLAIM_NAME]))
         .declare(stead_module::loss::Assessor(assess::losses))

@@ -25,14 +25,24 @@ const BATCH_LINES: usize = 1024;
 /// checkpoints, or it cannot start on an archived log.
 pub struct RoutineKinds(pub &'static [&'static str]);
 
+/// Like [`RoutineKinds`], but only for the events that the module writes by itself, with a default `Via`.
+pub struct UnattendedKinds(pub &'static [&'static str]);
+
 /// Lists the module's durable readers of a tenant's log. Their unread lines stay, and [`read_kept`] returns them.
-pub struct LogReaders(pub fn(&Views, &Tenant) -> Result<Vec<PendingReader>, StateError>);
+pub struct LogReaders(pub fn(&Registry, &Views, &Tenant) -> Result<Vec<PendingReader>, StateError>);
 
 /// Returns the position of a line that must stay as long as an object with this metadata does.
 pub struct ObjectOrigin(pub fn(&TextMap) -> Option<Position>);
 
 /// Returns the storage class of the external store with a name.
 pub struct StoreClass(pub fn(&Views, &str) -> Result<Option<String>, StateError>);
+
+/// The event kinds of which a state checkpoint may omit lines, each after its module.
+pub fn omitted_kinds(registry: &Registry) -> impl Iterator<Item = (&'static str, &'static str)> {
+    let routine = registry.declared::<RoutineKinds>().map(|(module, kinds)| (module, kinds.0));
+    let unattended = registry.declared::<UnattendedKinds>().map(|(module, kinds)| (module, kinds.0));
+    routine.chain(unattended).flat_map(|(module, kinds)| kinds.iter().map(move |kind| (module, *kind)))
+}
 
 /// The backups in a target, newest kit first. This does not contact the target.
 pub fn find_target(registry: &Registry, target: &str) -> Result<Vec<BackupSource>, ApiError> {

@@ -21,7 +21,9 @@ use stead_log::LogError;
 use stead_log::archive::{self, CHECKPOINTED, Destination, Moved, Record};
 use stead_module::api::{ApiError, Progress, StatusCode, wire};
 use stead_module::codes;
-use stead_module::log_archive::{Archive, Line, LogReaders, ObjectOrigin, RoutineKinds, StoreClass};
+use stead_module::log_archive::{
+    Archive, Line, LogReaders, ObjectOrigin, RoutineKinds, StoreClass, UnattendedKinds,
+};
 use stead_objects::ObjectError;
 use stead_runtime::blocking;
 use stead_view::ViewError;
@@ -167,10 +169,13 @@ fn line_rules(node: &NodeState) -> Result<LineRules, ApiError> {
     for (module, kinds) in registry.declared::<RoutineKinds>() {
         rules.routine.extend(kinds.0.iter().map(|kind| (module, *kind)));
     }
+    for (module, kinds) in registry.declared::<UnattendedKinds>() {
+        rules.unattended.extend(kinds.0.iter().map(|kind| (module, *kind)));
+    }
     rules.origins.extend(registry.declared::<ObjectOrigin>().map(|(_, origin)| origin.0));
     for LogParts { tenant, .. } in tenant_logs(node)? {
         for (_, readers) in registry.declared::<LogReaders>() {
-            let readers = readers.0(&views.of(&tenant), &tenant)?;
+            let readers = readers.0(registry, &views.of(&tenant), &tenant)?;
             rules.readers.extend(readers.into_iter().map(|reader| (tenant.clone(), reader)));
         }
     }

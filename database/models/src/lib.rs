@@ -51,6 +51,7 @@ impl Module for ModelsModule {
             .always_on().per_tenant()
             .settings::<Settings>()
             .state(state::schema())
+            .declare(stead_module::log_archive::RoutineKinds(&["content-marked", "content-released", "content-stored"]))
             .routes(api::routes())
             .declare(procedure::<operation::Transaction>())
             .declare(procedure::<series::Batch>())

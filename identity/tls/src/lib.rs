@@ -52,6 +52,7 @@ impl Module for TlsModule {
             .settings::<Settings>()
             .settings::<AcmeSettings>()
             .state(store::schema())
+            .declare(stead_module::log_archive::UnattendedKinds(&["changed"]))
             .routes(api::routes())
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Access));
         health::PAGES.into_iter().fold(manifest, Manifest::error_page)

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use stead_event::{Position, Tenant, Timestamp};
 use stead_module::api::ApiError;
 use stead_module::auth::{Permission, has_roles};
-use stead_module::log_archive::{Archive, Depth, RoutineKinds, local_start, scan};
+use stead_module::log_archive::{Archive, Depth, local_start, omitted_kinds, scan};
 use stead_module::resources::{Result, Scope, Value, json, not_found};
 use stead_module::sentences::Sentence;
 use stead_objects::ReadContext;
@@ -60,11 +60,16 @@ fn is_indexed(scope: &Scope, kind: &str) -> bool {
     let registry = scope.host.registry();
     let is_omitted = |rule: &Sentence| {
         let event = rule.pattern.split('?').next().unwrap_or_default();
-        let mut routine = registry.declared::<RoutineKinds>();
-        routine.any(|(module, kinds)| module == rule.module && kinds.0.contains(&event))
+        omitted_kinds(registry).any(|omitted| omitted == (rule.module, event))
     };
+    // A template that starts with a field can name any kind of its module.
+    let owner = scope.kind(kind).ok().map(|kind| kind.module);
+    let concerns_kind = |rule: &Sentence| {
+        rule.resource.starts_with(kind) || (rule.resource.starts_with('{') && owner == Some(rule.module))
+    };
+
     let mut rules = registry.declared::<Sentence>().map(|(_, rule)| rule);
-    !rules.any(|rule| !rule.routine && rule.resource.starts_with(kind) && is_omitted(rule))
+    !rules.any(|rule| !rule.routine && concerns_kind(rule) && is_omitted(rule))
 }
 
 /// The first position that the caller may read. An owner sees nothing of earlier resources with the same name.

@@ -60,6 +60,7 @@ impl Module for NfsModule {
             .listen_without_tls("nfs", STANDARD_PORT)
             .settings::<Settings>()
             .state(nlm::with_events(exports::schema()))
+            .declare(stead_module::log_archive::RoutineKinds(&["monitored"]))
             .routes(api::routes())
             .declare(FileProtocol::Nfs(|context, bucket| {
                 has_bucket_row(context, NAME, &exports::EXPORTS, bucket)

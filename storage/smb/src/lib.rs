@@ -77,6 +77,7 @@ impl Module for SmbModule {
             .listen_without_tls("smb", 445)
             .settings::<settings::Settings>()
             .state(placement::declare(passwords::declare(shares::schema())))
+            .declare(stead_module::log_archive::RoutineKinds(&["assigned"]))
             .sentences(
                 "",
                 &[

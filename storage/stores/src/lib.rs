@@ -24,7 +24,7 @@ mod upload;
 mod worker;
 
 use stead_module::codes::{Code, Page};
-use stead_module::log_archive::StoreClass;
+use stead_module::log_archive::{RoutineKinds, StoreClass};
 use stead_module::stores::AttachStores;
 use stead_module::{ConsolePage, Failure, Host, Manifest, Module, async_trait};
 
@@ -67,6 +67,18 @@ impl Module for StoresModule {
             .always_on()
             .settings::<Settings>()
             .state(state::schema())
+            .declare(RoutineKinds(&[
+                "epoch-closed",
+                "epoch-opened",
+                "leader-started",
+                "objects-moved",
+                "pack-checked",
+                "packs-added",
+                "packs-dropped",
+                "progressed",
+                "scan-requested",
+            ]))
+            .declare(monitor::marked_lines())
             .routes(api::routes())
             .error_page(STORE_FAILED)
             .error_page(NO_SUCH_STORE)

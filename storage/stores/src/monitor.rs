@@ -1,7 +1,7 @@
 //! Probes the stores, and reports their health and metrics.
 
 use crate::STORE_FAILED;
-use crate::state::{LEADER_SUBJECT, PACKS_SUBJECT, PLACEMENT, PROGRESS, USAGE, Usage};
+use crate::state::{LEADER_SUBJECT, PACKS_SUBJECT, PLACEMENT, PROGRESS, STORES, USAGE, Usage};
 use crate::store::{PROBE_BYTES, Store};
 use crate::worker::Worker;
 use std::collections::HashMap;
@@ -11,6 +11,7 @@ use stead_location::Location;
 use stead_metrics::prometheus_client::metrics::family::Family;
 use stead_metrics::prometheus_client::metrics::gauge::Gauge;
 use stead_module::health::{self, Check};
+use stead_module::log_archive::{LogReaders, PendingReader};
 use stead_module::state::{Reader, StateError};
 use stead_module::text::{count, size};
 use stead_remote::{Status, Storage, StorageError};
@@ -20,6 +21,28 @@ const TICK: Duration = Duration::from_secs(5);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(12);
 /// Requests to other stores than Ceph may cost money.
 const SLOW_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Keeps the lines that the head marker of a store can name. Without its line, a marker looks like another cluster's.
+pub fn marked_lines() -> LogReaders {
+    LogReaders(|registry, views, tenant| {
+        // A store that is added from now on gets a later marker.
+        let mut oldest = views.position(tenant);
+
+        let worker = registry.service::<Worker>();
+        let known = worker.map(|worker| worker.catalog.stores()).unwrap_or_default();
+        for (_, row) in views.module(crate::NAME, tenant)?.scan(&STORES, b"", None, usize::MAX)? {
+            let store = known.iter().find(|store| store.row.id == row.id);
+            oldest = oldest.min(store.map_or(0, |store| store.condition.lock().marked));
+        }
+
+        let matches = Box::new(|_: &str, stream: &str| stream == "ext/stores");
+        Ok(vec![PendingReader { position: oldest.saturating_sub(1), matches }])
+    })
+}
+
+fn position_of(marker: &str) -> Option<u64> {
+    marker.split_once(' ')?.0.parse().ok()
+}
 /// The position and CID of the last event about stores, as seen by the cluster that last used the store.
 const HEAD: &str = "meta/head";
 /// Exists once two copies of a cluster have used the store.
@@ -207,18 +230,22 @@ impl Worker {
         let (context, mut conflict) = (self.host.context(), read(CONFLICT).await?.is_some());
         let mut is_conclusive = conflict;
         if !conflict && context.is_leader() {
-            let (stored, own) = (read(HEAD).await?.unwrap_or_default(), self.head()?);
+            let mut stored = read(HEAD).await?.unwrap_or_default();
+            let own = self.head()?;
             store.condition.lock().head.clone_from(&own);
             is_conclusive = stored == own || context.caught_up().await.is_ok();
             if stored != own && is_conclusive {
-                let position = stored.split_once(' ').and_then(|(position, _)| position.parse().ok());
-                conflict = position
+                conflict = position_of(&stored)
                     .map(|position| self.line(position))
                     .transpose()?
                     .is_some_and(|line| line != stored);
-                if let Err(error) = storage.put(if conflict { CONFLICT } else { HEAD }, own.into()).await {
-                    store.condition.lock().write_error = Some(error.to_string());
+                match storage.put(if conflict { CONFLICT } else { HEAD }, own.clone().into()).await {
+                    Ok(()) => stored.clone_from(&own),
+                    Err(error) => store.condition.lock().write_error = Some(error.to_string()),
                 }
+            }
+            if stored == own && !conflict {
+                store.condition.lock().marked = position_of(&own).unwrap_or(0);
             }
         }
         store.condition.lock().conflict = conflict;

@@ -81,6 +81,8 @@ pub struct Condition {
     pub read_failed: bool,
     /// The log position that the leader last compared with the store's.
     pub head: String,
+    /// The store's head marker has this position or a later one. It is 0 until this node has seen the marker.
+    pub marked: u64,
     /// A read failed its check. Cleared by a scrub.
     pub wrong_bytes: bool,
     /// Another copy of this cluster uses the store.

@@ -33,6 +33,7 @@ mod staged;
 mod state;
 mod takeover;
 mod transfer;
+mod undo;
 mod worker;
 
 pub use cli::image::upload;
@@ -42,6 +43,7 @@ pub use overlay::fuzz_record;
 pub use reserved::{Freezer, Reservations};
 pub use service::Volumes;
 pub use staged::{ROLLBACK_SNAPSHOT_PREFIX, StagedVolume};
+pub use undo::is_temporary_snapshot;
 
 use stead_module::codes::{Code, Page};
 use stead_module::{ConsolePage, Failure, Host, Manifest, Module, async_trait};
@@ -92,7 +94,8 @@ impl Module for VolumesModule {
         let manifest = resource::declare(Manifest::new("volumes", "Block volumes and their snapshots"))
             .always_on()
             .state(state::schema())
-            .declare(stead_module::log_archive::RoutineKinds(&["checkpointed"]))
+            .declare(stead_module::log_archive::RoutineKinds(&["attached", "checkpointed", "detached"]))
+            .declare(stead_module::log_archive::UnattendedKinds(&["snapshot-created", "snapshot-deleted"]))
             .declare(state::journal_owner())
             .routes(api::routes())
             .declare(stead_cli::Commands::new(cli::run).group(stead_cli::Group::Data))

@@ -2,6 +2,7 @@
 
 mod create;
 mod lines;
+mod routine;
 
 pub use create::{ArchiveReader, check_replay, create_checkpoint};
 pub use lines::{LineRules, PendingReader};

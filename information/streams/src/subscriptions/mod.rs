@@ -29,7 +29,7 @@ fn subject(name: &str) -> String {
 
 /// Keeps the events of a bucket that a subscription may still deliver. Those of other sources are in the tables.
 pub fn log_readers() -> LogReaders {
-    LogReaders(|views, tenant| {
+    LogReaders(|_, views, tenant| {
         let tables = views.module(crate::NAME, tenant)?;
         let mut readers = Vec::new();
         for (name, own) in tables.scan(&SUBSCRIPTIONS, b"", None, usize::MAX)? {

@@ -117,7 +117,7 @@ pub fn cursor(webhook: &str) -> String {
 
 /// Keeps the events that a webhook has not received when their segment is archived.
 pub(crate) fn log_readers() -> LogReaders {
-    LogReaders(|views, _| {
+    LogReaders(|_, views, _| {
         let names = views.names()?;
         let mut readers = Vec::new();
         for (bucket, _) in names.buckets()? {

@@ -3,19 +3,16 @@
 //! It holds every line that is not *routine*, which makes it the index for the histories of resources. Of the archived
 //! routine lines, it holds those that a state or a reader still needs.
 
+use super::routine::{Class, classify};
 use super::{ArchiveReader, BATCH};
 use crate::error::ViewError;
-use crate::names::Erase;
 use crate::tables::Snapshot;
 use crate::{Views, names};
 use std::collections::BTreeSet;
 use std::io;
-use stead_event::{Body, Position, Tenant, TextMap};
+use stead_event::{Position, Tenant, TextMap};
 use stead_log::Line;
 use stead_log::archive::{self, Span, StateWriter};
-
-/// The prefix of the bucket documents that hold a webhook's position.
-const CURSOR_DOCUMENT: &str = "notification-cursor/";
 
 type Matches = dyn Fn(&str, &str) -> bool + Send + Sync;
 
@@ -32,41 +29,12 @@ pub struct PendingReader {
 pub struct LineRules {
     /// The routine event kinds, each after its module.
     pub routine: BTreeSet<(&'static str, &'static str)>,
+    /// The kinds that are routine only if no client has requested the change.
+    pub unattended: BTreeSet<(&'static str, &'static str)>,
     /// The readers of each log.
     pub readers: Vec<(Tenant, PendingReader)>,
     /// Each returns the position of another line that an object with this metadata needs.
     pub origins: Vec<fn(&TextMap) -> Option<Position>>,
-}
-
-enum Class {
-    Permanent,
-    Routine,
-    /// A routine event of this module.
-    OfModule(&'static str),
-}
-
-impl LineRules {
-    fn classify(&self, kind: &str, line: &Line) -> Result<Class, stead_event::EventError> {
-        if ["object.", "upload.", "lock.", "ipfs.rooted"].iter().any(|prefix| kind.starts_with(prefix)) {
-            return Ok(Class::Routine);
-        }
-        Ok(match line.event()?.body {
-            // The first one, which an S3 request sets, stays: a restore from the trash finds the webhook by it.
-            Body::BucketConfigured(set)
-                if set.name.starts_with(CURSOR_DOCUMENT) && set.via.protocol == "notify" =>
-            {
-                Class::Routine
-            }
-            // It lists the names that a user has erased.
-            Body::Ext(ext) if Erase::is_event(&ext) => Class::Routine,
-            Body::Ext(ext) => {
-                let kind = ext.envelope().map(|envelope| envelope.kind).unwrap_or_default();
-                let rule = self.routine.iter().find(|rule| **rule == (&ext.owner, &kind));
-                rule.map_or(Class::Permanent, |(module, _)| Class::OfModule(module))
-            }
-            _ => Class::Permanent,
-        })
-    }
 }
 
 /// Where the lines before the previous checkpoint's head come from.
@@ -99,7 +67,7 @@ pub(super) fn copy_lines(
         let is_needed = line.seq <= archived.seq
             && (needed.binary_search(&line.seq).is_ok()
                 || readers.iter().any(|(_, reader)| is_unread(reader)));
-        let class = rules.classify(kind, line).map_err(io::Error::other)?;
+        let class = classify(rules, kind, line).map_err(io::Error::other)?;
         if let Class::OfModule(module) = class {
             partial.insert(module);
         }
