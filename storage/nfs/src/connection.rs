@@ -109,7 +109,7 @@ impl Server {
             Call::ListExports => self.list_exports(client, &mut reply.head),
             Call::Mount(path) => self.mount(client, &path, &mut reply.head).await,
             Call::Nfs { procedure, user, handle, operation } => {
-                self.call(client, procedure, user, &handle, *operation, &mut reply).await
+                self.call(ends, procedure, user, &handle, *operation, &mut reply).await
             }
         }
         reply

@@ -2,12 +2,12 @@
 
 use crate::encode::{Status, name};
 use crate::exports::Rule;
+use crate::nlm::Client;
 use crate::permissions::{EXECUTE, File, READ, User, WRITE, unprivileged};
 use crate::reply::Reply;
 use crate::request::{Operation, PROCEDURES};
 use crate::xdr::Writer;
 use crate::{NAME, Server};
-use std::net::SocketAddr;
 use stead_files::{
     Change, DirEntry, ErrorKind, Kind, MAX_FILE_BYTES, MAX_IO_BYTES, MAX_LINKS, MAX_NAME_BYTES, NewFile,
     Node, Share, Stat, decode_name,
@@ -31,7 +31,7 @@ struct Request<'a> {
 impl Server {
     pub async fn call(
         &self,
-        client: SocketAddr,
+        client: Client,
         procedure: usize,
         mut user: User,
         handle: &[u8],
@@ -43,7 +43,7 @@ impl Server {
             (context.clock.instant(), reply.head.0.len(), PROCEDURES[procedure]);
         let result = async {
             let (bucket, node) = self.parse_handle(handle)?;
-            let (share, rule) = self.open(bucket, client).await?;
+            let (share, rule) = self.open(bucket, client.address).await?;
             if rule.root_squash {
                 user.squash_root();
             }
@@ -52,7 +52,7 @@ impl Server {
                 operation => matches!(operation, Operation::Write { .. }),
             };
             if changes_content {
-                self.holders.leases.check_write(client.ip(), (bucket, node), context.clock.instant())?;
+                self.check_write(client, (bucket, node))?;
             }
             let request = Request { server: self, bucket, share, rule, user };
             reply.head.words(&[0]);

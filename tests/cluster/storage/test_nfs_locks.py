@@ -26,6 +26,7 @@ PORTMAPPER, NFS, MOUNT, NLM, NSM = 100000, 100003, 100005, 100021, 100024
 TEST, LOCK, CANCEL, UNLOCK, GRANTED_CALL, LOCK_MSG, LOCK_RES, NOTIFY, GET_PORT = 1, 2, 3, 4, 5, 7, 12, 6, 3
 GRANTED, DENIED, BLOCKED, GRACE, READ_ONLY, STALE, FAILED = 0, 1, 3, 4, 6, 7, 9
 TCP, UDP = 6, 17
+JUKEBOX = 10008
 
 
 def unique_address():
@@ -217,6 +218,23 @@ def test_clients_reclaim_their_locks_after_a_crash(cluster, clients):
     # The answer comes after the grace period, which is as long as a lease. So the node has renewed the lock.
     assert second.status(LOCK, file) == DENIED
     assert first.status(UNLOCK, file) == second.status(LOCK, file) == GRANTED
+
+
+def test_writes_wait_after_a_crash_until_the_client_has_reclaimed_its_lock(cluster, clients):
+    member = cluster.found()
+    holder, other = clients
+    file = serve(member)
+    assert holder.status(LOCK, file) == GRANTED
+    member.kill()
+    member.start()
+
+    nfs = Nfs(member, source=holder.address)
+    assert errno_of(lambda: nfs.write(file, 0, b"early", attempts=1)) == JUKEBOX
+    Nfs(member, source=other.address).write(file, 0, b"free", attempts=1)
+
+    assert holder.status(LOCK, file, reclaim=True) == GRANTED
+    nfs.write(file, 4, b"!", attempts=1)
+    assert nfs.read(file) == b"free!"
 
 
 def test_writes_under_a_lost_lock_fail_until_it_is_unlocked(cluster, clients):

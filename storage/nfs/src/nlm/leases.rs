@@ -2,7 +2,9 @@
 //!
 //! A write names no lock owner, so one lost lock blocks all of its machine's writes to the file until it is unlocked.
 
+use super::Client;
 use super::holders::{File, Holder};
+use crate::Server;
 use crate::encode::Status;
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -67,12 +69,17 @@ impl Leases {
             !sessions.is_empty()
         });
     }
+}
 
-    /// Fails for a lost lock. While a lock's renewal is overdue, the client must retry.
-    pub fn check_write(&self, client: IpAddr, file: File, now: Instant) -> Result<(), Status> {
-        let files = self.0.lock();
-        let Some(sessions) = files.get(&(client.to_canonical(), file)) else {
-            return Ok(());
+impl Server {
+    /// Fails for a lost lock. The client must retry while a lock's renewal is overdue, or it may still reclaim one.
+    pub fn check_write(&self, client: Client, file: File) -> Result<(), Status> {
+        let now = self.host.context().clock.instant();
+        let may_reclaim = self.may_reclaim(client.pair(), now);
+
+        let files = self.holders.leases.0.lock();
+        let Some(sessions) = files.get(&(client.pair().client, file)) else {
+            return if may_reclaim { Err(Status::JUKEBOX) } else { Ok(()) };
         };
 
         if sessions.values().any(|lease| *lease == Lease::Lost) {

@@ -25,6 +25,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const CONCURRENT_NOTIFICATIONS: usize = 32;
 /// A client that is unreachable for this long is assumed to have rebooted or left.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(3600);
+/// The time that a client has to reclaim its locks. The protocol does not say when it has finished.
+const RECLAIM_PERIOD: Duration = Duration::from_secs(5);
 
 /// A client's address, and the address that it mounted.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -57,11 +59,18 @@ pub struct Monitor {
     /// This process's clients that have not been told to reclaim yet.
     to_notify: Mutex<HashSet<Pair>>,
     unreachable_since: Mutex<HashMap<Pair, Instant>>,
+    /// The end of the period in which a client may still have locks from another process.
+    reclaims_until: Mutex<HashMap<Pair, Instant>>,
 }
 
 impl Monitor {
     pub fn new(process: u64) -> Self {
-        Self { process, to_notify: Mutex::default(), unreachable_since: Mutex::default() }
+        Self {
+            process,
+            to_notify: Mutex::default(),
+            unreachable_since: Mutex::default(),
+            reclaims_until: Mutex::default(),
+        }
     }
 
     pub(super) fn request_reclaim(&self, pair: Pair) {
@@ -91,6 +100,22 @@ impl Server {
         matches!(self.serving_process(pair), Ok(Some(process)) if process != self.monitor.process)
     }
 
+    /// Whether a client may have locks that this process does not know yet. A client that cannot be told to reclaim
+    /// them gets one period from its first write.
+    pub(super) fn may_reclaim(&self, pair: Pair, now: Instant) -> bool {
+        let is_elsewhere = self.is_served_elsewhere(pair);
+        let mut periods = self.monitor.reclaims_until.lock();
+        if is_elsewhere {
+            return *periods.entry(pair).or_insert(now + RECLAIM_PERIOD) > now;
+        }
+
+        let is_running = periods.get(&pair).is_some_and(|end| *end > now);
+        if !is_running {
+            periods.remove(&pair);
+        }
+        is_running
+    }
+
     async fn record(&self, pair: Pair, process: Option<u64>) -> Result<()> {
         let (client, server) = (pair.client.to_string(), pair.server.to_string());
         let mut transaction = self.host.state().transaction(&node());
@@ -105,6 +130,9 @@ impl Server {
             return Ok(());
         }
         if previous.is_some() {
+            // The notification follows within one interval.
+            let end = self.host.context().clock.instant() + INTERVAL + RECLAIM_PERIOD;
+            self.monitor.reclaims_until.lock().insert(pair, end);
             self.monitor.request_reclaim(pair);
         }
         self.record(pair, own).await
