@@ -11,7 +11,7 @@ use stead_auth::Identity;
 use stead_event::body::{ObjectPut, UploadPart};
 use stead_event::{Body, EventId, Position, TextMap};
 use stead_log::Precondition;
-use stead_view::ObjectRecord;
+use stead_view::{ObjectRecord, PartRecord};
 
 const NUMBER: u32 = 0;
 
@@ -22,6 +22,10 @@ struct Sources {
     only: Option<(String, u64)>,
     /// The permission metadata of each source that restricts access.
     restrictions: Vec<TextMap>,
+    /// The position at which the upload had no record. No precondition says that a part is absent, so this record may
+    /// have replaced others that were written since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    absent_at: Option<Position>,
 }
 
 impl Sources {
@@ -44,10 +48,24 @@ impl Sources {
 }
 
 impl Objects {
-    /// The stored record, and the position of the log at which it was read.
-    fn part_sources(&self, upload: &EventId) -> Result<(Option<String>, Position), ObjectError> {
-        let names = self.context().views.names()?;
-        Ok((names.part(upload, NUMBER)?.map(|part| part.etag), names.position()?))
+    /// The sources in a stored record, and in those that it has replaced.
+    fn part_sources(&self, upload: &EventId, stored: &PartRecord) -> Result<Sources, ObjectError> {
+        let mut sources = Sources::parse(&stored.etag)?;
+        let Some(absent_at) = sources.absent_at.take() else {
+            return Ok(sources);
+        };
+
+        let upload = upload.to_string();
+        let between = stored.seq.saturating_sub(absent_at + 1);
+        for event in read_events(self.context().read_only(), absent_at + 1, between)? {
+            if let Body::UploadPart(other) = &event.body
+                && other.number == NUMBER
+                && other.upload == upload
+            {
+                sources = sources.merged(&Sources::parse(&other.etag)?);
+            }
+        }
+        Ok(sources)
     }
 
     /// Records the source of a part. Call it before the part is stored.
@@ -60,49 +78,41 @@ impl Objects {
     ) -> Result<(), ObjectError> {
         let mut restriction = TextMap::new();
         self.context().access().keep_restrictions(bucket, key, record, &mut restriction)?;
-        let mut wanted = Sources {
+        let wanted = Sources {
             only: Some((copy::source_name(bucket, key, record.version.as_deref()), record.size)),
             restrictions: if restriction.is_empty() { Vec::new() } else { vec![restriction] },
+            absent_at: None,
         };
 
         // Clients copy parts in parallel, also through several nodes.
         loop {
-            let (stored, read_at) = self.part_sources(upload)?;
-            let known = stored.as_deref().map(Sources::parse).transpose()?;
-            let sources = known.clone().map_or_else(|| wanted.clone(), |known| known.merged(&wanted));
+            let (stored, read_at) = {
+                let names = self.context().views.names()?;
+                (names.part(upload, NUMBER)?, names.position()?)
+            };
+            let known = stored.as_ref().map(|stored| self.part_sources(upload, stored)).transpose()?;
+            let sources = match known.clone() {
+                Some(known) => known.merged(&wanted),
+                None => Sources { absent_at: Some(read_at), ..wanted.clone() },
+            };
             if known.as_ref() == Some(&sources) {
                 return Ok(());
             }
 
-            let written_at = match self.store_part_sources(part, &sources, stored).await {
-                Err(ObjectError::Precondition(_)) => {
-                    self.context().caught_up().await?;
-                    continue;
-                }
-                result => result?,
-            };
-
-            // No precondition says that a part is absent, so a first record may have replaced others. Add those again.
-            if known.is_none() {
-                for event in read_events(self.context().read_only(), read_at + 1, written_at - read_at - 1)? {
-                    if let Body::UploadPart(other) = &event.body
-                        && other.number == NUMBER
-                        && other.upload == part.upload
-                    {
-                        wanted = wanted.merged(&Sources::parse(&other.etag)?);
-                    }
-                }
+            match self.store_part_sources(part, &sources, stored.map(|stored| stored.etag)).await {
+                Err(ObjectError::Precondition(_)) => self.context().caught_up().await?,
+                result => return result,
             }
         }
     }
 
-    /// Fails if the record `replaced` has changed. Returns the position of the new one.
+    /// Fails if the record `replaced` has changed.
     async fn store_part_sources(
         &self,
         part: &PartRequest,
         sources: &Sources,
         replaced: Option<String>,
-    ) -> Result<Position, ObjectError> {
+    ) -> Result<(), ObjectError> {
         let mut editor = self.editor(&part.bucket, None).await?;
         let empty = editor.finish().await?;
         let event = UploadPart {
@@ -131,7 +141,7 @@ impl Objects {
         }));
 
         let draft = self.draft(&part.caller.identity, event);
-        Ok(self.append(require, vec![draft], empty.inline).await?.first)
+        self.append(require, vec![draft], empty.inline).await.map(drop)
     }
 
     /// Gives the object of an upload the restrictions of its parts' sources, and names the source of a whole copy.
@@ -141,10 +151,10 @@ impl Objects {
         upload: &EventId,
         put: &mut ObjectPut,
     ) -> Result<(), ObjectError> {
-        let (Some(stored), _) = self.part_sources(upload)? else {
+        let Some(stored) = self.context().views.names()?.part(upload, NUMBER)? else {
             return Ok(());
         };
-        let sources = Sources::parse(&stored)?;
+        let sources = self.part_sources(upload, &stored)?;
         put.source = sources.only.filter(|(_, size)| *size == put.size).map(|(name, _)| name);
 
         let Some(rules) = self.context().access().file_rules(&put.bucket)? else {

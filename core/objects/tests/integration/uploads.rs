@@ -142,6 +142,64 @@ async fn what_cannot_be_completed_is_refused_with_its_error() {
     assert!(matches!(aborted, Err(ObjectError::NoSuchUpload { .. })));
 }
 
+async fn with_quota(mib: usize) -> Node {
+    let node = Node::with_bucket("bucket").await;
+    let quota = stead_objects::Quota { bytes: Some((mib * MIB) as u64), objects: None };
+    node.objects.set_quota("bucket", quota, node.caller()).await.unwrap();
+    node
+}
+
+async fn fits(node: &Node, key: &str, size: usize) -> bool {
+    let bytes = noise(size, 1);
+    let body = frames(&bytes, MIB);
+    match node.objects.put(node.put_request("bucket", key), body, Verify::default()).await {
+        Ok(_) => true,
+        Err(error) if error.is_quota_exceeded() => false,
+        Err(error) => panic!("{error}"),
+    }
+}
+
+#[tokio::test]
+async fn parts_count_once_against_a_quota() {
+    let node = with_quota(3).await;
+    let upload = start(&node, None, None).await;
+    let bytes = noise(2 * MIB, 2);
+    let send = |number| {
+        let body = frames(&bytes, MIB);
+        node.objects.put_part(part_request(&node, &upload, number), body, Verify::default())
+    };
+
+    // A part that is sent again replaces the first attempt.
+    send(1).await.unwrap();
+    let part = send(1).await.unwrap();
+    assert!(send(2).await.is_err_and(|error| error.is_quota_exceeded()));
+    assert!(!fits(&node, "other", MIB + 1).await);
+    assert!(fits(&node, "other", MIB).await);
+
+    node.objects.complete_upload(complete(&node, &upload, &[(1, &part)])).await.unwrap();
+    assert!(fits(&node, "k", 2 * MIB).await, "an upload may use the space of the object that it replaces");
+}
+
+#[tokio::test]
+async fn arriving_bytes_hold_their_room_until_they_are_dropped() {
+    let node = with_quota(3).await;
+    let mut reservation = node.objects.reservation("bucket", "slow");
+    reservation.resize(2 * MIB as u64).unwrap();
+    assert!(reservation.resize(4 * MIB as u64).is_err());
+    assert!(!fits(&node, "other", 2 * MIB).await);
+
+    drop(reservation);
+    assert!(fits(&node, "other", 3 * MIB).await);
+}
+
+#[tokio::test]
+async fn an_endless_body_is_refused() {
+    let node = with_quota(3).await;
+    let body = futures::stream::repeat_with(|| Ok(bytes::Bytes::from(vec![7; MIB])));
+    let put = node.objects.put(node.put_request("bucket", "k"), body, Verify::default()).await;
+    assert!(put.is_err_and(|error| error.is_quota_exceeded()));
+}
+
 #[tokio::test]
 async fn parts_are_copied_from_objects_and_their_ranges() {
     let node = Node::with_bucket("bucket").await;
@@ -193,4 +251,45 @@ async fn a_checksum_of_the_whole_is_never_taken_unchecked() {
     let done = claiming(Algorithm::Crc32, &bytes).await.unwrap();
     let checksum = done.checksum.unwrap();
     assert_eq!((checksum.value, checksum.composite), (Algorithm::Crc32.of(&bytes), false));
+}
+
+#[tokio::test]
+async fn a_cancelled_part_copy_does_not_remove_the_restriction_of_another() {
+    let node = Node::with_bucket("bucket").await;
+    let mut private = node.put_request("bucket", "private");
+    private.metadata.insert("stead-posix".into(), r#"- {"mode":384,"uid":1026}"#.into());
+    node.objects.put(private, frames(b"secret", 6), Verify::default()).await.unwrap();
+    let upload = start(&node, None, None).await;
+    let absent_at = node.position();
+
+    let request = PartCopyRequest {
+        part: part_request(&node, &upload, 1),
+        source_bucket: "bucket".into(),
+        source_key: "private".into(),
+        source_version: None,
+        source_etag: None,
+        source_customer_key: None,
+        range: None,
+    };
+    let copied = node.objects.copy_part(request).await.unwrap();
+
+    // The only append of a copy from an open source, which also found no record of the sources.
+    let record = stead_event::body::UploadPart {
+        bucket: "bucket".into(),
+        checksum: None,
+        cid: copied.cid,
+        etag: format!(r#"{{"only":null,"restrictions":[],"absent_at":{absent_at}}}"#),
+        key: "k".into(),
+        number: 0,
+        salt: None,
+        size: copied.size,
+        stripes: None,
+        upload: upload.clone(),
+        via: Default::default(),
+    };
+    node.objects.append_one(&node.caller().identity, Vec::new(), record).await.unwrap();
+
+    node.objects.complete_upload(complete(&node, &upload, &[(1, &copied)])).await.unwrap();
+    let stored = node.objects.head(&node.request("bucket", "k")).unwrap();
+    assert!(stored.metadata["stead-posix"].contains(r#""mode":384"#));
 }
