@@ -163,7 +163,8 @@ impl Identity {
         is_bound && !self.account.ignores_file_permissions
     }
 
-    pub(crate) fn visited_folder(&self) -> Option<&str> {
+    /// The published folder through which a visitor uses this identity.
+    pub fn visited_folder(&self) -> Option<&str> {
         self.account.visited_folder.as_deref()
     }
 

@@ -3,6 +3,7 @@
 use crate::file_protocols::FileProtocols;
 use crate::log_index::LogIndex;
 use crate::restore::ListAudiences;
+use crate::service::Ledger;
 use crate::stores::Stores;
 use crate::transfer::Budget;
 use crate::{ContentTypes, ObjectError, Peers};
@@ -111,6 +112,7 @@ struct Inner {
     parts: Parts,
     shared: Arc<Shared>,
     database_bytes: AtomicU64,
+    ledger: Ledger,
     stream_bytes: OnceLock<StreamBytes>,
     stores: OnceLock<Arc<dyn Stores>>,
     content_types: RwLock<Option<Weak<dyn ContentTypes>>>,
@@ -207,6 +209,10 @@ impl ReadContext {
         &self.0.database_bytes
     }
 
+    pub(crate) fn ledger(&self) -> &Ledger {
+        &self.0.ledger
+    }
+
     /// Adds the tenant's event streams to its usage.
     pub fn count_streams(&self, read_bytes: StreamBytes) {
         self.0.stream_bytes.get_or_init(|| read_bytes);
@@ -217,11 +223,13 @@ impl ReadContext {
     }
 
     fn assemble(parts: Parts, credentials: Credentials, shared: Arc<Shared>) -> Self {
-        let access = Access::new(parts.views.clone(), parts.clock.clone());
+        let domain = stead_auth::access::files::WindowsDomain::of(&parts.secrets);
+        let access = Access::new(parts.views.clone(), parts.clock.clone(), domain);
         Self(Opaque::new(Inner {
             parts,
             shared,
             database_bytes: AtomicU64::new(0),
+            ledger: Ledger::default(),
             stream_bytes: OnceLock::new(),
             stores: OnceLock::new(),
             content_types: RwLock::default(),

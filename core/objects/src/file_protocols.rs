@@ -15,8 +15,12 @@ pub trait FileProtocols: Send + Sync {
     /// How the protocols use a bucket. Every write calls it, so it reads only local state.
     fn usage(&self, bucket: &str) -> Result<BucketUsage, ObjectError>;
 
-    /// The open files and locks that forbid any of the changes.
-    async fn holds(self: Arc<Self>, changes: &Changes<'_>) -> Result<Vec<Hold>, ObjectError>;
+    /// The open files and locks that forbid any of the changes. `usage` is that of their bucket.
+    async fn holds(
+        self: Arc<Self>,
+        changes: &Changes<'_>,
+        usage: BucketUsage,
+    ) -> Result<Vec<Hold>, ObjectError>;
 
     /// Whether appends may use [`FolderAbsent`](stead_log::Precondition::FolderAbsent), which older members lack.
     async fn enable_folder_precondition(&self) -> bool;
@@ -25,10 +29,14 @@ pub trait FileProtocols: Send + Sync {
 /// How file protocols use a bucket.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BucketUsage {
-    /// Whether it has an SMB share or an NFS export.
-    pub is_served: bool,
+    /// Whether it has an SMB share.
+    pub has_share: bool,
+    /// Whether it has an SMB share or an NFS export, or holds the homes.
+    pub is_file_system: bool,
     /// Whether it has a WebDAV lock.
     pub has_locks: bool,
+    /// Whether it is a file system, or has ever had an exclusive byte-range lock.
+    pub may_have_range_locks: bool,
 }
 
 /// The effect of a change on one key.
@@ -83,6 +91,11 @@ pub enum HoldKind {
     RangeLock,
 }
 
+/// Whether a protocol is that of a mounted file system, which has permissions, open files and byte-range locks.
+pub fn is_mount(protocol: &str) -> bool {
+    matches!(protocol, "fuse" | "nfs" | "smb")
+}
+
 impl<'a> Changes<'a> {
     /// A change of one key.
     pub fn one(
@@ -128,9 +141,9 @@ impl<'a> Changes<'a> {
         changes
     }
 
-    /// Whether the caller uses a mounted file system, which has open files and byte-range locks.
+    /// Whether the caller [uses a mount](is_mount).
     pub fn is_from_mount(&self) -> bool {
-        matches!(&*self.protocol, "fuse" | "nfs" | "smb")
+        is_mount(&self.protocol)
     }
 
     /// Whether the caller's protocol treats every bucket as files and folders.

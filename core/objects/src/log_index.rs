@@ -1,6 +1,7 @@
 //! Finds two kinds of past events that the views do not keep: copies, and changes of a bucket's access documents.
 //!
-//! The index is in memory. It reads each part of the log once, when a request first needs that part.
+//! The index is in memory. It reads each part of the log once, when a request first needs that part. It starts again
+//! when segments are archived, so it has at most one entry for each line that the node keeps.
 
 use crate::{ObjectError, ReadContext};
 use parking_lot::Mutex;
@@ -9,7 +10,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 use stead_auth::access::document::{POLICY, PUBLIC_ACCESS_BLOCK};
 use stead_event::{Body, EventId, Position};
-use stead_log::archive::read_kept;
+use stead_log::archive::{archived, read_kept};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// The number of positions in one part of the log.
@@ -23,6 +24,8 @@ pub(crate) struct LogIndex(Mutex<Entries>);
 
 #[derive(Default)]
 struct Entries {
+    /// The end of the archived part of the log when the first range was read.
+    archived: Position,
     /// The start and end of each range that was read. Adjacent ranges are joined, and each starts with a part.
     read: BTreeMap<Position, Position>,
     /// The fingerprint of an event's subject, and its position.
@@ -74,6 +77,13 @@ pub(crate) fn log_error(error: impl ToString) -> ObjectError {
 }
 
 impl Entries {
+    /// Most archived lines are gone, and only reading the log again tells which.
+    fn forget_archived(&mut self, archived: Position) {
+        if archived > self.archived {
+            *self = Self { archived, ..Self::default() };
+        }
+    }
+
     /// The first unread positions that a search of `range` needs. They lie in one part.
     fn first_gap(&self, range: &Range<Position>) -> Option<Range<Position>> {
         let first = (range.start / PART * PART).max(1);
@@ -143,6 +153,7 @@ impl LogIndex {
             loop {
                 // Other requests can proceed between two parts.
                 let mut entries = self.0.lock();
+                entries.forget_archived(archived(&context.tail, &context.tenant));
                 match entries.first_gap(&range) {
                     Some(gap) => entries.read_gap(context, gap)?,
                     None => return Ok(entries.positions(fingerprint, &range)),
@@ -176,6 +187,20 @@ mod tests {
 
         assert_eq!(count, 5 * PART);
         assert_eq!(entries.read, BTreeMap::from([(1, 5 * PART + 1)]));
+    }
+
+    #[test]
+    fn entries_do_not_outlast_the_archiving_of_a_segment() {
+        let mut entries = Entries { archived: 10, ..Entries::default() };
+        entries.events.insert((7, 20));
+        entries.mark_read(1..PART);
+
+        entries.forget_archived(10);
+        assert_eq!(entries.positions(7, &(1..PART)), [20]);
+
+        entries.forget_archived(30);
+        assert!(entries.events.is_empty());
+        assert_eq!(entries.first_gap(&(1..PART)), Some(1..PART));
     }
 
     #[test]

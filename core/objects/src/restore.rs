@@ -2,13 +2,13 @@
 //! readable.
 
 mod audience;
-mod cover;
+pub(crate) mod cover;
 mod documents;
 mod plan;
 
 pub use audience::{Audience, ListAudiences};
-pub(crate) use cover::Cover;
 pub use documents::documents_for_copy;
+pub(crate) use plan::has_same_content;
 pub use plan::{Backup, RestorePlan};
 
 use crate::{ObjectError, ReadContext};
@@ -18,6 +18,9 @@ use stead_block::{BlockError, ipld};
 use stead_event::{Cid, cids};
 use stead_runtime::blocking;
 use stead_view::{ListQuery, ObjectRecord};
+
+/// The `via.protocol` of the events that return a path or a bucket to an earlier state.
+pub const PROTOCOL: &str = "restore";
 
 /// A restore from history copies no data, so its check must not download whole files from peers.
 const MAX_FETCHED_LEAVES: usize = 2;

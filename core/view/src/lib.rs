@@ -29,6 +29,7 @@ mod config;
 mod database;
 pub mod engine;
 pub mod error;
+pub mod folders;
 pub mod keys;
 pub mod locks;
 pub mod modules;

@@ -95,10 +95,9 @@ fn owner_id(caller: &Caller) -> Option<String> {
 
 /// Whether the caller may see and end a share or link: its own, one into its home, or any as an administrator.
 fn manages(caller: &Caller, owner: Option<&String>, bucket: &str, key: &str) -> bool {
-    let (who, mut folders) = (&caller.identity, caller.identity.folders().iter());
-    let is_in_home = folders.any(|folder| folder.share.is_none() && folder.contains(bucket, key));
+    let who = &caller.identity;
     Permission::OverrideOwner.allows(who)
-        || (who.may_read(bucket) && (owner == owner_id(caller).as_ref() || is_in_home))
+        || (who.may_read(bucket) && (owner == owner_id(caller).as_ref() || who.is_in_home(bucket, key)))
 }
 
 impl Sharing {

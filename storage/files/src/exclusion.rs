@@ -7,7 +7,7 @@ mod share_modes;
 pub use share_modes::{ChangedFile, FileInUse, SmbFileInUse, SmbOpenFiles};
 
 use crate::attributes::Posix;
-use crate::state::FolderPreconditionsUsed;
+use crate::state::{FolderPreconditionsUsed, RANGE_LOCKED, RangeLocksUsed};
 use crate::tree::{Entry, Tree};
 use crate::{Error, ErrorKind, Files, Result, Share};
 use parking_lot::Mutex;
@@ -15,6 +15,7 @@ use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use stead_event::{NodeId, Via};
 use stead_module::auth::access::HOME_BUCKET;
+use stead_module::auth::scope::is_at_or_below;
 use stead_module::auth::{Caller, Identity};
 use stead_module::state::{EventKind, Table, feature};
 use stead_module::{Host, async_trait};
@@ -51,8 +52,7 @@ pub struct PathLock {
 
 /// Whether a path is the ancestor or lies below it.
 pub fn is_within(path: &str, ancestor: &str) -> bool {
-    let rest = path.trim_end_matches('/').strip_prefix(ancestor.trim_end_matches('/'));
-    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    is_at_or_below(path.trim_end_matches('/'), ancestor.trim_end_matches('/'))
 }
 
 /// Whether two paths overlap. Each includes everything below it if its flag is set.
@@ -97,14 +97,6 @@ impl Protocols {
     }
 }
 
-/// The state of all protocols in one bucket.
-#[derive(Default)]
-struct BucketState {
-    has_share: bool,
-    has_export: bool,
-    locks: Vec<PathLock>,
-}
-
 /// How a change affects the programs that use a file.
 #[derive(Clone, Copy, PartialEq)]
 enum Impact {
@@ -132,7 +124,12 @@ struct Affected {
 impl Affected {
     /// Returns `None` for a change that keeps every name and all content.
     fn new(tree: &Tree<'_>, changes: &Changes<'_>, key: &str, effect: Effect<'_>) -> Result<Option<Self>> {
-        let entry = tree.get(key)?;
+        // WebDAV claims a path, which can have substitute names.
+        let key = match effect {
+            Effect::Claim => tree.key_of_path(key)?,
+            _ => key.to_owned(),
+        };
+        let entry = tree.get(&key)?;
         let impact = match (effect, &entry) {
             (Effect::Delete(_) | Effect::Claim, None) => None,
             (Effect::MoveFolder { is_itemized: false }, _) => Some(Impact::Folder),
@@ -142,7 +139,7 @@ impl Affected {
         };
 
         let inode = entry.filter(|entry| !entry.is_directory()).map(|entry| entry.inode);
-        Ok(impact.map(|impact| Self { key: key.to_owned(), impact, inode }))
+        Ok(impact.map(|impact| Self { key, impact, inode }))
     }
 
     fn is_deep(&self) -> bool {
@@ -186,19 +183,22 @@ fn unchecked(error: Error) -> ObjectError {
 }
 
 impl Files {
-    fn bucket_state(&self, bucket: &str) -> Result<BucketState> {
+    fn bucket_usage(&self, bucket: &str) -> Result<BucketUsage> {
         let context = self.host.context();
-        let mut state = BucketState::default();
+        let mut usage = BucketUsage { is_file_system: bucket == HOME_BUCKET, ..BucketUsage::default() };
 
         for protocol in &self.protocols.declared {
             match protocol {
-                FileProtocol::Smb(is_shared) => state.has_share = is_shared(context, bucket)?,
-                FileProtocol::Nfs(is_exported) => state.has_export = is_exported(context, bucket)?,
-                FileProtocol::WebDav(locks) => state.locks = locks(context, bucket)?,
+                FileProtocol::Smb(is_shared) => usage.has_share = is_shared(context, bucket)?,
+                FileProtocol::Nfs(is_exported) => usage.is_file_system |= is_exported(context, bucket)?,
+                FileProtocol::WebDav(locks) => usage.has_locks = !locks(context, bucket)?.is_empty(),
             }
         }
 
-        Ok(state)
+        usage.is_file_system |= usage.has_share;
+        usage.may_have_range_locks =
+            usage.is_file_system || has_bucket_row(context, self.host.name(), &RANGE_LOCKED, bucket)?;
+        Ok(usage)
     }
 
     /// Removes the changes that WebDAV locks decide, and returns the holds of those that are forbidden.
@@ -270,15 +270,13 @@ impl Files {
         Ok(self.host.context().views.names()?.object(&changes.bucket, key)?.is_none())
     }
 
-    async fn find_holds(self: &Arc<Self>, changes: &Changes<'_>) -> Result<Vec<Hold>> {
-        let state = self.bucket_state(&changes.bucket)?;
+    async fn find_holds(self: &Arc<Self>, changes: &Changes<'_>, usage: BucketUsage) -> Result<Vec<Hold>> {
         // Samba enforces share modes between its own clients.
-        let checks_share_modes = state.has_share && changes.protocol != "smb";
-        let is_file_system = state.has_share || state.has_export || changes.bucket == HOME_BUCKET;
-        let checks_range_locks = is_file_system && !changes.is_from_mount();
+        let checks_share_modes = usage.has_share && changes.protocol != "smb";
+        let checks_range_locks = usage.may_have_range_locks && !changes.is_from_mount();
         // Nobody has a new file open, so most uploads need no tree.
         let checks_open_files = (checks_share_modes || checks_range_locks) && !self.only_creates(changes)?;
-        if state.locks.is_empty() && !checks_open_files {
+        if !usage.has_locks && !checks_open_files {
             return Ok(Vec::new());
         }
 
@@ -293,7 +291,8 @@ impl Files {
             affected.extend(Affected::new(&tree, changes, key, *effect)?);
         }
 
-        let mut holds = self.apply_webdav_locks(&state.locks, changes, &mut affected);
+        let locks = if usage.has_locks { tree.webdav_locks()? } else { Vec::new() };
+        let mut holds = self.apply_webdav_locks(&locks, changes, &mut affected);
         if checks_share_modes {
             holds.extend(self.share_mode_holds(&changes.bucket, &affected).await?);
         }
@@ -305,17 +304,29 @@ impl Files {
 
     /// Records the first use in the log. A node of an older release then refuses to join, or to open the log.
     async fn record_folder_preconditions(&self) -> Result<bool> {
-        let kind = FolderPreconditionsUsed::KIND;
-        let caller = node();
-        if self.host.state().read_local(&caller)?.has_kind(kind) {
+        if self.host.state().read_local(&node())?.has_kind(FolderPreconditionsUsed::KIND) {
             return Ok(true);
         }
-        if !self.host.cluster().members_lacking(&feature(self.host.name(), kind)).is_empty() {
+        self.record_use(MARKER_SUBJECT, &FolderPreconditionsUsed {}).await
+    }
+
+    /// Makes other protocols respect the byte-range locks of a bucket. Until then, its writes need not ask the leader.
+    pub(crate) async fn record_range_locks(&self, name: &str, bucket: u64) -> Result<()> {
+        if !self.bucket_usage(name)?.may_have_range_locks {
+            self.record_use(name, &RangeLocksUsed { bucket }).await?;
+        }
+        Ok(())
+    }
+
+    /// Appends an event, unless a member is too old for it. Returns whether it did.
+    async fn record_use<E: EventKind + Sync>(&self, subject: &str, event: &E) -> Result<bool> {
+        if !self.host.cluster().members_lacking(&feature(self.host.name(), E::KIND)).is_empty() {
             return Ok(false);
         }
 
+        let caller = node();
         let mut transaction = self.host.state().transaction(&caller);
-        transaction.append(MARKER_SUBJECT, &FolderPreconditionsUsed {})?;
+        transaction.append(subject, event)?;
         transaction.commit().await?;
         Ok(true)
     }
@@ -324,12 +335,15 @@ impl Files {
 #[async_trait]
 impl FileProtocols for Files {
     fn usage(&self, bucket: &str) -> std::result::Result<BucketUsage, ObjectError> {
-        let state = self.bucket_state(bucket).map_err(unchecked)?;
-        Ok(BucketUsage { is_served: state.has_share || state.has_export, has_locks: !state.locks.is_empty() })
+        self.bucket_usage(bucket).map_err(unchecked)
     }
 
-    async fn holds(self: Arc<Self>, changes: &Changes<'_>) -> std::result::Result<Vec<Hold>, ObjectError> {
-        self.find_holds(changes).await.map_err(unchecked)
+    async fn holds(
+        self: Arc<Self>,
+        changes: &Changes<'_>,
+        usage: BucketUsage,
+    ) -> std::result::Result<Vec<Hold>, ObjectError> {
+        self.find_holds(changes, usage).await.map_err(unchecked)
     }
 
     async fn enable_folder_precondition(&self) -> bool {
@@ -356,19 +370,37 @@ impl Share {
 }
 
 impl Tree<'_> {
-    /// Whether Samba must refuse to open the file for writing. Editors then offer a read-only copy.
-    pub fn is_locked_for_samba(&self, key: &str) -> bool {
-        let Share { files, bucket, samba, .. } = self.share;
-        if samba.is_none() {
-            return false;
+    /// The bucket's WebDAV locks, with keys in place of substitute names.
+    fn webdav_locks(&self) -> Result<Vec<PathLock>> {
+        let Share { files, bucket, .. } = self.share;
+        let mut locks = Vec::new();
+        for protocol in &files.protocols.declared {
+            if let FileProtocol::WebDav(read) = protocol {
+                locks = read(files.host.context(), bucket)?;
+            }
         }
 
+        let root = format!("/{bucket}/");
+        for lock in &mut locks {
+            let path = lock.path.strip_prefix(&root).unwrap_or_default();
+            let key = self.key_of_path(path)?;
+            if key != path {
+                // The keys below a file's key belong to the folder that hides it.
+                lock.deep &= key.ends_with('/') || self.get(&key)?.is_none();
+                lock.path = format!("{root}{key}");
+            }
+        }
+        Ok(locks)
+    }
+
+    /// Whether Samba must refuse to open the file for writing. Editors then offer a read-only copy.
+    pub fn is_locked_for_samba(&self, key: &str) -> bool {
+        let covers = |lock: &PathLock| {
+            overlaps((&lock.path, lock.deep), (&format!("/{}/{key}", self.share.bucket), false))
+        };
+
         // If the locks cannot be read, the write itself fails.
-        files.bucket_state(bucket).is_ok_and(|state| {
-            let covers =
-                |lock: &PathLock| overlaps((&lock.path, lock.deep), (&format!("/{bucket}/{key}"), false));
-            state.locks.iter().any(covers)
-        })
+        self.share.samba.is_some() && self.webdav_locks().is_ok_and(|locks| locks.iter().any(covers))
     }
 }
 

@@ -45,7 +45,7 @@ pub use exclusion::{
     overlaps,
 };
 pub use locks::{LOCK_LEASE, LockRange, LockRequest};
-pub use names::{MAX_NAME_BYTES, UNLINKED_PREFIX, decode_name, encode_name, fuzz_name};
+pub use names::{MAX_NAME_BYTES, decode_name, encode_name, fuzz_name};
 pub use namespace::{MAX_LINKS, MAX_TARGET_BYTES};
 pub use permissions::{Granted, MOUNT_USER_HEADER, is_acl};
 pub use restore::{Comparison, matches_backup, root_matches_backup, sign_restored};
@@ -55,6 +55,7 @@ pub use shared_mount::{
     CALLERS_PATH, CLIENT_HEADER, Callers, SHORT_PATH_ETAG, VERSIONS_PATH, Versions, open_files_directory,
 };
 pub use stead_module::auth::access::files::{FILE_DEFAULTS, UnixUser, fuzz_acl, fuzz_windows_acl};
+pub use stead_objects::trash::UNLINKED_PREFIX;
 pub use transfer::{Download, Upload};
 pub use windows::ReadAhead;
 pub use xattrs::MAX_XATTR_VALUE_BYTES;
@@ -127,7 +128,8 @@ impl Module for FilesModule {
                     ("folder_preconditions_used", "~started to check file and folder names atomically"),
                     ("erased", "erased deleted files in bucket/{bucket}"),
                     ("linked", "~recorded the names of a linked file"),
-                    ("root_changed", "changed the attributes of a root directory"),
+                    ("range_locks_used", "~started to enforce byte-range locks in a bucket"),
+                    (stead_view::folders::ROOT_CHANGED, "changed the attributes of a root directory"),
                 ],
             )
             .always_on()

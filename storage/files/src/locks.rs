@@ -101,6 +101,14 @@ impl Share {
                 false => tree.authorize_read(&entry)?,
             }
         }
+        if request.wanted.is_some_and(|range| range.exclusive)
+            && !request.ranges.is_empty()
+            && let Err(error) = self.files.record_range_locks(&self.bucket, tree.bucket.id).await
+        {
+            // The lock still excludes other mounts, and the next one tries again.
+            tracing::warn!(bucket = self.bucket, %error, "cannot announce byte-range locks to other protocols");
+        }
+
         let rpc = FileLock { bucket: tree.bucket.id, inode: node.inode, user, request };
         let decision = match self.files.decide(&rpc).await {
             None => self.files.ask_leader(&rpc).await,

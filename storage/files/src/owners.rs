@@ -8,6 +8,7 @@ mod known;
 mod list;
 mod map;
 mod monitor;
+mod remembered;
 
 pub use monitor::start;
 

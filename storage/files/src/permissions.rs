@@ -1,6 +1,7 @@
 //! Applies the object service's [file permissions](stead_module::auth::access::files) to operations that only file
 //! systems have, and shows its answers to the programs that check modes themselves: Samba, NFS and the kernel.
 
+use crate::attributes::Posix;
 use crate::tree::{Entry, Tree};
 use crate::xattrs::{ACCESS_ACL, DEFAULT_ACL, WINDOWS_ACL};
 use crate::{Change, Error, ErrorKind, Node, Result, Share, Stat, Xattrs};
@@ -9,6 +10,7 @@ use stead_event::TextMap;
 use stead_module::auth::access::files::{FileAccess, FilePermissions, FileRules, UnixUser, right};
 use stead_module::auth::access::{Folder, HOME_BUCKET};
 use stead_module::auth::directory::{Account, Directory};
+use stead_objects::file_protocols::is_mount;
 use stead_objects::moves::changes_owner;
 
 /// The request header in which a mount that has only one user names that user's id on its machine.
@@ -44,18 +46,17 @@ pub fn is_acl(name: &str) -> bool {
     [ACCESS_ACL, DEFAULT_ACL, WINDOWS_ACL].contains(&name)
 }
 
+fn permissions_of(rules: &FileRules<'_>, entry: &Entry) -> FilePermissions {
+    match &entry.record {
+        Some(record) => rules.of(&entry.key, record),
+        None => rules.of_metadata(&entry.key, &entry.metadata),
+    }
+}
+
 impl<'a> Tree<'a> {
     pub fn rules(&self) -> Result<FileRules<'a>> {
         let rules = self.share.files.host.context().access().file_rules(&self.share.bucket)?;
         rules.ok_or_else(|| ErrorKind::NotFound.with(format!("bucket {} does not exist", self.share.bucket)))
-    }
-
-    fn permissions(&self, entry: &Entry) -> Result<FilePermissions> {
-        let rules = self.rules()?;
-        Ok(match &entry.record {
-            Some(record) => rules.of(&entry.key, record),
-            None => rules.of_metadata(&entry.key, &entry.metadata),
-        })
     }
 
     /// Authorizes looking up a name. A folder's permissions can allow that without allowing a listing.
@@ -98,8 +99,9 @@ impl<'a> Tree<'a> {
             return Ok(());
         }
 
-        let old = self.permissions(old)?;
-        let new = self.rules()?.of_metadata("", new);
+        let rules = self.rules()?;
+        let old = permissions_of(&rules, old);
+        let new = rules.of_metadata("", new);
         if old.is_open() && !old.has_known_owner() && (!new.is_open() || new.has_known_owner()) {
             let message = "only an administrator or the bucket's owner may restrict its root directory";
             return Err(ErrorKind::NotPermitted.with(message));
@@ -115,7 +117,7 @@ impl<'a> Tree<'a> {
             return Ok(None);
         }
 
-        let previous = previous.map(|entry| self.permissions(entry)).transpose()?;
+        let previous = previous.map(|entry| permissions_of(&rules, entry));
         let user = match previous.filter(|old| !old.is_open() && old.uid() == permissions.uid()) {
             Some(previous) => previous.owner(),
             None => rules.bound_uid(&self.share.caller.identity),
@@ -123,26 +125,21 @@ impl<'a> Tree<'a> {
         Ok(Some(user.unwrap_or(0)))
     }
 
-    /// Editors save by renaming a new file over the old one. A WebDAV client cannot give it the old permissions itself.
+    /// Editors save by renaming a new file over the old one. Only on a mount can they give it the old permissions.
     pub fn keep_restrictions(&self, replaced: &Entry, new: &mut Entry) -> Result<()> {
-        let (Ok(old_record), Ok(new_record)) = (replaced.file(), new.file()) else {
-            return Ok(());
-        };
-        if self.share.caller.via.protocol != "webdav" || new.keys.len() > 1 {
+        let Share { files, bucket, caller, .. } = self.share;
+        if is_mount(&caller.via.protocol) || new.is_directory() || new.keys.len() > 1 {
             return Ok(());
         }
 
-        let rules = self.rules()?;
-        let permissions = rules.own(&replaced.key, old_record);
-        let own = rules.own(&new.key, new_record);
-        if permissions.is_open() || rules.adds_readers(&new.key, &own, &permissions) {
-            return Ok(());
-        }
-
-        permissions.write_to(&mut new.metadata);
-        new.posix.mode = replaced.posix.mode;
-        new.posix.uid = replaced.posix.uid;
-        new.posix.gid = replaced.posix.gid;
+        files.host.context().access().inherit_restrictions(
+            &caller.identity,
+            bucket,
+            &replaced.key,
+            &mut new.metadata,
+        )?;
+        let Posix { mode, uid, gid, .. } = Posix::decode(&new.metadata, &self.signer(&new.location));
+        new.posix = Posix { mode, uid, gid, ..new.posix.clone() };
         Ok(())
     }
 
@@ -158,7 +155,11 @@ impl<'a> Tree<'a> {
             return Ok(());
         }
 
-        let permissions = self.permissions(entry)?;
+        let files = self.share.file_access()?;
+        let permissions = match &files {
+            Some(files) => permissions_of(files.rules(), entry),
+            None => permissions_of(&self.rules()?, entry),
+        };
         if self.is_shown_open(&permissions) {
             stat.mode = Some(mode | (usable * 0o111));
             return Ok(());
@@ -166,8 +167,7 @@ impl<'a> Tree<'a> {
 
         let folders = self.share.caller.identity.folders_below(&self.share.bucket, &entry.key);
         let is_on_way = entry.is_directory() && folders.iter().any(|folder| folder.len() > entry.key.len());
-        let granted =
-            self.share.file_access()?.map_or(right::ALL, |files| files.granted(&entry.key, &permissions));
+        let granted = files.map_or(right::ALL, |files| files.granted(&entry.key, &permissions));
         let granted = (granted | if is_on_way { right::READ | right::SEARCH } else { 0 }) & usable;
         if granted & !permissions.granted_as_stored(&viewer) != 0 {
             stat.uid = Some(viewer.uid);
@@ -185,7 +185,7 @@ impl<'a> Tree<'a> {
     pub fn show_acls(&self, entry: &Entry, xattrs: &mut Xattrs) -> Result<()> {
         let has_acl = xattrs.contains_key(ACCESS_ACL) || xattrs.contains_key(WINDOWS_ACL);
         if self.share.samba.is_some() && has_acl && entry.posix.uid.is_some() {
-            let permissions = self.permissions(entry)?;
+            let permissions = permissions_of(&self.rules()?, entry);
             if self.is_shown_open(&permissions) {
                 xattrs.retain(|name, _| name != ACCESS_ACL && name != WINDOWS_ACL);
             }
@@ -256,7 +256,8 @@ impl Share {
 
         let tree = self.local_tree(stat.node.at)?;
         let entry = tree.inode(stat.node.inode)?;
-        let permissions = tree.permissions(&entry)?;
+        let rules = tree.rules()?;
+        let permissions = permissions_of(&rules, &entry);
         let Some(account) = self.account_of(user)? else {
             // Every client counts as the owner of a file that has none, unless a user has closed it.
             let is_ownerless = stat.uid.is_none() && permissions.owner().is_none();
@@ -264,7 +265,7 @@ impl Share {
             return Ok(if is_ownerless { as_owner } else { as_other });
         };
 
-        let files = account.access(tree.rules()?);
+        let files = account.access(rules);
         let mut granted = files.granted(&entry.key, &permissions);
         if let Ok(record) = entry.file()
             && !files.may_read_entry(&entry.key, record)?

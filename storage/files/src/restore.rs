@@ -11,12 +11,14 @@ pub mod reopen;
 pub use backup::{matches_backup, root_matches_backup, sign_restored};
 
 use crate::attributes::Posix;
+use crate::edit::Edit;
+use crate::namespace::is_followed;
 use crate::tree::{Entry, Tree};
 use crate::{Result, Share};
 use compare::{Attributes, FileState};
 use std::collections::BTreeMap;
 use stead_event::{Position, TextMap};
-use stead_module::auth::access::files::is_withheld;
+use stead_module::auth::access::files::{WITHHELD_METADATA, is_withheld};
 use stead_view::ObjectRecord;
 
 const SCAN_PAGE: usize = 500;
@@ -25,6 +27,9 @@ const FILES_PER_CALL: usize = 5000;
 /// Keeps an append below its size limit, even with the largest attributes and keys.
 const LINKS_PER_EDIT: usize = 64;
 
+/// An object with its key.
+type Keyed<'a> = (&'a str, &'a ObjectRecord);
+
 /// Two states of buckets, for comparing their objects as files.
 pub struct Comparison<'a> {
     source: Tree<'a>,
@@ -32,27 +37,27 @@ pub struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
-    /// Whether a key has the same content and attributes in both states.
-    pub fn is_same(&self, key: &str, source: &ObjectRecord, target: &ObjectRecord) -> Result<bool> {
-        Ok(self.source.file_state(key, source)? == self.target.file_state(key, target)?)
+    /// Whether a key of the source and one of the target have the same content and attributes.
+    pub fn is_same(&self, (from, source): Keyed<'_>, (key, target): Keyed<'_>) -> Result<bool> {
+        Ok(self.source.file_state(from, source)? == self.target.file_state(key, target)?)
     }
 
     /// Whether the target's key has become a hard link to another file than it was in the source.
-    pub fn is_relinked(&self, key: &str, source: &ObjectRecord, target: &ObjectRecord) -> Result<bool> {
+    pub fn is_relinked(&self, (from, source): Keyed<'_>, (key, target): Keyed<'_>) -> Result<bool> {
         if source.event == target.event || !Posix::is_update(&target.metadata) {
             return Ok(false);
         }
         let current = self.target.entry(key.to_owned(), target.clone())?;
-        let old = self.source.entry(key.to_owned(), source.clone())?;
+        let old = self.source.entry(from.to_owned(), source.clone())?;
         Ok(current.keys.len() > 1 && current.inode != past_inode(&old))
     }
 
-    /// The metadata that gives a key in the target the attributes that it has in the source.
-    pub fn metadata_for_target(&self, key: &str, source: &TextMap) -> Result<TextMap> {
+    /// The metadata that gives a key in the target the attributes that `from` has in the source.
+    pub fn metadata_for_target(&self, from: &str, key: &str, source: &TextMap) -> Result<TextMap> {
         let (mut metadata, location) = (source.clone(), self.target.locate(key)?);
         let is_in_place =
-            self.source.bucket.id == self.target.bucket.id && self.source.locate(key)? == location;
-        if !is_in_place && let Some(posix) = self.source.portable(key, source)?.posix {
+            self.source.bucket.id == self.target.bucket.id && self.source.locate(from)? == location;
+        if !is_in_place && let Some(posix) = self.source.portable(from, source)?.posix {
             posix.encode(&mut metadata, &self.target.signer(&location));
         }
         Ok(metadata)
@@ -73,6 +78,25 @@ impl Tree<'_> {
     fn portable<'m>(&self, key: &str, metadata: &'m TextMap) -> Result<Attributes<'m>> {
         let location = self.locate(key)?;
         Ok(Attributes::new(metadata, &self.signer(&location)))
+    }
+
+    /// The metadata that a restore gives the root, unless it has that already. Each of the `limits` replaces attributes
+    /// that would add a reader to it. The saved ones are then withheld.
+    fn restored_root(&self, saved: TextMap, limits: &[&TextMap]) -> Result<Option<TextMap>> {
+        let rules = self.rules()?;
+        let withheld = rules.withheld_form("", &saved);
+
+        let mut metadata = saved;
+        for limit in limits {
+            if rules.adds_readers("", &rules.of_metadata("", limit), &rules.of_metadata("", &metadata)) {
+                metadata = (*limit).clone();
+                metadata.insert(WITHHELD_METADATA.into(), withheld.clone());
+            }
+        }
+
+        let current = self.get("")?.map(|root| root.metadata).unwrap_or_default();
+        let is_same = self.portable("", &metadata)? == self.portable("", &current)?;
+        Ok((!is_same).then_some(metadata))
     }
 
     fn file_state<'r>(&self, key: &str, record: &'r ObjectRecord) -> Result<FileState<'r>> {
@@ -122,6 +146,35 @@ impl Tree<'_> {
 }
 
 impl Share {
+    /// A copy that can also read the retained positions that are not snapshots.
+    #[must_use]
+    pub fn with_history(self) -> Self {
+        Self { any_position: true, ..self }
+    }
+
+    /// Renames a directory to a free name with one event, so that it keeps its history, shares and quota. Returns false if
+    /// the bucket or the caller's rights require moving each key.
+    pub async fn redirect_directory(&self, from: &str, to: &str) -> Result<bool> {
+        let plan = |edit: &mut Edit<'_>| {
+            let tree = edit.tree;
+            let Some(source) = tree.get(from)? else {
+                return Ok(false);
+            };
+            if tree.find(to.trim_end_matches('/'))?.is_some() || is_followed(self, from, to)? {
+                return Ok(false);
+            }
+
+            self.authorize_rename(tree, &source, to, None)?;
+            edit.redirect(&source, to, 0)
+        };
+
+        let is_renamed = self.without_file_permissions().edit(plan).await?;
+        if is_renamed {
+            self.announce_move(from, to).await;
+        }
+        Ok(is_renamed)
+    }
+
     /// Compares a snapshot with a state of this bucket or another. Position 0 is the present.
     pub fn compare<'a>(
         &'a self,
@@ -133,7 +186,7 @@ impl Share {
     }
 
     /// Gives `target` the attributes that the root directory had in a snapshot, unless they would add a reader. A root
-    /// that was closed since passes on its present attributes.
+    /// that was closed since passes on its present attributes, until it is reopened.
     pub async fn restore_root(&self, at: Position, target: &Share) -> Result<()> {
         target
             .edit(|edit| {
@@ -145,22 +198,12 @@ impl Share {
                     return Ok(());
                 };
 
-                let rules = edit.tree.rules()?;
-                let widens = |from: &Entry, to: &Entry| {
-                    rules.adds_readers(
-                        "",
-                        &rules.of_metadata("", &from.metadata),
-                        &rules.of_metadata("", &to.metadata),
-                    )
-                };
-                let saved = if widens(&present, &old) { present } else { old };
-                if !widens(&current, &saved)
-                    && states.source.portable("", &saved.metadata)?
-                        != states.target.portable("", &current.metadata)?
-                {
+                let saved = states.metadata_for_target("", "", &old.metadata)?;
+                let present = states.metadata_for_target("", "", &present.metadata)?;
+                if let Some(metadata) = edit.tree.restored_root(saved, &[&present, &current.metadata])? {
                     states.source.authorize_list("")?;
                     edit.tree.authorize_write("")?;
-                    edit.root = Some(states.metadata_for_target("", &saved.metadata)?);
+                    edit.root = Some(metadata);
                 }
                 Ok(())
             })

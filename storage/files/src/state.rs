@@ -12,6 +12,9 @@ pub const PAST_ROOTS: Table<(TextMap, Position, Timestamp)> = Table::new("past-r
 /// Has a row with the empty key if the log has an [`ExtentsUsed`].
 const EXTENTS: Table<()> = Table::new("extents");
 
+/// The buckets that have had an exclusive byte-range lock while they were not file system buckets.
+pub const RANGE_LOCKED: Table<RangeLocksUsed> = Table::new("range-locked");
+
 pub fn row(bucket: u64, inode: u64) -> Vec<u8> {
     [bucket.to_be_bytes(), inode.to_be_bytes()].concat()
 }
@@ -34,7 +37,7 @@ pub struct RootChanged {
 }
 
 impl EventKind for RootChanged {
-    const KIND: &'static str = "root_changed";
+    const KIND: &'static str = stead_view::folders::ROOT_CHANGED;
 }
 
 /// Changes the row of an inode that has many names.
@@ -74,12 +77,26 @@ impl EventKind for FolderPreconditionsUsed {
     const KIND: &'static str = "folder_preconditions_used";
 }
 
+/// Precedes the first exclusive byte-range lock in a plain bucket.
+#[derive(Serialize, Deserialize)]
+pub struct RangeLocksUsed {
+    pub bucket: u64,
+}
+
+impl EventKind for RangeLocksUsed {
+    const KIND: &'static str = "range_locks_used";
+}
+
 pub fn schema() -> Schema {
     Schema::new(2)
         .on::<ExtentsUsed>(|tables, _| tables.put(&EXTENTS, b"", &()))
         .on::<crate::erase::Erased>(|_, _| Ok(()))
+        .on::<crate::erase::KeysErased>(|_, _| Ok(()))
         .on::<DirectoryRenamed>(|_, _| Ok(()))
         .on::<FolderPreconditionsUsed>(|_, _| Ok(()))
+        .on::<RangeLocksUsed>(|tables, event| {
+            tables.put(&RANGE_LOCKED, event.data.bucket.to_be_bytes(), &event.data)
+        })
         .on::<Linked>(|tables, event| {
             let Linked { bucket, inode, added, removed } = event.data;
             let mut locations = tables.get(&MOVED, row(bucket, inode))?.unwrap_or_default();

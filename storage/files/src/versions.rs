@@ -6,7 +6,7 @@ use crate::tree::Entry;
 use crate::xattrs::{self, ACCESS_ACL, DEFAULT_ACL};
 use crate::{Change, Kind, NewFile, Node, Result, Stat};
 use stead_event::TextMap;
-use stead_module::auth::access::files::{WITHHELD_METADATA, withheld_with_owner};
+use stead_module::auth::access::files::{WITHHELD_METADATA, withheld_after_change};
 use stead_objects::{Content, Version};
 
 pub const SETGID: u32 = 0o2000;
@@ -56,13 +56,21 @@ impl Edit<'_> {
 
     /// Writes a new version under every name of an inode.
     pub fn update(&mut self, links: &[Entry], change: &Change, content: Option<&Content>) -> Result<()> {
+        let old = &links[0].posix;
+        let mut mapped = change.clone();
+        self.tree.map_old_ids(&links[0].key, &mut mapped)?;
+        // A client whose own id equals an old one must not lose its file by confirming the owner.
+        mapped.uid = if change.uid == old.uid { change.uid } else { mapped.uid };
+        mapped.gid = if change.gid == old.gid { change.gid } else { mapped.gid };
+
         // Permissions that somebody has chosen replace those that a restore has withheld. A new owner applies to both.
         let is_chosen = change.mode.is_some() || change.xattrs.iter().any(|(name, _)| crate::is_acl(name));
-        let uid = change.uid.filter(|uid| links[0].posix.uid != Some(*uid));
-        let gid = change.gid.filter(|gid| links[0].posix.gid != Some(*gid));
-        let withheld = withheld_with_owner(&links[0].metadata, uid, gid).filter(|_| !is_chosen);
+        let uid = mapped.uid.filter(|uid| old.uid != Some(*uid));
+        let gid = mapped.gid.filter(|gid| old.gid != Some(*gid));
+        let withheld =
+            withheld_after_change(&links[0].metadata, uid, gid, content.is_some()).filter(|_| !is_chosen);
 
-        self.update_withholding(links, change, content, withheld)
+        self.update_withholding(links, &mapped, content, withheld)
     }
 
     /// Like [`Self::update`], and sets the permissions that the file gets when it is reopened.
@@ -91,8 +99,19 @@ impl Edit<'_> {
             true => xattrs::follow_mode(&mut metadata, stat.mode),
             false => stat = without_defaults(&links[0], &stat),
         }
+        self.put_links(links, &stat, &metadata, content)
+    }
+
+    /// Writes the same attributes under every name of an inode.
+    pub fn put_links(
+        &mut self,
+        links: &[Entry],
+        stat: &Stat,
+        metadata: &TextMap,
+        content: Option<&Content>,
+    ) -> Result<()> {
         for (index, entry) in links.iter().enumerate() {
-            let mut version = self.version_with(entry, &entry.key, &stat, metadata.clone())?;
+            let mut version = self.version_with(entry, &entry.key, stat, metadata.clone())?;
             if let Some(content) = content {
                 version.content = content.clone();
                 crate::checksum::remove(&mut version);

@@ -73,13 +73,6 @@ async fn check_modules() -> Result<(), Failure> {
     }
 }
 
-/// The server's security identifier, which is equal on all nodes and after a restore.
-fn sid(host: &Host) -> String {
-    let bytes = host.context().secrets.sign("smb server sid", b"");
-    let parts = bytes.as_chunks::<4>().0[..3].iter().map(|part| format!("-{}", u32::from_le_bytes(*part)));
-    format!("S-1-5-21{}", String::from_iter(parts))
-}
-
 /// Copies a program's output to the node's log.
 pub fn log_output(host: &Host, output: impl AsyncBufRead + Send + Unpin + 'static) {
     let mut lines = output.split(b'\n');
@@ -124,7 +117,10 @@ impl Samba {
         command
             .args(["--mount", "--propagation=slave", "--pid", "--fork", "--kill-child", "--mount-proc"])
             .args(["sh", "-c", include_str!("namespace.sh"), "stead-smb"])
-            .args([program.trim_end_matches(" (deleted)"), &sid(host)])
+            .args([
+                program.trim_end_matches(" (deleted)"),
+                &stead_module::auth::access::files::WindowsDomain::of(&host.context().secrets).to_string(),
+            ])
             .args(discovery::wsdd_command(host, global));
         let mut child = command.stdin(Stdio::piped()).stdout(writer.try_clone()?).stderr(writer).spawn()?;
         drop(command);

@@ -3,11 +3,12 @@
 import contextlib
 import os
 import stat
+import struct
 
 import office
 import pytest
 from access import fetch
-from accounts import ok, s3, s3_code
+from accounts import ok, own_key, person, s3, s3_code
 from conftest import made
 from mounts import remote
 from office import ALLOW, DENY, EVERYONE, FULL_CONTROL, agreed, posix_acl
@@ -103,6 +104,20 @@ def test_a_windows_acl_can_deny_one_user(place):
 
     link = ok(place.node, place.node.ready, "POST", "shares/links", {"path": f"{place.path}/"})["url"]
     assert fetch(f"{link}/plan").status in (403, 404)
+
+
+def test_a_sid_names_a_user_only_in_the_domain_of_this_server(place):
+    def sid(domain):
+        return struct.pack("<BB5xBI", 1, 5, 5, 21) + domain + struct.pack("<I", 2 * place.ben.uid + 1000)
+
+    paths = [place.save(name) for name in ("own", "foreign")]
+    place.close("own")
+    stored = os.getxattr(place.local / "own", "security.NTACL")
+    own_domain = stored.split(struct.pack("<BB5xBI", 1, 5, 5, 21))[1][:12]
+    for path, domain in zip(paths, [own_domain, bytes(range(12))]):
+        place.ana.set_windows_acl(path, (ALLOW, place.ana.sid, FULL_CONTROL), (ALLOW, sid(domain), FULL_CONTROL))
+
+    assert [agreed(place.ben.reads(path)) for path in paths] == [b"secret", None]
 
 
 def test_a_member_cannot_close_a_whole_bucket(place):
@@ -209,6 +224,46 @@ def test_a_deleted_closed_file_keeps_its_versions_from_other_users(started):
         target = {"Bucket": "versioned", "Key": "secret", "VersionId": version["VersionId"]}
         assert s3_code(writer.s3.get_object, **target) == "AccessDenied"
         assert s3_code(writer.s3.delete_object, **target) == "AccessDenied"
+
+
+def test_a_version_listing_names_no_subfolder_of_a_deleted_closed_folder(started):
+    node = started[0]
+    reader = office.User(node, "rita", "reader")
+    client = node.s3()
+    client.create_bucket(Bucket="archive")
+    client.put_bucket_versioning(Bucket="archive", VersioningConfiguration={"Status": "Enabled"})
+    client.put_object(Bucket="archive", Key="closed/", Metadata={"stead-posix": f'- {{"mode":448,"uid":{OLD_OWNER}}}'})
+    for key in ("closed/layoffs/list", "open/plans/list"):
+        client.put_object(Bucket="archive", Key=key)
+        client.delete_object(Bucket="archive", Key=key)
+    client.delete_object(Bucket="archive", Key="closed/")
+
+    def prefixes(prefix):
+        page = reader.s3.list_object_versions(Bucket="archive", Prefix=prefix, Delimiter="/")
+        return [item["Prefix"] for item in page.get("CommonPrefixes", [])]
+
+    assert [prefixes(prefix) for prefix in ("", "open/", "closed/")] == [["closed/", "open/"], ["open/plans/"], []]
+
+
+@pytest.mark.parametrize("how", ["gc", "gc of the bucket", "erase"])
+def test_a_folder_stays_closed_when_its_deleted_marker_leaves_the_history(cluster, how):
+    node = cluster.found()
+    reader = s3(node, own_key(node, person(node, "rita", "--role", "reader")))
+    client = node.s3()
+    client.create_bucket(Bucket="box")
+    for folder in ("closed/", "emptied/"):
+        client.put_object(Bucket="box", Key=folder, Metadata={"stead-posix": f'- {{"mode":448,"uid":{OLD_OWNER}}}'})
+        client.put_object(Bucket="box", Key=f"{folder}file")
+        client.delete_object(Bucket="box", Key=folder)
+    client.delete_object(Bucket="box", Key="emptied/file")
+
+    if how == "erase":
+        ok(node, node.ready, "POST", "erase", {"bucket": "box", "prefix": ""})
+    else:
+        node.run("gc", "--retention", "0s", *(() if how == "gc" else ("--bucket", "box")))
+
+    assert s3_code(reader.get_object, Bucket="box", Key="closed/file") == "AccessDenied"
+    assert [item["Key"] for item in client.list_objects_v2(Bucket="box")["Contents"]] == ["closed/", "closed/file"]
 
 
 def test_an_upload_inherits_the_default_acl(place):

@@ -6,6 +6,7 @@ import re
 import shutil
 
 import pytest
+from accounts import s3_code
 from conftest import made
 from nodes import wait_for
 from shares import Dav, Nfs, NfsError, keys, mounted
@@ -104,3 +105,19 @@ def test_a_substitute_name_never_hides_a_key(node):
     (content,) = dav.list("/taken/marker/")
     assert dav("PUT", f"/taken/marker/{content}", b"changed").status == 403
     verify(node, {"report.pdf": b"changed", substitute: b"own", "marker/": b"content"}, "taken")
+
+
+def test_a_lock_on_a_substitute_name_protects_its_key(node):
+    client = node.s3()
+    client.create_bucket(Bucket="locked")
+    put(node, {"report": b"hidden", "report/page": b"page"}, "locked")
+    dav = Dav(node)
+    (substitute,) = set(dav.list("/locked/")) - {"report"}
+
+    lock = b'<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><write/></locktype></lockinfo>'
+    token = dav("LOCK", f"/locked/{substitute}", lock).headers["Lock-Token"]
+    assert s3_code(client.put_object, Bucket="locked", Key="report") == "OperationAborted"
+    put(node, {"report/page": b"free"}, "locked")
+
+    assert dav("PUT", f"/locked/{substitute}", b"saved", If=f"({token})").status == 204
+    verify(node, {"report": b"saved", "report/page": b"free"}, "locked")

@@ -268,6 +268,43 @@ def test_a_file_or_folder_that_was_closed_since_stays_closed(node, site, how):
     assert site.is_public("file") and site.is_public("folder/file")
 
 
+@pytest.mark.parametrize("how", ["undelete", "snapshot", "files"])
+def test_a_reopened_file_has_its_setuid_bit_and_its_hard_links(node, site, how):
+    with mounted(node, bucket=site.name) as root:
+        (root / "tool").write_bytes(b"program")
+        (root / "tool").chmod(0o4755)
+        os.link(root / "tool", root / "link")
+        site.save()
+        for name in ("tool", "link"):
+            (root / name).unlink()
+    site.publish()
+
+    site.restore(how)
+    assert not site.is_public("tool") and not site.is_public("link")
+
+    assert node.json("reopen", f"{site.name}/")["reopened"] == ["link", "tool"]
+    with mounted(node, bucket=site.name) as root:
+        assert [(path.stat().st_mode & 0o7777, path.stat().st_nlink) for path in root.iterdir()] == [(0o4755, 2)] * 2
+
+
+@pytest.mark.parametrize("how", ["snapshot", "files"])
+def test_a_root_that_was_closed_since_can_be_reopened(node, site, how):
+    site.publish()
+    site.put("file")
+    with mounted(node, bucket=site.name) as root:
+        root.chmod(0o2755)
+        site.save()
+        root.chmod(0o700)
+
+    site.restore(how)
+    assert not site.is_public("file")
+
+    assert node.json("reopen", f"{site.name}/")["reopened"] == [""]
+    assert site.is_public("file")
+    with mounted(node, bucket=site.name) as root:
+        assert root.stat().st_mode & 0o7777 == 0o2755
+
+
 def test_a_file_of_a_closed_folder_does_not_return_into_an_open_one(node, site):
     site.publish()
     site.put("folder/", b"", Metadata=PRIVATE_FOLDER)

@@ -179,8 +179,10 @@ def test_an_upload_waits_for_a_client_to_close_a_cached_handle(node):
         uploading.result()
 
 
-def test_an_exclusive_lock_of_a_mount_refuses_uploads(node):
-    node.run("smb", "add", "box")
+@pytest.mark.parametrize("has_share", [True, False])
+def test_an_exclusive_lock_of_a_mount_refuses_uploads(node, has_share):
+    if has_share:
+        node.run("smb", "add", "box")
     with mounted(node) as root, (root / "folder/file").open("r+b") as file:
         assert can_lock(file, 0)
         assert refusal(node) == "OperationAborted"

@@ -28,6 +28,7 @@ pub use metadata::{
 pub use permissions::{FilePermissions, KEY_UIDS, UnixUser, right};
 pub use posix_acl::{Acl, fuzz_acl};
 pub(super) use rules::FolderCache;
-pub use rules::{FileRules, ROOTS, changed_root, folder_of, parent, path_to};
-pub use windows_acl::fuzz_windows_acl;
-pub use withhold::{WITHHELD_METADATA, is_withheld, withheld_with_ids, withheld_with_owner};
+pub use rules::{FileRules, ROOTS, folder_of, parent, path_to};
+pub use stead_view::folders::changed_root;
+pub use windows_acl::{WindowsDomain, fuzz_windows_acl};
+pub use withhold::{WITHHELD_METADATA, is_withheld, withheld_after_change, withheld_with_ids};

@@ -155,7 +155,17 @@ impl Directory {
     }
 }
 
+/// Whether a key is in the home among a user's folders.
+pub(super) fn is_in_home(folders: &[Folder], bucket: &str, key: &str) -> bool {
+    folders.iter().any(|folder| folder.share.is_none() && folder.contains(bucket, key))
+}
+
 impl Identity {
+    /// Whether a key or prefix is in the user's own home.
+    pub fn is_in_home(&self, bucket: &str, key: &str) -> bool {
+        is_in_home(self.folders(), bucket, key)
+    }
+
     /// The user's home and the folders that are shared with it.
     pub fn folders(&self) -> &[Folder] {
         self.rights().map_or(&[], |rights| rights.folders())

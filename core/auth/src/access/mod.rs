@@ -70,6 +70,7 @@ const MAX_CACHED_BUCKETS: usize = 1024;
 pub struct Access {
     views: Views,
     clock: Clock,
+    windows_domain: files::WindowsDomain,
     buckets: RwLock<Buckets>,
     users: RwLock<(Option<Position>, Arc<Users>)>,
 }
@@ -83,8 +84,8 @@ struct Buckets {
 
 impl Access {
     /// Creates it with empty caches.
-    pub fn new(views: Views, clock: Clock) -> Self {
-        Self { views, clock, buckets: RwLock::default(), users: RwLock::default() }
+    pub fn new(views: Views, clock: Clock, windows_domain: files::WindowsDomain) -> Self {
+        Self { views, clock, windows_domain, buckets: RwLock::default(), users: RwLock::default() }
     }
 
     /// All users. They are reloaded only after the system log, which holds the keys, has advanced.
@@ -97,7 +98,9 @@ impl Access {
                 return Ok(known.1.clone());
             }
         }
-        let users = Arc::new(Users::read(&self.views)?);
+        let mut users = Users::read(&self.views)?;
+        users.windows_domain = self.windows_domain;
+        let users = Arc::new(users);
         *self.users.write() = (Some(position), users.clone());
         Ok(users)
     }

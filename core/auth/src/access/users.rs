@@ -1,6 +1,6 @@
 //! The users of a tenant: names and canonical ids, both ways.
 
-use super::files::{KEY_UIDS, UnixUser};
+use super::files::{KEY_UIDS, UnixUser, WindowsDomain};
 use crate::directory::{Account, Directory, Group, TenantRow};
 use crate::identity::CredentialError;
 use crate::scope::KeyScope;
@@ -34,6 +34,8 @@ pub struct Users {
     unix: HashMap<String, Arc<UnixUser>>,
     by_uid: HashMap<u32, String>,
     gids: HashSet<u32>,
+    /// The domain of their SIDs.
+    pub(super) windows_domain: WindowsDomain,
 }
 
 impl Users {

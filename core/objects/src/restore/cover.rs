@@ -9,20 +9,14 @@ use stead_view::ObjectRecord;
 const MARK: &str = "&cover";
 const FOR_POLICY: &str = "&policy";
 
-pub(crate) struct Cover {
-    /// Whether the bucket's policy was the only reason for it.
-    pub is_for_policy: bool,
+/// Whether a version is a cover whose only reason was the bucket's policy.
+pub(crate) fn is_for_policy(record: &ObjectRecord) -> bool {
+    let reason = record.source.as_deref().and_then(|source| source.rsplit_once(MARK));
+    reason.is_some_and(|(_, reason)| reason == FOR_POLICY) && is_withheld(&record.metadata)
 }
 
-impl Cover {
-    pub fn of(record: &ObjectRecord) -> Option<Self> {
-        let (_, reason) = record.source.as_deref()?.rsplit_once(MARK)?;
-        is_withheld(&record.metadata).then(|| Self { is_for_policy: reason == FOR_POLICY })
-    }
-
-    /// It extends the source of an ordinary restore, by which shares and links recognize their files.
-    pub fn source(&self, bucket: &str, key: &str, version: &str) -> String {
-        let reason = if self.is_for_policy { FOR_POLICY } else { "" };
-        format!("{bucket}/{key}?versionId={version}{MARK}{reason}")
-    }
+/// The source of a cover. It extends that of an ordinary restore, by which shares and links recognize their files.
+pub(crate) fn source(bucket: &str, key: &str, version: &str, is_for_policy: bool) -> String {
+    let reason = if is_for_policy { FOR_POLICY } else { "" };
+    format!("{bucket}/{key}?versionId={version}{MARK}{reason}")
 }

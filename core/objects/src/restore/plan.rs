@@ -4,10 +4,10 @@
 //! present. If it was closed in the meantime, it stays as closed as it was. In any other doubtful case it returns for
 //! its owner only, who can reopen it.
 
-use super::Cover;
 use super::audience::{Audience, is_at};
+use super::cover;
 use super::documents::{place, place_before};
-use crate::moves::{current_key, last_withdrawal};
+use crate::moves::last_withdrawal;
 use crate::{ObjectError, ReadContext};
 use std::sync::{Arc, OnceLock};
 use stead_auth::Identity;
@@ -84,7 +84,7 @@ fn end_of(state: &ObjectRecord, states: &[ObjectRecord]) -> Option<(Position, Ti
 }
 
 /// Content that was encrypted again has another CID, but keeps its ETag.
-fn has_same_content(state: &ObjectRecord, saved: &ObjectRecord) -> bool {
+pub(crate) fn has_same_content(state: &ObjectRecord, saved: &ObjectRecord) -> bool {
     state.cid == saved.cid || (state.size == saved.size && !state.etag.is_empty() && state.etag == saved.etag)
 }
 
@@ -143,7 +143,7 @@ impl RestorePlan {
         let rules = rules.ok_or_else(|| ObjectError::NoSuchBucket(target.clone()))?;
         let names = context.views.names()?;
         let source_key = match from {
-            (source_key, Some(at)) => current_key(&names, &self.source, source_key, at)?,
+            (source_key, Some(at)) => names.current_key(&self.source, source_key, at)?,
             (source_key, None) => source_key.to_owned(),
         };
         let states = names.versions(&self.source, &source_key)?;
@@ -190,7 +190,7 @@ impl RestorePlan {
 
     /// Whether the permissions of a later state limit those of a restored one.
     fn is_limit(&self, state: &ObjectRecord) -> bool {
-        let is_ignored = self.ignores_policies && Cover::of(state).is_some_and(|cover| cover.is_for_policy);
+        let is_ignored = self.ignores_policies && cover::is_for_policy(state);
         !state.marker && !is_ignored
     }
 

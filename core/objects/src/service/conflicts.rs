@@ -16,6 +16,7 @@ pub(super) use names::conflict_of;
 /// The checks that apply to a set of changes.
 struct Checks {
     protocols: Option<Arc<dyn FileProtocols>>,
+    usage: BucketUsage,
     holds: bool,
     names: bool,
 }
@@ -80,7 +81,7 @@ impl Objects {
 
     fn checks(&self, changes: &Changes<'_>) -> Result<Checks, ObjectError> {
         if changes.keys.is_empty() {
-            return Ok(Checks { protocols: None, holds: false, names: false });
+            return Ok(Checks { protocols: None, usage: BucketUsage::default(), holds: false, names: false });
         }
 
         let protocols = self.context().file_protocols();
@@ -88,13 +89,14 @@ impl Objects {
             Some(protocols) => protocols.usage(&changes.bucket)?,
             None => BucketUsage::default(),
         };
-        let is_file_system = usage.is_served || changes.bucket == HOME_BUCKET;
+        let is_file_system = usage.is_file_system || changes.bucket == HOME_BUCKET;
         let is_console = changes.protocol == "web";
         let shows_folders = is_file_system || is_console || changes.is_from_file_protocol();
 
         Ok(Checks {
             protocols,
-            holds: is_file_system || usage.has_locks,
+            usage,
+            holds: usage.may_have_range_locks || usage.has_locks,
             names: shows_folders && !self.skips_name_rule,
         })
     }
@@ -125,7 +127,7 @@ impl Objects {
 impl Checks {
     async fn find_holds(&self, changes: &Changes<'_>) -> Result<Vec<Hold>, ObjectError> {
         match &self.protocols {
-            Some(protocols) if self.holds => protocols.clone().holds(changes).await,
+            Some(protocols) if self.holds => protocols.clone().holds(changes, self.usage).await,
             _ => Ok(Vec::new()),
         }
     }

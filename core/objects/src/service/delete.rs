@@ -21,22 +21,18 @@ const ATTEMPTS: usize = 4;
 struct Plan {
     done: DeleteOutput,
     /// The deletion, unless there is nothing to delete or a cover replaces the version.
-    events: Vec<Draft>,
+    event: Option<Draft>,
     require: Vec<Precondition>,
 }
 
 type Planned = Result<Plan, ObjectError>;
 
 impl Plan {
-    fn removed_versions(&self) -> impl Iterator<Item = &str> {
-        self.events.iter().filter_map(removed_version)
-    }
-}
-
-fn removed_version(event: &Draft) -> Option<&str> {
-    match &event.body {
-        Body::ObjectDeleted(deleted) => deleted.version.as_deref(),
-        _ => None,
+    fn removed_version(&self) -> Option<&str> {
+        match &self.event.as_ref()?.body {
+            Body::ObjectDeleted(deleted) => deleted.version.as_deref(),
+            _ => None,
+        }
     }
 }
 
@@ -111,8 +107,8 @@ impl Objects {
             let mut outcomes = Vec::with_capacity(targets.len());
             for plan in plans {
                 outcomes.push(plan.map(|plan| {
-                    let at = (!plan.events.is_empty()).then_some(events.len() as u64);
-                    events.extend(plan.events);
+                    let at = plan.event.is_some().then_some(events.len() as u64);
+                    events.extend(plan.event);
                     require.extend(plan.require);
                     (plan.done, at)
                 }));
@@ -130,7 +126,7 @@ impl Objects {
 
     /// Fails the plans of open and locked files, so that the other keys of the request are still deleted.
     async fn refuse_files_in_use(&self, who: &Identity, plans: &mut [Planned]) -> Result<(), ObjectError> {
-        let changes = Changes::of(who, plans.iter().flatten().flat_map(|plan| &plan.events));
+        let changes = Changes::of(who, plans.iter().flatten().filter_map(|plan| plan.event.as_ref()));
         let holds = self.holds(&changes).await?;
 
         let mut refusals = Vec::new();
@@ -188,10 +184,10 @@ impl Objects {
             || DeleteOutput { key: key.clone(), version: version.clone(), marker: false, position: None };
         let makes_marker = version.is_none() && versioning != Versioning::Off;
         if current.is_none() && !makes_marker {
-            return Ok(Plan { done: nothing(), events: Vec::new(), require: Vec::new() });
+            return Ok(Plan { done: nothing(), event: None, require: Vec::new() });
         }
         if version.is_none() && !makes_marker && current.as_ref().is_some_and(|record| record.marker) {
-            return Ok(Plan { done: nothing(), events: Vec::new(), require: Vec::new() });
+            return Ok(Plan { done: nothing(), event: None, require: Vec::new() });
         }
         let draft = self.deletion(&caller.identity, caller.via.clone(), bucket, target);
         // Check the lock here, so that a locked key does not fail the other keys of the request.
@@ -213,7 +209,7 @@ impl Objects {
             expect: expect.clone(),
         };
         let require = expect.iter().map(condition).collect();
-        Ok(Plan { done, events: vec![draft], require })
+        Ok(Plan { done, event: Some(draft), require })
     }
 
     fn deletion(&self, who: &Identity, via: Via, bucket: &str, target: &DeleteTarget) -> Draft {

@@ -2,7 +2,7 @@
 //! or delete marker that uncovers an older one.
 
 use super::{ObjectError, Objects};
-use crate::restore::{Cover, RestorePlan};
+use crate::restore::{RestorePlan, cover};
 use std::sync::Arc;
 use stead_auth::{Caller, Identity};
 use stead_event::body::ObjectPut;
@@ -57,7 +57,7 @@ impl Objects {
         Ok(())
     }
 
-    /// The [`Cover`] that `uncovered` needs before `above`, the next newer version or delete marker, is deleted.
+    /// The [cover](crate::restore::cover) that `uncovered` needs before `above`, the next newer version or delete marker, is deleted.
     pub(super) fn cover(
         &self,
         caller: &Caller,
@@ -85,7 +85,6 @@ impl Objects {
         }
 
         // The caller only deletes, so the copy needs no right to write, and gets no retention.
-        let cover = Cover { is_for_policy };
         let copy = uncovered.clone();
         Ok(Some(ObjectPut {
             acl: copy.acl,
@@ -102,7 +101,7 @@ impl Objects {
             parts: copy.parts,
             retention: None,
             size: copy.size,
-            source: Some(cover.source(bucket, key, uncovered.version_id())),
+            source: Some(cover::source(bucket, key, uncovered.version_id(), is_for_policy)),
             stripes: copy.stripes,
             tags: copy.tags,
             upload: None,

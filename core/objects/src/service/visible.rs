@@ -4,8 +4,14 @@ use super::ObjectError;
 use stead_auth::access::files::FileAccess;
 use stead_view::{ListQuery, ObjectRecord, Page, UploadPage, UploadQuery, VersionPage, VersionQuery};
 
-/// Takes a key, and its state if that may be a past one.
-type IsShown<'a> = &'a mut dyn FnMut(&str, Option<&ObjectRecord>) -> bool;
+/// The origin of a name in a listing. The folder that closed a past one may have been deleted since.
+pub(super) enum Origin<'a> {
+    Present,
+    PastState(&'a ObjectRecord),
+    PastPrefix,
+}
+
+type IsShown<'a> = &'a mut dyn FnMut(&str, Origin<'_>) -> bool;
 
 /// A page of a listing.
 pub(super) trait Listed {
@@ -42,8 +48,8 @@ pub(super) fn visible_page<P: Listed>(
     loop {
         let mut page = read(&query)?;
         let mut failure = None;
-        page.retain(&mut |key, state| {
-            is_shown(files, prefix, key, state).unwrap_or_else(|error| {
+        page.retain(&mut |key, origin| {
+            is_shown(files, prefix, key, origin).unwrap_or_else(|error| {
                 failure = Some(error);
                 false
             })
@@ -69,23 +75,30 @@ pub(super) fn visible_page<P: Listed>(
     }
 }
 
-/// The folder that closed a past state may have been deleted since.
 fn is_shown(
     files: &FileAccess<'_>,
     prefix: &str,
     key: &str,
-    past: Option<&ObjectRecord>,
+    origin: Origin<'_>,
 ) -> Result<bool, ObjectError> {
-    Ok(files.hiding_folder(prefix, key)?.is_none()
-        && past.map_or(Ok(true), |state| files.may_find_past(key, state))?)
+    if files.hiding_folder(prefix, key)?.is_some() {
+        return Ok(false);
+    }
+    match origin {
+        Origin::Present => Ok(true),
+        Origin::PastState(state) => files.may_find_past(key, state),
+        Origin::PastPrefix => files.may_find_past_prefix(key),
+    }
 }
 
 impl Listed for Page {
     type Query = ListQuery;
 
     fn retain(&mut self, is_shown: IsShown<'_>) {
-        self.objects.retain(|(key, record)| is_shown(key, record.superseded.map(|_| record)));
-        self.prefixes.retain(|prefix| is_shown(prefix, None));
+        self.objects.retain(|(key, record)| {
+            is_shown(key, record.superseded.map_or(Origin::Present, |_| Origin::PastState(record)))
+        });
+        self.prefixes.retain(|prefix| is_shown(prefix, Origin::Present));
     }
 
     fn is_empty(&self) -> bool {
@@ -113,8 +126,8 @@ impl Listed for VersionPage {
     type Query = VersionQuery;
 
     fn retain(&mut self, is_shown: IsShown<'_>) {
-        self.versions.retain(|version| is_shown(&version.key, Some(&version.record)));
-        self.prefixes.retain(|prefix| is_shown(prefix, None));
+        self.versions.retain(|version| is_shown(&version.key, Origin::PastState(&version.record)));
+        self.prefixes.retain(|prefix| is_shown(prefix, Origin::PastPrefix));
     }
 
     fn is_empty(&self) -> bool {
@@ -146,8 +159,8 @@ impl Listed for UploadPage {
     type Query = UploadQuery;
 
     fn retain(&mut self, is_shown: IsShown<'_>) {
-        self.uploads.retain(|upload| is_shown(&upload.key, None));
-        self.prefixes.retain(|prefix| is_shown(prefix, None));
+        self.uploads.retain(|upload| is_shown(&upload.key, Origin::Present));
+        self.prefixes.retain(|prefix| is_shown(prefix, Origin::Present));
     }
 
     fn is_empty(&self) -> bool {

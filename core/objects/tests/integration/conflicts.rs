@@ -11,10 +11,15 @@ struct Protocols;
 #[async_trait::async_trait]
 impl FileProtocols for Protocols {
     fn usage(&self, bucket: &str) -> Result<BucketUsage, ObjectError> {
-        Ok(BucketUsage { is_served: bucket == "nas", has_locks: false })
+        let is_served = bucket == "nas";
+        Ok(BucketUsage {
+            is_file_system: is_served,
+            may_have_range_locks: is_served,
+            ..BucketUsage::default()
+        })
     }
 
-    async fn holds(self: Arc<Self>, changes: &Changes<'_>) -> Result<Vec<Hold>, ObjectError> {
+    async fn holds(self: Arc<Self>, changes: &Changes<'_>, _: BucketUsage) -> Result<Vec<Hold>, ObjectError> {
         let hold = Hold { key: "open".into(), kind: HoldKind::ShareMode, user: Some("ben".into()) };
         Ok(Vec::from_iter(changes.keys.iter().any(|(key, _)| key == "open").then_some(hold)))
     }

@@ -5,12 +5,12 @@ use crate::PurgedEvents;
 use crate::applied;
 use crate::database::{self, Points, Progress};
 use crate::error::ViewError;
+use crate::folders::changes_folder;
 use crate::projection::Projections;
 use crate::purge::Purged;
 use crate::shared::{Fault, Shared};
 use crate::tables::Tables;
 use bytes::Bytes;
-use ipld_core::ipld::Ipld;
 use redb::{Durability, WriteTransaction};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Error, ErrorKind};
@@ -326,20 +326,6 @@ fn configures(body: &Body) -> bool {
             | Body::BucketVersioned(_)
             | Body::BucketConfigured(_)
     )
-}
-
-/// The `files` module records the attributes of root folders.
-fn changes_folder(body: &Body) -> bool {
-    match body {
-        Body::ObjectPut(put) => put.key.ends_with('/'),
-        Body::ObjectDeleted(deleted) => deleted.key.ends_with('/'),
-        Body::Ext(ext) => {
-            let is_of_root = |kind: &Ipld| matches!(kind, Ipld::String(kind) if kind == "root_changed");
-            ext.renamed_bucket().is_some()
-                || (ext.owner == "files" && ext.body.get("type").ok().flatten().is_some_and(is_of_root))
-        }
-        _ => false,
-    }
 }
 
 impl Drop for Core {

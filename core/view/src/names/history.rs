@@ -11,9 +11,13 @@ use crate::error::ViewError;
 use crate::tables::{Read, Snapshot, TableId};
 use stead_event::Position;
 
-const TABLES: [TableId; 3] = [TableId::Current, TableId::Versions, TableId::History];
+pub(super) const TABLES: [TableId; 3] = [TableId::Current, TableId::Versions, TableId::History];
 
-fn states(snapshot: &Snapshot, bucket: u64, key: &str) -> Result<Vec<(TableId, StoredObject)>, ViewError> {
+pub(super) fn states(
+    snapshot: &Snapshot,
+    bucket: u64,
+    key: &str,
+) -> Result<Vec<(TableId, StoredObject)>, ViewError> {
     let current = snapshot.value(TableId::Current, &rows::current(bucket, key))?;
     let mut states: Vec<(TableId, StoredObject)> =
         current.map(|state| (TableId::Current, state)).into_iter().collect();
@@ -93,6 +97,30 @@ impl Names {
         // A current object can be older than the history of a directory that it replaced.
         all.sort_by_key(|record| std::cmp::Reverse((layers.len() > 1 && record.listed, record.seq)));
         Ok(all)
+    }
+
+    /// The folders whose marker has a past state, and no current one. It scans the bucket's history.
+    pub fn unmarked_folders(&self, bucket: &str) -> Result<Vec<String>, ViewError> {
+        let Some(bucket) = super::read::bucket(&*self.snapshot, bucket)? else {
+            return Ok(Vec::new());
+        };
+        let layout = Layout::new(&*self.snapshot, &bucket);
+
+        let mut folders = Vec::new();
+        let mut previous = String::new();
+        for row in self.snapshot.prefixed(TableId::History, &bucket.id.to_be_bytes())? {
+            let location = rows::key_of_escaped(row?.key(), 8)?;
+            if !location.ends_with('/') || location == previous {
+                continue;
+            }
+
+            let current = rows::current(bucket.id, &location);
+            if self.snapshot.value::<StoredObject>(TableId::Current, &current)?.is_none() {
+                folders.push(layout.key(&location)?.into_owned());
+            }
+            previous = location;
+        }
+        Ok(folders)
     }
 
     /// The key under which one of a key's [states](Self::versions) was written.

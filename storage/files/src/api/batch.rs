@@ -136,6 +136,11 @@ fn create(
     if let Some((mode, sent)) = inherited.attributes.mode.as_mut().zip(sent.mode) {
         *mode = *mode & !SETGID | sent & SETGID;
     }
+
+    // Root's mount sends a new file with the owner that a program has given it. Any other sends its user's own id.
+    if edit.tree.share.mount_uid.is_none() {
+        edit.tree.map_old_ids(&key, &mut inherited.attributes)?;
+    }
     edit.create(&key, &inherited, Version::new(content.clone()))
 }
 

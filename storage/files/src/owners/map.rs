@@ -6,6 +6,7 @@
 use super::api::{Advance, MapOwners};
 use super::known::KnownIds;
 use super::list::page_of;
+use super::remembered::Ids;
 use crate::edit::Edit;
 use crate::tree::{Entry, Tree};
 use crate::xattrs::{ACCESS_ACL, DEFAULT_ACL, WINDOWS_ACL};
@@ -21,8 +22,6 @@ use stead_module::auth::access::files::{
 const KEYS_PER_STEP: usize = 200;
 /// A step ends after this much metadata, because one append holds all of it.
 const BYTES_PER_STEP: usize = 512 << 10;
-
-type Ids = BTreeMap<u32, u32>;
 
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 pub struct OwnersMapped {
@@ -180,6 +179,10 @@ impl Share {
             report.foreign_windows_acls += step.foreign_windows_acls;
             advance(step.keys);
         };
+
+        if !mapping.is_dry_run {
+            self.remember_ids(key, &mapping.users, &mapping.groups).await?;
+        }
 
         // An open file can have an owner that is not committed yet.
         self.files.flush(Some(&self.bucket)).await;

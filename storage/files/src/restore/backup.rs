@@ -84,10 +84,8 @@ impl Share {
         sign_restored(&mut metadata, "", source, target)?;
         self.edit(|edit| {
             edit.tree.authorize_write("")?;
-            let rules = edit.tree.rules()?;
-            if !rules.adds_readers("", &*rules.folder("")?, &rules.of_metadata("", &metadata)) {
-                edit.root = Some(metadata.clone());
-            }
+            let current = self.root_metadata(target)?;
+            edit.root = edit.tree.restored_root(metadata.clone(), &[&current])?;
             Ok(())
         })
         .await

@@ -1,6 +1,8 @@
 //! The API route and the command that give restored files the permissions that the restore has withheld.
 
-use crate::Files;
+use crate::attributes::Posix;
+use crate::edit::Edit;
+use crate::{ErrorKind, Files, Stat};
 use clap::Subcommand;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -8,12 +10,12 @@ use stead_cli::client::{Needs, Url, find};
 use stead_cli::path::parse_path;
 use stead_cli::{Global, output, progress};
 use stead_module::api::{Access, ApiError, Endpoint, Json, JsonBody, Service, post};
+use stead_module::auth::Caller;
 use stead_module::auth::access::Action;
 use stead_module::auth::access::files::is_withheld;
-use stead_module::auth::{Caller, ObjectError};
-use stead_module::{Failure, failure};
-use stead_objects::{Expect, GetRequest, Version};
-use stead_view::{ListQuery, ObjectRecord};
+use stead_module::{Failure, FollowsUndeletes, failure};
+use stead_objects::{GetRequest, Version};
+use stead_view::ListQuery;
 
 const PATH: &str = "/api/v1/reopen";
 const KEYS_PER_PAGE: usize = 500;
@@ -37,7 +39,7 @@ struct ReopenRequest {
 
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 struct Reopened {
-    /// The keys that have their saved permissions now.
+    /// The keys that have their saved permissions now. The root folder has the empty key.
     reopened: Vec<String>,
     /// The closed keys whose permissions the caller may not change.
     refused: Vec<String>,
@@ -64,6 +66,8 @@ async fn handle(
     files.host.context().authorize_object(who, Action::PutObject, &bucket, &path, None)?;
 
     let mut done = Reopened::default();
+    // The root has no object.
+    let mut keys = Vec::from_iter((path.is_empty() && cursor.is_none()).then(String::new));
     let objects = if path.is_empty() || path.ends_with('/') {
         let query = ListQuery { prefix: path, after: cursor, delimiter: None, max: KEYS_PER_PAGE };
         let page = files.objects.list(who, &bucket, &query)?.0;
@@ -75,40 +79,58 @@ async fn handle(
         vec![(path, record)]
     };
 
-    for (key, record) in objects.into_iter().filter(|(_, record)| is_withheld(&record.metadata)) {
-        match reopen(&files, &caller, &bucket, &key, &record).await {
-            Ok(()) => done.reopened.push(key),
-            Err(ObjectError::Denied { .. }) => done.refused.push(key),
-            Err(error) => return Err(error.into()),
+    keys.extend(objects.into_iter().filter(|(_, record)| is_withheld(&record.metadata)).map(|(key, _)| key));
+
+    let share = files.internal_share(&bucket, caller.clone());
+    for key in keys {
+        match share.edit(|edit| reopen(edit, &key)).await {
+            Ok(false) if key.is_empty() => continue,
+            // A file may have been reopened through another of its names.
+            Ok(_) => {}
+            Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::NotPermitted) => {
+                done.refused.push(key);
+                continue;
+            }
+            Err(error) => return Err(Failure::from(error).into()),
         }
+
+        // A closed file could not join the other names that it had.
+        for follower in files.host.registry().services::<Box<dyn FollowsUndeletes>>() {
+            follower.undeleted(&caller, &bucket, &key).await;
+        }
+        done.reopened.push(key);
     }
     Ok(Json(done))
 }
 
-async fn reopen(
-    files: &Files,
-    caller: &Caller,
-    bucket: &str,
-    key: &str,
-    record: &ObjectRecord,
-) -> Result<(), ObjectError> {
-    let context = files.host.context();
-    let who = &caller.identity;
-    context.authorize_object(who, Action::GetObject, bucket, key, None)?;
-    if !context.access().files(who, bucket)?.map_or(Ok(true), |access| access.may_control(key))? {
-        let on = format!("{bucket}/{key}");
-        return Err(ObjectError::Denied { who: who.principal.0.clone(), what: "reopen".into(), on });
+/// Returns false if the key is not closed.
+fn reopen(edit: &mut Edit<'_>, key: &str) -> crate::Result<bool> {
+    let tree = edit.tree;
+    let Some(entry) = tree.get(key)?.filter(|entry| is_withheld(&entry.metadata)) else {
+        return Ok(false);
+    };
+    tree.authorize_read(&entry)?;
+    if !tree.share.file_access()?.map_or(Ok(true), |access| access.may_control(key))? {
+        return Err(ErrorKind::Denied.into());
     }
 
-    let mut version = Version::of(record)?;
-    let missing = || ObjectError::NoSuchBucket(bucket.to_owned());
-    context.access().file_rules(bucket)?.ok_or_else(missing)?.reopen(key, &mut version.metadata)?;
-    version.source = Some(format!("{bucket}/{key}"));
+    let mut metadata = entry.metadata.clone();
+    tree.rules()?.reopen(key, &mut metadata)?;
 
-    let mut batch = files.objects.batch(bucket, caller);
-    batch.expect(key, Expect::Event(record.event));
-    batch.put(key, version)?;
-    batch.commit().await.map(drop)
+    if let Some(record) = entry.record.as_ref().filter(|_| entry.keys.len() < 2) {
+        let mut version = Version::of(record)?;
+        version.metadata = metadata;
+        version.source = Some(format!("{}/{key}", tree.share.bucket));
+        edit.expect(&entry);
+        return edit.put(key, version).map(|()| true);
+    }
+
+    // The root and a file with several names keep their inode. The saved attributes are signed for one of those names.
+    let links = tree.links(entry.inode)?;
+    let decoded = links.iter().map(|link| Posix::decode(&metadata, &tree.signer(&link.location)));
+    let Posix { mode, uid, gid, .. } = decoded.max_by_key(|posix| posix.mode).unwrap_or_default();
+    let stat = Stat { mode, uid, gid, ..tree.stored_stat(&entry)? };
+    edit.put_links(&links, &stat, &metadata, None).map(|()| true)
 }
 
 #[derive(Subcommand)]

@@ -58,6 +58,19 @@ impl Tree<'_> {
         }
     }
 
+    /// The key for which a path stands. It need not exist.
+    pub fn key_of_path(&self, path: &str) -> Result<String> {
+        let mut key = String::new();
+        for segment in path.split_inclusive('/') {
+            let entry = self.under_other_name(&key, segment.trim_end_matches('/'))?;
+            match entry.filter(|entry| !entry.is_content) {
+                Some(entry) => key = entry.key,
+                None => key.push_str(segment),
+            }
+        }
+        Ok(key)
+    }
+
     /// The caller's short path that ends with this name in this directory.
     pub fn short_path(&self, directory: &str, name: &str) -> Option<&ShortPath> {
         let has_name =

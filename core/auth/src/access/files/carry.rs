@@ -61,8 +61,10 @@ impl Access {
 
         let own = rules.of_metadata(key, metadata);
         let has_own = metadata.contains_key(POSIX_METADATA) && !own.is_open();
-        let may_control = self.files(who, bucket)?.map_or(Ok(true), |files| files.may_control(key))?;
-        if has_own && may_control && !rules.adds_readers(key, &replaced, &own) {
+        if has_own
+            && !rules.adds_readers(key, &replaced, &own)
+            && self.files(who, bucket)?.map_or(Ok(true), |files| files.may_control(key))?
+        {
             return Ok(());
         }
 

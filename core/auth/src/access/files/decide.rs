@@ -2,6 +2,7 @@
 
 use super::rules::{folder_of, is_folder, path_to};
 use super::{FilePermissions, FileRules, UnixUser, parent, right};
+use crate::access::folders::is_in_home;
 use crate::access::policy::Key;
 use crate::access::{Access, AccessLevel, AccessRequest, Action, Folder, ObjectState, ResourceType};
 use crate::{Identity, ObjectError};
@@ -19,7 +20,7 @@ pub struct FileAccess<'a> {
     user: Arc<UnixUser>,
     folders: &'a [Folder],
     /// The folders above this many bytes of a key are not checked.
-    pub(super) start: usize,
+    start: usize,
     /// The position whose paths the keys are, if not the present.
     pub(super) at: Option<Position>,
     /// From this many bytes of a key on, the user has only the rights that everyone has.
@@ -39,7 +40,7 @@ impl Access {
 
         let visited = who.visited_folder();
         let has_full_access =
-            |folder: &&str| !who.has_restricted_file_access() || is_in_home(who.folders(), bucket, folder);
+            |folder: &&str| !who.has_restricted_file_access() || who.is_in_home(bucket, folder);
         if let Some(folder) = visited.filter(has_full_access) {
             return Ok(self.file_rules(bucket)?.map(|rules| rules.for_visitors(folder)));
         }
@@ -63,7 +64,7 @@ impl Access {
         }
         // The most common request of a member needs no lookup.
         let is_visitor = request.who.visited_folder().is_some();
-        if !is_visitor && key.is_some_and(|key| is_in_home(request.who.folders(), request.bucket, key)) {
+        if !is_visitor && key.is_some_and(|key| request.who.is_in_home(request.bucket, key)) {
             return Ok(None);
         }
         let Some(files) = self.files(request.who, request.bucket)? else {
@@ -77,10 +78,6 @@ impl Access {
         let prefix = prefix.and_then(|mut values| values.pop()).unwrap_or_default();
         Ok(files.list_obstacle(folder_of(&prefix))?.map(str::to_owned))
     }
-}
-
-fn is_in_home(folders: &[Folder], bucket: &str, key: &str) -> bool {
-    folders.iter().any(|folder| folder.share.is_none() && folder.contains(bucket, key))
 }
 
 impl<'a> FileRules<'a> {
@@ -130,13 +127,7 @@ impl<'a> FileAccess<'a> {
     }
 
     /// Whether a share of something below `folder` lets the user through it, on the way to `key`.
-    pub(super) fn is_opened(
-        &self,
-        folder: &str,
-        permissions: &FilePermissions,
-        key: &str,
-        writes: bool,
-    ) -> bool {
+    fn is_opened(&self, folder: &str, permissions: &FilePermissions, key: &str, writes: bool) -> bool {
         if self.is_visited(folder) {
             return false;
         }
@@ -159,15 +150,25 @@ impl<'a> FileAccess<'a> {
 
     /// The first of `folder` and the folders above it in which the user lacks a right.
     fn path_obstacle<'k>(&self, folder: &'k str, wanted: u32, writes: bool) -> Obstacle<'k> {
-        if self.is_in_home(folder) {
+        self.first_closed(folder, folder, wanted, writes, |step| self.folder_states(step))
+    }
+
+    /// Like [`Self::path_obstacle`], on the way to `key`. Each folder has all the permissions that `states` returns.
+    pub(super) fn first_closed<'k, S: IntoIterator<Item = Arc<FilePermissions>>>(
+        &self,
+        folder: &'k str,
+        key: &str,
+        wanted: u32,
+        writes: bool,
+        states: impl Fn(&str) -> Result<S, ObjectError>,
+    ) -> Obstacle<'k> {
+        if self.is_in_home(key) {
             return Ok(None);
         }
 
         for step in path_to(folder).filter(|step| step.len() >= self.start) {
-            for permissions in self.folder_states(step)? {
-                if !self.has(step, &permissions, wanted)
-                    && !self.is_opened(step, &permissions, folder, writes)
-                {
+            for permissions in states(step)? {
+                if !self.has(step, &permissions, wanted) && !self.is_opened(step, &permissions, key, writes) {
                     return Ok(Some(step));
                 }
             }

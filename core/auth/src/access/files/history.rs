@@ -1,12 +1,15 @@
 //! Permissions for past states. A reader needs both those of the time and those of today: closing a file or folder
 //! closes its history, and opening or deleting it reveals none.
 
-use super::rules::{States, path_to};
+use super::rules::States;
 use super::{FileAccess, FilePermissions, FileRules, parent, right};
 use crate::ObjectError;
 use std::sync::Arc;
 use stead_event::{Position, TextMap};
-use stead_view::ObjectRecord;
+use stead_view::{ListQuery, ObjectRecord, VersionQuery};
+
+/// The versions below a common prefix that are searched for one which the user may find.
+const MAX_SEARCHED_VERSIONS: usize = 100;
 
 /// The position from which a state was no longer current.
 fn end_of(state: &ObjectRecord) -> Position {
@@ -50,16 +53,8 @@ impl FileAccess<'_> {
         };
 
         let then = rules.names.object_at(rules.name, folder, at)?.filter(|state| !state.marker);
-        let now = rules.folder(&self.current_key(folder, at)?)?;
+        let now = rules.folder(&rules.names.current_key(rules.name, folder, at)?)?;
         Ok(Some(now).into_iter().chain(then.map(|then| Arc::new(rules.of(folder, &then)))))
-    }
-
-    /// Applies the renames of folders since a position to a key.
-    fn current_key(&self, key: &str, at: Position) -> Result<String, ObjectError> {
-        let Some(past) = self.rules.names.locations(self.rules.name, Some(at))? else {
-            return Ok(key.to_owned());
-        };
-        Ok(past.at(Position::MAX).key(&past.locate(key)?)?)
     }
 
     /// Whether the user may read any version of a key. `key` is its present path, or the one that it had when it was
@@ -84,7 +79,26 @@ impl FileAccess<'_> {
         let Some((key, _)) = self.find_states(key, record)? else {
             return Ok(false);
         };
-        Ok(self.is_in_home(&key) || self.passed_folders(&key, record, right::READ | right::SEARCH)?)
+        self.passed_folders(&key, record, right::READ | right::SEARCH)
+    }
+
+    /// Whether the user may learn a common prefix of a version listing. It may have existed only inside a closed
+    /// folder that was deleted since.
+    pub fn may_find_past_prefix(&self, prefix: &str) -> Result<bool, ObjectError> {
+        let rules = &self.rules;
+        let current = ListQuery { prefix: prefix.to_owned(), max: 1, ..ListQuery::default() };
+        if self.is_in_home(prefix) || !rules.names.list(rules.name, &current)?.objects.is_empty() {
+            return Ok(true);
+        }
+
+        let past =
+            VersionQuery { prefix: prefix.to_owned(), max: MAX_SEARCHED_VERSIONS, ..VersionQuery::default() };
+        for version in rules.names.list_versions(rules.name, &past)?.versions {
+            if self.passed_folders(prefix, &version.record, right::READ | right::SEARCH)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     fn is_current(&self, key: &str, state: &ObjectRecord) -> Result<bool, ObjectError> {
@@ -126,7 +140,9 @@ impl FileAccess<'_> {
         }
 
         let own = metadata.map(|metadata| Arc::new(self.rules.of_metadata(key, metadata)));
-        let current = self.rules.existing(&self.current_key(key, self.at.unwrap_or(Position::MAX))?)?;
+        let present_key =
+            self.rules.names.current_key(self.rules.name, key, self.at.unwrap_or(Position::MAX))?;
+        let current = self.rules.existing(&present_key)?;
         Ok(own.into_iter().chain(current).all(|permissions| self.has(key, &permissions, right::READ)))
     }
 
@@ -139,21 +155,16 @@ impl FileAccess<'_> {
             return Ok(Some((key.to_owned(), [current].into())));
         }
 
-        let with_record = |key: String| -> Result<_, ObjectError> {
-            let states = self.rules.states(&key)?;
-            Ok(states.iter().any(|state| state.seq == record.seq).then_some((key, states)))
-        };
-        if let Some(found) = with_record(key.to_owned())? {
-            return Ok(Some(found));
+        let states = self.rules.states(key)?;
+        if states.iter().any(|state| state.seq == record.seq) {
+            return Ok(Some((key.to_owned(), states)));
         }
 
-        let snapshots = names.snapshots(self.rules.name)?.into_iter().map(|snapshot| snapshot.position);
-        for at in self.at.into_iter().chain([record.seq]).chain(snapshots).filter(|at| *at >= record.seq) {
-            if let Some(found) = with_record(self.current_key(key, at)?)? {
-                return Ok(Some(found));
-            }
-        }
-        Ok(None)
+        let Some((present_key, _)) = names.follow_state(self.rules.name, key, record.seq)? else {
+            return Ok(None);
+        };
+        let states = self.rules.states(&present_key)?;
+        Ok(Some((present_key, states)))
     }
 
     /// Whether the folders above a state give the user a right today, and gave it when the state was removed.
@@ -162,16 +173,9 @@ impl FileAccess<'_> {
         // A deletion lasts, but belongs to the folder as it was at that moment.
         let end = if record.marker { record.seq } else { end_of(record) };
 
-        for folder in path_to(parent(key)).filter(|folder| folder.len() >= self.start) {
-            let then = rules.past_folder(folder, record, end)?;
-            for permissions in then.into_iter().chain([rules.folder(folder)?]) {
-                if !self.has(folder, &permissions, wanted)
-                    && !self.is_opened(folder, &permissions, key, false)
-                {
-                    return Ok(false);
-                }
-            }
-        }
-        Ok(true)
+        let states = |folder: &str| -> Result<_, ObjectError> {
+            Ok(rules.past_folder(folder, record, end)?.into_iter().chain([rules.folder(folder)?]))
+        };
+        Ok(self.first_closed(parent(key), key, wanted, false, states)?.is_none())
     }
 }

@@ -88,7 +88,8 @@ impl FilePermissions {
                 .zip(ownership.mode)
                 .map(|(acl, mode)| acl.with_mode(mode)),
             default_acl: stored_acl(metadata, DEFAULT_ACL_METADATA),
-            windows_acl: windows_acl.map(|value| (value.clone(), WindowsAcl::parse(&value))),
+            windows_acl: windows_acl
+                .map(|value| (value.clone(), WindowsAcl::parse(&value, users.windows_domain))),
             is_open: false,
             refuses_unknown: false,
             withheld: metadata.get(WITHHELD_METADATA).cloned(),
@@ -238,7 +239,15 @@ impl FilePermissions {
             gid: self.ownership.gid,
             closed_by: (!self.has_known_owner).then(|| self.owner().or(stand_in).unwrap_or(0)),
         };
-        Self { ownership, acl: None, default_acl: None, windows_acl: None, is_open: false, ..self.clone() }
+        Self {
+            ownership,
+            acl: None,
+            default_acl: None,
+            windows_acl: None,
+            is_open: false,
+            refuses_unknown: false,
+            ..self.clone()
+        }
     }
 
     /// Gives another version these permissions instead of its own.

@@ -6,12 +6,11 @@ use crate::access::{Access, BucketAccess, Users};
 use parking_lot::RwLock;
 use std::collections::HashMap;
 use std::sync::Arc;
-use stead_event::{Body, Position, TextMap, Timestamp};
+use stead_event::{Position, TextMap, Timestamp};
+use stead_view::folders::FILES_MODULE;
 use stead_view::modules::{StateError, Table};
 use stead_view::{ListQuery, Names, ObjectRecord};
 
-/// The module that stores the attributes of each bucket's root folder, which has no object.
-const FILES_MODULE: &str = "files";
 /// The metadata of each root folder by bucket id, with the position and time of its last change.
 pub const ROOTS: Table<(TextMap, Position, Timestamp)> = Table::new("roots");
 const MAX_CACHED_FOLDERS: usize = 1024;
@@ -19,15 +18,6 @@ const MAX_CACHED_FOLDERS: usize = 1024;
 const MAX_CACHED_HISTORIES: usize = 32;
 /// The files that are searched for one which a deleted marker protected.
 const MAX_SEARCHED_FILES: usize = 32;
-
-/// The bucket whose root folder an event gives other attributes.
-pub fn changed_root(body: &Body) -> Option<String> {
-    let envelope = match body {
-        Body::Ext(ext) if ext.owner == FILES_MODULE => ext.envelope()?,
-        _ => return None,
-    };
-    (envelope.kind == "root_changed").then_some(envelope.subject)
-}
 
 /// States of one key, newest first.
 pub(super) type States = Arc<[ObjectRecord]>;
@@ -239,6 +229,7 @@ impl FileRules<'_> {
     /// The restrictions of a folder that has no marker.
     ///
     /// S3 clients delete a folder's marker before its files. It therefore applies until the files that it protected are gone.
+    /// The node writes such a marker again before it removes any history.
     pub fn removed_marker(&self, folder: &str) -> Result<Option<Arc<FilePermissions>>, ObjectError> {
         let removed = cached(&self.folders.removed, folder, || {
             let states = self.names.versions(self.name, folder)?;

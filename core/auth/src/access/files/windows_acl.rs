@@ -2,6 +2,7 @@
 //! (MS-DTYP 2.4.6).
 
 use super::{UnixUser, right};
+use crate::SecretBox;
 use crate::access::Users;
 
 const ACCESS_ALLOWED: u8 = 0;
@@ -21,6 +22,26 @@ const DOMAIN_USERS: u32 = 513;
 /// Samba gives a user the relative id `2 * uid + RID_BASE`, and a group the odd number after that of its gid.
 const RID_BASE: u32 = 1000;
 
+/// The part of a SID that names the server which issued it.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct WindowsDomain([u32; 3]);
+
+impl WindowsDomain {
+    /// The domain of a cluster's SMB server. It is equal on all nodes, and after a restore.
+    pub fn of(secrets: &SecretBox) -> Self {
+        let bytes = secrets.sign("smb server sid", b"");
+        let words = bytes.as_chunks::<4>().0;
+        Self(std::array::from_fn(|index| u32::from_le_bytes(words[index])))
+    }
+}
+
+impl std::fmt::Display for WindowsDomain {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let [first, second, third] = self.0;
+        write!(f, "S-1-5-21-{first}-{second}-{third}")
+    }
+}
+
 /// The entries that apply to the file itself, in their stored order.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct WindowsAcl(Vec<Entry>);
@@ -37,6 +58,8 @@ enum Trustee {
     Everyone,
     User(u32),
     Group(u32),
+    /// An account or group of another server.
+    Foreign,
     Other,
 }
 
@@ -63,14 +86,19 @@ fn descriptor_offset(value: &[u8]) -> Option<usize> {
 }
 
 impl Trustee {
-    /// The domain is ignored. Another server's relative ids are too small to match a user.
-    fn parse(sid: &[u8]) -> Option<Self> {
+    fn parse(sid: &[u8], domain: WindowsDomain) -> Option<Self> {
         let count = usize::from(*sid.get(1)?);
         let parts: Vec<u32> = (0..count).map(|index| u32_at(sid, 8 + 4 * index)).collect::<Option<_>>()?;
 
         Some(match (*sid.get(7)?, &parts[..]) {
             // Everyone, Network, Authenticated Users and Domain Users.
             (1, [0]) | (5, [2 | 11] | [21, _, _, _, DOMAIN_USERS]) => Self::Everyone,
+            // The first two ids are those of root, which every Samba server has.
+            (5, &[21, first, second, third, rid])
+                if rid >= RID_BASE + 2 && [first, second, third] != domain.0 =>
+            {
+                Self::Foreign
+            }
             (5, &[21, _, _, _, rid]) if rid >= RID_BASE && rid % 2 == 0 => Self::User((rid - RID_BASE) / 2),
             (5, &[21, _, _, _, rid]) if rid >= RID_BASE => Self::Group((rid - RID_BASE) / 2),
             (22, &[1, uid]) => Self::User(uid),
@@ -82,11 +110,11 @@ impl Trustee {
 
 impl WindowsAcl {
     /// Samba refuses access to a file whose ACL it cannot read, so a malformed value grants nothing.
-    pub fn parse(value: &[u8]) -> Self {
-        Self::entries(value).map(Self).unwrap_or_default()
+    pub fn parse(value: &[u8], domain: WindowsDomain) -> Self {
+        Self::entries(value, domain).map(Self).unwrap_or_default()
     }
 
-    fn entries(value: &[u8]) -> Option<Vec<Entry>> {
+    fn entries(value: &[u8], domain: WindowsDomain) -> Option<Vec<Entry>> {
         // Samba counts offsets from the start of the value.
         let list = u32_at(value, descriptor_offset(value)? + 16)? as usize;
         if list == 0 {
@@ -103,7 +131,7 @@ impl WindowsAcl {
                 entries.push(Entry {
                     allows: kind == ACCESS_ALLOWED,
                     mask: u32_at(entry, 4)?,
-                    trustee: Trustee::parse(entry.get(8..)?)?,
+                    trustee: Trustee::parse(entry.get(8..)?, domain)?,
                 });
             }
             rest = after;
@@ -111,10 +139,11 @@ impl WindowsAcl {
         Some(entries)
     }
 
-    /// The Unix ids that its SIDs of users and groups stand for.
+    /// The Unix ids that its SIDs of users and groups stand for. Those of another server get an id that nobody has.
     pub fn ids(&self) -> impl Iterator<Item = u32> {
         self.0.iter().filter_map(|entry| match entry.trustee {
             Trustee::User(id) | Trustee::Group(id) => Some(id),
+            Trustee::Foreign => Some(UnixUser::NOBODY.uid),
             Trustee::Everyone | Trustee::Other => None,
         })
     }
@@ -125,6 +154,7 @@ impl WindowsAcl {
         denials.map(|entry| entry.trustee).any(|trustee| match trustee {
             Trustee::User(uid) => !users.has_uid(uid),
             Trustee::Group(gid) => !users.has_gid(gid),
+            Trustee::Foreign => true,
             Trustee::Everyone | Trustee::Other => false,
         })
     }
@@ -135,7 +165,7 @@ impl WindowsAcl {
             Trustee::Everyone => true,
             Trustee::User(uid) => uid == user.uid,
             Trustee::Group(gid) => user.gids.contains(&gid),
-            Trustee::Other => false,
+            Trustee::Foreign | Trustee::Other => false,
         })
     }
 
@@ -171,7 +201,7 @@ impl WindowsAcl {
 /// Parses any bytes as a Windows ACL, for the fuzz target. No user may lack a right that all users have.
 #[doc(hidden)]
 pub fn fuzz_windows_acl(bytes: &[u8]) {
-    let acl = WindowsAcl::parse(bytes);
+    let acl = WindowsAcl::parse(bytes, WindowsDomain([1, 2, 3]));
     let user = UnixUser { uid: 100_000, gids: vec![100_000, 100_001] };
     assert_eq!(acl.granted_to_all(true) & !acl.granted(&user, true), 0);
 }
@@ -181,6 +211,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
+    const DOMAIN: WindowsDomain = WindowsDomain([1, 2, 3]);
     const FULL_CONTROL: u32 = 0x1f_01ff;
     const EVERYONE: (u8, &[u32]) = (1, &[0]);
     const ANA: (u8, &[u32]) = (5, &[21, 1, 2, 3, 201_000]);
@@ -204,12 +235,15 @@ mod tests {
 
     #[test]
     fn the_first_entry_that_mentions_a_right_decides() {
-        let acl = WindowsAcl::parse(&encode(&[
-            (ACCESS_ALLOWED, 0, FULL_CONTROL, ANA),
-            (ACCESS_DENIED, 0, READ_DATA, STAFF),
-            (ACCESS_ALLOWED, INHERIT_ONLY, FULL_CONTROL, EVERYONE),
-            (ACCESS_ALLOWED, 0, READ_DATA, EVERYONE),
-        ]));
+        let acl = WindowsAcl::parse(
+            &encode(&[
+                (ACCESS_ALLOWED, 0, FULL_CONTROL, ANA),
+                (ACCESS_DENIED, 0, READ_DATA, STAFF),
+                (ACCESS_ALLOWED, INHERIT_ONLY, FULL_CONTROL, EVERYONE),
+                (ACCESS_ALLOWED, 0, READ_DATA, EVERYONE),
+            ]),
+            DOMAIN,
+        );
         let granted = |uid, gids| acl.granted(&UnixUser { uid, gids }, false);
 
         assert_eq!(granted(100_000, vec![100_005]), right::ALL);
@@ -219,11 +253,23 @@ mod tests {
     }
 
     #[test]
+    fn an_account_of_another_server_matches_no_user() {
+        let ana = UnixUser { uid: 100_000, gids: vec![100_000] };
+        let users = Users::with_uids(&[("ana", ana.uid)]);
+        let parse =
+            |kind| WindowsAcl::parse(&encode(&[(kind, 0, FULL_CONTROL, ANA)]), WindowsDomain([4, 5, 6]));
+
+        assert_eq!(parse(ACCESS_ALLOWED).granted(&ana, false), 0);
+        assert!(parse(ACCESS_ALLOWED).ids().all(|id| !users.has_uid(id)));
+        assert!(parse(ACCESS_DENIED).refuses_unknown(&users));
+    }
+
+    #[test]
     fn a_truncated_value_grants_nothing() {
         let value = encode(&[(ACCESS_ALLOWED, 0, FULL_CONTROL, EVERYONE)]);
-        assert_eq!(WindowsAcl::parse(&value).granted_to_all(true), right::ALL);
+        assert_eq!(WindowsAcl::parse(&value, DOMAIN).granted_to_all(true), right::ALL);
         for len in 0..value.len() {
-            assert_eq!(WindowsAcl::parse(&value[..len]).granted_to_all(true), 0, "{len}");
+            assert_eq!(WindowsAcl::parse(&value[..len], DOMAIN).granted_to_all(true), 0, "{len}");
         }
     }
 

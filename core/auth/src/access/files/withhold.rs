@@ -20,11 +20,17 @@ pub fn is_withheld(metadata: &TextMap) -> bool {
     metadata.contains_key(WITHHELD_METADATA)
 }
 
-/// A version's [`WITHHELD_METADATA`] with another owner or group.
-pub fn withheld_with_owner(metadata: &TextMap, uid: Option<u32>, gid: Option<u32>) -> Option<String> {
+/// A version's [`WITHHELD_METADATA`] with another owner or group. New content clears the setuid and setgid bits.
+pub fn withheld_after_change(
+    metadata: &TextMap,
+    uid: Option<u32>,
+    gid: Option<u32>,
+    has_new_content: bool,
+) -> Option<String> {
     change_withheld(metadata, |saved| {
         let old = Ownership::read(saved);
-        Ownership { uid: uid.or(old.uid), gid: gid.or(old.gid), ..old }.write(saved);
+        let mode = old.mode.map(|mode| if has_new_content { mode & 0o1777 } else { mode });
+        Ownership { mode, uid: uid.or(old.uid), gid: gid.or(old.gid), ..old }.write(saved);
     })
 }
 
@@ -151,13 +157,22 @@ impl FileRules<'_> {
             return false;
         }
 
-        narrow.withheld = wanted.withheld.or_else(|| {
-            let mut saved = TextMap::new();
-            self.without_defaults(key, metadata).write_to(&mut saved);
-            Some(serde_json::json!(saved).to_string())
-        });
+        narrow.withheld = Some(self.withheld_form(key, metadata));
         narrow.write_to(metadata);
         true
+    }
+
+    /// The [`WITHHELD_METADATA`] from which [`Self::reopen`] restores the permissions in `metadata`.
+    pub fn withheld_form(&self, key: &str, metadata: &TextMap) -> String {
+        if let Some(earlier) = metadata.get(WITHHELD_METADATA) {
+            return earlier.clone();
+        }
+
+        // Only the original text has the signature that setuid bits, devices and hard links need.
+        let mut saved = TextMap::new();
+        saved.extend(metadata.get(POSIX_METADATA).map(|text| (POSIX_METADATA.to_owned(), text.clone())));
+        self.without_defaults(key, metadata).write_to(&mut saved);
+        serde_json::json!(saved).to_string()
     }
 
     /// Gives a version the permissions that a restore has withheld.
@@ -169,6 +184,10 @@ impl FileRules<'_> {
             .map_err(|error| ObjectError::State(format!("the withheld permissions of {key:?}: {error}")))?;
 
         self.without_defaults(key, &saved).write_to(metadata);
+        if let Some(signed) = saved.get(POSIX_METADATA).filter(|text| !text.starts_with("- ")) {
+            metadata.insert(POSIX_METADATA.into(), signed.clone());
+        }
+
         // An object from S3 had no attributes at all.
         if metadata.get(POSIX_METADATA).is_some_and(|text| text == Ownership::EMPTY) {
             metadata.remove(POSIX_METADATA);

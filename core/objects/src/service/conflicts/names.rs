@@ -4,6 +4,7 @@ use crate::ObjectError;
 use crate::file_protocols::{Changes, Effect};
 use std::collections::BTreeSet;
 use std::ops::Bound;
+use stead_auth::access::files::path_to;
 use stead_log::{Expect, Precondition};
 use stead_view::{ListQuery, Names};
 
@@ -79,6 +80,6 @@ pub(in crate::service) fn conflict_of(failed: Precondition) -> ObjectError {
 
 /// The folders that contain a key, without their final slash. Folders with an empty name cannot collide with a file.
 fn folders_above(key: &str) -> impl Iterator<Item = &str> {
-    let folders = key.match_indices('/').map(move |(slash, _)| &key[..slash]);
+    let folders = path_to(key).filter_map(|folder| folder.strip_suffix('/'));
     folders.filter(|name| !name.is_empty() && !name.ends_with('/'))
 }

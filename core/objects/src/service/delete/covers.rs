@@ -1,4 +1,4 @@
-//! Adds [covers](crate::restore::Cover) when a request deletes versions.
+//! Adds [covers](crate::restore::cover) when a request deletes versions.
 
 use super::{Plan, Planned};
 use crate::{DeleteTarget, ObjectError, Objects};
@@ -29,7 +29,7 @@ impl<'a> VersionedKey<'a> {
     ) -> Result<Vec<Self>, ObjectError> {
         let mut indexes: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
         for (index, (target, plan)) in targets.iter().zip(plans).enumerate() {
-            if plan.as_ref().is_ok_and(|plan| plan.removed_versions().next().is_some()) {
+            if plan.as_ref().is_ok_and(|plan| plan.removed_version().is_some()) {
                 indexes.entry(target.key.as_str()).or_default().push(index);
             }
         }
@@ -46,12 +46,12 @@ impl<'a> VersionedKey<'a> {
     /// The versions that the plans which have not failed remove.
     fn removed<'p>(&self, plans: &'p [Planned]) -> HashSet<&'p str> {
         let succeeded = self.targets.iter().filter_map(|index| plans[*index].as_ref().ok());
-        succeeded.flat_map(Plan::removed_versions).collect()
+        succeeded.filter_map(Plan::removed_version).collect()
     }
 
     /// The index of a plan that removes a version.
     fn remover(&self, plans: &[Planned], version: &ObjectRecord) -> Option<usize> {
-        let removes = |plan: &Plan| plan.removed_versions().any(|id| id == version.version_id());
+        let removes = |plan: &Plan| plan.removed_version() == Some(version.version_id());
         self.targets.iter().copied().find(|index| plans[*index].as_ref().is_ok_and(removes))
     }
 
@@ -89,8 +89,10 @@ impl Objects {
 
             // While versioning is suspended, the put replaces the null version, whose deletion would then remove the put.
             for target in key.targets.iter().filter(|_| versioning != Versioning::Enabled) {
-                if let Ok(plan) = &mut plans[*target] {
-                    plan.events.retain(|event| super::removed_version(event) != Some(NULL));
+                if let Ok(plan) = &mut plans[*target]
+                    && plan.removed_version() == Some(NULL)
+                {
+                    plan.event = None;
                 }
             }
             return Some(put);
