@@ -73,7 +73,7 @@ impl Store {
     async fn effective_acl<'a>(&self, key: &'a str) -> Result<(&'a str, Graph), ApiError> {
         for holder in Vec::from_iter([key].into_iter().chain(ancestors(key))) {
             let acl = format!("{holder}{ACL}");
-            if let Some(record) = self.head(&acl)? {
+            if let Some(record) = self.head_rules(&acl)? {
                 return match self.graph(&acl, &record).await {
                     // An invalid ACL grants nothing.
                     Err(error) if error.status.is_client_error() => Ok((holder, Graph::new())),
@@ -91,7 +91,7 @@ impl Store {
         else {
             return Ok(false);
         };
-        let Some(record) = self.head(&key)? else {
+        let Some(record) = self.head_rules(&key)? else {
             return Ok(false);
         };
         let triple = oxrdf::TripleRef::new(

@@ -7,7 +7,7 @@ use oxrdf::Graph;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use sha2::{Digest, Sha256};
 use stead_module::api::ApiError;
-use stead_module::auth::{Caller, ObjectError, identity::via};
+use stead_module::auth::{Caller, Identity, ObjectError, identity::via};
 use stead_module::net::Peer;
 use stead_objects::{GetRequest, Objects};
 use stead_runtime::blocking;
@@ -105,7 +105,8 @@ impl Store {
             .ok_or_else(|| refuse(StatusCode::FORBIDDEN, "the pod's access key was revoked"))?;
         Ok(Self {
             objects: Objects::new(solid.host.context().clone()),
-            caller: Caller::new(identity, via(crate::NAME, peer)),
+            // A WebID is not a user of the cluster, so it gets only the files that everyone may use.
+            caller: Caller::new(identity.visiting("").into(), via(crate::NAME, peer)),
             bucket,
             origin: solid.origin()?,
             owner: pod.owner,
@@ -123,8 +124,17 @@ impl Store {
     }
 
     pub fn head(&self, key: &str) -> Result<Option<ObjectRecord>, ApiError> {
+        self.head_as(&self.caller.identity, key)
+    }
+
+    /// Like [`Self::head`], for an ACL or a group. It applies even if its own permissions hide it.
+    pub fn head_rules(&self, key: &str) -> Result<Option<ObjectRecord>, ApiError> {
+        self.head_as(&self.caller.identity.without_file_permissions(), key)
+    }
+
+    fn head_as(&self, who: &Identity, key: &str) -> Result<Option<ObjectRecord>, ApiError> {
         match self.objects.head(&GetRequest {
-            who: &self.caller.identity,
+            who,
             bucket: &self.bucket,
             key,
             version: None,

@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 
 import pytest
 from access import fetch, is_aborted, stalled_upload
-from accounts import ok
+from accounts import ok, own_key, person
 from compute import basic, build_probe
 from conftest import made
 from nodes import wait_for
@@ -132,3 +132,15 @@ def test_events_arrive_in_order_and_only_at_the_deployed_version(node, probe):
     client.put_object(Bucket="ordered", Key="late", Body=b"x")
     wait_for(lambda: any("does not exist" in line for line in lines()))
     assert not [line for line in lines() if '"late"' in line]
+
+
+def test_a_trigger_gets_no_event_of_a_file_that_is_closed_to_its_key(node, probe):
+    key = own_key(node, person(node, "rita", "--role", "reader"))["access_key"]
+    client = node.s3()
+    client.create_bucket(Bucket="mixed")
+    node.run("fn", "deploy", probe, "--name", "bound", "--on", "object.put:bucket/mixed", "--key", key)
+    client.put_object(Bucket="mixed", Key="private", Metadata={"stead-posix": '- {"mode":384,"uid":1026}'})
+    client.put_object(Bucket="mixed", Key="open")
+
+    lines = wait_for(lambda: ok(node, node.ready, "GET", "functions/bound")["activity"]["lines"])
+    assert [json.loads(text)["body"]["key"] for _, text in lines] == ["open"]

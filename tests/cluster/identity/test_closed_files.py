@@ -1,18 +1,21 @@
 """File permissions in archives, histories, events, search, links and IPFS, and the mapping of old owners."""
 
+import http.server
 import io
 import json
 import os
+import queue
 import struct
+import threading
 import urllib.error
 import urllib.request
 import zipfile
 from urllib.parse import urlsplit
 
 import pytest
-from accounts import call, ok, person, send
+from accounts import call, ok, own_key, person, s3, send
 from conftest import made
-from nodes import wait_for
+from nodes import PATIENCE, wait_for
 from shares import mounted
 from storage import refused
 
@@ -85,14 +88,17 @@ def test_archives_histories_events_and_search_omit_closed_files(node, bucket):
     def archive(session, query=""):
         with send(node, session, "GET", f"zip?bucket={bucket}&prefix=docs%2F{query}") as response:
             assert response.status == 200, response.read()
-            return archived(response.read())
+            return response.read()
 
     def found(session):
         return sorted(hit["key"] for hit in ok(node, session, "GET", f"search?q=walrus&in={bucket}")["hits"])
 
     position = ok(node, node.ben, "GET", f"objects/{bucket}")["position"]
-    assert len(archive(node.ana)) == 4
-    assert archive(node.ben) == archive(node.ben, f"&at={position}") == ["docs/open.txt"]
+    assert len(archived(archive(node.ana))) == 4
+    for content in (archive(node.ben), archive(node.ben, f"&at={position}")):
+        assert archived(content) == ["OMITTED FILES.txt", "docs/open.txt"]
+        note = zipfile.ZipFile(io.BytesIO(content)).read("OMITTED FILES.txt").decode()
+        assert note.splitlines()[2:] == ["docs/closed/", "docs/private.txt", "docs/unlisted/"]
     wait_for(lambda: len(found(node.ana)) == 4)
     assert found(node.ben) == ["docs/open.txt"]
 
@@ -227,3 +233,49 @@ def test_doctor_counts_closed_files_until_their_owners_are_mapped(node, bucket):
         assert [os.getxattr(root / "docs/closed", name) for name in (ACCESS, DEFAULT)] == [mapped, mapped]
         assert WINDOWS not in os.listxattr(root / "docs/open.txt")
     assert node.json("file-defaults", "list")["buckets"][bucket] == {"uid": node.uid}
+
+
+@pytest.mark.parametrize("options", [(), ("--write-back",)])
+def test_a_later_copy_from_the_old_server_keeps_the_mapped_owners(node, bucket, options):
+    with mounted(node, bucket=bucket) as root:
+        create(root / "docs", 0o755, 1026)
+        create(root / "docs/old.txt", 0o644, 1026)
+    node.run("owners", "map", f"{bucket}/docs", "--user", "1026=ana", "--group", "100=family")
+    gid = node.json("group", "list")["groups"][0]["gid"]
+
+    with mounted(node, *options, bucket=bucket) as root:
+        os.chown(root / "docs/old.txt", 1026, 100)
+        create(root / "docs/new.txt", 0o644, 1026)
+        create(root / "outside.txt", 0o644, 1026)
+        os.setxattr(root / "docs", DEFAULT, acl(1026, 100))
+
+    with mounted(node, bucket=bucket) as root:
+        infos = [(root / name).stat() for name in ("docs/old.txt", "docs/new.txt", "outside.txt")]
+        assert [(info.st_uid, info.st_gid) for info in infos] == [(node.uid, gid), (node.uid, gid), (1026, 100)]
+        assert os.getxattr(root / "docs", DEFAULT) == acl(node.uid, gid)
+
+
+def test_notifications_name_only_the_files_that_their_user_may_read(cluster):
+    keys = queue.Queue()
+
+    class Webhook(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            for record in json.loads(self.rfile.read(int(self.headers["Content-Length"])))["Records"]:
+                keys.put(record["s3"]["object"]["key"])
+            self.send_response(204)
+            self.end_headers()
+
+    with http.server.HTTPServer(("127.0.0.1", 0), Webhook) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        cluster.settings = f'[[webhook]]\nname = "hook"\nurl = "http://127.0.0.1:{server.server_port}/"\nallow_private = true\n'
+        node = cluster.found()
+        user = s3(node, own_key(node, person(node, "wendy", "--role", "writer")))
+        user.create_bucket(Bucket="watched")
+        rules = {"TopicConfigurations": [{"TopicArn": "arn:stead:webhook:::hook", "Events": ["s3:ObjectCreated:*"]}]}
+
+        for client, expected in [(user, "open"), (node.s3(), "private")]:
+            client.put_bucket_notification_configuration(Bucket="watched", NotificationConfiguration=rules)
+            node.s3().put_object(Bucket="watched", Key="private", Metadata={"stead-posix": '- {"mode":384,"uid":1026}'})
+            node.s3().put_object(Bucket="watched", Key="open")
+            assert keys.get(timeout=PATIENCE) == expected
+        server.shutdown()

@@ -62,3 +62,14 @@ def test_a_containers_etag_covers_every_page_and_every_protocol(cluster):
     client.put_object(Bucket="pod", Key="large/last")
     response = fetch(url, headers=unchanged)
     assert response.status == 200 and response.read().count(b"#contains>") == 1002
+
+
+def test_a_pod_serves_only_the_files_that_everyone_may_read(cluster):
+    node = cluster.found("--enable", "solid")
+    client = node.s3()
+    client.create_bucket(Bucket="pod")
+    for key, mode in [(".acl", 0o600), ("open", 0o644), ("private", 0o600), ("closed/", 0o700), ("closed/file", 0o644)]:
+        client.put_object(Bucket="pod", Key=key, Body=PUBLIC, Metadata={"stead-posix": f'- {{"mode":{mode},"uid":1026}}'})
+
+    url = node.json("pod", "create", "pod", "--owner", "https://id.example.org/ana#me")["url"]
+    assert [fetch(url + path).status for path in ("open", "private", "closed/", "closed/file")] == [200, 403, 403, 403]

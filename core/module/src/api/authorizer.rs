@@ -34,6 +34,8 @@ pub struct Authorizer {
     /// The log position when the request arrived.
     pub started: Snapshot,
     key_start: OnceLock<Position>,
+    /// Whether the denials of roles and bucket policies hide past states and events.
+    obeys_denials: bool,
 }
 
 impl Authorizer {
@@ -43,6 +45,7 @@ impl Authorizer {
             until,
             started: Reader::new(context.clone()).snapshot(),
             key_start: OnceLock::new(),
+            obeys_denials: true,
             context: context.clone(),
             identity: caller.identity.clone(),
             values: Arc::new(ConditionValues::of(caller, request)),
@@ -52,6 +55,12 @@ impl Authorizer {
     /// For work that continues after its request, such as a subscription.
     pub fn for_caller(context: &ReadContext, caller: &Caller) -> Self {
         Self::new(context, caller, None, &http::Request::new(()).into_parts().0)
+    }
+
+    /// For the events that the node sends on a user's behalf. Only file permissions hide them, because there is no
+    /// request on which the conditions of a policy could be evaluated.
+    pub fn for_delivery(context: &ReadContext, who: Arc<Identity>) -> Self {
+        Self { obeys_denials: false, ..Self::for_caller(context, &Caller::new(who, Default::default())) }
     }
 
     /// The caller.

@@ -1,11 +1,12 @@
 //! Many objects as one zip, made while it is sent.
 //!
 //! Promises: the whole is as of one position; its length is known before the first byte; memory is bounded
-//! (one block ahead, and a directory entry for each of at most 100,000 objects); no entry's name leads out of
+//! (one block ahead, and a packed record for each of at most 100,000 objects); no entry's name leads out of
 //! the folder that it is unpacked into.
 
 mod format;
 mod names;
+mod omitted;
 
 use crate::gateway::Shared;
 use crate::objects::position;
@@ -21,6 +22,7 @@ use format::{Directory, Entry};
 use futures::{Stream, StreamExt, stream};
 use http::{HeaderMap, HeaderValue, header};
 use names::Names;
+use omitted::{Note, Omitted};
 use percent_encoding::percent_decode_str;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -30,7 +32,8 @@ use stead_auth::access::Action;
 use stead_event::{Position, Timestamp};
 use stead_module::api::{Authorizer, ReadCheck, query_value};
 use stead_module::file_time;
-use stead_objects::{GetRequest, ObjectBody, ObjectError};
+use stead_objects::{GetRequest, ObjectBody, ObjectError, ReadGuard};
+use stead_view::names::PackedRecord;
 use stead_view::{ListQuery, ObjectRecord};
 
 /// Objects in one zip at most.
@@ -117,8 +120,9 @@ fn answer(
     let base = query_value(query, "base").unwrap_or_default();
     let short_paths = translation.map(|translation| translation.paths_in(&wanted.bucket).cloned().collect());
     let names = Names::below(&base, short_paths.unwrap_or_default());
-    let (plan, at) = plan(shared, &caller, may, &wanted, names)?;
-    let length = format::length(plan.iter().map(|item| (item.name.as_str(), item.size)));
+    let (plan, note, at) = plan(shared, &caller, may, &wanted, names)?;
+    let entries = plan.iter().map(|item| (item.name.as_str(), item.size));
+    let length = format::length(note.iter().map(Note::name_and_size).chain(entries));
     let making = Making {
         shared: shared.clone(),
         may: may.clone(),
@@ -127,6 +131,7 @@ fn answer(
         caller,
         bucket: wanted.bucket.clone(),
         at,
+        note,
         plan: plan.into_iter(),
         directory: Directory::default(),
         current: None,
@@ -155,6 +160,10 @@ struct Item {
     name: String,
     size: u64,
     modified: Timestamp,
+    /// The file may be erased or discarded before its turn.
+    record: PackedRecord,
+    /// Shared with the items around it.
+    guard: ReadGuard,
 }
 
 fn plan(
@@ -163,7 +172,7 @@ fn plan(
     may: &Authorizer,
     wanted: &wire::Zip,
     mut names: Names,
-) -> Result<(Vec<Item>, Position), ApiError> {
+) -> Result<(Vec<Item>, Option<Note>, Position), ApiError> {
     if wanted.keys.is_empty() && wanted.prefixes.is_empty() {
         return Err(ApiError::invalid("specify the keys or prefixes to include"));
     }
@@ -203,34 +212,35 @@ fn plan(
         };
         let record = shared.reader.head_since(&request, may.started)?;
         readable(key, &record)?;
-        push(&mut items, &mut names, key, &record)?;
+        push(shared, &mut items, &mut names, key, &record)?;
     }
 
     let files = may.files(&wanted.bucket)?.map(|files| if past { files.at(at) } else { files });
-    // One private file must not prevent the download of its folder.
-    let is_closed = |prefix: &str, key: &str, record: &ObjectRecord| -> Result<bool, ObjectError> {
-        let Some(files) = &files else {
-            return Ok(false);
-        };
-        Ok(files.hiding_folder(prefix, key)?.is_some() || !files.may_see(key, record)?)
-    };
+    let mut omitted = Omitted::default();
     for prefix in &wanted.prefixes {
         may.list(&wanted.bucket, prefix, past)?;
         if past {
             let folder = ListQuery { prefix: prefix.clone(), ..ListQuery::default() };
             shared.reader.list_at(&caller.identity, &wanted.bucket, &folder, at)?;
         }
-        stead_objects::check_bucket_kept(&view, &wanted.bucket, at, "the folder")?;
+        stead_objects::check_bucket_kept(&view, &wanted.bucket, prefix, at)?;
         let mut after = None;
         loop {
             let query = ListQuery { prefix: prefix.clone(), after, delimiter: None, max: PAGE };
             let page = view.list_at(&wanted.bucket, &query, at)?;
             for (key, record) in &page.objects {
-                if is_closed(prefix, key, record)? {
-                    continue;
+                // One private file must not prevent the download of its folder.
+                if let Some(files) = &files {
+                    let folder = files.hiding_folder(prefix, key)?;
+                    if folder.is_some() || !files.may_see(key, record)? {
+                        if folder.is_some() || !past || files.may_find_past(key, record)? {
+                            omitted.add(names.relative(folder.unwrap_or(key)));
+                        }
+                        continue;
+                    }
                 }
                 readable(key, record)?;
-                push(&mut items, &mut names, key, record)?;
+                push(shared, &mut items, &mut names, key, record)?;
             }
             after = page.next;
             if after.is_none() {
@@ -238,10 +248,19 @@ fn plan(
             }
         }
     }
-    Ok((items, at))
+
+    // The visitors of a link do not see closed files in listings either.
+    let note = omitted.note(&mut names).filter(|_| caller.identity.visited_folder().is_none());
+    Ok((items, note, at))
 }
 
-fn push(items: &mut Vec<Item>, names: &mut Names, key: &str, record: &ObjectRecord) -> Result<(), ApiError> {
+fn push(
+    shared: &Shared,
+    items: &mut Vec<Item>,
+    names: &mut Names,
+    key: &str,
+    record: &ObjectRecord,
+) -> Result<(), ApiError> {
     let (size, modified) = (record.size, file_time::modified(record));
     // What only marks a folder has nothing to unpack.
     if (key.ends_with('/') && size == 0) || names.has(key) {
@@ -252,7 +271,14 @@ fn push(items: &mut Vec<Item>, names: &mut Names, key: &str, record: &ObjectReco
             "more than {MOST} objects; split the download into several archives"
         )));
     }
-    items.push(Item { key: key.to_owned(), name: names.safe(key), size, modified });
+
+    let guard = match items.last() {
+        Some(last) if !items.len().is_multiple_of(PAGE) => last.guard.clone(),
+        _ => shared.context().store.guard([]),
+    };
+    guard.add(record.roots());
+    let record = PackedRecord::new(record.clone())?;
+    items.push(Item { key: key.to_owned(), name: names.safe(key), size, modified, record, guard });
     Ok(())
 }
 
@@ -267,6 +293,7 @@ struct Making {
     caller: Caller,
     bucket: String,
     at: Position,
+    note: Option<Note>,
     plan: std::vec::IntoIter<Item>,
     directory: Directory,
     current: Option<(Entry, ObjectBody, Digest)>,
@@ -292,6 +319,9 @@ impl Making {
     async fn next(&mut self) -> Result<Option<Bytes>, ApiError> {
         if self.done {
             return Ok(None);
+        }
+        if let Some(note) = self.note.take() {
+            return Ok(Some(note.write(&mut self.directory, self.shared.context().now())));
         }
         if let Some((entry, body, crc)) = &mut self.current {
             if let Some(bytes) = body.next().await {
@@ -321,15 +351,12 @@ impl Making {
             bucket: &self.bucket,
             key: &item.key,
             version: None,
-            at: Some(self.at),
+            at: self.past.then_some(self.at),
             range: None,
         };
-        let record = self.shared.reader.head_since(&request, self.may.started)?;
-        if record.size != item.size {
-            return Err(ObjectError::Precondition(format!("{} has changed", item.key)).into());
-        }
-        let requested = GetRequest { at: self.past.then_some(self.at), ..request };
-        self.check.insert(self.may.read_check(&requested, record.clone()))()?;
+        // The check authorizes the caller again, with the current tags and ACL.
+        let record = item.record.unpack()?;
+        self.check.insert(self.may.read_check(&request, record.clone()))()?;
         let mut opened = self.shared.reader.body(&record, None, None).await?;
         let entry = Entry::new(item.name, item.size, item.modified);
         let mut text = BytesMut::from(&self.directory.begin(&entry)[..]);

@@ -36,12 +36,21 @@ impl Names {
         self.keys.contains(key)
     }
 
+    /// A key's path in the archive, before it is made safe.
+    pub(super) fn relative(&self, key: &str) -> String {
+        let shown = self.shown(key);
+        shown.strip_prefix(&self.base).unwrap_or(&shown).to_owned()
+    }
+
     /// A name for the key.
     pub(super) fn safe(&mut self, key: &str) -> String {
         self.keys.insert(key.to_owned());
-        let shown = self.shown(key);
-        let name = safe(shown.strip_prefix(&self.base).unwrap_or(&shown));
-        let mut unique = name.clone();
+        self.unique(&safe(&self.relative(key)))
+    }
+
+    /// The name, with a number if it is taken.
+    pub(super) fn unique(&mut self, name: &str) -> String {
+        let mut unique = name.to_owned();
         let mut number = 1;
         // Case does not tell names apart everywhere.
         while !self.names.insert(unique.to_lowercase()) {

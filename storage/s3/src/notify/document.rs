@@ -35,6 +35,10 @@ const EVENTS: [&str; 15] = [
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notification {
     targets: Vec<Target>,
+    /// The canonical id of the user who configured it, or an empty string if file permissions do not bind that caller.
+    /// Earlier releases stored none.
+    #[serde(default)]
+    pub reader: Option<String>,
 }
 
 /// The list of the S3 document that contains a target.
@@ -108,7 +112,7 @@ impl Notification {
                 }
             }
         }
-        Ok(Self { targets })
+        Ok(Self { targets, reader: None })
     }
 
     /// Converts it to an S3 document.

@@ -8,10 +8,12 @@ use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
+use stead_auth::directory::{Account, Directory};
 use stead_auth::{Caller, Identity};
 use stead_event::{Event, Position, Tenant, Via};
 use stead_metrics::Metrics;
 use stead_module::Failure;
+use stead_module::api::{ApiError, Authorizer};
 use stead_module::delivery::{self, Attempt, Consumer};
 use stead_module::log_archive::read_kept;
 use stead_objects::{ObjectError, Objects};
@@ -192,7 +194,33 @@ impl Pump {
         };
         let told = known.told.told(&self.name, happened.name, happened.key);
         let records = told.map(|target| happened.record(event, &known.record, &target.id, &self.region));
-        Ok(records.collect())
+        let records = Vec::from_iter(records);
+
+        if records.is_empty()
+            || self.is_visible(&known, event).map_err(|error| ObjectError::State(error.body.detail))?
+        {
+            return Ok(records);
+        }
+        Ok(Vec::new())
+    }
+
+    /// Whether file permissions show an event to the user who configured the notifications, or else to the bucket's owner.
+    fn is_visible(&self, bucket: &Bucket, event: &Event) -> Result<bool, ApiError> {
+        let context = self.objects.context().read_only();
+        let reader = bucket.told.reader.as_ref();
+        let Some(id) = reader.or(bucket.record.owner_id.as_ref()).filter(|id| !id.is_empty()) else {
+            return Ok(true);
+        };
+        if reader.is_none() && context.access().users()?.unix_user(id).is_none() {
+            return Ok(true);
+        }
+
+        let directory = Directory::open(&context.views)?;
+        let who = match directory.of_tenant::<Account>(&self.tenant, id)? {
+            Some(account) => Arc::new(context.credentials().of_account(&directory, &account, None)?),
+            None => Identity::anonymous(),
+        };
+        Authorizer::for_delivery(context, who).sees_event(event)
     }
 
     /// Stores the position of each bucket.

@@ -37,10 +37,14 @@ impl S3Gateway {
         let caller = caller(&request)?;
         let bucket = request.input.bucket;
         let rng = self.context().rng.clone();
-        let wanted =
+        let mut wanted =
             Notification::from_s3(request.input.notification_configuration, &self.options.webhooks, || {
                 hex::encode(rng.bytes::<12>())
             })?;
+        let who = &caller.identity;
+        wanted.reader =
+            Some(if who.obeys_file_permissions() { who.canonical_id.clone() } else { String::new() });
+
         self.bucket(&bucket)?;
         let before = self.notification(&bucket)?;
         let known: BTreeSet<_> = before.webhooks().collect();

@@ -56,6 +56,9 @@ impl Authorizer {
 
     /// Whether a Deny in a role or in the bucket's policy could apply to the caller's reads.
     fn may_be_denied(&self, bucket: &str) -> Result<bool, ApiError> {
+        if !self.obeys_denials {
+            return Ok(false);
+        }
         if has_denials(&self.identity) {
             return Ok(true);
         }
@@ -75,7 +78,7 @@ impl Authorizer {
         tags: &TextMap,
     ) -> Result<bool, ApiError> {
         let request = self.access_request(Action::GetObject, bucket, Some(key)).version(version);
-        Ok(self.context.access().denies_state(&request, tags)?)
+        Ok(self.obeys_denials && self.context.access().denies_state(&request, tags)?)
     }
 
     /// Whether a state is outside the history that the caller may read under this key.
@@ -210,10 +213,7 @@ impl Authorizer {
         let tags = state.as_ref().map(|state| &state.tags).or(tags).unwrap_or(&none);
         let version = state.as_ref().map(ObjectRecord::version_id);
         // Its folder may have been renamed to a denied path since.
-        let current = match names.locations(bucket, Some(at))? {
-            Some(past) => past.at(Position::MAX).key(&past.locate(key)?)?,
-            None => key.clone(),
-        };
+        let current = names.current_key(bucket, key, at)?;
         Ok(!self.is_denied(bucket, key, version, tags)?
             && (current == *key || !self.is_denied(bucket, &current, version, tags)?))
     }
