@@ -20,12 +20,14 @@ const PRUNE_OWNER: &str = "names";
 const HISTORY_DOCUMENT: &str = "stead-history";
 /// Prefix of the bucket documents that are snapshots.
 const SNAPSHOT_DOCUMENT: &str = "stead-snapshot/";
+/// Prefix of the bucket documents that pin a folder.
+const PIN_DOCUMENT: &str = "stead-snapshot/pin:";
 
 /// The free space that a module's event requires, if it may use the reserve.
 fn module_event(ext: &stead_event::body::Ext) -> Option<u64> {
     let envelope = ext.envelope()?;
     match (ext.owner.as_str(), envelope.kind.as_str()) {
-        _ if envelope.deletes || envelope.subject == "/trash" => Some(DELETE_BYTES),
+        _ if envelope.deletes || matches!(envelope.subject.as_str(), "/trash" | "/trash/stores") => Some(DELETE_BYTES),
         // Without these, journaled data can be neither read nor backed up.
         ("databases" | "volumes", "attached" | "checkpointed" | "detached")
         // These help to recover from a full disk.
@@ -34,13 +36,15 @@ fn module_event(ext: &stead_event::body::Ext) -> Option<u64> {
         | ("backups" | "snapshots" | "volumes", "calendar-set")
         | ("backups", "kit-printed" | "target-set")
         | ("databases", "history-held")
-        | ("snapshots", "scheduled")
+        | ("snapshots", "scheduled" | "incident-set")
         | ("volumes", "snapshot-deleted")
         | ("streams", "deleted" | "retention-set" | "trimmed")
         // A restore from the trash.
         | ("models", "retention-enabled")
-        | (_, "untrashed") => Some(DELETE_BYTES),
-        ("resources", "history-discarded") | (purge::MODULE, purge::KIND | CHECKPOINTED | ROTATED) => Some(PRUNE_BYTES),
+        | (_, "untrashed")
+        // It accompanies a shorter retention.
+        | (_, "retention-held") => Some(DELETE_BYTES),
+        ("resources", "history-discarded" | "history-evicted") | (purge::MODULE, purge::KIND | CHECKPOINTED | ROTATED) => Some(PRUNE_BYTES),
         (ACCOUNT_OWNER, _) | ("backups", "job") => Some(ACCOUNT_BYTES),
         _ => None,
     }
@@ -89,6 +93,7 @@ fn required_bytes(append: &Append) -> Option<u64> {
             Some(DELETE_BYTES)
         }
         Body::BucketConfigured(configured) if configured.name == HISTORY_DOCUMENT => Some(DELETE_BYTES),
+        Body::BucketConfigured(configured) if configured.name.starts_with(PIN_DOCUMENT) => Some(DELETE_BYTES),
         Body::Ext(ext) if ext.owner == PRUNE_OWNER => Some(bytes.max(PRUNE_BYTES)),
         Body::Ext(ext) => module_event(ext),
         _ => None,

@@ -1,5 +1,9 @@
-//! The period and the byte budget of a bucket's history. The node's garbage collector enforces them.
+//! The period and the byte budgets of a bucket's history. The node's garbage collector enforces them.
 #![allow(clippy::result_large_err)] // the views' own error type
+
+mod budgets;
+
+pub use budgets::Budget;
 
 use crate::Host;
 use crate::api::{ApiError, wire};
@@ -35,6 +39,17 @@ pub struct Discarded {
 
 impl EventKind for Discarded {
     const KIND: &'static str = "history-discarded";
+}
+
+/// Like [`Discarded`], for the event that discards single states.
+#[derive(Serialize, Deserialize)]
+pub struct Evicted {
+    /// The bucket.
+    pub name: String,
+}
+
+impl EventKind for Evicted {
+    const KIND: &'static str = "history-evicted";
 }
 
 /// The limits of a bucket's history.
@@ -89,6 +104,8 @@ pub struct Policy {
     pub limits: Limits,
     /// The position at which a quota added the budget, or 0 if it was chosen. The budget spares older content.
     pub exempt: Position,
+    /// Like `exempt`, for the budgets that follow from the quotas of folders. With 0, those add no budgets.
+    pub folders_from: Position,
     /// The periods that were shortened. `None` is the global period.
     pub holds: Holds<Option<Period>>,
 }
@@ -105,7 +122,8 @@ impl Policy {
 
     /// Replaces a bucket's policy.
     pub async fn save(&self, context: &WriteContext, bucket: &str, caller: Caller) -> Result {
-        let document = (self.limits != Limits::default()).then(|| serde_json::json!(self).to_string());
+        let is_limited = self.limits != Limits::default() || self.folders_from > 0;
+        let document = is_limited.then(|| serde_json::json!(self).to_string());
         let objects = Objects::new(context.clone());
         Ok(objects.configure_bucket(bucket, HISTORY_DOCUMENT, document, caller).await?)
     }
@@ -169,6 +187,11 @@ pub fn require_support(host: &Host) -> Result {
         )),
         None => Ok(()),
     }
+}
+
+/// Whether all members can enforce budgets.
+pub fn supports_budgets(host: &Host) -> bool {
+    host.cluster().members_lacking(&feature(MODULE, Evicted::KIND)).is_empty()
 }
 
 /// A root without a block. Budgets discard nothing while any member guards it.

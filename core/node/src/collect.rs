@@ -5,11 +5,16 @@
 
 mod assess;
 mod buckets;
+mod erasure;
+mod excess;
 mod in_use;
+mod meter;
 mod once;
 mod pause;
 mod purge;
+mod ranking;
 mod selection;
+mod shares;
 mod superseded;
 
 pub(super) use assess::losses;
@@ -174,7 +179,9 @@ async fn collect(node: &NodeState, clean: &mut Option<Contents>) -> Result<(), A
             .iter()
             .try_fold(false, |any, names| Ok::<_, ApiError>(any || names.has_history_before(cutoff)?))
     };
-    let is_unchanged = clean.take().as_ref() == Some(&before) && !has_history()?;
+    let is_unchanged = clean.take().as_ref() == Some(&before)
+        && !has_history()?
+        && !erasure::Progress::read(node)?.is_pending();
     if is_unchanged && buckets::expired(node).await?.is_empty() {
         *clean = Some(before);
         tracing::info!("garbage collection skipped: nothing has changed");

@@ -5,26 +5,44 @@ use stead_event::Position;
 use stead_view::Names;
 use stead_view::names::{HISTORY_DOCUMENT, discarded_until};
 
-/// [`check_kept`] for one bucket, which may have discarded more. Its snapshots are always complete.
-pub fn check_bucket_kept(names: &Names, bucket: &str, at: Position, what: &str) -> Result<(), ObjectError> {
+/// The free space, in multiples of the disk reserve, that a pinned bucket must leave. Pins give way below four.
+const PIN_RESERVES: u64 = 5;
+
+/// Refuses the writes of a pinned bucket early, because an attacker could otherwise evict the pin by filling the disk.
+fn check_room_beside_pins(context: &ReadContext, bucket: &str, bytes: u64) -> Result<(), ObjectError> {
+    let wanted = bytes.saturating_add(context.space.reserve().saturating_mul(PIN_RESERVES));
+    if context.store.has_space_for(wanted) {
+        return Ok(());
+    }
+
+    // Without limits, the history keeps the files even if the pin goes.
+    let names = context.views.names()?;
+    if names.config(bucket, HISTORY_DOCUMENT)?.is_some() && !names.folder_pins(bucket)?.is_empty() {
+        return Err(ObjectError::Full);
+    }
+    Ok(())
+}
+
+/// [`check_kept`] for a key or prefix of one bucket, which may have discarded more. Its snapshots are always complete.
+pub fn check_bucket_kept(names: &Names, bucket: &str, path: &str, at: Position) -> Result<(), ObjectError> {
     if is_snapshot(names, bucket, at)? {
         return Ok(());
     }
-    check_not_discarded(names, bucket, at, what)?;
-    check_kept(names, at, what)
+    check_not_discarded(names, bucket, path, at)?;
+    check_kept(names, at, &format!("{bucket}/{path}"))
 }
 
 pub(crate) fn check_not_discarded(
     names: &Names,
     bucket: &str,
+    path: &str,
     at: Position,
-    what: &str,
 ) -> Result<(), ObjectError> {
     if let Some(record) = names.bucket_at(bucket, at)?
-        && let Some(before) = discarded_until(names, record.id, at)?
+        && let Some(before) = discarded_until(names, record.id, path, at)?
         && !is_snapshot(names, bucket, at)?
     {
-        return Err(ObjectError::HistoryExpired { what: what.to_owned(), at, before });
+        return Err(ObjectError::HistoryExpired { what: format!("{bucket}/{path}"), at, before });
     }
     Ok(())
 }
@@ -33,8 +51,15 @@ fn is_snapshot(names: &Names, bucket: &str, at: Position) -> Result<bool, Object
     Ok(names.snapshots(bucket)?.iter().any(|snapshot| snapshot.position == at))
 }
 
+/// Whether a pin keeps `path`, a key or folder as it was named at `at`, complete at that position.
+pub fn is_pinned(names: &Names, bucket: &str, path: &str, at: Position) -> Result<bool, ObjectError> {
+    Ok(names.folder_pins(bucket)?.iter().any(|pin| pin.position == at && path.starts_with(&pin.folder)))
+}
+
 /// Delays a write to a bucket with history limits while the node frees space, so that other buckets still have some.
 pub async fn wait_for_budget(context: &ReadContext, bucket: &str, bytes: u64) -> Result<(), ObjectError> {
+    check_room_beside_pins(context, bucket, bytes)?;
+
     let wanted = bytes.saturating_add(context.space.reserve().saturating_mul(2));
     if context.store.has_space_for(wanted) {
         return Ok(());

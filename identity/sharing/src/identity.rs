@@ -111,7 +111,7 @@ pub fn presence(names: &Names, grant: &Grant, owner: &str, since: Position) -> R
             return Ok(Presence::Same);
         }
         // Without its history, an overwritten file looks like a new one.
-        let lacks_history = discarded_until(names, bucket.id, record.seq - 1)?.is_some()
+        let lacks_history = discarded_until(names, bucket.id, path, record.seq - 1)?.is_some()
             || names.pruned_before()?.is_some_and(|pruned| pruned >= record.at);
         if lacks_history || is_restored(names, name, &origin)? || refills(names, grant, owner, record)? {
             return Ok(Presence::Same);

@@ -22,7 +22,7 @@ pub(super) fn changed_keys(
     position: Position,
     max: usize,
 ) -> Result<Option<Vec<String>>, ObjectError> {
-    if check_bucket_kept(names, &rename.bucket, position, &rename.to).is_err() {
+    if check_bucket_kept(names, &rename.bucket, &rename.to, position).is_err() {
         return Ok(None);
     }
     let mut keys = Vec::new();

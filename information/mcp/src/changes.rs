@@ -92,12 +92,12 @@ impl Session {
         if self.may.past_states(bucket, key).is_err() || self.may.read(bucket, key, &record).is_err() {
             return refuse("the user may not read the history of this file");
         }
-        let limits = bucket_history::Policy::read(&names, bucket)?.limits;
+        let policy = bucket_history::Policy::read(&names, bucket)?;
         let keeps_none = retention::periods(&self.mcp.host)?.history.configured_secs == 0;
-        if keeps_none || limits.period.is_some_and(|period| period.0 == 0) {
+        if keeps_none || policy.limits.period.is_some_and(|period| period.0 == 0) {
             return refuse("the bucket keeps no history");
         }
-        if limits.size.is_some_and(|budget| budget.0 < record.size) {
+        if policy.budget(&names, bucket, key)?.is_some_and(|budget| budget.bytes < record.size) {
             return refuse("the file is larger than the history of its bucket");
         }
         Ok(Some(record.etag))

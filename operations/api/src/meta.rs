@@ -47,7 +47,7 @@ pub(crate) async fn meta(
         _ => None,
     };
     if let (None, None, Some(at)) = (then, &asked.version, at) {
-        stead_objects::check_bucket_kept(&names, &bucket, at, &format!("{bucket}/{key}"))?;
+        stead_objects::check_bucket_kept(&names, &bucket, &key, at)?;
     }
     let meant = |record: &&ObjectRecord| match (&asked.version, at) {
         (Some(version), _) => record.listed && record.version_id() == version.as_str(),

@@ -218,7 +218,7 @@ fn why_key(
             return Err(ObjectError::NoSuchBucket(bucket.to_owned()).into());
         }
         if let Some(at) = at {
-            check_bucket_kept(&names, bucket, at, &format!("{bucket}/{key}"))?;
+            check_bucket_kept(&names, bucket, key, at)?;
         }
         return Err(ObjectError::NoSuchKey { bucket: bucket.to_owned(), key: key.to_owned() }.into());
     };

@@ -53,6 +53,6 @@ pub(crate) async fn timeline(
     Ok(Json(wire::Timeline {
         first,
         last: wire::Moment { position, time },
-        kept_since: names.pruned_before()?.max(discarded_until(&names, record.id, record.id)?),
+        kept_since: names.pruned_before()?.max(discarded_until(&names, record.id, "", record.id)?),
     }))
 }

@@ -13,7 +13,7 @@ use stead_log::Precondition;
 use stead_module::Manifest;
 use stead_module::api::ApiError;
 use stead_module::auth::access::Action;
-use stead_module::bucket_history::Discarded;
+use stead_module::bucket_history::{Discarded, Evicted};
 use stead_module::log_archive::{Depth, archived};
 use stead_module::resources::trash::{self, SUBJECT};
 use stead_module::resources::{
@@ -28,7 +28,8 @@ use stead_view::names::deleted_bucket_body;
 pub fn declare(manifest: Manifest) -> Manifest {
     manifest
         .state(Schema::new(1).on::<Restored>(|_, _| Ok(())).on::<Purged>(|_, _| Ok(())).on::<Discarded>(|_, _| Ok(())).on::<TenantPurged>(|_, _| Ok(()))
-            .on::<LogCheckpointed>(|_, _| Ok(())).on::<LogRotated>(|_, _| Ok(())))
+            .on::<LogCheckpointed>(|_, _| Ok(())).on::<LogRotated>(|_, _| Ok(())).on::<Evicted>(|_, _| Ok(())))
+        .declare(stead_module::log_archive::RoutineKinds(&["history-discarded", "history-evicted", "log-checkpointed", "log-rotated"]))
         .routes(limits::routes())
         .resource(Kind::new("bucket", Stage::Data, Buckets).for_tenants().reversible())
         .resource(Kind::new("bucket.copies", Stage::Data, BucketDocument::new("copies", copies)))
@@ -37,6 +38,7 @@ pub fn declare(manifest: Manifest) -> Manifest {
         .resource(Kind::new("bucket.history", Stage::Data, limits::History).for_tenants())
         .sentences("bucket/{name}", &[
             ("history-discarded", "~discarded the oldest history of bucket/{name}"),
+            ("history-evicted", "~discarded history of bucket/{name} that exceeded a budget"),
             ("bucket-restored", "restored bucket/{name} from the trash"),
             ("bucket-purged", "purged bucket/{name} from the trash"),
         ])

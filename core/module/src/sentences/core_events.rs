@@ -7,6 +7,10 @@ pub const RULES: &[(&str, &str, super::Rules)] = &[
         ("bucket.created", "created bucket {bucket}"),
         ("bucket.deleted", "deleted bucket {bucket}"),
         ("bucket.versioned", "set the versioning of bucket {bucket} to {state}"),
+        ("bucket.configured?name=stead-snapshot/*?via.protocol=schedule?document=*", "~created snapshot {name:name} of bucket {bucket}"),
+        ("bucket.configured?name=stead-snapshot/*?via.protocol=schedule", "~deleted snapshot {name:name} of bucket {bucket}"),
+        ("bucket.configured?name=stead-snapshot/pin:*?document=*", "pinned a folder of bucket {bucket} as {name:name}"),
+        ("bucket.configured?name=stead-snapshot/pin:*", "released {name:name} of bucket {bucket}"),
         ("bucket.configured?name=stead-snapshot/*?document=*", "created snapshot {name:name} of bucket {bucket}"),
         ("bucket.configured?name=stead-snapshot/*", "deleted snapshot {name:name} of bucket {bucket}"),
         ("bucket.configured?name=notification-cursor/*", "~saved the position of webhook {name:name} in bucket {bucket}"),
@@ -46,6 +50,7 @@ pub const RULES: &[(&str, &str, super::Rules)] = &[
     ("names", "", &[
         ("*?from", "renamed the folder {bucket}/{from} to {to}"),
         ("*?discard_bucket", "~dropped a bucket's history up to position {through}"),
+        ("*?evict_bucket", "~dropped history that exceeded a budget"),
         ("*?erase_bucket", "~dropped the history of erased files"),
         ("*?prune_before", "~dropped the object history from before {prune_before}"),
         ("*?closed", "closed the log of a deleted tenant"),

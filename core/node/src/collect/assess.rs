@@ -76,13 +76,16 @@ async fn of_settings(node: &NodeState, host: &Host, values: &Value) -> Result<Ve
 async fn of_limits(node: &NodeState, host: &Host, name: &str, values: &Value) -> Result<Vec<Loss>, ApiError> {
     let new = Limits::default().with(values["period"].as_str(), values["size"].as_str())?;
     let mut losses = Vec::new();
-    let Some(bucket) = Bucket::find(node, host, name)? else {
+    let Some(mut bucket) = Bucket::find(node, host, name)? else {
         return Ok(losses);
     };
     let old = bucket.policy.limits;
-    if let Some(budget) = new.size.filter(|_| new.size != old.size) {
-        let selection = bucket.beyond(node, 0, budget.0).await?;
-        losses.extend(describe([(key(&bucket), selection.total())].into(), None));
+    if new.size.is_some() && new.size != old.size {
+        bucket.policy.limits.size = new.size;
+        bucket.policy.exempt = 0;
+        let (measured, excess) = bucket.excess(node).await?;
+        bucket = measured;
+        losses.extend(describe([(key(&bucket), excess.total)].into(), None));
     }
     if let Some(period) = new.period.filter(|_| new.shortens(&old)) {
         let (age, after) = delayed(node, period.0)?;

@@ -1,6 +1,7 @@
 //! Discards the history of single buckets: beyond their budget, after their period, and on request.
 #![allow(clippy::result_large_err)] // the views' own error type
 
+use super::excess::Excess;
 use super::in_use;
 use super::selection::Selection;
 use crate::state::NodeState;
@@ -8,10 +9,13 @@ use crate::{ballast, reclaim};
 use std::time::Duration;
 use stead_auth::{Caller, Identity};
 use stead_client::wire;
-use stead_event::{Position, Principal, Tenant, Timestamp, Via};
+use stead_event::{Body, Position, Principal, Tenant, Timestamp, Via};
 use stead_module::api::ApiError;
-use stead_module::bucket_history::{BucketCollected, Discarded, Policy, pause_marker, require_support};
+use stead_module::bucket_history::{
+    BucketCollected, Discarded, Evicted, Policy, pause_marker, require_support, supports_budgets,
+};
 use stead_module::resources::Scope;
+use stead_module::state::EventKind;
 use stead_module::{Failure, Host, codes};
 use stead_objects::ObjectError;
 use stead_runtime::blocking;
@@ -66,16 +70,10 @@ impl Bucket {
         Ok(blocking(move || Selection::before(&names, id, cutoff)).await?)
     }
 
-    pub async fn beyond(
-        &self,
-        node: &NodeState,
-        exempt: Position,
-        budget: u64,
-    ) -> Result<Selection, ApiError> {
-        let names = self.names.clone();
+    /// Finds the history that exceeds the bucket's budgets.
+    pub async fn excess(self, node: &NodeState) -> Result<(Self, Excess), ApiError> {
         let store = node.read.store.clone();
-        let id = self.id;
-        Ok(blocking(move || Selection::beyond(&names, &store, id, exempt, budget)).await?)
+        blocking(move || Excess::find(&self, &store).map(|excess| (self, excess))).await
     }
 
     async fn discard(
@@ -87,16 +85,68 @@ impl Bucket {
         let Some(event) = selection.event() else {
             return Ok(());
         };
+        // A failed check must not keep an operator from freeing a full disk.
+        if let Err(error) = self.pin_damage(host).await {
+            tracing::warn!(%error, "discarding history without a check for mass changes");
+        }
+        self.keep_folders_closed(host).await?;
+        self.commit(host, event.body(), Discarded { name: self.name.clone() }, principal).await
+    }
+
+    /// Creates the pins that are due. The fold of a later discard spares their states.
+    async fn pin_damage(&self, host: &Host) -> Result<Option<Position>, ApiError> {
+        let host = host.for_tenant(self.names.tenant()).await?;
+        Ok(stead_module::pins::pin_damage(&host, &self.name).await?)
+    }
+
+    async fn keep_folders_closed(&self, host: &Host) -> Result<(), ApiError> {
+        let host = host.for_tenant(self.names.tenant()).await?;
+        stead_objects::Objects::new(host.context().clone()).keep_folders_closed(&self.name).await;
+        Ok(())
+    }
+
+    async fn evict(&self, host: &Host, excess: Excess) -> Result<(), ApiError> {
+        self.keep_folders_closed(host).await?;
+
+        let total = excess.total;
+        for event in excess.into_events(self.id) {
+            let body = event.into_body().map_err(|error| ApiError::internal(error.to_string()))?;
+            self.commit(host, body, Evicted { name: self.name.clone() }, &Principal::node()).await?;
+        }
+        tracing::debug!(bucket = self.id, total.objects, total.bytes, "discarded history beyond its budget");
+        Ok(())
+    }
+
+    /// Appends an event of the names view, with the module event that keeps older releases out.
+    async fn commit(
+        &self,
+        host: &Host,
+        body: Body,
+        gate: impl EventKind,
+        principal: &Principal,
+    ) -> Result<(), ApiError> {
         let host = host.for_tenant(self.names.tenant()).await?;
         let via = Via { protocol: "gc".into(), ..Via::default() };
         let caller = Caller::new(Identity::local(&principal.0), via);
         let scope = Scope::new(&host, &caller);
         let scope = scope.of(&scope.kind("bucket")?);
         let mut transaction = scope.transaction();
-        transaction.attach([scope.draft(event.body())]);
-        transaction.append("/history", &Discarded { name: self.name.clone() })?;
+        transaction.attach([scope.draft(body)]);
+        transaction.append("/history", &gate)?;
         transaction.commit().await?;
         Ok(())
+    }
+
+    /// Whether the budgets that `excess` was measured against still apply.
+    fn still_limits(&self, node: &NodeState, excess: &Excess) -> Result<bool, ApiError> {
+        let names = node.read.views.names()?.of(self.names.tenant());
+        let latest = Policy::read(&names, &self.name)?;
+        for budget in &excess.budgets {
+            if latest.budget(&names, &self.name, &budget.folder)?.as_ref() != Some(budget) {
+                return Ok(false);
+            }
+        }
+        Ok(latest.spared_until() == self.policy.spared_until())
     }
 }
 
@@ -190,10 +240,10 @@ impl Budgets {
         let positions = Vec::from_iter(
             views.tenants().into_iter().map(|tenant| (tenant.clone(), views.position(&tenant))),
         );
-        if positions == self.checked || require_support(host).is_err() {
+        if positions == self.checked || !supports_budgets(host) {
             return Ok(());
         }
-        let result = discard_excess(node, host).await;
+        let result = discard_excess(node, host, urgent).await;
         self.next_check = Some(started + started.elapsed() * PAUSE_FACTOR);
         if result? {
             self.checked = positions;
@@ -203,27 +253,41 @@ impl Budgets {
 }
 
 /// Returns false if the check must be repeated.
-async fn discard_excess(node: &NodeState, host: &Host) -> Result<bool, ApiError> {
+async fn discard_excess(node: &NodeState, host: &Host, urgent: bool) -> Result<bool, ApiError> {
+    let mut is_complete = true;
     for bucket in Bucket::all(node)? {
-        let Some(budget) = bucket.policy.limits.size else {
-            continue;
-        };
-        let selection = bucket.beyond(node, bucket.policy.exempt, budget.0).await?;
-        if selection.event().is_none() {
+        if !bucket.policy.has_budgets() {
             continue;
         }
+        let (bucket, mut excess) = bucket.excess(node).await?;
+        if excess.total.objects == 0 {
+            continue;
+        }
+
         // The budget may have been raised during the measurement, or through another member.
         host.context().caught_up().await?;
-        let latest = Policy::read(&node.read.views.names()?.of(bucket.names.tenant()), &bucket.name)?;
         let (in_use, unknown) = in_use::gather(host).await;
         if let Some(error) = unknown {
             // That member may be running a backup that needs the history.
             return Err(Failure::new(codes::UNAVAILABLE, error).into());
         }
-        if latest.limits.size != Some(budget) || in_use.trees.contains(&pause_marker()) {
+        if !bucket.still_limits(node, &excess)? || in_use.trees.contains(&pause_marker()) {
             return Ok(false);
         }
-        bucket.discard(host, &selection, &Principal::node()).await?;
+
+        match bucket.pin_damage(host).await {
+            // An attack may be under way that has not yet changed enough files for a pin.
+            Ok(Some(suspect)) if !urgent => {
+                excess.spare_from(suspect);
+                is_complete = false;
+            }
+            Ok(_) => {}
+            Err(error) if urgent => {
+                tracing::warn!(%error, "discarding history without a check for mass changes")
+            }
+            Err(error) => return Err(error),
+        }
+        bucket.evict(host, excess).await?;
     }
-    Ok(true)
+    Ok(is_complete)
 }

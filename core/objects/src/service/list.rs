@@ -87,7 +87,7 @@ impl Reader {
         let listing = Listing::new(who, &query.prefix, query.delimiter.as_deref(), query.max);
         self.context.authorize_position(&listing.ask(Action::ListBucketVersions, bucket), at)?;
         let names = self.context.views.names()?;
-        check_bucket_kept(&names, bucket, at, &format!("the listing of {bucket}"))?;
+        check_bucket_kept(&names, bucket, &query.prefix, at)?;
         if names.bucket_at(bucket, at)?.is_none() {
             return Err(ObjectError::NoSuchBucket(bucket.to_owned()));
         }

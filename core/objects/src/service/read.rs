@@ -64,7 +64,7 @@ impl Reader {
             && record.seq < at
         {
             // A discarded version may have hidden the one that was found.
-            check_not_discarded(&names, bucket, at, &format!("{bucket}/{key}"))?;
+            check_not_discarded(&names, bucket, key, at)?;
         }
         match (found, version) {
             (Some(record), _) if !record.marker => Ok(record),
@@ -85,7 +85,7 @@ impl Reader {
             }),
             (None, None) => {
                 if let Some(at) = at {
-                    check_bucket_kept(&names, bucket, at, &format!("{bucket}/{key}"))?;
+                    check_bucket_kept(&names, bucket, key, at)?;
                 }
                 Err(ObjectError::NoSuchKey { bucket: bucket.into(), key: key.into() })
             }
@@ -131,7 +131,12 @@ impl Reader {
             None => 0..size,
             Some(range) => range.resolve(size).ok_or(ObjectError::Range { size })?,
         };
-        let body = self.open_body(extents::root_of(record)?, size, range.clone(), runs).await?;
+        let root = extents::root_of(record)?;
+        // GC may run during the download. A small block is read at once, so it needs no guard.
+        let is_small = root.codec() == cids::RAW && size <= INLINE_MAX as u64;
+        let guard = (!is_small).then(|| self.context.store.guard(record.roots()));
+
+        let body = ObjectBody { _guard: guard, ..self.open_body(root, size, range.clone(), runs).await? };
         Ok(Opened { range, size, body })
     }
 
@@ -142,17 +147,15 @@ impl Reader {
         range: Range<u64>,
         runs: Option<Runs>,
     ) -> Result<ObjectBody, ObjectError> {
-        // A history budget can discard the object during the download. A single block is read at once.
-        let guard = (root.codec() != cids::RAW).then(|| self.context.store.guard([root]));
         if is_tree(&root) {
             let secret = runs.map(|runs| runs.secret().clone());
             let download = Box::pin(self.open_extents(root, size, range, secret)).await?;
-            return Ok(ObjectBody { download, runs: None, _guard: guard });
+            return Ok(ObjectBody { download, runs: None, _guard: None });
         }
         Ok(ObjectBody {
             runs: runs.map(|runs| runs.from(range.start)),
             download: self.open(root, size, range).await?,
-            _guard: guard,
+            _guard: None,
         })
     }
 

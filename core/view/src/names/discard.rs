@@ -1,8 +1,14 @@
 //! The history of a single bucket, and the event that discards it.
 
 mod erase;
+mod evict;
+mod gaps;
+pub(super) mod restored;
 
 pub use erase::Erase;
+pub use evict::{Evict, PastFile, past_files};
+pub(super) use gaps::prune_gaps;
+pub use gaps::{discarded_until, has_gaps};
 
 use super::fold::CHUNK;
 use super::snapshots::Retained;
@@ -11,8 +17,8 @@ use super::{Names, OWNER, rows};
 use crate::error::ViewError;
 use crate::modules::ReleasedRoots;
 use crate::tables::{Read, TableId, Tables};
+use gaps::Gap;
 use ipld_core::ipld::Ipld;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use stead_event::body::Ext;
 use stead_event::{Body, Cid, Position, Timestamp};
@@ -116,50 +122,16 @@ pub struct Discard {
     pub through: Position,
 }
 
-/// The positions at which a bucket is incomplete: after `exempt` and before `end`.
-#[derive(Serialize, Deserialize)]
-struct Gap {
-    exempt: Position,
-    end: Position,
-    end_micros: i64,
-}
-
-first_version!(Gap, "history gap");
-
-/// The prefix of a bucket's gaps in `names.retention`.
-fn gaps_of(bucket: u64) -> Vec<u8> {
-    [&b"gap/"[..], &bucket.to_be_bytes()].concat()
-}
-
-/// If states that a bucket had at this position may have been discarded, the time from which it is complete again.
-pub fn discarded_until(names: &Names, bucket: u64, at: Position) -> Result<Option<Timestamp>, ViewError> {
-    let mut until = None;
-    for row in names.snapshot.prefixed(TableId::Retention, &gaps_of(bucket))? {
-        let gap = row?.value::<Gap>()?;
-        if gap.exempt < at && at < gap.end {
-            until = until.max(Some(Timestamp::from_micros(gap.end_micros)));
-        }
-    }
-    Ok(until)
-}
-
-/// Whether any history of this bucket alone was discarded.
-pub fn has_gaps(names: &Names, bucket: &str) -> Result<bool, ViewError> {
-    let Some(bucket) = names.id(bucket)? else {
-        return Ok(false);
-    };
-    Ok(names.snapshot.prefixed(TableId::Retention, &gaps_of(bucket))?.next().is_some())
-}
-
-/// The row in `names.retention` that marks a state as outdated.
+/// The row in `names.retention` that marks a state as outdated or, if it has a value, as [`restored`].
 fn outdated_mark(written: Position) -> Vec<u8> {
     [&b"outdated/"[..], &written.to_be_bytes()].concat()
 }
 
 /// Whether a state was erased, or a later state of the same key was discarded. An undelete must not return it.
 pub fn is_outdated(names: &Names, written: Position) -> Result<bool, ViewError> {
-    let mark = names.snapshot.get(TableId::Retention, &outdated_mark(written), |_| Ok(()))?;
-    Ok(mark.is_some())
+    let mark =
+        names.snapshot.get(TableId::Retention, &outdated_mark(written), |value| Ok(value.is_empty()))?;
+    Ok(mark == Some(true))
 }
 
 /// Removes a row of `names.history`, and its mark.
@@ -231,7 +203,8 @@ impl Discard {
             released.push(root);
         }
         match end {
-            Some((position, time)) => self.extend_gap(tables, position, time),
+            Some((end, time)) => Gap { exempt: self.exempt, end, end_micros: time.as_micros() }
+                .add_to_bucket(tables, self.bucket),
             None => Ok(()),
         }
     }
@@ -244,16 +217,5 @@ impl Discard {
             chunk.push(PastState::new(row.key(), row.value()?));
         }
         Ok(chunk)
-    }
-
-    fn extend_gap(self, tables: &mut Tables<'_>, end: Position, time: Timestamp) -> Result<(), ViewError> {
-        let mut row = gaps_of(self.bucket);
-        row.extend(self.exempt.to_be_bytes());
-        let known = tables.value::<Gap>(TableId::Retention, &row)?;
-        if known.is_some_and(|known| known.end >= end) {
-            return Ok(());
-        }
-        let gap = Gap { exempt: self.exempt, end, end_micros: time.as_micros() };
-        tables.set(TableId::Retention, &row, &gap)
     }
 }

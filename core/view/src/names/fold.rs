@@ -1,6 +1,6 @@
 //! Folds the events of buckets, uploads and pruning. `states` handles those of objects.
 
-use super::discard::{Discard, Erase, remove_state};
+use super::discard::{Discard, Erase, Evict, prune_gaps, remove_state};
 use super::states::to_history;
 use super::stored::{StoredBucket, StoredCounts, StoredObject, StoredPart, StoredUpload};
 use super::{DirectoryRename, SNAPSHOT_DOCUMENT, prune_moment, quotas, rename, rows, snapshots, tenants};
@@ -55,7 +55,10 @@ impl Projection for NamesFold {
             Body::BucketDeleted(deleted) => self.delete_bucket(tables, event, &deleted.bucket),
             Body::BucketVersioned(versioned) => self.set_versioning(tables, versioned),
             Body::BucketConfigured(configured) => self.configure(tables, event, configured),
-            Body::ObjectPut(put) => self.put_entry(tables, event, put),
+            Body::ObjectPut(put) => {
+                self.put_entry(tables, event, put)?;
+                self.mark_restored(tables, event, put)
+            }
             Body::ObjectDeleted(deleted) => self.delete_entry(tables, event, deleted),
             Body::ObjectTagged(tagged) => {
                 let target = (&tagged.bucket, &tagged.key, &tagged.version);
@@ -93,11 +96,12 @@ impl Projection for NamesFold {
                 quotas::follow(tables, &event.body)?;
                 super::directories::renamed(tables, event)
             }
-            Body::Ext(ext) if Erase::is_event(ext) => Erase::fold(tables, ext),
+            Body::Ext(ext) if Erase::is_event(ext) => Erase::fold(tables, ext, &self.released),
+            Body::Ext(ext) if Evict::is_event(ext) => Evict::fold(tables, ext, &self.released),
             Body::Ext(ext) if tenants::is_close(ext) => tenants::close(tables),
             Body::Ext(ext) if super::deleted::is_event(ext) => {
                 self.buckets.clear();
-                super::deleted::fold(tables, ext)
+                super::deleted::fold(tables, ext, &self.released)
             }
             Body::Ext(ext) => match prune_moment(ext) {
                 Some(before) => prune(tables, before, event.at),
@@ -212,7 +216,7 @@ impl NamesFold {
         let mut document = configured.document.clone();
         if let Some(name) = configured.name.strip_prefix(SNAPSHOT_DOCUMENT) {
             snapshots::release(tables, bucket.id, Some(name))?;
-            document = document.map(|_| snapshots::document(event));
+            document = document.map(|submitted| snapshots::document(event, name, submitted));
         }
         match document {
             Some(document) => tables.put(TableId::Configs, &row, document.as_bytes())?,
@@ -353,6 +357,7 @@ fn prune(tables: &mut Tables<'_>, before: Timestamp, now: Timestamp) -> Result<(
         rename::forget(tables, bucket)?;
         tables.remove(TableId::GoneBuckets, &row)?;
     }
+    prune_gaps(tables, before)?;
     let pruned = super::pruned_before(tables)?;
     // A limit set by a clock that was ahead would hide all new history. Pruning at the epoch resets it.
     let reset = before == Timestamp::default() && pruned.is_some_and(|pruned| pruned > now);

@@ -1,5 +1,6 @@
 //! The namespace of each tenant: buckets, objects, versions, uploads and their history.
 
+mod changes;
 mod deleted;
 mod directories;
 mod discard;
@@ -10,6 +11,7 @@ mod locations;
 mod locks;
 mod merge;
 mod needed;
+mod pins;
 mod preconditions;
 mod quotas;
 mod read;
@@ -25,17 +27,20 @@ mod stored;
 mod tenants;
 mod uploads;
 
-pub use deleted::{DeletedObject, deleted_bucket_body};
+pub use changes::{ChangedKeys, FolderComparison};
+pub use deleted::deleted_bucket_body;
 pub use directories::directory_modified;
+pub use discard::restored::{restored_at, restored_source, restored_state};
 pub use discard::{
-    Discard, Erase, HISTORY_DOCUMENT, PastState, discarded_until, has_gaps, is_outdated, live_roots,
-    past_states,
+    Discard, Erase, Evict, HISTORY_DOCUMENT, PastFile, PastState, discarded_until, has_gaps, is_outdated,
+    live_roots, past_files, past_states,
 };
 pub(crate) use fold::NamesFold;
 pub use locations::Locations;
 pub use locks::OBJECT_LOCK;
 pub(crate) use locks::lock_against;
 pub(crate) use needed::needed_positions;
+pub use pins::{FolderPin, PIN_PREFIX};
 pub(crate) use preconditions::{holds, rename_conflict};
 pub use quotas::{EACH_HOME, FOLDER_QUOTA_DOCUMENT, folder_counts, quotas_above, quotas_below};
 pub use read::Names;
@@ -43,8 +48,10 @@ pub use records::*;
 pub use references::{Reference, ReferenceCursor, ReferenceKind};
 pub use rename::DirectoryRename;
 pub use snapshots::{SNAPSHOT_DOCUMENT, SnapshotRecord};
+pub use stored::PackedRecord;
 pub use tenants::close_body;
 pub(crate) use tenants::{close, is_closed};
+pub use uploads::UploadSize;
 
 use crate::error::ViewError;
 use crate::tables::{Read, TableId};
@@ -65,6 +72,13 @@ const PRUNED_KEY: &[u8] = b"pruned_before";
 pub fn prune_body(before: Timestamp) -> Body {
     let body = Ipld::Map([(PRUNE_BEFORE.to_owned(), Ipld::String(before.to_string()))].into());
     Ext { body, owner: OWNER.to_owned(), version: PRUNE_VERSION }.into()
+}
+
+/// Whether a state checkpoint may omit the line of a core `ext` event. Prunes, discards and erasures leave all that
+/// matters in the tables.
+pub(crate) fn is_routine(ext: &Ext) -> bool {
+    let is_permanent = ext.renamed_bucket().is_some() || tenants::is_close(ext) || deleted::is_event(ext);
+    ext.owner == OWNER && !is_permanent
 }
 
 /// The moment that a prune event names; `None` for any other event.

@@ -1,12 +1,13 @@
 //! Values of the names tables. Field names are short because every object's record repeats them.
 
 use super::{BucketRecord, Counts, ObjectRecord, PartRecord, UploadRecord};
+use crate::error::ViewError;
 use serde::{Deserialize, Serialize};
 use stead_event::body::{
     Checksum, Encryption, Grant, ObjectDeleted, ObjectPut, Part, Retention, UploadPart, UploadStarted,
     Versioning,
 };
-use stead_event::{Cid, Event, EventId, Principal, TextMap, Timestamp, Via};
+use stead_event::{Cid, Event, EventId, Migrate, Principal, TextMap, Timestamp, Via};
 
 fn is_false(value: &bool) -> bool {
     !*value
@@ -79,7 +80,7 @@ impl StoredBucket {
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct StoredObject {
     #[serde(rename = "a")]
-    actor: Principal,
+    pub(super) actor: Principal,
     #[serde(rename = "b", default, skip_serializing_if = "Option::is_none")]
     pub(super) retention: Option<Retention>,
     #[serde(rename = "c", default, skip_serializing_if = "Option::is_none")]
@@ -117,7 +118,7 @@ pub(crate) struct StoredObject {
     #[serde(rename = "s")]
     pub(super) seq: u64,
     #[serde(rename = "t")]
-    at: i64,
+    pub(super) at: i64,
     #[serde(rename = "u", default, skip_serializing_if = "TextMap::is_empty")]
     metadata: TextMap,
     #[serde(rename = "w", default, skip_serializing_if = "Option::is_none")]
@@ -267,6 +268,52 @@ impl StoredObject {
             encryption: self.encryption,
             stripes: self.stripes,
         }
+    }
+}
+
+/// An [`ObjectRecord`] in a fraction of the memory, for long lists.
+pub struct PackedRecord {
+    bytes: Box<[u8]>,
+    listed: bool,
+}
+
+impl PackedRecord {
+    /// Encodes a record.
+    pub fn new(record: ObjectRecord) -> Result<Self, ViewError> {
+        let stored = StoredObject {
+            actor: record.actor,
+            retention: record.retention,
+            cid: record.cid,
+            parts: record.parts,
+            event: record.event,
+            etag: record.etag,
+            hold: record.hold,
+            headers: record.headers,
+            owner: record.owner,
+            has_hold_status: record.has_hold_status,
+            checksum: record.checksum,
+            acl: record.acl,
+            marker: record.marker,
+            null: record.version.is_none(),
+            source: record.source,
+            protocol: record.via.protocol,
+            tags: record.tags,
+            remote: record.via.remote,
+            seq: record.seq,
+            at: record.at.as_micros(),
+            metadata: record.metadata,
+            upload: record.upload,
+            stripes: record.stripes,
+            superseded: record.superseded.map(|(position, time)| (position, time.as_micros())),
+            encryption: record.encryption,
+            size: record.size,
+        };
+        Ok(Self { bytes: stored.to_stored()?.into(), listed: record.listed })
+    }
+
+    /// Decodes the record.
+    pub fn unpack(&self) -> Result<ObjectRecord, ViewError> {
+        Ok(StoredObject::from_stored(&self.bytes)?.record(self.listed))
     }
 }
 

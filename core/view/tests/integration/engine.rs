@@ -409,9 +409,38 @@ fn a_discard_keeps_exempt_states_snapshots_and_other_buckets() {
     let etags = Vec::from_iter(names.versions("b", "k").unwrap().into_iter().map(|state| state.etag));
     assert_eq!(etags, ["etag-current", "etag-recent", "etag-snapshot", "etag-exempt"]);
     assert_eq!(names.versions("other", "k").unwrap().len(), 2);
-    let is_incomplete = |at| discarded_until(&names, bucket, at).unwrap().is_some();
+    let is_incomplete = |at| discarded_until(&names, bucket, "", at).unwrap().is_some();
     assert_eq!([exempt, lost, through].map(is_incomplete), [false, true, false]);
     assert_eq!(node.views.released_roots().peek().len(), 1);
+}
+
+#[test]
+fn an_eviction_leaves_a_gap_only_in_its_directory() {
+    use stead_view::names::{Evict, discarded_until, is_outdated};
+    let directory = tempfile::tempdir().unwrap();
+    let mut node = Node::open(directory.path());
+    let (_, bucket) = node.append(create("b"));
+    let (_, in_snapshot) = node.append(put("b", "kim/mail/box", "snapshot"));
+    node.append(configured("b", "stead-snapshot/s", Some("")));
+    let (_, lost) = node.append(put("b", "kim/mail/box", "lost"));
+    let (_, deleted) = node.append(delete("b", "kim/mail/box", None));
+
+    let states = [in_snapshot, lost].map(|written| ("kim/mail/box".to_owned(), written));
+    node.append(Evict::new(bucket, states.into()).into_body().unwrap());
+
+    let names = node.views.names().unwrap();
+    let left =
+        Vec::from_iter(names.versions("b", "kim/mail/box").unwrap().into_iter().map(|state| state.seq));
+    assert_eq!(left, [in_snapshot]);
+    assert!(is_outdated(&names, in_snapshot).unwrap());
+
+    let is_incomplete = |path: &str, at| discarded_until(&names, bucket, path, at).unwrap().is_some();
+    for path in ["", "kim/", "kim/mail/box"] {
+        assert_eq!([in_snapshot, lost, deleted].map(|at| is_incomplete(path, at)), [false, true, false]);
+    }
+    for path in ["ben/", "kim/notes", "kim/mail/old/"] {
+        assert!(!is_incomplete(path, lost), "{path}");
+    }
 }
 
 #[test]
@@ -432,31 +461,28 @@ fn an_exempt_state_does_not_replace_a_discarded_one_in_the_trash() {
     node.append(Discard { bucket, exempt, through }.body());
 
     let names = node.views.names().unwrap();
-    let (deleted, _) = names.list_deleted("b", "", None, 10).unwrap();
-    assert_eq!(Vec::from_iter(deleted.into_iter().map(|object| object.key)), ["unchanged"]);
+    let last = |key| names.versions("b", key).unwrap()[0].seq;
+    assert!(is_outdated(&names, last("overwritten")).unwrap());
+    assert!(!is_outdated(&names, last("unchanged")).unwrap());
     assert!(is_outdated(&names, exempt).unwrap());
     assert!(names.object_at("b", "recreated", exempt).unwrap().is_some());
 }
 
 #[test]
-fn an_erasure_spares_other_keys_and_later_deletions() {
+fn an_erasure_removes_only_the_selected_states() {
     use stead_view::names::Erase;
     let directory = tempfile::tempdir().unwrap();
     let mut node = Node::open(directory.path());
-    node.append(create("b"));
-    let (_, written) = node.append(put("b", "k", "first"));
-    for key in ["k", "k2", "reused"] {
-        node.append(put("b", key, "old"));
-        node.append(delete("b", key, None));
-    }
-    let keys = ["k", "reused"].map(str::to_owned);
-    let erase = Erase::new(&node.views.names().unwrap(), "b", &keys).unwrap().unwrap();
-    node.append(put("b", "reused", "new"));
-    node.append(delete("b", "reused", None));
-    node.append(erase.into_body().unwrap());
+    let (_, bucket) = node.append(create("b"));
+    let [earlier, written, later] = ["earlier", "erased", "later"].map(|content| {
+        let (_, position) = node.append(put("b", "k", content));
+        node.append(delete("b", "k", None));
+        position
+    });
+    node.append(Erase::new(bucket, [("k", written)]).into_body().unwrap());
 
     let names = node.views.names().unwrap();
-    let (deleted, _) = names.list_deleted("b", "", None, 10).unwrap();
-    assert_eq!(Vec::from_iter(deleted.into_iter().map(|object| object.key)), ["k2", "reused"]);
+    assert!(names.object_at("b", "k", earlier).unwrap().is_some());
+    assert!(names.object_at("b", "k", later).unwrap().is_some());
     assert!(names.object_at("b", "k", written).unwrap().is_none());
 }

@@ -49,7 +49,7 @@ fn overview(context: &ReadContext) -> Result<Overview> {
     let names = context.views.names()?;
     let mut overview = Overview::new();
     for (bucket, _) in names.buckets()? {
-        let Policy { limits, exempt, holds } = Policy::read(&names, &bucket)?;
+        let Policy { limits, exempt, holds, .. } = Policy::read(&names, &bucket)?;
         if limits != Limits::default() {
             overview
                 .insert(bucket, Status { limits, from_quota: exempt > 0, period_from: holds.until(context) });
@@ -84,6 +84,10 @@ async fn set(scope: &Scope, bucket: &str, limits: Limits) -> Result {
     }
     if limits.size != policy.limits.size {
         policy.exempt = 0;
+        // Without a chosen size the budgets of folders apply again, and must spare what that size has kept.
+        if policy.folders_from > 0 {
+            policy.folders_from = context.views.position(&context.tenant);
+        }
     }
     policy.limits = limits;
     policy.save(context, bucket, scope.caller.clone()).await
