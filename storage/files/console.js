@@ -4,7 +4,7 @@
 /** @typedef {import('../../operations/web/assets/js/kit.js').PageContext} PageContext */
 /** @typedef {{bucket: string, rules: {network: string, read_only: boolean, root_squash: boolean}[]}} Export */
 /** @typedef {{name: string, bucket: string, read_only: boolean, time_machine: boolean}} SmbShare */
-/** @typedef {{bucket: string, prefix?: string, is_default?: boolean, limits: {bytes: number | null, objects: number | null}, used_bytes: number, used_objects: number}} Quota */
+/** @typedef {{bucket: string, prefix?: string, is_default?: boolean, limits: {bytes: number | null, objects: number | null}, used_bytes: number, upload_bytes: number, used_objects: number}} Quota */
 /** @typedef {PageContext & {endpoints: Record<string, string>, buckets: string[], refresh: () => Promise<void>}} Page */
 /** @typedef {Record<string, string>} Values */
 
@@ -104,7 +104,7 @@ function editQuota(page, quota) {
   const { field, form, picker } = page.kit;
   const isDefault = quota?.prefix === '*';
   const limits = quota?.limits;
-  const hint = quota?.prefix ? '' : 'A bucket’s quota includes noncurrent versions, and a new one also limits future history to this size. ';
+  const hint = 'A quota includes noncurrent versions and unfinished uploads, and also limits future history to this size. ';
   form(isDefault ? 'Limit each home' : 'Set a quota', [
     !isDefault && picker('Bucket', 'bucket', quota ? [quota.bucket] : page.buckets, quota?.bucket),
     !isDefault && field('Folder (optional)', 'folder', { value: quota?.prefix, readOnly: Boolean(quota) }, 'For a home, enter the bucket home and the user’s name.'),
@@ -127,6 +127,7 @@ async function quotaCard(page) {
     const name = prefix ? `${bucket}/${prefix}` : bucket;
     const consequence = prefix ? 'The bucket’s quota and the limit for each home still apply.' : 'The bucket can then grow without a limit.';
     return [quota.is_default ? `${name} (default)` : name, `${bytes(quota.used_bytes)}${limits.bytes === null ? '' : ` of ${bytes(limits.bytes)}`}`,
+      quota.upload_bytes ? bytes(quota.upload_bytes) : '',
       `${count(quota.used_objects)}${limits.objects === null ? '' : ` of ${count(limits.objects)}`}`,
       me.may_operate && rowActions(button('Edit', () => editQuota(page, quota), `quota of ${name}`),
         !quota.is_default && confirmButton('Remove', `quota of ${name}`, consequence, () => saveQuota(page, quota, {})))];
@@ -136,7 +137,7 @@ async function quotaCard(page) {
     button('Set quota', () => editQuota(page)),
   ];
   return card('Quotas', me.may_operate && tools,
-    rows.length ? table(['Bucket or folder', 'Size', 'Files', 'Actions'], rows) : h('p', {}, 'No bucket or folder has a quota.'));
+    rows.length ? table(['Bucket or folder', 'Size', 'Unfinished uploads', 'Files', 'Actions'], rows) : h('p', {}, 'No bucket or folder has a quota.'));
 }
 
 /** @param {PageContext} context */

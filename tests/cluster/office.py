@@ -81,7 +81,7 @@ class User:
     def api(self, method, path, body=None):
         """The body of the response, or None if the request was refused."""
         with send(self.node, self.session, method, path, body) as response:
-            assert response.status < 500, response.read()
+            assert response.status < 500 or response.status == 507, response.read()
             return response.read() if response.status < 300 else None
 
     def is_allowed(self, action, path):

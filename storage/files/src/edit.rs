@@ -77,6 +77,11 @@ impl<'a> Edit<'a> {
         })
     }
 
+    /// Declares that the caller has reserved the new content in the quotas.
+    pub fn mark_reserved(&mut self) {
+        self.batch.mark_reserved();
+    }
+
     /// Requires that an entry is unchanged.
     pub fn expect(&mut self, entry: &Entry) {
         let expect = entry.record.as_ref().map_or(Expect::Absent, |record| Expect::Event(record.event));

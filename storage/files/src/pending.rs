@@ -10,6 +10,7 @@ pub use attributes::merged_xattrs;
 use crate::edit::{Edit, MAX_ATTEMPTS, writable};
 use crate::{Change, Error, ErrorKind, Kind, MAX_FILE_BYTES, MAX_IO_BYTES, Node, Result, Share, Stat, Time};
 use parking_lot::Mutex;
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use std::time::{Duration, Instant};
 use stead_event::Cid;
 use stead_module::Host;
 use stead_module::files::write_private;
-use stead_objects::Editor;
+use stead_objects::{Editor, Reservation};
 use stead_runtime::TaskKind;
 use stead_view::ObjectRecord;
 use tokio::sync::OwnedMutexGuard;
@@ -56,6 +57,8 @@ pub struct Slot {
 /// An operation takes this out of its slot, so an error or a cancellation drops it and changes the verifier.
 pub struct Pending {
     editor: Editor,
+    /// Room in the quotas, once the file grows.
+    reservation: Reservation,
     /// The writer, in whose name it is committed.
     share: Share,
     inode: u64,
@@ -210,19 +213,31 @@ impl Share {
         let (record, stat) = (entry.file()?, tree.stat(&entry)?);
         let old = slot.as_ref().map_or(record.size, |pending| pending.editor.size());
         self.files.writes.is_used.store(true, Relaxed);
-        match size(old) {
+        let new = size(old);
+        match new {
             _ if self.files.writes.is_closed.load(SeqCst) => {
                 return Err(ErrorKind::Unavailable.with("the node is stopping"));
             }
             _ if stat.kind != Kind::File => return Err(ErrorKind::Invalid.with("not a regular file")),
             new if new > MAX_FILE_BYTES => return Err(ErrorKind::TooLarge.into()),
-            new if new > old => self.files.objects.check_quota(&self.bucket, [(&*entry.key, Some(new))])?,
             _ => {}
         }
+
+        // A refusal must leave the earlier writes in their slot.
+        let mut reservation = self.files.objects.reservation(&self.bucket, &entry.key);
+        let held = slot.as_mut().map_or(&mut reservation, |pending| &mut pending.reservation);
+        held.follow(&entry.key, record.size);
+        match new.cmp(&old) {
+            Ordering::Greater => held.resize(new)?,
+            Ordering::Less => held.shrink(new),
+            Ordering::Equal => {}
+        }
+
         let mut pending = match slot.take() {
             Some(pending) => pending,
             None => Pending {
                 editor: self.files.objects.extent_editor(&self.bucket, Some(record)).await?,
+                reservation,
                 share: self.clone(),
                 inode: node.inode,
                 base: record.cid,
@@ -435,6 +450,7 @@ async fn commit(slot: &mut Option<Pending>) -> Result<()> {
         pending.keep_later_permissions(&links[0]);
         let (content, mut edit) = (pending.editor.finish().await?, Edit::new(&tree).await?);
         edit.update(&links, &pending.change, pending.changes_content().then_some(&content))?;
+        edit.mark_reserved();
         let result = edit.commit().await;
         pending.committed = result.is_ok();
         match result {

@@ -9,7 +9,7 @@ use crate::{Change, ErrorKind, MAX_IO_BYTES, NewFile, Node, Result, Share, Stat,
 use bytes::Bytes;
 use md5::{Digest, Md5};
 use stead_event::Position;
-use stead_objects::{Editor, Version};
+use stead_objects::{Editor, Reservation, Version};
 use stead_view::ObjectRecord;
 
 /// Smaller files are read directly, so that they do not evict the windows of large ones.
@@ -22,7 +22,7 @@ pub struct Download {
     share: Share,
     key: String,
     pub(crate) record: ObjectRecord,
-    /// A history budget can discard this version between two reads.
+    /// GC may run between two reads.
     _guard: stead_objects::ReadGuard,
 }
 
@@ -31,6 +31,7 @@ pub struct Upload {
     share: Share,
     path: Vec<String>,
     editor: Editor,
+    reservation: Reservation,
     /// The position of the version to replace, if the upload depends on it.
     expected: Option<Option<Position>>,
     /// Hashes the content while it arrives in order.
@@ -49,7 +50,7 @@ impl Share {
         tree.authorize_read(&entry)?;
         self.files.objects.check_key(entry.file()?, None)?;
         Ok(Download {
-            _guard: self.files.host.context().store.guard(entry.file()?.cid),
+            _guard: self.files.host.context().store.guard(entry.file()?.roots()),
             stat: tree.stat(&entry)?,
             share: self.clone(),
             record: entry.file()?.clone(),
@@ -72,17 +73,12 @@ impl Share {
         Ok(Upload {
             share: self.clone(),
             editor: self.files.objects.editor(&self.bucket, base.filter(|_| patch)).await?,
+            reservation: self.files.objects.reservation(&self.bucket, &key),
             expected: (patch || exclusive).then(|| base.map(|record| record.seq)),
             md5: (!patch).then(Md5::new),
             mtime: Time::Now,
             path: path.iter().map(|name| (*name).to_owned()).collect(),
         })
-    }
-
-    /// Fails if a file of this size would exceed the bucket's quota.
-    pub fn check_quota(&self, path: &[&str], size: u64) -> Result<()> {
-        let key = self.local_tree(0)?.file_key(path)?;
-        Ok(self.files.objects.check_quota(&self.bucket, [(&*key, Some(size))])?)
     }
 
     /// Copies a file, from this bucket or another, by sharing its blocks.
@@ -204,6 +200,11 @@ impl Upload {
         self.editor.size()
     }
 
+    /// Reserves the announced size in the quotas, so that the upload fails before its body is sent.
+    pub fn reserve(&mut self, size: u64) -> Result<()> {
+        Ok(self.reservation.resize(size)?)
+    }
+
     /// Sets the modification time that the file gets, in nanoseconds.
     pub fn set_mtime(&mut self, nanos: i64) {
         self.mtime = Time::At(nanos);
@@ -211,6 +212,7 @@ impl Upload {
 
     /// Writes bytes. After an error, drop the upload.
     pub async fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<()> {
+        self.reservation.advance(offset.saturating_add(bytes.len() as u64))?;
         match &mut self.md5 {
             Some(md5) if offset == self.editor.size() => md5.update(bytes),
             md5 => *md5 = None,
@@ -221,6 +223,7 @@ impl Upload {
 
     /// Commits the content. An existing file keeps its inode and attributes.
     pub async fn finish(mut self) -> Result<Stat> {
+        self.reserve(self.size())?;
         let mut content = self.editor.finish().await?;
         if let Some(md5) = self.md5.take() {
             content.etag = hex::encode(md5.finalize());
@@ -234,6 +237,7 @@ impl Upload {
                 if expected.is_some_and(|expected| expected != current.as_ref().map(|entry| entry.event.0)) {
                     return Err(ErrorKind::Conflict.with("the file changed during the upload"));
                 }
+                edit.mark_reserved();
                 let change = Change { mtime: Some(self.mtime), ..Change::default() };
                 let Some(current) = current else {
                     let key = claim(edit, &directory, name, false)?;

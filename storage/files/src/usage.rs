@@ -31,10 +31,10 @@ impl Share {
             }
         };
 
-        let mut limits = vec![(self.files.objects.quota(bucket)?, tree.names.counts(bucket)?)];
+        let mut limits = vec![("", self.files.objects.quota(bucket)?, tree.names.counts(bucket)?)];
         for folder in quotas_above(&tree.names, bucket, &key)? {
             let quota = folder_quota(&tree.names, bucket, folder)?;
-            limits.push((quota, folder_counts(&tree.names, bucket, folder)?));
+            limits.push((folder, quota, folder_counts(&tree.names, bucket, folder)?));
         }
         let space = &self.files.host.context().space;
         let mut usage = Usage {
@@ -43,10 +43,11 @@ impl Share {
             files: 0,
             free_files: u32::MAX.into(),
         };
-        for (quota, counts) in limits {
+        for (prefix, quota, counts) in limits {
             usage.bytes = Quota::used_bytes(&counts);
             usage.files = counts.objects;
             if let Some(limit) = quota.bytes {
+                usage.bytes += tree.names.upload_bytes(bucket, prefix)?;
                 usage.free_bytes = usage.free_bytes.min(limit.saturating_sub(usage.bytes));
             }
             if let Some(limit) = quota.objects {

@@ -9,22 +9,18 @@ use stead_module::api::{
 use stead_module::auth::Caller;
 use stead_module::auth::Permission;
 use stead_module::auth::access::HOME_BUCKET;
-use stead_module::bucket_history::Policy;
+use stead_module::bucket_history::{Budget, Policy};
 use stead_module::codes;
 use stead_module::resources::Scope;
 use stead_objects::{ObjectError, Objects, Quota, ReadContext, Reader};
-use stead_units::Size;
 use stead_view::names::EACH_HOME;
 use stead_view::{Counts, ListQuery};
-
-/// The smallest default budget for history.
-const MIN_BUDGET: Size = Size(16 << 20);
 
 /// An absent limit is unlimited.
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct QuotaLimits {
-    /// The total size of all objects and noncurrent versions.
+    /// The total size of all objects, noncurrent versions and unfinished uploads.
     pub bytes: Option<u64>,
     /// The number of current objects.
     pub objects: Option<u64>,
@@ -35,6 +31,9 @@ pub struct BucketQuota {
     pub bucket: String,
     pub limits: QuotaLimits,
     pub used_bytes: u64,
+    /// The part of `used_bytes` that unfinished uploads take.
+    #[serde(default)]
+    pub upload_bytes: u64,
     pub used_objects: u64,
 }
 
@@ -49,11 +48,12 @@ impl QuotaLimits {
 }
 
 impl BucketQuota {
-    pub fn new(bucket: &str, quota: Quota, counts: &Counts) -> Self {
+    pub fn new(bucket: &str, quota: Quota, counts: &Counts, upload_bytes: u64) -> Self {
         Self {
             bucket: bucket.to_owned(),
             limits: QuotaLimits::of(quota),
-            used_bytes: Quota::used_bytes(counts),
+            used_bytes: Quota::used_bytes(counts) + upload_bytes,
+            upload_bytes,
             used_objects: counts.objects,
         }
     }
@@ -107,8 +107,11 @@ pub fn routes() -> [Endpoint; 3] {
 
 pub fn bucket_quota(context: &ReadContext, bucket: &str) -> Result<Option<BucketQuota>, ApiError> {
     let quota = Reader::new(context.clone()).quota(bucket)?;
-    let counts = context.views.names()?.counts(bucket)?;
-    Ok((quota != Quota::default()).then(|| BucketQuota::new(bucket, quota, &counts)))
+    if quota == Quota::default() {
+        return Ok(None);
+    }
+    let names = context.views.names()?;
+    Ok(Some(BucketQuota::new(bucket, quota, &names.counts(bucket)?, names.upload_bytes(bucket, "")?)))
 }
 
 fn first_key(prefix: &str) -> ListQuery {
@@ -184,9 +187,7 @@ async fn set(
         policy.exempt = context.views.position(&context.tenant);
     }
     // A default budget grows with its quota and ends with it. Shrinking it would discard history.
-    let budget = quota
-        .bytes
-        .map(|bytes| Size(bytes.min(stead_units::MAX_BYTES)).max(old_budget.unwrap_or(MIN_BUDGET)));
+    let budget = quota.bytes.and_then(|bytes| Some(Budget::default_size(bytes)).max(old_budget));
     if policy.exempt > 0 && budget != old_budget {
         policy.limits.size = budget;
         if budget.is_none() {

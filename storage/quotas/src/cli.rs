@@ -30,15 +30,15 @@ pub enum Action {
     Set {
         /// BUCKET, BUCKET/FOLDER, or 'home/*' for each home without a quota of its own
         bucket: String,
-        /// The total size of its objects and their noncurrent versions
+        /// The total size of its objects, noncurrent versions and unfinished uploads
         #[arg(long)]
         size: Option<Size>,
         /// The number of its objects
         #[arg(long, value_name = "COUNT")]
         objects: Option<u64>,
     },
-    /// List the quotas and their usage
-    #[command(after_help = "Example:\n  stead quota list")]
+    /// List the quotas, their usage, and the part that unfinished uploads take
+    #[command(visible_alias = "show", after_help = "Example:\n  stead quota list")]
     List,
     /// Remove the limits of a bucket or folder
     #[command(visible_alias = "rm", after_help = "Example:\n  stead quota remove photos")]
@@ -105,7 +105,8 @@ pub async fn run(global: &Global, Command::Quota(action): Command) -> Result<u8,
         output::json(&list);
         return Ok(failure::OK);
     }
-    let numbers = ["Size", "Size limit", "Objects", "Object limit"].map(|name| (name, Align::Right));
+    let numbers =
+        ["Size", "Unfinished", "Size limit", "Objects", "Object limit"].map(|name| (name, Align::Right));
     let mut table =
         Table::new(&[&[("Path", Align::Left)], &numbers[..]].concat()).or("No bucket has a quota.");
     for quota in &list.quotas {
@@ -123,10 +124,11 @@ pub async fn run(global: &Global, Command::Quota(action): Command) -> Result<u8,
     Ok(failure::OK)
 }
 
-fn row(path: String, limits: &QuotaLimits, usage: Option<&BucketQuota>) -> [String; 5] {
+fn row(path: String, limits: &QuotaLimits, usage: Option<&BucketQuota>) -> [String; 6] {
     [
         path,
         usage.map(|usage| output::size(usage.used_bytes)).unwrap_or_default(),
+        usage.map(|usage| output::size(usage.upload_bytes)).unwrap_or_default(),
         limits.bytes.map_or_else(|| "none".into(), output::size),
         usage.map(|usage| usage.used_objects.to_string()).unwrap_or_default(),
         limits.objects.map_or_else(|| "none".into(), |count| count.to_string()),

@@ -4,6 +4,7 @@ use crate::api::{BucketQuota, FolderQuota};
 use std::collections::BTreeMap;
 use stead_module::api::ApiError;
 use stead_module::auth::access::HOME_BUCKET;
+use stead_module::bucket_history::Policy;
 use stead_module::resources::{
     Change, Item, Kind, Plan, Resource, Restore, Result, Scope, Stage, Value, View, decode, json,
 };
@@ -38,7 +39,7 @@ pub fn list(names: &Names, bucket: &str) -> Result<Vec<FolderQuota>> {
         let limits = folder_quota(names, bucket, &prefix)?;
         let counts = folder_counts(names, bucket, &prefix)?;
         all.push(FolderQuota {
-            quota: BucketQuota::new(bucket, limits, &counts),
+            quota: BucketQuota::new(bucket, limits, &counts, names.upload_bytes(bucket, &prefix)?),
             is_default: names.config(bucket, &document(&prefix))?.is_none(),
             prefix,
         });
@@ -84,10 +85,39 @@ pub fn validate(bucket: &str, prefix: &str) -> Result {
 /// Replaces a folder's quota. One without limits removes it.
 pub async fn set(scope: &Scope, bucket: &str, prefix: &str, quota: Quota) -> Result {
     let context = scope.host.context();
+    spare_history(scope, bucket, prefix, quota).await?;
+
     let text = (quota != Quota::default()).then(|| json!(quota).to_string());
     let objects = Objects::new(context.clone());
     objects.configure_bucket(bucket, &document(prefix), text, scope.caller.clone()).await?;
     Ok(())
+}
+
+/// Prepares the history budgets for a folder's new quota. Unless a budget only grows, they spare all earlier content,
+/// so that no change of a quota discards history.
+async fn spare_history(scope: &Scope, bucket: &str, prefix: &str, quota: Quota) -> Result {
+    let context = scope.host.context();
+    let names = context.views.names()?;
+    let position = names.position()?;
+    let mut policy = Policy::read(&names, bucket)?;
+    let mut others = stored(&names, bucket)?;
+
+    // A bucket that was restored from a backup can have a position of another log.
+    let is_active = (1..=position).contains(&policy.folders_from);
+    let is_harmless = match (others.remove(prefix).and_then(|old| old.bytes), quota.bytes) {
+        (Some(old), Some(new)) => is_active && new >= old,
+        (old, new) => old == new,
+    };
+    if is_harmless {
+        return Ok(());
+    }
+
+    let has_size_quotas = quota.bytes.is_some() || others.values().any(|other| other.bytes.is_some());
+    policy.folders_from = if has_size_quotas { position } else { 0 };
+    if policy.exempt > 0 {
+        policy.exempt = position;
+    }
+    policy.save(context, bucket, scope.caller.clone()).await
 }
 
 async fn replace_all(scope: &Scope, bucket: &str, mut wanted: ByFolder) -> Result {

@@ -180,7 +180,7 @@ impl Session {
             return Err(ErrorKind::Conflict.with("the file changed during the request"));
         }
         if let Some(size) = options.size.filter(|_| options.truncate) {
-            share.check_quota(&names, size)?;
+            upload.reserve(size)?;
         }
         if let Some(mtime) = self.0.mtime.get() {
             upload.set_mtime(*mtime);

@@ -120,18 +120,21 @@ def test_an_overwritten_import_is_withheld_but_kept(node, tmp_path):
     assert public() == [changed, untouched]
 
 
-def test_only_the_uploads_of_the_console_expire(node):
+def test_idle_uploads_expire_unless_a_rule_keeps_them(node):
     s3 = node.s3()
     s3.create_bucket(Bucket="films")
-    upload = s3.create_multipart_upload(Bucket="films", Key="s3")["UploadId"]
-    s3.upload_part(Bucket="films", Key="s3", UploadId=upload, PartNumber=1, Body=b"part")
+    rule = {"Status": "Enabled", "Filter": {"Prefix": "kept"}, "AbortIncompleteMultipartUpload": {"DaysAfterInitiation": 3000}}
+    s3.put_bucket_lifecycle_configuration(Bucket="films", LifecycleConfiguration={"Rules": [rule]})
+    for key in ("kept", "s3"):
+        upload = s3.create_multipart_upload(Bucket="films", Key=key)["UploadId"]
+        s3.upload_part(Bucket="films", Key=key, UploadId=upload, PartNumber=1, Body=key.encode())
     ok(node, node.ready, "POST", "uploads", {"bucket": "films", "key": "console"})
 
     def unfinished():
         [row] = node.json("du", "bucket/films")["resources"]
         return row["uploads"], row["upload_bytes"]
 
-    assert unfinished() == (2, 4)
+    assert unfinished() == (3, 6)
     wait_for(lambda: unfinished() == (1, 4))
     assert "bucket/films has 1 unfinished upload" in node.run("du").stderr
 

@@ -26,6 +26,7 @@ pub struct Batch {
     /// The CIDs of `blocks`.
     inline: HashSet<Cid>,
     sizes: Vec<(String, Option<u64>)>,
+    is_reserved: bool,
 }
 
 impl Objects {
@@ -40,6 +41,7 @@ impl Objects {
             blocks: Vec::new(),
             inline: HashSet::new(),
             sizes: Vec::new(),
+            is_reserved: false,
         }
     }
 }
@@ -116,6 +118,11 @@ impl Batch {
         Ok(())
     }
 
+    /// Declares that the caller holds a [`Reservation`](crate::Reservation) for the new content, so that it counts once.
+    pub fn mark_reserved(&mut self) {
+        self.is_reserved = true;
+    }
+
     /// Adds events that the calling service has authorized itself.
     pub fn attach(&mut self, events: impl IntoIterator<Item = Draft>) {
         self.events.extend(events);
@@ -143,7 +150,10 @@ impl Batch {
             self.events.extend(added);
         }
         let sizes = self.sizes.iter().map(|(key, size)| (key.as_str(), *size));
-        self.objects.check_quota(&self.bucket, sizes)?;
+        match self.is_reserved {
+            true => self.objects.check_reserved(&self.bucket, sizes)?,
+            false => self.objects.check_quota(&self.bucket, sizes)?,
+        }
         let who = &self.caller.identity;
         Ok(self.objects.append_changes(who, self.require, self.events, self.blocks).await?.first)
     }

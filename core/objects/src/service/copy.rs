@@ -7,7 +7,7 @@ use super::put::{check_metadata, check_tags};
 use super::restores::Source;
 use super::{
     Algorithm, BodyError, ChecksumSpec, CopyRequest, EncryptionMode, GetRequest, ObjectError, Objects,
-    PutOutput, Verify, rules,
+    PutOutput, Reservation, Verify, rules,
 };
 use futures::future::BoxFuture;
 
@@ -20,6 +20,7 @@ use stead_event::body::{Checksum, Encryption, KeyHolder, ObjectPut, Part};
 use stead_event::{Cid, TextMap};
 use stead_runtime::blocking;
 use stead_view::ObjectRecord;
+use stead_view::names::restored_source;
 
 /// The content fields of a copy's event.
 struct Stored {
@@ -35,10 +36,20 @@ struct Stored {
 impl Objects {
     /// Creates an object that shares the blocks of another. It keeps the source's file permissions, but not its S3 ACL.
     pub async fn copy(&self, request: CopyRequest) -> Result<PutOutput, ObjectError> {
-        self.copy_boxed(request).await
+        self.copy_boxed(request, false).await
     }
 
-    fn copy_boxed(&self, request: CopyRequest) -> BoxFuture<'_, Result<PutOutput, ObjectError>> {
+    /// Like [`Self::copy`] from a past position of the same bucket, and takes the copied state out of the trash. All
+    /// members must report [`crate::trash::FEATURE`].
+    pub async fn copy_from_trash(&self, request: CopyRequest) -> Result<PutOutput, ObjectError> {
+        self.copy_boxed(request, true).await
+    }
+
+    fn copy_boxed(
+        &self,
+        request: CopyRequest,
+        is_from_trash: bool,
+    ) -> BoxFuture<'_, Result<PutOutput, ObjectError>> {
         Box::pin(async move {
             let CopyRequest {
                 source_bucket,
@@ -111,12 +122,25 @@ impl Objects {
             let tags = tags.unwrap_or_else(|| record.tags.clone());
 
             check_tags(&self.context().limits, &tags)?;
+            let mut reservation = self.reservation(&bucket, &key);
+            reservation.resize(record.size)?;
             let secret = self.secret_for(&bucket, mode)?;
-            let stored =
-                self.stored_as(&record, secret, source_customer_key.as_ref(), algorithm, single_part).await?;
+            let stored = self
+                .stored_as(
+                    &record,
+                    secret,
+                    source_customer_key.as_ref(),
+                    algorithm,
+                    single_part,
+                    &mut reservation,
+                )
+                .await?;
             // Each leaf has one replica, so the copy needs the parity until it is converted to its bucket's redundancy.
             let stripes = record.stripes.filter(|_| record.cid == Some(stored.cid));
-            let source = source_name(&source_bucket, &source_key, record.version.as_deref());
+            let source = match is_from_trash {
+                true => restored_source(&source_bucket, &source_key, record.seq),
+                false => source_name(&source_bucket, &source_key, record.version.as_deref()),
+            };
             let put = ObjectPut {
                 encryption: stored.encryption,
                 acl: object_acl.acl,
@@ -139,7 +163,7 @@ impl Objects {
                 via,
             };
             let done = self.append_put(&identity, put, Vec::new(), expect, stored.attached).await;
-            drop((pin, stored.pin));
+            drop((pin, stored.pin, reservation));
             done
         })
     }
@@ -152,6 +176,7 @@ impl Objects {
         key: Option<&CustomerKey>,
         algorithm: Option<Algorithm>,
         single_part: bool,
+        reservation: &mut Reservation,
     ) -> Result<Stored, ObjectError> {
         // Reject a wrong key first.
         Runs::of(record, &self.context().secrets, key)?;
@@ -160,7 +185,7 @@ impl Objects {
         let same = matches!((&secret, holder), (None, None) | (Some(Secret::Node(_)), Some(KeyHolder::Node)));
         // Each encrypted part has its own salt, so merging parts requires re-encryption.
         if !same || (joins && holder.is_some()) {
-            return self.reencrypt(record, secret, key, algorithm).await;
+            return self.reencrypt(record, secret, key, algorithm, reservation).await;
         }
         let (etag, checksum, parts) = match joins {
             true => self.joined_digests(record, algorithm).await?,
@@ -188,6 +213,7 @@ impl Objects {
         secret: Option<Secret>,
         key: Option<&CustomerKey>,
         algorithm: Option<Algorithm>,
+        reservation: &mut Reservation,
     ) -> Result<Stored, ObjectError> {
         let before = record.checksum.as_ref();
         let algorithm = algorithm.or_else(|| before.and_then(|checksum| checksum.algorithm.parse().ok()));
@@ -202,7 +228,9 @@ impl Objects {
         let max = self.context().limits.object_bytes;
         // Repair adds replicas later if the destination bucket requires more.
         let storage_options = StorageOptions { cipher, durability: Durability::default(), external: None };
-        let taken = ingest(self.context(), &self.hashers, pin!(body), verify, max, storage_options).await?;
+        let taken =
+            ingest(self.context(), &self.hashers, pin!(body), verify, max, reservation, storage_options)
+                .await?;
         Ok(Stored {
             cid: taken.cid,
             etag: hex::encode(taken.md5),

@@ -10,7 +10,7 @@ use super::digest::{Claims, Digester, Digests};
 use super::lanes::Lanes;
 use super::leaf_hasher::LeafHasher;
 use super::leaves::{self, Plaintext, Sink};
-use super::{BodyError, ObjectError, Verify};
+use super::{BodyError, ObjectError, Reservation, Verify};
 use crate::ReadContext;
 use crate::SizeLimit;
 use crate::stores::DataUpload;
@@ -78,13 +78,14 @@ pub(super) struct StorageOptions {
     pub external: Option<Box<dyn DataUpload>>,
 }
 
-/// Takes a body of at most `max` bytes in.
+/// Takes a body of at most `max` bytes in. The reservation grows with a body whose length was not announced.
 pub(super) fn ingest<'a, 'body: 'a>(
     context: &'a ReadContext,
     hashers: &'a UploadHashers,
     mut body: Incoming<'body>,
     verify: Verify,
     max: u64,
+    reservation: &'a mut Reservation,
     storage_options: StorageOptions,
 ) -> BoxFuture<'a, Result<Ingested, ObjectError>> {
     Box::pin(async move {
@@ -102,7 +103,7 @@ pub(super) fn ingest<'a, 'body: 'a>(
                 {
                     return Err(ObjectError::Full);
                 }
-                large(context, hashers, (head, body), claims, limit, storage_options).await
+                large(context, hashers, (head, body), claims, limit, reservation, storage_options).await
             }
         }
     })
@@ -201,6 +202,7 @@ async fn large(
     (head, body): (Bytes, Incoming<'_>),
     claims: Claims,
     limit: Limit,
+    reservation: &mut Reservation,
     storage_options: StorageOptions,
 ) -> Result<Ingested, ObjectError> {
     let (to_digest, digest_in) = mpsc::channel(1);
@@ -215,7 +217,7 @@ async fn large(
         external: storage_options.external,
     };
     let (received, digests, stored) = tokio::join!(
-        receiver.run(to_store),
+        receiver.run(to_store, |size| reservation.advance(size)),
         digest_stage(digester, &hashers.lanes, digest_in),
         leaves::store(budget, &hashers.leaves, storage_options.cipher.as_ref(), sink, (store_in, to_digest)),
     );
@@ -262,7 +264,12 @@ struct Receiver<'a, 'body> {
 }
 
 impl Receiver<'_, '_> {
-    async fn run(mut self, out: mpsc::Sender<Chunk>) -> Result<(), ObjectError> {
+    /// `reserve` gets the size so far, before a chunk is stored.
+    async fn run(
+        mut self,
+        out: mpsc::Sender<Chunk>,
+        mut reserve: impl FnMut(u64) -> Result<(), ObjectError>,
+    ) -> Result<(), ObjectError> {
         let mut more = true;
         while more {
             // The slot comes first, so that a waiting upload takes no frame.
@@ -282,6 +289,7 @@ impl Receiver<'_, '_> {
             if chunk.is_spooled() && self.frame.len() < FRAME_BYTES {
                 self.frame = Bytes::copy_from_slice(&self.frame);
             }
+            reserve(self.size)?;
             slot.send(chunk);
         }
         match self.limit.announced {

@@ -99,14 +99,19 @@ impl Objects {
             verify.checksum = part_checksum(&upload, verify.checksum)?;
             let encrypted = upload.encryption.as_ref().map(|encryption| encryption.holder);
             let (cipher, salt) = self.begin_part(&upload, request.customer_key.as_ref())?.unzip();
+            let mut reservation =
+                self.reservation(&request.bucket, &request.key).for_part(upload.id, request.number);
             let PartRequest { bucket, key, upload, number, customer_key: _, caller } = request;
             let Caller { identity, via } = caller;
             let max = self.context().limits.put_bytes;
-            self.check_quota(&bucket, [(&*key, verify.content_length)])?;
+            reservation.resize(verify.content_length.unwrap_or(0))?;
             crate::wait_for_budget(&self.context, &bucket, verify.content_length.unwrap_or(0)).await?;
             let storage_options = self.storage_options(&bucket, verify.content_length, cipher)?;
-            let taken = ingest(self.context(), &self.hashers, body, verify, max, storage_options).await?;
+            let taken =
+                ingest(self.context(), &self.hashers, body, verify, max, &mut reservation, storage_options)
+                    .await?;
             let Ingested { cid, size, md5, checksum, attached, stripes, pin } = taken;
+            reservation.resize(size)?;
             let etag = hex::encode(md5);
             let require = vec![Precondition::UploadOpen {
                 bucket: bucket.clone(),
@@ -129,7 +134,7 @@ impl Objects {
             let draft = self.draft(&identity, part);
             let Draft { at, .. } = draft;
             let appended = self.append_attached(&identity, require, draft, attached).await;
-            drop(pin);
+            drop((pin, reservation));
             Ok(PartOutput {
                 cid,
                 etag,

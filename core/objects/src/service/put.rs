@@ -62,10 +62,11 @@ impl Objects {
             check_metadata(limits, &metadata)?;
             check_tags(limits, &tags)?;
             let is_large = verify.content_length.is_none_or(|length| length > INLINE_MAX as u64);
+            let mut reservation = self.reservation(&bucket, &key);
             if is_large {
                 // The append checks this for all; here it spares a client from sending gigabytes in vain.
                 self.require_bucket(&bucket)?;
-                self.check_quota(&bucket, [(&*key, verify.content_length)])?;
+                reservation.resize(verify.content_length.unwrap_or(0))?;
                 self.check_conflicts(&Changes::one(&identity, &via.protocol, &bucket, &key, Effect::Replace))
                     .await?;
                 crate::wait_for_budget(&self.context, &bucket, verify.content_length.unwrap_or(0)).await?;
@@ -78,9 +79,18 @@ impl Objects {
                 // Validation reads the blocks back, which an external store allows only after the commit.
                 (storage_options.external, max_bytes) = (None, typed::MAX_TYPED_BYTES);
             }
-            let taken =
-                ingest(self.context(), &self.hashers, body, verify, max_bytes, storage_options).await?;
+            let taken = ingest(
+                self.context(),
+                &self.hashers,
+                body,
+                verify,
+                max_bytes,
+                &mut reservation,
+                storage_options,
+            )
+            .await?;
             let Ingested { cid, size, md5, checksum, attached, stripes, pin } = taken;
+            reservation.resize(size)?;
             let put = ObjectPut {
                 encryption,
                 acl: object_acl.acl,
@@ -103,12 +113,12 @@ impl Objects {
                 via,
             };
             let done = self.append_put(&identity, put, Vec::new(), expect, attached).await;
-            drop(pin);
+            drop((pin, reservation));
             done
         })
     }
 
-    /// Appends a put whose blocks are stored or attached.
+    /// Appends a put whose blocks are stored or attached. Its bytes must be reserved, or be the parts of an upload.
     pub(super) fn append_put<'a>(
         &'a self,
         who: &'a stead_auth::Identity,
@@ -136,7 +146,7 @@ impl Objects {
             let asked = Lock { retention: put.retention, hold: put.hold };
             let at = self.context().now();
             put.retention = self.effective_lock(&bucket, asked, at)?.retention;
-            self.check_quota(&bucket, [(&*put.key, Some(size))])?;
+            self.check_reserved(&bucket, [(&*put.key, Some(size))])?;
             // An upload can outlast its access key.
             self.context().check_not_revoked(who)?;
             let draft = Draft { at, ..self.draft(who, put) };

@@ -1,7 +1,14 @@
-//! Quotas of folders, buckets and tenants. They are checked before the append, so concurrent writes can exceed them by their own size.
+//! Quotas of folders, buckets and tenants. They are checked before the append, and count [pending bytes](pending) too.
+
+mod area;
+mod pending;
+
+pub(crate) use pending::Ledger;
+pub use pending::Reservation;
 
 use super::{ObjectError, Objects, Reader};
 use crate::ReadContext;
+use area::{Area, SizeQuota};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -43,7 +50,10 @@ pub struct Usage {
 impl ReadContext {
     /// The tenant's current usage.
     pub fn usage(&self) -> Result<Usage, ObjectError> {
-        let names = self.views.names()?;
+        self.usage_in(&self.views.names()?)
+    }
+
+    fn usage_in(&self, names: &Names) -> Result<Usage, ObjectError> {
         // The events of streams are part of the log, and count once.
         let event_bytes = self.stream_bytes()?.max(self.charged_log_bytes()?);
         let mut usage =
@@ -73,8 +83,14 @@ impl ReadContext {
 
     /// Fails if the tenant may not grow by these amounts.
     pub fn check_tenant_quota(&self, growth: Usage) -> Result<(), ObjectError> {
+        let quota = self.check_stored_usage(growth)?;
+        self.ledger().check(self, quota.as_slice())
+    }
+
+    /// Like [`Self::check_tenant_quota`], without pending bytes. Returns the size quota.
+    fn check_stored_usage(&self, growth: Usage) -> Result<Option<SizeQuota>, ObjectError> {
         let Some(quota) = self.tenant_quota()? else {
-            return Ok(());
+            return Ok(None);
         };
         let usage = self.usage()?;
         for (what, limit, used, more) in [
@@ -87,7 +103,7 @@ impl ReadContext {
                 return Err(ObjectError::QuotaExceeded { what, size, max });
             }
         }
-        Ok(())
+        Ok(quota.bytes.map(|max| SizeQuota { area: Area::Tenant, max, growth: growth.bytes }))
     }
 }
 
@@ -156,6 +172,26 @@ impl Reader {
         bucket: &str,
         changes: impl IntoIterator<Item = (&'a str, Option<u64>)>,
     ) -> Result<(), ObjectError> {
+        let quotas = self.check_stored(bucket, changes)?;
+        self.context.ledger().check(&self.context, &quotas)
+    }
+
+    /// Like [`Self::check_quota`], for changes whose own bytes are already pending. They have been admitted, so later
+    /// uploads must not displace them.
+    pub(super) fn check_reserved<'a>(
+        &self,
+        bucket: &str,
+        changes: impl IntoIterator<Item = (&'a str, Option<u64>)>,
+    ) -> Result<(), ObjectError> {
+        self.check_stored(bucket, changes).map(drop)
+    }
+
+    /// Checks changes against the stored objects alone. Returns the size quotas that apply to them.
+    fn check_stored<'a>(
+        &self,
+        bucket: &str,
+        changes: impl IntoIterator<Item = (&'a str, Option<u64>)>,
+    ) -> Result<Vec<SizeQuota>, ObjectError> {
         let names = self.context.views.names()?;
         let quota = read(&names, bucket, DOCUMENT)?;
         let is_limited = quota != Quota::default() || self.context.tenant_quota()?.is_some();
@@ -180,14 +216,17 @@ impl Reader {
                 by_folder.entry(folder).or_default().include(growth);
             }
         }
+
+        let mut quotas = Vec::new();
         if is_limited {
-            self.context.check_tenant_quota(total.increase())?;
+            quotas.extend(self.context.check_stored_usage(total.increase())?);
             total.check(quota, &names.counts(bucket)?, [BYTES, OBJECTS])?;
+            quotas.extend(total.against(quota, Area::Bucket(bucket.to_owned())));
         }
         for (folder, growth) in by_folder {
-            growth.check_folder(&names, bucket, folder)?;
+            quotas.extend(growth.check_folder(&names, bucket, folder)?);
         }
-        Ok(())
+        Ok(quotas)
     }
 }
 
@@ -224,15 +263,31 @@ impl Growth {
         Ok(())
     }
 
-    fn check_folder(self, names: &Names, bucket: &str, folder: &str) -> Result<(), ObjectError> {
+    fn against(self, quota: Quota, area: Area) -> Option<SizeQuota> {
+        quota.bytes.map(|max| SizeQuota { area, max, growth: self.increase().bytes })
+    }
+
+    fn check_folder(
+        self,
+        names: &Names,
+        bucket: &str,
+        folder: &str,
+    ) -> Result<Option<SizeQuota>, ObjectError> {
         let quota = folder_quota(names, bucket, folder)?;
         let counts = folder_counts(names, bucket, folder)?;
-        self.check(quota, &counts, [FOLDER_BYTES, FOLDER_OBJECTS])
+        self.check(quota, &counts, [FOLDER_BYTES, FOLDER_OBJECTS])?;
+        Ok(self.against(quota, Area::Folder(bucket.to_owned(), folder.to_owned())))
     }
 }
 
 /// Fails if renaming a directory would exceed the quota of a folder that its contents enter.
-pub(super) fn check_rename(names: &Names, bucket: &str, from: &str, to: &str) -> Result<(), ObjectError> {
+pub(super) fn check_rename(
+    context: &ReadContext,
+    names: &Names,
+    bucket: &str,
+    from: &str,
+    to: &str,
+) -> Result<(), ObjectError> {
     let growth = |rest: &str| -> Result<Growth, ObjectError> {
         let moved = folder_counts(names, bucket, &format!("{from}{rest}"))?;
         let replaced = folder_counts(names, bucket, &format!("{to}{rest}"))?;
@@ -241,15 +296,17 @@ pub(super) fn check_rename(names: &Names, bucket: &str, from: &str, to: &str) ->
             objects: i128::from(moved.objects) - i128::from(replaced.objects),
         })
     };
+
+    let mut quotas = Vec::new();
     for folder in quotas_above(names, bucket, to)? {
         if folder != to && !from.starts_with(folder) {
-            growth("")?.check_folder(names, bucket, folder)?;
+            quotas.extend(growth("")?.check_folder(names, bucket, folder)?);
         }
     }
     for folder in quotas_below(names, bucket, to)? {
-        growth(&folder[to.len()..])?.check_folder(names, bucket, &folder)?;
+        quotas.extend(growth(&folder[to.len()..])?.check_folder(names, bucket, &folder)?);
     }
-    Ok(())
+    context.ledger().check(context, &quotas)
 }
 
 /// The limits of a folder that has a quota: its own, or else the default for homes.

@@ -22,7 +22,42 @@ pub(super) fn upload(
     }
 }
 
+/// The stored parts of an open upload.
+pub struct UploadSize {
+    /// The key of the future object.
+    pub key: String,
+    /// The number of parts.
+    pub parts: u64,
+    /// Their total size.
+    pub bytes: u64,
+}
+
 impl Names {
+    /// The sizes of the open uploads whose keys start with `prefix`. Reads each of their parts.
+    pub fn upload_sizes(&self, bucket: &str, prefix: &str) -> Result<Vec<UploadSize>, ViewError> {
+        let mut sizes = Vec::new();
+        let Some(bucket) = self.id(bucket)? else {
+            return Ok(sizes);
+        };
+
+        for row in self.snapshot.prefixed(TableId::Uploads, &rows::escaped(bucket, prefix.as_bytes()))? {
+            let row = row?;
+            let id = row.value::<StoredUpload>()?.id;
+            let mut size = UploadSize { key: rows::key_of_escaped(row.key(), 16)?, parts: 0, bytes: 0 };
+            for part in self.snapshot.prefixed(TableId::Parts, id.as_bytes())? {
+                size.parts += 1;
+                size.bytes += part?.value::<StoredPart>()?.record().size;
+            }
+            sizes.push(size);
+        }
+        Ok(sizes)
+    }
+
+    /// The total of [`Self::upload_sizes`].
+    pub fn upload_bytes(&self, bucket: &str, prefix: &str) -> Result<u64, ViewError> {
+        Ok(self.upload_sizes(bucket, prefix)?.iter().map(|upload| upload.bytes).sum())
+    }
+
     /// An open upload.
     pub fn upload(&self, bucket: &str, key: &str, id: &str) -> Result<Option<UploadRecord>, ViewError> {
         let Some(bucket) = self.id(bucket)? else {

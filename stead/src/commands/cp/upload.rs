@@ -164,6 +164,11 @@ async fn in_parts(
     let mut running = futures::stream::iter(sending).buffered(AT_ONCE);
     let mut parts = Vec::new();
     while let Some(part) = running.next().await {
+        // The parts of a file that does not fit would occupy the quota until they expire.
+        if part.as_ref().is_err_and(|failure| failure.is(codes::TOO_LARGE)) {
+            state.forget();
+            abort(job.client, place, &upload).await;
+        }
         parts.push(part?);
     }
     drop(running);

@@ -1,4 +1,4 @@
-//! Runs the lifecycle rules when the node starts, and then at every midnight of retention time.
+//! Runs the lifecycle rules when the node becomes the leader, and then at every midnight of retention time.
 //!
 //! Each deletion is an event that names its rule. Small pages and batches keep it from blocking writers. It keeps no
 //! state, so an interrupted run finds the remaining work in the views.
@@ -8,7 +8,7 @@ use super::plan::Planner;
 use super::rules::{DOCUMENT, Rules};
 use std::time::Duration;
 use stead_auth::{Caller, Identity};
-use stead_event::{Body, Timestamp, Via};
+use stead_event::{Timestamp, Via};
 use stead_objects::{Expiry, ObjectError, Objects, WriteContext};
 use stead_view::{UploadQuery, UploadRecord, VersionQuery};
 
@@ -18,7 +18,7 @@ const NAME: &str = "lifecycle";
 const PAGE: usize = 1000;
 /// The longest time between two looks at the clock: it may be set, and the machine may sleep.
 const LOOK: Duration = Duration::from_secs(5);
-/// An upload from the console or the API is aborted after this many days without a new part.
+/// An upload is aborted after this many days without a new part.
 const ABANDONED_DAYS: u32 = 7;
 /// The rule that the event of such an abort names.
 const ABANDONED_RULE: &str = "abandoned-upload";
@@ -53,9 +53,9 @@ impl Lifecycle {
     pub async fn run(self) {
         loop {
             let next = self.day.next(self.now());
-            // One node carries rules out for all; another takes over at the next midnight.
+            // One node carries rules out for all. A new leader starts at once, because it may be off at every midnight.
             if !self.objects.context().is_leader() {
-                self.wait_until(next).await;
+                tokio::time::sleep(LOOK).await;
                 continue;
             }
             match self.pass().await {
@@ -157,41 +157,21 @@ impl Lifecycle {
         }
     }
 
-    /// S3 clients and `stead cp` can resume an upload at any time, so theirs never count as abandoned.
-    async fn is_abandoned(&self, upload: &UploadRecord, now: Timestamp) -> Result<bool, ObjectError> {
-        let context = self.objects.context().clone();
+    fn is_abandoned(&self, upload: &UploadRecord, now: Timestamp) -> Result<bool, ObjectError> {
+        let context = self.objects.context();
         let parts = context.views.names()?.parts(&upload.id.to_string(), 0, usize::MAX)?;
         let newest = parts.iter().max_by_key(|part| part.seq);
         let last_write = context.corrected(newest.map_or(upload.started, |part| part.at));
-        if self.day.due(last_write, ABANDONED_DAYS) > now {
-            return Ok(false);
-        }
-        // Only the event records the protocol.
-        let position = upload.seq;
-        let lines = stead_runtime::blocking(move || context.tail.read(&context.tenant, position, 1)).await;
-        let lines = lines.map_err(|error| ObjectError::State(error.to_string()))?;
-        let Some(line) = lines.first() else {
-            return Err(ObjectError::State(format!("the log has no position {position}")));
-        };
-        let event = line.event().map_err(|error| ObjectError::State(error.to_string()))?;
-        let Body::UploadStarted(started) = &event.body else {
-            return Ok(false);
-        };
-        Ok(matches!(started.via.protocol.as_str(), "web" | "api"))
+        Ok(self.day.due(last_write, ABANDONED_DAYS) <= now)
     }
 
     /// The rule that aborts an upload now, if any. A rule of the bucket replaces the default for abandoned uploads.
-    async fn abort_rule(
-        &self,
-        upload: &UploadRecord,
-        rules: Option<&Rules>,
-        now: Timestamp,
-    ) -> Option<String> {
+    fn abort_rule(&self, upload: &UploadRecord, rules: Option<&Rules>, now: Timestamp) -> Option<String> {
         let started = self.objects.context().corrected(upload.started);
         if let Some(due) = rules.and_then(|rules| rules.abort(&upload.key, started, self.day)) {
             return (due.at <= now).then(|| due.rule.to_owned());
         }
-        match self.is_abandoned(upload, now).await {
+        match self.is_abandoned(upload, now) {
             Ok(is_abandoned) => is_abandoned.then(|| ABANDONED_RULE.to_owned()),
             Err(error) => {
                 tracing::warn!(%error, upload = %upload.id, "cannot check an unfinished upload; will retry at midnight");
@@ -206,7 +186,7 @@ impl Lifecycle {
         loop {
             let page = self.objects.context().views.names()?.uploads(bucket, &query)?;
             for upload in page.uploads {
-                let Some(rule) = self.abort_rule(&upload, rules, now).await else {
+                let Some(rule) = self.abort_rule(&upload, rules, now) else {
                     continue;
                 };
                 let mut caller = self.caller();

@@ -51,7 +51,7 @@ impl Batch {
                 return Ok(false);
             }
         }
-        crate::service::quota::check_rename(&names, bucket, from, to)?;
+        crate::service::quota::check_rename(self.objects.context(), &names, bucket, from, to)?;
         self.add_rename(from, to, replaced, None).map(|()| true)
     }
 

@@ -40,7 +40,7 @@ async fn receive(budget: &Budget, mut body: BoxStream<'_, Result<Bytes, BodyErro
         }
         stored
     };
-    let (received, stored) = tokio::join!(receiver.run(out), store);
+    let (received, stored) = tokio::join!(receiver.run(out, |_| Ok(())), store);
     received.unwrap();
     stored
 }

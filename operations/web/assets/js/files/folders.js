@@ -63,12 +63,13 @@ const meter = (text, value, max) => h('div', { class: 'usage quiet' }, text, h('
 
 /** One meter for each limit on a folder or its parents. @param {string} bucket @param {string} prefix @param {AbortSignal} signal */
 export async function quotaMeters(bucket, prefix, signal) {
-  /** @type {{folders?: {bucket: string, prefix: string, limits: {bytes: number | null, objects: number | null}, used_bytes: number, used_objects: number}[]}} */
+  /** @type {{folders?: {bucket: string, prefix: string, limits: {bytes: number | null, objects: number | null}, used_bytes: number, upload_bytes: number, used_objects: number}[]}} */
   const { folders = [] } = await get(path('quotas'), signal);
   const meters = [];
   for (const quota of folders.filter((one) => one.bucket === bucket && prefix.startsWith(one.prefix))) {
     const { limits, used_bytes: size, used_objects: files } = quota;
-    if (limits.bytes !== null) meters.push(meter(`${bytes(size)} of ${bytes(limits.bytes)} used`, size, limits.bytes));
+    const unfinished = quota.upload_bytes ? `, ${bytes(quota.upload_bytes)} by unfinished uploads` : '';
+    if (limits.bytes !== null) meters.push(meter(`${bytes(size)} of ${bytes(limits.bytes)} used${unfinished}`, size, limits.bytes));
     if (limits.objects !== null) meters.push(meter(`${count(files)} of ${many(limits.objects, 'file')}`, files, limits.objects));
   }
   return meters;
