@@ -37,6 +37,10 @@ impl NodeInfo for NodeState {
         groups.into_iter().flatten().map(|route| route.with_state(self.clone())).collect()
     }
 
+    fn is_supported(&self, feature: &str) -> bool {
+        self.running.as_ref().is_some_and(|running| running.raft.members_lacking(feature).is_empty())
+    }
+
     async fn status(&self) -> Result<wire::Status, ApiError> {
         self.status_now().await
     }

@@ -4,7 +4,7 @@ use crate::CORE;
 use std::collections::BTreeSet;
 use std::path::Path;
 use stead_cluster::{RaftLog, SEALING_FEATURE};
-use stead_module::state::{FEATURE, Schema, feature};
+use stead_module::state::{FEATURE, SEALED_STREAMS_FEATURE, Schema, feature};
 use stead_module::{Failure, Registry, codes, health};
 use stead_runtime::Mirror;
 use stead_view::modules::Modules;
@@ -35,7 +35,10 @@ pub(crate) fn writable_schemas(
 pub(crate) fn features(registry: &Registry) -> BTreeSet<String> {
     let schemas = registry.declared::<Schema>();
     let kinds = schemas.flat_map(|(name, schema)| schema.kinds().map(move |kind| feature(name, kind)));
-    kinds.chain([FEATURE, SEALING_FEATURE, SETTINGS_FEATURE].map(str::to_owned)).collect()
+    kinds
+        .chain([FEATURE, SEALED_STREAMS_FEATURE, SEALING_FEATURE, SETTINGS_FEATURE].map(str::to_owned))
+        .chain([stead_objects::trash::FEATURE.to_owned()])
+        .collect()
 }
 
 /// Reports this node's features, refuses joining nodes that cannot fold the log, and adds the health check.

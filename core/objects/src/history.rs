@@ -96,10 +96,13 @@ impl ReadContext {
         let removed = record.superseded.map_or(record.seq, |(position, _)| position);
         if record.seq < shared_since {
             // A state also leaves a folder when its directory is renamed.
-            let states = self.views.names()?.versions(request.bucket, request.key.unwrap_or_default())?;
-            if !states.iter().any(|state| state.seq == record.seq)
-                || (!record.listed && removed < shared_since)
-            {
+            let names = self.views.names()?;
+            let key = request.key.unwrap_or_default();
+            let was_shared = names.versions(request.bucket, key)?.iter().any(|state| state.seq == record.seq)
+                || names
+                    .follow_state(request.bucket, key, record.seq)?
+                    .is_some_and(|(_, until)| until >= shared_since);
+            if !was_shared || (!record.listed && removed < shared_since) {
                 return Err(ObjectError::Denied {
                     who: request.who.principal.0.clone(),
                     what: "read history older than its share in".into(),

@@ -13,6 +13,7 @@ pub mod fence;
 pub mod file_protocols;
 mod guard;
 mod history;
+pub mod key_stamp;
 mod log_index;
 pub mod moves;
 pub mod partial;
@@ -22,8 +23,9 @@ mod service;
 pub mod stores;
 pub mod tokens;
 pub mod transfer;
+pub mod trash;
 
-pub use bucket_history::{check_bucket_kept, wait_for_budget};
+pub use bucket_history::{check_bucket_kept, is_pinned, wait_for_budget};
 pub use context::{Limits, ReadContext, WriteContext};
 pub use fence::Fence;
 pub use guard::Guarded;

@@ -1,11 +1,12 @@
-//! Tells moves from deletions. A move is a copy, and the same user's later deletion of its source.
+//! Finds the moves that took a file out of somebody's reach. A move is a copy, and the same user's later deletion of its source.
 
 use crate::log_index::{Subject, log_error, split_source};
 use crate::{ObjectError, ReadContext};
 use std::collections::BTreeSet;
 use stead_auth::access::files::parent;
 use stead_auth::access::{AccessRequest, HOME_BUCKET};
-use stead_event::{Body, Cid, Event, Position};
+use stead_event::{Body, Event, Position};
+use stead_log::Line;
 use stead_log::archive::read_kept;
 use stead_view::{Names, ObjectRecord};
 
@@ -15,17 +16,6 @@ const MAX_MOVES: usize = 50;
 /// Whether somebody can still reach a file at this bucket and key.
 type Reach<'a> = &'a dyn Fn(&str, &str) -> Result<bool, ObjectError>;
 
-/// The destination of a move.
-pub struct Move {
-    /// Its bucket.
-    pub bucket: String,
-    /// Its key, after any later renames of the folders above it.
-    pub key: String,
-    /// Whether one request made both the copy and the deletion.
-    pub is_atomic: bool,
-    content: Cid,
-}
-
 /// Whether two keys of a bucket are in different homes.
 pub fn changes_owner(bucket: &str, from: &str, to: &str) -> bool {
     bucket == HOME_BUCKET && home_of(from) != home_of(to)
@@ -33,26 +23,6 @@ pub fn changes_owner(bucket: &str, from: &str, to: &str) -> bool {
 
 fn home_of(key: &str) -> Option<&str> {
     key.split_once('/').map(|(home, _)| home)
-}
-
-/// The new name of a deleted key, if it was moved within its bucket and kept its owner. It is then not in the trash.
-pub fn renamed_to(
-    context: &ReadContext,
-    names: &Names,
-    bucket: &str,
-    key: &str,
-) -> Result<Option<Move>, ObjectError> {
-    let states = names.versions(bucket, key)?;
-    let Some(marker) = states.iter().find(|state| state.marker) else {
-        return Ok(None);
-    };
-    let Some(to) = find_rename(context, names, bucket, marker.seq)? else {
-        return Ok(None);
-    };
-    // A copy of an earlier version does not preserve the deleted content.
-    let is_same_content = states.iter().find_map(|state| state.cid) == Some(to.content);
-    let is_same_owner = to.bucket == bucket && !changes_owner(bucket, key, &to.key);
-    Ok((is_same_content && is_same_owner).then_some(to))
 }
 
 /// The position of the last move, from `since` on, that took the file at `ask.key` out of the caller's reach: out of its
@@ -67,8 +37,7 @@ pub fn withdrawn_through(
     let key = ask.key.unwrap_or_default();
     let is_recipient = context.access().check_key_history(ask)? > 0;
     // A home's owner gets back whatever others have moved out of it.
-    let is_in_home =
-        ask.who.folders().iter().any(|folder| folder.share.is_none() && folder.contains(ask.bucket, key));
+    let is_in_home = ask.who.is_in_home(ask.bucket, key);
     if !is_recipient && (is_in_home || context.access().files(ask.who, ask.bucket)?.is_none()) {
         return Ok(0);
     }
@@ -90,13 +59,15 @@ pub(crate) fn is_withdrawn(
 ) -> Result<bool, ObjectError> {
     let names = context.views.names()?;
     let mut key = ask.key.unwrap_or_default().to_owned();
-    let has_record = |states: &[ObjectRecord]| states.iter().any(|state| state.seq == record.seq);
     let mut states = names.versions(ask.bucket, &key)?;
-    if !has_record(&states) {
+    if !states.iter().any(|state| state.seq == record.seq) {
         // A renamed folder takes its history along.
-        key = current_key(&names, ask.bucket, &key, record.seq)?;
+        let Some((present_key, _)) = names.follow_state(ask.bucket, &key, record.seq)? else {
+            return Ok(true);
+        };
+        key = present_key;
         states = names.versions(ask.bucket, &key)?;
-        if !has_record(&states) || !can_reach(context, ask, ask.bucket, &key)? {
+        if !can_reach(context, ask, ask.bucket, &key)? {
             return Ok(true);
         }
     }
@@ -241,12 +212,12 @@ fn find_move(
                     is_source && event.actor == copy.actor
                 }),
             };
-            if !is_same_user || current_key(names, bucket, source_key, position)? != key {
+            if !is_same_user || names.current_key(bucket, source_key, position)? != key {
                 continue;
             }
 
             let to_bucket = if put.bucket == source_bucket { bucket } else { put.bucket.as_str() };
-            let to_key = current_key(names, to_bucket, &put.key, position)?;
+            let to_key = names.current_key(to_bucket, &put.key, position)?;
             if (to_bucket, to_key.as_str()) != (bucket, key) {
                 return Ok(Some((to_bucket.to_owned(), to_key, position)));
             }
@@ -255,46 +226,22 @@ fn find_move(
     Ok(None)
 }
 
-/// The copy that directly precedes a deletion, as in the single commit of a rename.
-fn find_rename(
-    context: &ReadContext,
-    names: &Names,
-    bucket: &str,
-    deletion: Position,
-) -> Result<Option<Move>, ObjectError> {
-    let events = read_events(context, deletion - 1, 2)?;
-    let [first, last] = &events[..] else {
-        return Ok(None);
-    };
-    let (Body::ObjectPut(put), Body::ObjectDeleted(deleted)) = (&first.body, &last.body) else {
-        return Ok(None);
-    };
-
-    let source = format!("{}/{}", deleted.bucket, deleted.key);
-    let suffix = put.source.as_deref().and_then(|name| name.strip_prefix(source.as_str()));
-    let is_copy = suffix.is_some_and(|suffix| suffix.is_empty() || suffix.starts_with("?versionId="));
-    let is_same_bucket = put.bucket == deleted.bucket;
-    if !is_copy || first.actor != last.actor || (is_same_bucket && put.key == deleted.key) {
-        return Ok(None);
-    }
-
-    // The bucket may have been restored under another name since.
-    let bucket = if is_same_bucket { bucket } else { put.bucket.as_str() };
-    Ok(Some(Move {
-        bucket: bucket.to_owned(),
-        key: current_key(names, bucket, &put.key, first.seq)?,
-        is_atomic: put.via == deleted.via,
-        content: put.cid,
-    }))
-}
-
 /// The events at `count` positions, without those that were archived while no state referred to them.
 pub(crate) fn read_events(
     context: &ReadContext,
     first: Position,
     count: u64,
 ) -> Result<Vec<Event>, ObjectError> {
-    let mut events = Vec::new();
+    read_lines(context, first, count)?.iter().map(|line| line.event().map_err(log_error)).collect()
+}
+
+/// Like [`read_events`], without decoding them.
+pub(crate) fn read_lines(
+    context: &ReadContext,
+    first: Position,
+    count: u64,
+) -> Result<Vec<Line>, ObjectError> {
+    let mut found = Vec::new();
     let mut next = first;
     let end = first + count;
 
@@ -303,23 +250,7 @@ pub(crate) fn read_events(
         let lines =
             read_kept(&context.tail, &context.tenant, next, (end - next) as usize).map_err(log_error)?;
         next = lines.last().ok_or_else(|| log_error(format!("the log has no position {next}")))?.seq + 1;
-        for line in lines.iter().filter(|line| line.seq < end) {
-            events.push(line.event().map_err(log_error)?);
-        }
+        found.extend(lines.into_iter().filter(|line| line.seq < end));
     }
-    Ok(events)
-}
-
-/// Applies the renames of folders since a position to a key.
-pub(crate) fn current_key(
-    names: &Names,
-    bucket: &str,
-    key: &str,
-    at: Position,
-) -> Result<String, ObjectError> {
-    let Some(past) = names.locations(bucket, Some(at))? else {
-        return Ok(key.to_owned());
-    };
-    let location = past.locate(key)?;
-    Ok(past.at(Position::MAX).key(&location)?)
+    Ok(found)
 }

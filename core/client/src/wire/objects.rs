@@ -293,24 +293,82 @@ pub struct At {
     pub time: Timestamp,
 }
 
-/// `POST /api/v1/undelete`
+/// An item of `GET /api/v1/deleted/{bucket}`: the state that a restore brings back, with the time of its deletion.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct DeletedEntry {
+    /// Names the entry in `/undelete` and `/erase`.
+    pub id: String,
+    /// For a folder, the number of files in it. `size` is then their total.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<u64>,
+    #[serde(flatten)]
+    pub object: Object,
+}
+
+/// `POST /api/v1/undelete`. Give one of `id`, `key` and `prefix`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Undelete {
     pub bucket: String,
-    pub key: String,
-    /// Fail with 409 instead of restoring the object with narrower permissions.
+    /// Restores this deleted file or folder. If its name is taken, it gets a free one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
+    /// Restores the file that was last deleted under this key. Fails with 412 if the name is taken.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    /// Restores this folder if it was deleted, and otherwise the deleted files in it. Empty for the whole bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prefix: Option<String>,
+    /// The key to restore an `id` or a `key` to. That of a folder ends with a slash, and may exist.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to: Option<String>,
+    /// With `key` or `prefix`, restores only the files that were deleted from this time on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub since: Option<Timestamp>,
+    /// Leave an object deleted instead of restoring it with narrower permissions. For a single one, that is a 409.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skip_closed: bool,
 }
 
-/// A restored object.
-#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+/// The result of an undelete.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Undeleted {
+    /// The key of the restored file or folder.
+    #[serde(default)]
+    pub key: String,
+    /// The position of the last change.
     pub position: Position,
-    /// The new current version.
+    /// The new current version of a single object.
     pub version: String,
     /// True if a delete marker was removed, false if the last state was written again.
     pub marker_removed: bool,
+    /// The object's history had expired, so it has the state of a snapshot. Later changes may be missing.
+    #[serde(default)]
+    pub from_snapshot: bool,
+    /// An object has narrower permissions than it had, so that nobody gains access. `/api/v1/reopen` undoes that.
+    #[serde(default)]
+    pub closed: bool,
+    /// The keys of those objects.
+    #[serde(default)]
+    pub closed_keys: Vec<String>,
+    /// The number of restored objects, including the markers of folders.
+    #[serde(default)]
+    pub restored: u64,
+    /// The objects of a folder that stay deleted because of `skip_closed`.
+    #[serde(default)]
+    pub skipped: u64,
+    /// The files of a folder that stay in the trash, because their names are taken.
+    #[serde(default)]
+    pub taken: u64,
+    /// With `prefix`, the files that stay in the trash, because they were deleted before the folder.
+    #[serde(default)]
+    pub earlier: u64,
+    /// The objects of a folder that could not be restored. They stay in the trash.
+    #[serde(default)]
+    pub failed: u64,
+    /// The error of the first one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<super::Problem>,
 }
 
 /// `POST /api/v1/presign`

@@ -27,6 +27,8 @@ pub trait NodeInfo: Send + Sync + 'static {
     fn facts(&self) -> wire::NodeFacts;
     /// The latest meter and UPS readings.
     fn power(&self) -> Option<wire::Power>;
+    /// Whether all members have reported a feature. Performs no I/O.
+    fn is_supported(&self, feature: &str) -> bool;
     /// The access key that represents callers on the control socket.
     fn root_key(&self) -> Option<String>;
     /// The file and line of a log position.

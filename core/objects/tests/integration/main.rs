@@ -9,4 +9,5 @@ mod encryption;
 mod keys;
 mod locks;
 mod objects;
+mod trash;
 mod uploads;

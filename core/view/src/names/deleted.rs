@@ -1,20 +1,22 @@
 //! Deleted buckets and objects that history still holds, and the events that restore or purge such a bucket.
 
-use super::discard::is_outdated;
 use super::locations::Layout;
 use super::merge::Merge;
-use super::scan::{Directory, Scan};
-use super::stored::StoredBucket;
-use super::{BucketRecord, Names, OWNER, ObjectRecord, listing, read, rename, rows};
+use super::scan::{Directory, Scan, Start};
+use super::stored::{StoredBucket, StoredObject};
+use super::{BucketRecord, Names, OWNER, listing, read, rename, rows};
 use crate::error::ViewError;
+use crate::modules::ReleasedRoots;
 use crate::tables::{Read, TableId, Tables};
 use ipld_core::ipld::Ipld;
+use stead_event::Body;
 use stead_event::body::Ext;
-use stead_event::{Body, Timestamp};
 
 const BUCKET: &str = "deleted_bucket";
 const ID: &str = "id";
 const NEW_NAME: &str = "as";
+/// A folder with more past states counts as having a history, whatever they are.
+const MAX_EMPTY_STATES: usize = 256;
 
 /// The event that gives a deleted bucket a name again, or with `None` drops its history.
 pub fn deleted_bucket_body(bucket: &str, id: u64, new_name: Option<&str>) -> Body {
@@ -29,7 +31,7 @@ pub(super) fn is_event(ext: &Ext) -> bool {
     ext.owner == OWNER && matches!(ext.body.get(BUCKET), Ok(Some(_)))
 }
 
-pub(super) fn fold(tables: &mut Tables<'_>, ext: &Ext) -> Result<(), ViewError> {
+pub(super) fn fold(tables: &mut Tables<'_>, ext: &Ext, released: &ReleasedRoots) -> Result<(), ViewError> {
     let field = |name| ext.body.get(name).ok().flatten();
     let (Some(Ipld::String(name)), Some(Ipld::Integer(id))) = (field(BUCKET), field(ID)) else {
         return Ok(());
@@ -50,20 +52,13 @@ pub(super) fn fold(tables: &mut Tables<'_>, ext: &Ext) -> Result<(), ViewError> 
         if states.is_empty() {
             return Ok(());
         }
-        states.iter().try_for_each(|state| tables.remove(TableId::History, state).map(drop))?;
+        for row in &states {
+            if let Some(state) = tables.value::<StoredObject>(TableId::History, row)? {
+                state.cid.into_iter().chain(state.stripes).for_each(|root| released.push_erased(root));
+            }
+            tables.remove(TableId::History, row)?;
+        }
     }
-}
-
-/// A key without a current object, whose content is still kept.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct DeletedObject {
-    /// The key.
-    pub key: String,
-    /// The time of the deletion.
-    pub deleted: Timestamp,
-    /// The state that an undelete brings back.
-    pub last: ObjectRecord,
 }
 
 impl Names {
@@ -77,52 +72,77 @@ impl Names {
         all.collect()
     }
 
-    /// Examines up to `max` keys that have past states, and returns the deleted ones with the key to continue after.
+    /// Examines up to `max` keys that have past states. Returns those that were deleted or renamed at least once, and
+    /// the key to continue after.
     pub fn list_deleted(
         &self,
         bucket: &str,
         prefix: &str,
         after: Option<&str>,
         max: usize,
-    ) -> Result<(Vec<DeletedObject>, Option<String>), ViewError> {
-        let (mut found, mut examined) = (Vec::new(), None);
+    ) -> Result<(Vec<String>, Option<String>), ViewError> {
+        let mut found = Vec::new();
         let Some(bucket) = read::bucket(&*self.snapshot, bucket)? else {
             return Ok((found, None));
         };
-        let (layout, start) = (Layout::new(&*self.snapshot, &bucket), listing::start(prefix, after, None));
+
+        let layout = Layout::new(&*self.snapshot, &bucket);
+        let start = listing::start(prefix, after, None);
         let mut merge = Merge::begin(layout, &[TableId::Versions, TableId::History], prefix, &start)?;
         for location in layout.replaced_directories()? {
             let key = layout.key(&location)?.into_owned();
             let scan = Scan::below(Directory { key, location }, layout, TableId::History, prefix, &start)?;
             merge.add(TableId::History, scan)?;
         }
+
+        let mut examined = None;
         for _ in 0..max {
             let Some(key) = merge.peek().map(str::to_owned) else {
                 return Ok((found, None));
             };
-            let (mut last, mut deleted) = (None::<ObjectRecord>, Timestamp::default());
+
+            // The states of a key that was only overwritten form a chain up to the current one.
+            let row = rows::current(bucket.id, &layout.locate(&key)?);
+            let mut successor =
+                self.snapshot.value::<StoredObject>(TableId::Current, &row)?.map(|state| state.seq);
+            let mut was_deleted = successor.is_none();
             while merge.peek() == Some(&key)
-                && let Some((_, table, state)) = merge.next()?
+                && let Some((_, _, state)) = merge.next()?
             {
-                let state = state.record(table == TableId::Versions);
-                deleted = deleted.max(state.superseded.map_or(state.at, |(_, at)| at));
-                if !state.marker
-                    && last.as_ref().is_none_or(|last| (last.listed, last.seq) < (state.listed, state.seq))
-                {
-                    last = Some(state);
-                }
+                was_deleted |=
+                    state.marker || state.superseded.is_some_and(|(end, _)| Some(end) != successor);
+                successor = Some(state.seq);
             }
-            if self
-                .snapshot
-                .get(TableId::Current, &rows::current(bucket.id, &layout.locate(&key)?), |_| Ok(()))?
-                .is_none()
-                && let Some(last) = last
-                && !is_outdated(self, last.seq)?
-            {
-                found.push(DeletedObject { key: key.clone(), deleted, last });
+
+            if was_deleted {
+                found.push(key.clone());
             }
             examined = Some(key);
         }
         Ok((found, examined))
+    }
+
+    /// Whether a folder has deletions or earlier versions. The empty states with which files begin do not count.
+    pub fn has_history(&self, bucket: &str, folder: &str) -> Result<bool, ViewError> {
+        let Some(bucket) = read::bucket(&*self.snapshot, bucket)? else {
+            return Ok(false);
+        };
+        let layout = Layout::new(&*self.snapshot, &bucket);
+        let location = layout.locate(folder)?;
+        if layout.is_redirected && layout.next_redirect(&location, location.as_bytes())?.is_some() {
+            return Ok(true);
+        }
+
+        let mut scan = Scan::new(layout, TableId::History, folder, &Start::At(folder.to_owned()))?;
+        for _ in 0..MAX_EMPTY_STATES {
+            let Some((_, row)) = scan.next()? else {
+                return Ok(false);
+            };
+            let state = row.value::<StoredObject>()?;
+            if state.marker || state.size > 0 {
+                return Ok(true);
+            }
+        }
+        Ok(true)
     }
 }

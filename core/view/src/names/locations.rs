@@ -8,7 +8,7 @@
 //! that the set of tables is the same in every release.
 
 use super::stored::StoredBucket;
-use super::{Names, rows};
+use super::{Names, ObjectRecord, rows};
 use crate::error::ViewError;
 use crate::tables::{Read, Snapshot, TableId, successor};
 use std::borrow::Cow;
@@ -193,6 +193,42 @@ impl Names {
             is_redirected: bucket.redirected,
         }))
     }
+
+    /// The present key of what had `key` at a position: it applies the renames of folders since then.
+    pub fn current_key(&self, bucket: &str, key: &str, at: Position) -> Result<String, ViewError> {
+        match self.locations(bucket, Some(at))? {
+            Some(past) => past.at(Position::MAX).key(&past.locate(key)?),
+            None => Ok(key.to_owned()),
+        }
+    }
+
+    /// Finds the state from position `written` that had `key` at some time, whatever folders were renamed before and
+    /// after. Returns its present key, and the last position at which it had `key`.
+    pub fn follow_state(
+        &self,
+        bucket: &str,
+        key: &str,
+        written: Position,
+    ) -> Result<Option<(String, Position)>, ViewError> {
+        let Some(present) = self.locations(bucket, None)? else {
+            return Ok(None);
+        };
+
+        let mut at = Position::MAX;
+        while at >= written {
+            let past = present.at(at);
+            let location = past.locate(key)?;
+            if present.states(&location)?.iter().any(|state| state.seq == written) {
+                return Ok(Some((present.key(&location)?, at)));
+            }
+
+            let Some(renamed) = past.renames("", key)?.into_iter().max() else {
+                break;
+            };
+            at = renamed - 1;
+        }
+        Ok(None)
+    }
 }
 
 impl Locations {
@@ -219,6 +255,17 @@ impl Locations {
     /// The key of a location. If its directory was replaced, that key now has another location.
     pub fn key(&self, location: &str) -> Result<String, ViewError> {
         Ok(self.layout().key(location)?.into_owned())
+    }
+
+    /// The locations that can hold states of a key: its own, and those in replaced directories.
+    pub fn layers(&self, key: &str) -> Result<Vec<String>, ViewError> {
+        self.layout().layers(key)
+    }
+
+    /// All retained states at a location, newest first.
+    pub fn states(&self, location: &str) -> Result<Vec<ObjectRecord>, ViewError> {
+        let states = super::history::states(&self.snapshot, self.bucket, location)?;
+        Ok(states.into_iter().map(|(table, state)| state.record(table != TableId::History)).collect())
     }
 
     /// The position of the last rename that affected each directory on the way from `directory` to a key below it.

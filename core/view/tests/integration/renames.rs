@@ -119,6 +119,11 @@ fn check_states(names: &Names, model: &Model, prefix: &str, max: usize) {
         for key in &all {
             let found = names.object_at("b", key, *position).unwrap();
             assert_eq!(found.as_ref().map(|record| &record.etag), keys.get(*key), "{key} at {position}");
+            if let Some(record) = found {
+                let (present, until) = names.follow_state("b", key, record.seq).unwrap().unwrap();
+                assert_eq!(present, names.current_key("b", key, *position).unwrap());
+                assert!(until >= *position, "{key} at {position}");
+            }
         }
     }
     for key in all {
@@ -136,7 +141,7 @@ fn check_history(names: &Names, model: &Model, max: usize) {
     loop {
         let deleted;
         (deleted, after) = names.list_deleted("b", "", after.as_deref(), max).unwrap();
-        keys.extend(deleted.into_iter().map(|object| object.key));
+        keys.extend(deleted.into_iter().filter(|key| !model.keys.contains_key(key)));
         if after.is_none() {
             break;
         }

@@ -1,41 +1,39 @@
-//! The event that discards the history of single deleted keys.
+//! The event that discards the states of deleted files.
 
 use super::{PastState, outdated_mark, remove_state};
 use crate::error::ViewError;
-use crate::names::locations::Layout;
+use crate::modules::ReleasedRoots;
 use crate::names::snapshots::Retained;
-use crate::names::{Names, OWNER, read, rows};
+use crate::names::{OWNER, rows};
 use crate::tables::{Read, TableId, Tables};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use stead_event::body::Ext;
 use stead_event::{Body, Position};
 
-/// Removes deleted keys from the trash.
+/// Removes deleted files from the trash.
 ///
 /// Unlike a [`Discard`](super::Discard), it records no gap, because one user's erasure must not close the bucket's past
-/// to all others. It leaves the blocks to scheduled GC, because a running backup may need them.
+/// to all others.
 #[derive(Serialize, Deserialize)]
 pub struct Erase {
     /// The bucket's id.
     erase_bucket: u64,
     /// Unlike keys, these are not affected by a concurrent rename.
     locations: Vec<String>,
-    /// States that ended after this position stay.
+    /// Selects the states that ended up to this position. Only earlier releases set it.
     through: Position,
+    /// Selects the states that were written at these positions.
+    #[serde(default)]
+    written: BTreeSet<Position>,
 }
 
 impl Erase {
-    /// Selects the past states that the keys have in `names`. Returns `None` if the bucket does not exist.
-    pub fn new(names: &Names, bucket: &str, keys: &[String]) -> Result<Option<Self>, ViewError> {
-        let Some(bucket) = read::bucket(&*names.snapshot, bucket)? else {
-            return Ok(None);
-        };
-        let layout = Layout::new(&*names.snapshot, &bucket);
-        let mut locations = Vec::new();
-        for key in keys {
-            locations.extend(layout.layers(key)?);
-        }
-        Ok(Some(Self { erase_bucket: bucket.id, locations, through: names.position()? }))
+    /// Selects past states of a bucket, each by its location and the position at which it was written.
+    pub fn new<'a>(bucket: u64, states: impl IntoIterator<Item = (&'a str, Position)>) -> Self {
+        let (locations, written): (BTreeSet<_>, BTreeSet<_>) = states.into_iter().unzip();
+        let locations = locations.into_iter().map(str::to_owned).collect();
+        Self { erase_bucket: bucket, locations, through: 0, written }
     }
 
     /// The event's body.
@@ -48,7 +46,11 @@ impl Erase {
         ext.owner == OWNER && ext.version == 1 && matches!(ext.body.get("erase_bucket"), Ok(Some(_)))
     }
 
-    pub(crate) fn fold(tables: &mut Tables<'_>, ext: &Ext) -> Result<(), ViewError> {
+    pub(crate) fn fold(
+        tables: &mut Tables<'_>,
+        ext: &Ext,
+        released: &ReleasedRoots,
+    ) -> Result<(), ViewError> {
         let event = ipld_core::serde::from_ipld::<Self>(ext.body.clone());
         let event = event.map_err(|error| ViewError::Damaged(format!("invalid erase event: {error}")))?;
         let mut retained = Retained::default();
@@ -62,6 +64,7 @@ impl Erase {
                 }
                 remove_state(tables, &state.row)?;
                 tables.remove(TableId::Superseded, &rows::superseded(state.ended_at, &state.row))?;
+                state.root.into_iter().chain(state.stripes).for_each(|root| released.push_erased(root));
             }
         }
         Ok(())
@@ -73,7 +76,8 @@ impl Erase {
             let row = row?;
             let state = PastState::new(row.key(), row.value()?);
             // Markers stay, because they show where the file's earlier names lead.
-            if state.root.is_some() && state.ended <= self.through {
+            if state.root.is_some() && (state.ended <= self.through || self.written.contains(&state.written))
+            {
                 states.push(state);
             }
         }
