@@ -16,6 +16,7 @@ use stead_auth::access::Action;
 use stead_event::{Position, TextMap, Timestamp};
 use stead_log::Expect;
 use stead_module::api::Authorizer;
+use stead_objects::trash::mark_folder_deletion;
 use stead_objects::{
     ByteRange, ChecksumSpec, CopyRequest, DeleteRequest, DeleteTarget, GetRequest, Guarded, Lock, PutRequest,
     Verify,
@@ -41,6 +42,15 @@ pub(crate) struct Which {
     pub(crate) at: Option<String>,
     /// A version id; `null` names the version of an unversioned write.
     pub(crate) version: Option<String>,
+}
+
+/// The parameters of a deletion.
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct DeleteQuery {
+    #[serde(flatten)]
+    which: Which,
+    /// The folder that this request helps to delete, so that the trash lists it as one entry. `/` for a single file.
+    with_folder: Option<String>,
 }
 
 /// `at=`: a position, or a moment (RFC 3339), as a position that the log has reached.
@@ -260,11 +270,24 @@ pub(crate) fn stored(done: stead_objects::PutOutput) -> wire::Stored {
 /// `DELETE /api/v1/objects/{bucket}/{key}?version=`
 pub(crate) async fn delete(
     State(shared): State<Arc<Shared>>,
-    Extension(caller): Extension<Caller>,
+    Extension(mut caller): Extension<Caller>,
     Path((bucket, key)): Path<(String, String)>,
-    Query(which): Query<Which>,
+    Query(DeleteQuery { which, with_folder }): Query<DeleteQuery>,
     headers: HeaderMap,
 ) -> Result<Json<wire::Deleted>, ApiError> {
+    match with_folder.as_deref() {
+        None => {}
+        Some("/") => mark_folder_deletion(&mut caller.via, ""),
+        Some(folder) if folder.ends_with('/') && key.starts_with(folder) => {
+            mark_folder_deletion(&mut caller.via, folder)
+        }
+        Some(_) => {
+            return Err(ApiError::invalid(
+                "`with_folder` must be `/`, or a folder above the key with a slash at its end",
+            ));
+        }
+    }
+
     let target = DeleteTarget { key, version: which.version, expect: precondition(&headers)?, bypass: false };
     let done = fenced(&shared, &headers)?.delete(DeleteRequest { bucket, target, caller }).await?;
     Ok(Json(wire::Deleted { position: done.position, marker: done.marker, version: done.version }))
@@ -308,7 +331,7 @@ pub(crate) async fn copy(
     };
     let done = shared.objects()?.copy(request).await?;
 
-    let closed = is_past && crate::restore::undeleted::is_closed(&shared, &wanted.bucket, &wanted.key)?;
+    let closed = is_past && crate::restore::history::is_closed(&shared, &wanted.bucket, &wanted.key)?;
     Ok(Json(wire::Stored { closed, ..stored(done) }))
 }
 

@@ -1,202 +1,164 @@
-//! Bringing back what was deleted.
+//! Lists the trash of a bucket, and restores its entries.
 
+mod file;
+mod folder;
 pub(crate) mod history;
-pub(crate) mod undeleted;
+pub(crate) mod listing;
 
 use crate::gateway::Shared;
-use crate::{ApiError, body, paging, wire};
+use crate::{ApiError, body, wire};
 use axum::body::Body;
-use axum::extract::{Path, Query, State};
+use axum::extract::State;
 use axum::{Extension, Json};
-use http::HeaderMap;
+use http::{HeaderMap, StatusCode};
 use std::sync::Arc;
 use stead_auth::Caller;
-use stead_auth::access::Action;
 use stead_module::api::Authorizer;
-use stead_objects::file_protocols::{Changes, Effect};
-use stead_objects::moves::renamed_to;
-use stead_objects::{DeleteRequest, DeleteTarget, ObjectError};
-use stead_view::names::is_outdated;
-use stead_view::names::{DeletedObject, Names};
+use stead_objects::ObjectError;
+use stead_objects::trash::{Entry, EntryId, Sees, Trash};
+use stead_view::{ListQuery, Names};
 
-/// `POST /api/v1/undelete`: where versions are kept, the delete marker goes; else the last state that is
-/// still kept is stored again.
+/// The names that are tried for an entry whose own is taken.
+const MAX_FREE_NAMES: u32 = 1000;
+
+/// One request to restore something.
+struct Restore<'a> {
+    shared: &'a Shared,
+    caller: &'a Caller,
+    may: &'a Authorizer,
+    bucket: &'a str,
+    skip_closed: bool,
+}
+
+/// `POST /api/v1/undelete`
 pub(crate) async fn undelete(
     State(shared): State<Arc<Shared>>,
     Extension(caller): Extension<Caller>,
     Extension(may): Extension<Authorizer>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Json<undeleted::Undeleted>, ApiError> {
-    let wire::Undelete { bucket, key, skip_closed } = body::json(&headers, body).await?;
-    // What is deleted is the past. Checked before anything is told.
-    may.past_states(&bucket, &key)?;
-    may.object(Action::PutObject, &bucket, &key, None)?;
-    let since = may.history_start(&bucket)?;
-    let states = {
-        let names = shared.context().views.names()?;
-        if names.bucket(&bucket)?.is_none() {
-            return Err(ObjectError::NoSuchBucket(bucket).into());
+) -> Result<Json<wire::Undeleted>, ApiError> {
+    let request: wire::Undelete = body::json(&headers, body).await?;
+    let wire::Undelete { bucket, id, key, prefix, to, since, skip_closed } = request;
+    let restore = Restore { shared: &shared, caller: &caller, may: &may, bucket: &bucket, skip_closed };
+
+    let done = match (id, key, prefix) {
+        (Some(id), None, None) if since.is_none() => restore.entry(id.parse()?, to).await?,
+        (None, Some(key), None) => restore.key(&key, to.as_deref().unwrap_or(&key), since).await?,
+        (None, None, Some(prefix)) if to.is_none() => restore.prefix(&prefix, since).await?,
+        _ => {
+            return Err(ApiError::invalid("give one of `id`, `key` and `prefix`")
+                .next("use `to` only with `id` or `key`, and `since` only with `key` or `prefix`"));
         }
-        let mut states = names.versions(&bucket, &key)?;
-        states.retain(|state| state.seq >= since);
-        states
     };
-    // A delete marker that was removed hides nothing.
-    let newest = states.iter().find(|state| state.listed || !state.marker);
-    if newest.is_some_and(|state| state.listed && !state.marker) {
-        return Err(ObjectError::Precondition(format!("{bucket}/{key} is not deleted")).into());
-    }
-    if let Some(marker) = newest.filter(|state| state.listed && state.marker) {
-        may.object(Action::DeleteObject, &bucket, &key, Some(marker.version_id()))?;
-        if let Some(last) = states.iter().find(|state| state.listed && !state.marker) {
-            history::prepare(&shared, &caller, &may, &bucket, &key, last).await?;
-            if skip_closed {
-                history::refuse_closed(&shared, &caller, &bucket, &key, last)?;
-            }
-        }
-        let version = marker.version_id().to_owned();
-        let object = unmark(&shared, caller.clone(), bucket.clone(), key.clone(), version).await?;
-        undeleted::announce(&shared, &caller, &bucket, &key).await;
-        let closed = undeleted::is_closed(&shared, &bucket, &key)?;
-        return Ok(Json(undeleted::Undeleted { object, from_snapshot: false, closed }));
-    }
-    let Some(last) = states.iter().find(|state| !state.marker) else {
-        return Err(ObjectError::NoSuchKey { bucket, key }.into());
-    };
-    if may.predates_key(last)? {
-        return Err(ObjectError::NoSuchKey { bucket, key }.into());
-    }
-    may.read_past(&bucket, &key, last)?;
-    if is_outdated(&shared.context().views.names()?, last.seq)? {
-        let message =
-            format!("the last state of {bucket}/{key} was discarded, and only older states are left");
-        let error = ApiError::new(http::StatusCode::GONE, stead_codes::FORGOTTEN, message);
-        return Err(error.next("find an older state with `stead history`, and copy it with `stead cp --at`"));
-    }
-    history::prepare(&shared, &caller, &may, &bucket, &key, last).await?;
-    if skip_closed {
-        history::refuse_closed(&shared, &caller, &bucket, &key, last)?;
-    }
-    let from_snapshot = undeleted::is_only_in_snapshot(&shared, last)?;
-    let done = history::recreate(shared.objects()?, &caller, &bucket, &key, last).await?;
-    undeleted::announce(&shared, &caller, &bucket, &key).await;
-    let object = wire::Undeleted {
-        position: done.position,
-        version: done.version.unwrap_or_else(|| "null".to_owned()),
-        marker_removed: false,
-    };
-    let closed = undeleted::is_closed(&shared, &bucket, &key)?;
-    Ok(Json(undeleted::Undeleted { object, from_snapshot, closed }))
+    Ok(Json(done))
 }
 
-async fn unmark(
+/// Reads a bucket's trash, with the filter for what the caller may see.
+fn read_trash<T>(
     shared: &Shared,
-    caller: Caller,
-    bucket: String,
-    key: String,
-    marker: String,
-) -> Result<wire::Undeleted, ApiError> {
-    // Removing the marker brings the file back, although the object service sees only a deletion.
-    let returned = Changes::one(&caller.identity, &caller.via.protocol, &bucket, &key, Effect::Replace);
-    shared.objects()?.check_conflicts(&returned).await?;
-    drop(returned);
-
-    let target = DeleteTarget { key: key.clone(), version: Some(marker), expect: None, bypass: false };
-    let request = DeleteRequest { bucket: bucket.clone(), target, caller };
-    let done = shared.objects()?.delete(request).await?;
-    let now = shared.context().views.names()?.object(&bucket, &key)?;
-    Ok(wire::Undeleted {
-        position: done.position.unwrap_or_default(),
-        version: now.map_or_else(|| "null".to_owned(), |state| state.version_id().to_owned()),
-        marker_removed: true,
+    may: &Authorizer,
+    bucket: &str,
+    read: impl FnOnce(&Trash<'_>, Sees<'_, ApiError>) -> Result<T, ApiError>,
+) -> Result<T, ApiError> {
+    tokio::task::block_in_place(|| {
+        let names = shared.context().views.names()?;
+        let trash = Trash::open(shared.context(), &names, bucket)?;
+        read(&trash, &|key, state| may.sees(bucket, key, state))
     })
 }
 
-#[derive(serde::Deserialize, schemars::JsonSchema)]
-pub(crate) struct DeletedQuery {
-    /// Only keys with this prefix.
-    #[serde(default)]
-    prefix: String,
-    /// `next` of the previous page.
-    cursor: Option<String>,
-    /// Omit the old names of renamed objects, if they kept their owner and the caller may read the new name.
-    #[serde(default)]
-    hide_moved: bool,
-    /// Like `hide_moved`, but only for atomic renames within the folder that `prefix` names.
-    #[serde(default)]
-    hide_renamed: bool,
+fn not_in_trash(bucket: &str, what: &str) -> ApiError {
+    ApiError::new(
+        StatusCode::NOT_FOUND,
+        stead_codes::NO_SUCH_KEY,
+        format!("no deleted object matches {what}"),
+    )
+    .next(format!("run `stead ls --deleted {bucket}`"))
 }
 
-/// Whether a key is the name under which a mount keeps a deleted file until it is closed.
-fn is_unlinked_name(key: &str) -> bool {
-    key.rsplit('/').next().is_some_and(|name| name.starts_with(".fuse_hidden"))
-}
+impl Restore<'_> {
+    fn read<T>(
+        &self,
+        read: impl FnOnce(&Trash<'_>, Sees<'_, ApiError>) -> Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
+        read_trash(self.shared, self.may, self.bucket, read)
+    }
 
-/// Whether the query omits a deleted key as the old name of a renamed object.
-fn is_hidden(
-    shared: &Shared,
-    may: &Authorizer,
-    names: &Names,
-    bucket: &str,
-    query: &DeletedQuery,
-    object: &DeletedObject,
-) -> Result<bool, ApiError> {
-    if !query.hide_moved && !query.hide_renamed {
-        return Ok(false);
-    }
-    if is_unlinked_name(&object.key) {
-        return Ok(true);
-    }
-    let to = renamed_to(shared.context(), names, bucket, &object.key)?;
-    let Some(to) = to.filter(|to| !is_unlinked_name(&to.key)) else {
-        return Ok(false);
-    };
-    let mut folder = query.prefix.clone();
-    if !folder.is_empty() && !folder.ends_with('/') {
-        folder.push('/');
-    }
-    let stays_in_folder = object.key.starts_with(&folder) && to.key.starts_with(&folder);
-    let is_selected = query.hide_moved || (to.is_atomic && stays_in_folder);
-    Ok(is_selected && may.read(bucket, &to.key, &object.last).is_ok())
-}
+    async fn entry(&self, id: EntryId, to: Option<String>) -> Result<wire::Undeleted, ApiError> {
+        // A stranger must not learn whether the bucket exists.
+        let found = match self.shared.context().views.names()?.bucket(self.bucket)? {
+            Some(_) => self.read(|trash, sees| trash.find(id, sees))?,
+            None => None,
+        };
+        let entry = found.ok_or_else(|| not_in_trash(self.bucket, &format!("the id {id}")))?;
 
-/// Each item describes the state that an undelete brings back, with the time of the deletion.
-pub(crate) async fn deleted(
-    State(shared): State<Arc<Shared>>,
-    Extension(may): Extension<Authorizer>,
-    Path(bucket): Path<String>,
-    Query(query): Query<DeletedQuery>,
-) -> Result<Json<wire::Page<wire::Object>>, ApiError> {
-    let (names, after) =
-        (shared.context().views.names()?, paging::parse_cursor::<String>(query.cursor.as_deref())?);
-    names.bucket(&bucket)?.ok_or_else(|| ObjectError::NoSuchBucket(bucket.clone()))?;
-    let (mut items, mut next) = (Vec::new(), after);
-    // The cursor is the last visible key, because it must not reveal a hidden one.
-    loop {
-        let (found, after) = tokio::task::block_in_place(|| {
-            names.list_deleted(&bucket, &query.prefix, next.as_deref(), paging::MAX_LIMIT)
-        })?;
-        for object in found {
-            let is_listed = tokio::task::block_in_place(|| -> Result<bool, ApiError> {
-                Ok(may.sees(&bucket, &object.key, &object.last)?
-                    && !is_hidden(&shared, &may, &names, &bucket, &query, &object)?)
-            })?;
-            if is_listed {
-                let item = crate::objects::describe(&bucket, &object.key, &object.last);
-                items.push(wire::Object {
-                    at: object.deleted,
-                    marker: true,
-                    headers: Default::default(),
-                    metadata: Default::default(),
-                    ..item
-                });
+        let to = match to {
+            Some(to) => to,
+            None => self.destination(&entry)?,
+        };
+        check_same_kind(&entry.key, &to)?;
+
+        if entry.is_folder() {
+            return self.folder(&entry, &to).await;
+        }
+        let source = self.read(|trash, _| Ok(file::Source::of(trash, &entry.members[0], &to)?))?;
+        self.file(&source, &to).await
+    }
+
+    /// An entry's own key, or a free one beside it.
+    fn destination(&self, entry: &Entry) -> Result<String, ApiError> {
+        let names = self.shared.context().views.names()?;
+        if entry.is_partly_restored || !is_taken(&names, self.bucket, &entry.key)? {
+            return Ok(entry.key.clone());
+        }
+
+        for number in 1..=MAX_FREE_NAMES {
+            let key = alternative_key(&entry.key, number);
+            if !is_taken(&names, self.bucket, &key)? {
+                return Ok(key);
             }
         }
-        if after.is_none() || !items.is_empty() {
-            let next = after.and(items.last()).map(|last| paging::cursor(&last.key));
-            return Ok(Json(wire::Page { items, next }));
-        }
-        next = after;
+        let error = ObjectError::Precondition(format!("{}/{} exists", self.bucket, entry.key));
+        Err(ApiError::from(error).next("choose another name with `--to`"))
+    }
+}
+
+fn check_same_kind(from: &str, to: &str) -> Result<(), ApiError> {
+    if to.is_empty() || from.ends_with('/') != to.ends_with('/') {
+        return Err(ApiError::invalid(format!("cannot restore {from:?} to {to:?}"))
+            .next("end the key of a folder with a slash, and that of a file without one"));
+    }
+    Ok(())
+}
+
+/// Whether a file or a folder has the name of a key.
+fn is_taken(names: &Names, bucket: &str, key: &str) -> Result<bool, ApiError> {
+    let path = key.strip_suffix('/').unwrap_or(key);
+    let folder = ListQuery { prefix: format!("{path}/"), max: 1, ..ListQuery::default() };
+    let is_file = names.object(bucket, path)?.is_some_and(|state| !state.marker);
+    Ok(is_file || !names.list(bucket, &folder)?.objects.is_empty())
+}
+
+/// `cv (restored).txt`, and then `cv (restored 2).txt`.
+fn alternative_key(key: &str, number: u32) -> String {
+    let name_start = stead_auth::access::files::parent(key).len();
+    let extension = key.rfind('.').filter(|dot| *dot > name_start);
+    let (stem, rest) = key.split_at(key.strip_suffix('/').map(str::len).or(extension).unwrap_or(key.len()));
+    match number {
+        1 => format!("{stem} (restored){rest}"),
+        _ => format!("{stem} (restored {number}){rest}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::alternative_key;
+
+    #[test]
+    fn an_alternative_key_keeps_its_folder_and_extension() {
+        assert_eq!(alternative_key("a.b/cv.txt", 1), "a.b/cv (restored).txt");
+        assert_eq!(alternative_key("a.b/.profile", 2), "a.b/.profile (restored 2)");
+        assert_eq!(alternative_key("a/v1.2/", 1), "a/v1.2 (restored)/");
     }
 }

@@ -18,7 +18,8 @@ use stead_module::api::{Endpoint, query_value};
 
 /// The routes whose parameters and documents name keys. The documents of other routes can hold users' own data.
 const TAGS: [&str; 6] = ["files", "objects", "quotas", "search", "sharing", "uploads"];
-const KEY_FIELDS: [&str; 8] = ["base", "from", "key", "keys", "prefix", "prefixes", "source_key", "to"];
+const KEY_FIELDS: [&str; 10] =
+    ["base", "closed_keys", "from", "key", "keys", "prefix", "prefixes", "source_key", "to", "with_folder"];
 /// These have the form `BUCKET/KEY`.
 const PATH_FIELDS: [&str; 3] = ["in", "path", "source"];
 const CURSOR_FIELDS: [&str; 2] = ["cursor", "next"];

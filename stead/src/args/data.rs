@@ -116,7 +116,7 @@ pub struct Ls {
     /// List recursively
     #[arg(short, long)]
     pub recursive: bool,
-    /// List the deleted objects under the prefix, for `stead undelete`
+    /// List the deleted files and folders under the prefix; with -r, each key
     #[arg(long, requires = "path", conflicts_with_all = ["at", "versions"])]
     pub deleted: bool,
     /// List all versions and delete markers
@@ -188,18 +188,22 @@ pub struct Cat {
 #[command(after_help = "\
 Examples:
   stead rm photos/cat.jpg
-  stead rm -r photos/2026/                 all objects under a prefix
+  stead rm -r photos/2026                  a folder, but not 2026-old/
+  stead rm -r --prefix photos/tmp-         all keys that start with tmp-
   stead rm --version ID photos/cat.jpg     one version, or a delete marker
   stead rm -r --versions photos/           all objects and all versions
 
 `stead undelete` brings deleted objects back until the retention period ends.")]
 pub struct Rm {
-    /// BUCKET/KEY, or with -r BUCKET/PREFIX
+    /// BUCKET/KEY, or with -r BUCKET/FOLDER
     #[arg(required = true)]
     pub paths: Vec<String>,
-    /// Delete all objects under the prefix
+    /// Delete a folder with all objects in it
     #[arg(short, long)]
     pub recursive: bool,
+    /// With -r, delete every key that starts with the path, also in other folders
+    #[arg(long, requires = "recursive")]
+    pub prefix: bool,
     /// Permanently delete one version
     #[arg(long, value_name = "VERSION", conflicts_with = "recursive")]
     pub version: Option<String>,
@@ -218,14 +222,23 @@ Examples:
   stead undelete photos/cat.jpg
   stead undelete photos/2026/              a folder
   stead undelete photos/ --since 1h        only those deleted in the last hour
+  stead undelete photos --id 4711          an entry of `stead ls --deleted`
+  stead undelete photos/cat.jpg --to old-cat.jpg
 
-It never replaces an existing object. A folder gets back everything that was
-deleted in it or moved out of it. A file that would gain readers returns for its
-owner only, until you run `stead reopen`.")]
+It never replaces an existing object. With --id, a file or folder whose name is
+taken gets a free one. A deleted folder returns as it was, and an existing one
+gets back the files that were deleted in it. A file that would gain readers
+returns for its owner only, until you run `stead reopen`.")]
 pub struct Undelete {
     /// BUCKET/KEY or BUCKET/FOLDER/
     #[arg(required = true)]
     pub paths: Vec<String>,
+    /// Restore this entry of the bucket's trash
+    #[arg(long, conflicts_with_all = ["recursive", "since"])]
+    pub id: Option<String>,
+    /// Restore to this key of the same bucket; that of a folder ends with a slash
+    #[arg(long, value_name = "KEY", conflicts_with = "recursive")]
+    pub to: Option<String>,
     /// Also restore the folder of a name that is a deleted object
     #[arg(short, long)]
     pub recursive: bool,

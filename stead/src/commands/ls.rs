@@ -19,7 +19,7 @@ pub(super) async fn run(global: &Global, args: &Ls) -> Result<u8, Failure> {
     };
     let mut place = parse_path(path)?;
     if args.deleted {
-        return super::deleted::list(global, &client, &place).await;
+        return super::deleted::list(global, &client, &place, args.recursive).await;
     }
     if args.versions {
         return super::versions::list(global, &client, &place, args.recursive).await;

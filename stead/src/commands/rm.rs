@@ -15,6 +15,28 @@ use stead_client::wire;
 /// Deletes that run at the same time.
 const AT_ONCE: usize = 16;
 
+/// The keys that start with a prefix, or only the one that equals it.
+struct Selection {
+    place: ObjectPath,
+    is_exact: bool,
+}
+
+impl Selection {
+    /// Without `is_prefix`, the path `ann` selects the key `ann` and the folder `ann/`, but not `anna`.
+    fn of(place: &ObjectPath, is_prefix: bool) -> Vec<Self> {
+        if is_prefix || place.key.is_empty() || place.key.ends_with('/') {
+            return vec![Self { place: place.clone(), is_exact: false }];
+        }
+
+        let folder = ObjectPath { key: format!("{}/", place.key), ..place.clone() };
+        vec![Self { place: folder, is_exact: false }, Self { place: place.clone(), is_exact: true }]
+    }
+
+    fn contains(&self, object: &wire::Object) -> bool {
+        !self.is_exact || object.key == self.place.key
+    }
+}
+
 pub(super) async fn run(global: &Global, args: &Rm) -> Result<u8, Failure> {
     let client = find(global, Needs::Node).await?;
     let mut deleted = 0;
@@ -44,8 +66,13 @@ fn is_absence(failure: &Failure) -> bool {
 async fn remove(client: &Client, path: &str, args: &Rm) -> Result<u64, Failure> {
     if args.recursive {
         let place = parse_path(path)?;
-        let deleted =
-            if args.versions { all_versions(client, &place).await? } else { below(client, &place).await? };
+        let mut deleted = 0;
+        for selection in Selection::of(&place, args.prefix) {
+            deleted += match args.versions {
+                true => all_versions(client, &selection).await?,
+                false => below(client, &selection).await?,
+            };
+        }
         return if deleted == 0 { Err(nothing(&place, args.versions)) } else { Ok(deleted) };
     }
     let place = object(path)?;
@@ -55,7 +82,7 @@ async fn remove(client: &Client, path: &str, args: &Rm) -> Result<u64, Failure> 
         Err(failure) if version.is_some() && failure.is(codes::DELETE_MARKER) => {}
         other => drop(other?),
     }
-    delete(client, &place, version).await?;
+    delete(client, url(&place, version)).await?;
     Ok(1)
 }
 
@@ -64,28 +91,36 @@ fn nothing(place: &ObjectPath, versions: bool) -> Failure {
     let next = if versions {
         "list versions with `stead ls -r --versions BUCKET/`, or use --force to ignore this error"
     } else {
-        "list objects with `stead ls -r BUCKET/` (versions: `ls -r --versions`), or use --force to ignore \
-         this error"
+        "list objects with `stead ls -r BUCKET/` (versions: `ls -r --versions`), add --prefix to match the \
+         start of names, or use --force to ignore this error"
     };
     let message = format!("no {what} found under {place}: nothing was deleted");
     Failure::new(codes::NO_SUCH_KEY, message).next(next)
 }
 
-async fn below(client: &Client, place: &ObjectPath) -> Result<u64, Failure> {
+async fn below(client: &Client, selection: &Selection) -> Result<u64, Failure> {
     let mut deleted = 0;
-    let mut pages = Pages::new(client, place, None, None);
+    // The trash lists the keys of one folder as one entry.
+    let folder = Some(selection.place.key.as_str()).filter(|key| key.ends_with('/'));
+    let mut pages = Pages::new(client, &selection.place, None, None);
     while let Some(page) = pages.next().await? {
-        let targets = page.items.into_iter().map(|object| (object, None));
-        delete_all(client, targets, &mut deleted).await?;
+        let targets = page.items.into_iter().filter(|object| selection.contains(object));
+        delete_all(client, targets.map(|object| (object, None)), folder, &mut deleted).await?;
+
+        // A key is listed before all others that start with it.
+        if selection.is_exact {
+            break;
+        }
     }
     Ok(deleted)
 }
 
 /// Every version and delete marker. Always the first page: what it had is gone when the next is asked for.
-async fn all_versions(client: &Client, place: &ObjectPath) -> Result<u64, Failure> {
+async fn all_versions(client: &Client, selection: &Selection) -> Result<u64, Failure> {
     let mut deleted = 0;
     loop {
-        let page = first_versions(client, place).await?;
+        let mut page = first_versions(client, &selection.place).await?;
+        page.retain(|version| selection.contains(version));
         if page.is_empty() {
             return Ok(deleted);
         }
@@ -93,19 +128,20 @@ async fn all_versions(client: &Client, place: &ObjectPath) -> Result<u64, Failur
             let id = version.version.clone();
             (version, Some(id))
         });
-        delete_all(client, targets, &mut deleted).await?;
+        delete_all(client, targets, None, &mut deleted).await?;
     }
 }
 
 async fn delete_all(
     client: &Client,
     targets: impl Iterator<Item = (wire::Object, Option<String>)>,
+    folder: Option<&str>,
     deleted: &mut u64,
 ) -> Result<(), Failure> {
     let mut running = futures::stream::iter(targets)
         .map(|(object, version)| async move {
             let place = ObjectPath { bucket: object.bucket, key: object.key };
-            delete(client, &place, version.as_deref()).await
+            delete(client, url(&place, version.as_deref()).maybe("with_folder", folder)).await
         })
         .buffer_unordered(AT_ONCE);
     while let Some(done) = running.next().await {
@@ -123,10 +159,6 @@ fn url(place: &ObjectPath, version: Option<&str>) -> Url {
     Url::new("/api/v1/objects").segment(&place.bucket).key(&place.key).maybe("version", version)
 }
 
-async fn delete(
-    client: &Client,
-    place: &ObjectPath,
-    version: Option<&str>,
-) -> Result<wire::Deleted, Failure> {
-    read(client.send(request(Method::DELETE, url(place, version), empty())?).await?).await
+async fn delete(client: &Client, url: Url) -> Result<wire::Deleted, Failure> {
+    read(client.send(request(Method::DELETE, url, empty())?).await?).await
 }

@@ -3,13 +3,14 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use stead_event::{Position, Timestamp};
 use stead_module::api::{Access, ApiContext, ApiError, Authorizer, Endpoint, Extension, Json, Path, get};
-use stead_view::{Names, ObjectRecord};
+use stead_objects::ReadContext;
+use stead_objects::trash::{FileState, Trash};
+use stead_view::ObjectRecord;
 
 const MAX_VERSIONS: usize = 1000;
-/// The most names of one file that are searched.
-const MAX_NAMES: usize = 50;
 
 #[derive(Serialize, JsonSchema)]
 struct FileVersions {
@@ -46,8 +47,7 @@ async fn list(
     Path((bucket, key)): Path<(String, String)>,
 ) -> Result<Json<FileVersions>, ApiError> {
     may.past_states(&bucket, &key)?;
-    let names = api.read().views.names()?;
-    let mut items = tokio::task::block_in_place(|| collect(&names, &may, &bucket, key))?;
+    let mut items = tokio::task::block_in_place(|| collect(api.read(), &may, &bucket, &key))?;
     items.sort_by_key(|version| Reverse((version.current, version.position)));
     // A rename or a change of attributes repeats the content. The first write has its author and time.
     items.dedup_by(|older, newer| {
@@ -62,60 +62,44 @@ async fn list(
     Ok(Json(FileVersions { items }))
 }
 
-/// The visible versions under a key and under its earlier names.
-fn collect(names: &Names, may: &Authorizer, bucket: &str, key: String) -> Result<Vec<FileVersion>, ApiError> {
-    let current = names.object(bucket, &key)?.map(|record| record.seq);
-    let (mut versions, mut pending) = (Vec::<FileVersion>::new(), vec![(key, Position::MAX)]);
-    for _ in 0..MAX_NAMES {
-        let Some((key, before)) = pending.pop() else { break };
+/// The visible versions of the file at a key, under all of its names.
+fn collect(
+    context: &ReadContext,
+    may: &Authorizer,
+    bucket: &str,
+    key: &str,
+) -> Result<Vec<FileVersion>, ApiError> {
+    let names = context.views.names()?;
+    let Some(locations) = names.locations(bucket, None)? else {
+        return Ok(Vec::new());
+    };
+    let current = names.object(bucket, key)?.map(|record| record.seq);
+
+    let mut by_location = BTreeMap::<String, Vec<ObjectRecord>>::new();
+    for FileState { location, record } in Trash::open(context, &names, bucket)?.versions(key)? {
+        by_location.entry(location).or_default().push(record);
+    }
+
+    let mut versions = Vec::new();
+    for (location, mut states) in by_location {
+        let key = locations.key(&location)?;
         if may.past_states(bucket, &key).is_err() {
             continue;
         }
-        let mut states = names.versions(bucket, &key)?;
-        states.retain(|state| state.seq < before);
+
+        states.sort_by_key(|state| Reverse(state.seq));
         states.truncate(MAX_VERSIONS);
-        let states = may.visible(bucket, &key, states)?;
-        for (index, state) in states.iter().enumerate() {
-            if state.marker || versions.iter().any(|known| known.position == state.seq) {
-                continue;
-            }
-            // A rename over an existing file is how editors save, and its temporary name is of no interest.
-            if states.get(index + 1).is_none_or(|older| older.marker) {
-                pending.extend(earlier_name(names, bucket, state)?.map(|key| (key, state.seq)));
-            }
+        for state in may.visible(bucket, &key, states)? {
             versions.push(FileVersion {
-                key: names.original_key(bucket, &key, state.seq)?,
+                key: locations.at(state.seq).key(&location)?,
                 position: state.seq,
                 size: state.size,
                 at: state.at,
-                actor: state.actor.0.clone(),
+                actor: state.actor.0,
                 current: current == Some(state.seq),
-                etag: state.etag.clone(),
+                etag: state.etag,
             });
         }
     }
     Ok(versions)
-}
-
-/// The previous key, if a rename created this state. A rename is a copy directly followed by a deletion.
-pub fn earlier_name(names: &Names, bucket: &str, state: &ObjectRecord) -> Result<Option<String>, ApiError> {
-    let source = state.source.as_deref().and_then(|source| source.split_once('/'));
-    let source = source.filter(|(source_bucket, _)| *source_bucket == bucket);
-    let Some((_, key)) = source else {
-        return Ok(None);
-    };
-    let Some(key) = current_key(names, bucket, key, state.seq)? else {
-        return Ok(None);
-    };
-    let is_deletion = |old: &ObjectRecord| old.marker && old.seq == state.seq + 1;
-    Ok(names.versions(bucket, &key)?.iter().any(is_deletion).then_some(key))
-}
-
-/// Applies the renames of directories since a position to a key.
-pub fn current_key(names: &Names, bucket: &str, key: &str, at: Position) -> Result<Option<String>, ApiError> {
-    let Some(past) = names.locations(bucket, Some(at))? else {
-        return Ok(None);
-    };
-    let key = past.at(Position::MAX).key(&past.locate(key)?)?;
-    Ok(Some(key))
 }

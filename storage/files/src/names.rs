@@ -12,8 +12,6 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The longest name, in bytes.
 pub const MAX_NAME_BYTES: usize = 255;
-/// Starts the name under which a mount keeps a deleted file until it is closed.
-pub const UNLINKED_PREFIX: &str = ".fuse_hidden";
 /// The bytes 0x80 to 0xFF are escaped as U+10FE80 to U+10FEFF.
 const ESCAPE_BASE: u32 = 0x10_FE00;
 /// With the tag and the extension, a substitute stays below [`MAX_NAME_BYTES`].

@@ -11,8 +11,8 @@ use stead_objects::Version;
 pub const MAX_LINKS: usize = 1000;
 /// The longest target of a symbolic link.
 pub const MAX_TARGET_BYTES: usize = 4095;
-/// A directory with up to this many keys is renamed key by key. That leaves no redirect for later listings to follow, which
-/// matters for programs that rename many temporary directories.
+/// A directory with up to this many keys and no history is renamed key by key. That leaves no redirect for later listings
+/// to follow, which matters for programs that rename many temporary directories.
 const SMALL_DIRECTORY_KEYS: usize = 64;
 /// A rename that moves each key is one Raft entry, which is limited to 16 MiB.
 const MAX_RENAME_ENTRIES: usize = 10_000;
@@ -188,7 +188,13 @@ fn move_directory(edit: &mut Edit<'_>, source: &Entry, key: &str) -> Result<()> 
     tree.authorize_list(&source.key)?;
     let replaced = tree.list(key, None, false, MAX_RENAME_ENTRIES + 1)?.objects.len();
     let is_small = tree.list(&source.key, None, false, SMALL_DIRECTORY_KEYS)?.next.is_none();
-    if !is_small && !is_followed(tree.share, &source.key, key)? && edit.redirect(source, key, replaced)? {
+    // Only a redirect takes the trash along, and keeps that of the destination apart from it.
+    let has_history = |folder| tree.names.has_history(&tree.share.bucket, folder);
+    let needs_redirect = !is_small || has_history(&source.key)? || has_history(key)?;
+    if needs_redirect
+        && !is_followed(tree.share, &source.key, key)?
+        && edit.redirect(source, key, replaced)?
+    {
         return Ok(());
     }
     let entries = subtree(tree, source, key.len())?;
@@ -200,7 +206,7 @@ fn move_directory(edit: &mut Edit<'_>, source: &Entry, key: &str) -> Result<()> 
 }
 
 /// Whether a module acts on single keys in either directory.
-fn is_followed(share: &Share, from: &str, to: &str) -> Result<bool> {
+pub(crate) fn is_followed(share: &Share, from: &str, to: &str) -> Result<bool> {
     let host = &share.files.host;
     for (_, follows) in host.registry().declared::<FollowsPrefix>() {
         for prefix in [from, to] {

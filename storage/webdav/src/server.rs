@@ -23,6 +23,7 @@ use stead_module::Host;
 use stead_module::auth::{BodyError, Caller, ObjectError};
 use stead_module::net::{Peer, Service, listen};
 use stead_objects::Guarded;
+use stead_objects::trash::mark_recursive_deletion;
 
 const METHODS: [&str; 13] = [
     "GET",
@@ -118,10 +119,19 @@ impl Server {
 
     async fn serve(
         &self,
-        caller: Caller,
+        mut caller: Caller,
         parts: Parts,
         mut body: listen::Body,
     ) -> Result<Response<<Self as Service>::Body>, Refusal> {
+        // `check_paths` refuses invalid paths.
+        if parts.method == "DELETE"
+            && let Ok(path) = DavPath::new(parts.uri.path())
+            && let Ok([bucket, names @ ..]) = segments(&path).as_deref()
+        {
+            mark_recursive_deletion(self.host.context(), &mut caller, bucket, &(names.join("/") + "/"))
+                .map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
+        }
+
         let principal = caller.identity.access_key.clone();
         let session = Session(Arc::new(Context::new(self.clone(), caller, &parts)));
         check_paths(&session, &parts).await?;

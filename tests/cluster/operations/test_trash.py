@@ -126,9 +126,9 @@ def test_roles_owners_and_tenants(node):
 def test_undelete_restores_a_folder_and_replaces_nothing(node, options):
     node.run("bucket", "create", "box", *options)
     put(node, {key: b"old" for key in ("ann/a", "ann/deep/b", "ann/c", "anna/d")})
-    node.run("rm", "-r", "box/ann")
+    node.run("rm", "-r", "--prefix", "box/ann")
     put(node, {"ann/c": b"new"})
-    assert [one["key"] for one in node.json("ls", "--deleted", "box/")["deleted"]] == ["ann/a", "ann/deep/b", "anna/d"]
+    assert [one["key"] for one in node.json("ls", "--deleted", "box/")["deleted"]] == ["ann/", "anna/d"]
     assert node.json("undelete", "box/ann") == {"restored": 2}
     verify(node, {"ann/a": b"old", "ann/deep/b": b"old", "ann/c": b"new"})
     assert "no deleted object" in refused(node, "undelete", "box/anna/d", "--since", now())
@@ -172,7 +172,7 @@ def test_a_terminal_is_asked_before_data_is_destroyed(node):
     node.run("tenant", "create", "acme")
     assert "stead trash restore db/shop" in answer(node, "", "db", "delete", "shop")[1]
     for command, named in [
-        ("rm -r box/ann", "anna/"),
+        ("rm -r --prefix box/ann", "anna/"),
         ("trash purge", "db/shop"),
         ("gc --free-now", "db/shop"),
         ("config set trash.keep_days 0", "trash"),

@@ -172,7 +172,7 @@ def test_the_trash_omits_old_names_unless_the_file_left_the_home(node, member, s
     member.delete("deleted")
     node.run("mv", f"home/{member.name}/taken", "home/stranger/")
     assert member.trash() == ["deleted", "taken"]
-    assert member.names("deleted") == ["deleted", "folder/inner", "renamed", "taken"]
+    assert member.names("deleted") == member.trash()
     member.delete("new")
     assert member.trash() == ["deleted", "new", "taken"]
 

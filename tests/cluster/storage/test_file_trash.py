@@ -1,7 +1,8 @@
-"""The trash of files: moves between owners, moves out of a share, and erasing."""
+"""The trash of files: its entries, moves between owners, moves out of a share, and erasing."""
 
 import json
 import subprocess
+from urllib.parse import quote
 
 import pytest
 from accounts import call, own_key
@@ -61,7 +62,7 @@ def command(member, *words):
 
 
 def trash(member):
-    return [item["key"] for item in member.ok("GET", f"deleted/home?hide_moved=true&prefix={member.name}%2F")["items"]]
+    return [item["key"] for item in member.ok("GET", f"deleted/home?prefix={member.name}%2F")["items"]]
 
 
 @pytest.mark.parametrize("protocol", ["api", "webdav"])
@@ -148,30 +149,143 @@ def test_erasing_keeps_the_old_name_of_an_existing_file(shared):
     assert owner.get(scan, at) == b"first"
 
 
-@pytest.mark.parametrize("ending", ["all versions", "deletion"])
-def test_erasing_a_reused_name_keeps_the_versions_of_a_renamed_file(node, shared, ending):
+def entries(member, folder: str) -> list[dict]:
+    return member.ok("GET", f"deleted/home?group=true&prefix={quote(folder, safe='')}")["items"]
+
+
+def restore(member, entry: dict, **more):
+    return member.call("POST", "undelete", {"bucket": "home", "id": entry["id"], **more})
+
+
+def version_sizes(member, key: str) -> list[int]:
+    return [version["size"] for version in member.ok("GET", f"file-versions/home/{quote(key)}")["items"]]
+
+
+def test_erasing_a_reused_name_keeps_the_versions_of_other_files(node, shared):
     owner, _, folder = shared
     scan = f"{folder}scan"
-    at = write(owner, scan, b"draft")
-    write(owner, scan, b"final")
-    move(owner, scan, f"{folder}step")
-    move(owner, f"{folder}step", f"{folder}kept")
-    for key in (scan, f"{folder}step"):
-        write(owner, key, b"unwanted")
+    kept = write(owner, scan, b"1")
+    write(owner, scan, b"22")
+    move(owner, scan, f"{folder}kept")
+    erased = write(owner, scan, b"333")
+    delete(owner, scan)
+    write(owner, scan, b"4444")
+    write(owner, scan, b"55555")
+
+    (entry,) = entries(owner, folder)
+    assert node.json("erase", "home", "--id", entry["id"])["objects"] == 1
+    assert (trash(owner), owner.get(scan, kept)) == ([], b"1")
+    assert owner.get(scan, erased) in (403, 404)
+    assert (version_sizes(owner, f"{folder}kept"), version_sizes(owner, scan)) == ([2, 1], [5, 4])
+    assert erase(owner, ids=[entry["id"]]).status == 404
+
+
+def test_each_deletion_of_a_name_returns_by_its_id(node, shared):
+    owner, recipient, folder = shared
+    key = f"{folder}cv.txt"
+    for versions in [(b"1", b"same"), (b"22", b"same"), (b"333",)]:
+        for body in versions:
+            write(owner, key, body)
         delete(owner, key)
-    assert "--all-versions" in node.run("erase", f"home/{scan}", check=False).stderr
-    assert "Skipped 2 names" in node.run("erase", f"home/{folder}").stdout
-    assert owner.get(scan, at) == b"draft"
-    assert len(owner.ok("GET", f"file-versions/home/{folder}kept")["items"]) == 2
-    if ending == "deletion":
-        delete(owner, f"{folder}kept")
-        assert erase(owner, prefix=folder).json["objects"] == 3
-    else:
-        report = node.json("erase", f"home/{folder}", "--all-versions")
-        assert "existing files under 2 reused names" in report["losses"][0]["detail"]
-        assert owner.get(f"{folder}kept") == b"final"
+    third, second, first = entries(owner, folder)
+
+    assert restore(recipient, first).json["key"] == key
+    assert entries(owner, folder) == [third, second]
+    assert restore(owner, second, to=key).status == 412
+    assert undelete(owner, key) == 412
+    assert node.json("undelete", "home", "--id", second["id"]) == {"restored": 1, "path": f"home/{folder}cv (restored).txt"}
+    node.run("undelete", f"home/{key}", "--to", f"{folder}third")
+
     assert trash(owner) == []
-    assert owner.get(scan, at) in (403, 404)
+    assert [version_sizes(owner, folder + name) for name in ("cv.txt", "cv (restored).txt", "third")] == [[4, 1], [4, 2], [3]]
+    assert restore(owner, second).status == 404
+    assert node.json("view", "rebuild")["equal"]
+
+
+def test_an_id_gives_nobody_more_access(shared):
+    owner, recipient, folder = shared
+    private = fill(owner, f"{owner.name}/private/", 2)
+    public = fill(owner, f"{folder}public/", 2)
+    for key in private + public:
+        delete(owner, key)
+    hidden, visible = entries(owner, f"{owner.name}/")
+
+    assert (restore(recipient, hidden).status, erase(recipient, ids=[hidden["id"]]).status) == (404, 404)
+    assert erase(recipient, ids=[visible["id"]]).status == 403
+    assert restore(recipient, visible, to=f"{owner.name}/elsewhere/").status == 403
+    assert [restore(owner, {"id": text}).status for text in ("x", "0", "1-0", "99999999", f"{visible['id']}9")] == [400, 404, 404, 404, 404]
+    assert restore(owner, visible, to=f"{folder}file").status == 400
+    assert trash(owner) == private + public
+
+
+@pytest.mark.parametrize("how", ["rm", "webdav", "s3"])
+def test_a_deleted_folder_is_one_entry(node, shared, how):
+    owner, _, folder = shared
+    album = f"{folder}album/"
+    earlier, *keys = fill(owner, album, 3) + fill(owner, f"{album}sub/", 2)
+    delete(owner, earlier)
+    if how == "rm":
+        node.run("rm", "-r", f"home/{album}")
+    elif how == "webdav":
+        assert Dav(node)("DELETE", f"/home/{album}").status == 204
+    else:
+        for key in keys:
+            owner.s3.delete_object(Bucket="home", Key=key)
+    write(owner, keys[0], b"another file")
+
+    entry, single = entries(owner, folder)
+    assert (entry["key"], entry["files"], single["key"]) == (album, 4, earlier)
+    assert "album/ (4 files)" in node.run("ls", "--deleted", f"home/{folder}").stdout
+    restored = restore(owner, entry).json["key"]
+    assert restored == f"{folder}album (restored)/"
+    assert [key for key in owner.list(Prefix=restored) if not key.endswith("/")] == [key.replace(album, restored) for key in keys]
+    assert (trash(owner), owner.get(keys[0])) == ([earlier], b"another file")
+
+
+def test_undelete_of_a_deleted_folder_leaves_earlier_deletions(node, shared):
+    owner, _, folder = shared
+    album = f"{folder}album/"
+    earlier, first, second = fill(owner, album, 3)
+    delete(owner, earlier)
+    node.run("rm", "-r", f"home/{album}")
+    (entry, _) = entries(owner, folder)
+
+    assert undelete(owner, second) == 200
+    assert entries(owner, folder)[0]["id"] == entry["id"]
+    assert "deleted before its folder" in node.run("undelete", f"home/{album}").stderr
+    assert (owner.list(Prefix=album), trash(owner)) == ([first, second], [earlier])
+
+
+@pytest.mark.parametrize("count", [2, LARGE])
+def test_entries_and_versions_follow_renames_at_every_size(shared, count):
+    owner, recipient, folder = shared
+    gone, changed, *_ = fill(owner, f"{folder}a/", count)
+    write(owner, changed, b"1")
+    delete(owner, gone)
+    (entry,) = entries(owner, folder)
+
+    move(owner, f"{folder}a/", f"{folder}b/")
+    between = write(owner, f"{folder}unrelated")
+    move(owner, f"{folder}b/", f"{folder}c/")
+    assert entries(owner, folder) == [{**entry, "key": f"{folder}c/0"}]
+    assert version_sizes(owner, f"{folder}c/1") == [1, 7]
+    assert [member.get(f"{folder}b/1", between) for member in (owner, recipient)] == [b"1", b"1"]
+    assert restore(recipient, entry).json["key"] == f"{folder}c/0"
+
+
+def test_a_versioned_bucket_has_an_entry_for_each_deletion(node):
+    node.run("bucket", "create", "versioned", "--versioned")
+    s3 = node.s3()
+    for body in (b"1", b"22"):
+        s3.put_object(Bucket="versioned", Key="key", Body=body)
+        for _ in range(2):
+            s3.delete_object(Bucket="versioned", Key="key")
+    newer, older = node.json("ls", "--deleted", "versioned")["deleted"]
+
+    for entry in (newer, older):
+        node.run("undelete", "versioned", "--id", entry["id"])
+    assert [s3.get_object(Bucket="versioned", Key=key)["Body"].read() for key in ("key", "key (restored)")] == [b"22", b"1"]
+    assert node.json("ls", "--deleted", "versioned")["deleted"] == []
 
 
 def test_a_reused_name_is_erased_if_the_renamed_file_loses_nothing(shared):

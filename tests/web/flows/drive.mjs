@@ -113,6 +113,28 @@ async function renameMoveAndVersions() {
   await until(async () => await content('ana/Documents/diary.txt') === 'first', 'the restored version');
 }
 
+async function restoreToTime() {
+  await openFolder('ana/Documents/');
+  // The field has whole seconds, so the upload must wait for the next one.
+  const time = Math.ceil(Date.now() / 1000) * 1000;
+  await until(() => Date.now() > time, 'the chosen time');
+  await upload([file('ransom.txt', 'pay us')]);
+  await entry('ransom.txt').waitFor();
+  await dismiss();
+
+  await button('Restore to a time').click();
+  const value = await page.evaluate((ms) => new Date(ms - new Date(ms).getTimezoneOffset() * 60_000).toISOString().slice(0, 19), time);
+  await dialog().getByLabel('Time', { exact: true }).fill(value.replace(/:00$/, ''));
+  await button('Preview').click();
+  await dialog().getByRole('row', { name: 'ransom.txt Goes to the trash' }).waitFor();
+  await inspect(page, 'drive-restore');
+
+  await button('Restore').click();
+  await entry('ransom.txt').waitFor({ state: 'detached' });
+  await button('Undo').click();
+  await entry('ransom.txt').waitFor();
+}
+
 async function trash() {
   await openFolder('ana/');
   await act('list.txt', 'Delete');
@@ -281,7 +303,7 @@ async function sharedFolders() {
   await inspect(page, 'drive-read-only');
   await page.goBack();
   await page.getByRole('link', { name: 'Trip from ben' }).click();
-  assert.deepEqual(await offered('plan.txt'), ['Download', 'Rename', 'Move', 'Copy', 'Versions', 'Reopen', 'Delete']);
+  assert.deepEqual(await offered('plan.txt'), ['Download', 'Rename', 'Move', 'Copy', 'Versions', 'Restore to a time', 'Reopen', 'Delete']);
   await act('plan.txt', 'Delete');
   await page.getByText('This folder is empty').waitFor();
   await page.getByRole('link', { name: 'Trash' }).click();
@@ -342,8 +364,7 @@ async function eraseReusedName() {
   await dismiss();
   await page.getByRole('link', { name: 'Trash' }).click();
   await button('Erase notes.txt').click();
-  await dialog().getByText('1 file will stay').waitFor();
-  await dialog().getByLabel('Erase those files and versions too').check();
+  await dialog().getByText('This erases 1 file').waitFor();
   await button('Erase', dialog()).click();
   await page.getByText('The trash is empty').waitFor();
 }
@@ -416,7 +437,7 @@ await flow('drive', async (newWindow) => {
   await signIn(page, origin, 'ana', given.password);
   await page.locator('#nav').getByRole('link', { name: 'My files' }).click();
   await heading('My files');
-  for (const step of [uploads, renameMoveAndVersions, trash, pagingAndSearch, photos, media, encodings, activeContent, sharedFolders, copyAndMove, erase, eraseReusedName, objectPage]) await step();
+  for (const step of [uploads, renameMoveAndVersions, trash, pagingAndSearch, photos, media, encodings, activeContent, sharedFolders, copyAndMove, erase, eraseReusedName, objectPage, restoreToTime]) await step();
   const member = page;
   page = await newWindow(origin);
   await administrator();

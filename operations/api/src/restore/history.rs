@@ -5,11 +5,14 @@ use crate::gateway::Shared;
 use crate::objects::protection_of;
 use http::StatusCode;
 use stead_auth::Caller;
+use stead_auth::access::files::is_withheld;
 use stead_auth::access::{AclSpec, Action};
 use stead_module::api::Authorizer;
 use stead_objects::restore::{RestorePlan, has_attributes, has_lost_block, missing_parents};
 use stead_objects::{CopyRequest, Expect, Lock, ObjectError, Objects, PutOutput};
 use stead_view::ObjectRecord;
+
+const SKIP_CLOSED_HINT: &str = "restore it without `skip_closed`";
 
 /// Checks a past state for lost blocks, and restores the missing folders above its key.
 pub(crate) async fn prepare(
@@ -27,7 +30,7 @@ pub(crate) async fn prepare(
         return Err(ApiError::from(error).next("bring all disks online, or run `stead backup restore-files`"));
     }
     for (folder, last) in parents {
-        match recreate(objects, caller, bucket, &folder, &last).await {
+        match recreate(objects, caller, bucket, (&folder, &folder), &last, false).await {
             // A concurrent request may have restored the folder first.
             Ok(_) | Err(ObjectError::Precondition(_)) => {}
             Err(error) => return Err(error.into()),
@@ -41,17 +44,27 @@ pub(super) fn refuse_closed(
     shared: &Shared,
     caller: &Caller,
     bucket: &str,
-    key: &str,
+    (from, key): (&str, &str),
     state: &ObjectRecord,
 ) -> Result<(), ApiError> {
     let mut plan = RestorePlan::new(shared.context(), &caller.identity, (bucket, bucket), None)?;
-    if !plan.restrict((key, None), state, key, &mut state.metadata.clone())? {
+    if !plan.restrict((from, None), state, key, &mut state.metadata.clone())? {
         return Ok(());
     }
 
     let message = format!("{bucket}/{key} would gain readers, so it can return only for its owner");
-    Err(ApiError::new(StatusCode::CONFLICT, stead_codes::CONFLICT, message)
-        .next("restore it without `skip_closed`"))
+    Err(ApiError::new(StatusCode::CONFLICT, stead_codes::CONFLICT, message).next(SKIP_CLOSED_HINT))
+}
+
+/// Whether an error is that of [`refuse_closed`].
+pub(super) fn is_refusal_to_close(error: &ApiError) -> bool {
+    error.body.next == SKIP_CLOSED_HINT
+}
+
+/// Whether a restore has withheld the permissions of a key's current object.
+pub(crate) fn is_closed(shared: &Shared, bucket: &str, key: &str) -> Result<bool, ApiError> {
+    let current = shared.context().views.names()?.object(bucket, key)?;
+    Ok(current.is_some_and(|record| is_withheld(&record.metadata)))
 }
 
 /// The last states of the missing folders above a key. Fails unless the caller may restore all of them, because the
@@ -82,15 +95,16 @@ fn deleted_parents(
     Ok(parents)
 }
 
-/// Stores a past state under its key, which must be free. An S3 ACL that the caller may not set is dropped.
+/// Stores a past state of `from` under `key`, which must be free. An S3 ACL that the caller may not set is dropped.
 pub(super) async fn recreate(
     objects: &Objects,
     caller: &Caller,
     bucket: &str,
-    key: &str,
+    (from, key): (&str, &str),
     state: &ObjectRecord,
+    has_reference: bool,
 ) -> Result<PutOutput, ObjectError> {
-    let source_key = objects.context().views.names()?.original_key(bucket, key, state.seq)?;
+    let source_key = objects.context().views.names()?.original_key(bucket, from, state.seq)?;
     let request = || CopyRequest {
         acl: Default::default(),
         checksum_algorithm: None,
@@ -112,12 +126,23 @@ pub(super) async fn recreate(
     };
     if !state.acl.is_empty() {
         let acl = AclSpec::Grants(state.acl.clone());
-        match objects.copy(CopyRequest { acl, ..request() }).await {
+        match copy(objects, CopyRequest { acl, ..request() }, has_reference).await {
             Err(ObjectError::Denied { .. } | ObjectError::AclsDisabled(_)) => {}
             result => return result,
         }
     }
-    objects.copy(request()).await
+    copy(objects, request(), has_reference).await
+}
+
+async fn copy(
+    objects: &Objects,
+    request: CopyRequest,
+    has_reference: bool,
+) -> Result<PutOutput, ObjectError> {
+    match has_reference {
+        true => objects.copy_from_trash(request).await,
+        false => objects.copy(request).await,
+    }
 }
 
 /// A block is not lost while an offline member may have it.

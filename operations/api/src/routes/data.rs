@@ -69,16 +69,16 @@ pub(super) fn objects() -> Vec<Route> {
         )
         .guard(guards::delete_object)
         .label("DeleteObject")
-        .query::<Which>()
+        .query::<objects::DeleteQuery>()
         .json::<wire::Deleted>(),
         post("/api/v1/copy", "objects", "Copies a current or historical object", objects::copy)
             .label("CopyObject")
             .takes::<wire::Copy>()
             .json::<wire::Stored>(),
-        post("/api/v1/undelete", "objects", "Restores a deleted object", restore::undelete)
+        post("/api/v1/undelete", "objects", "Restores a deleted file or folder", restore::undelete)
             .label("CopyObject")
             .takes::<wire::Undelete>()
-            .json::<restore::undeleted::Undeleted>(),
+            .json::<wire::Undeleted>(),
     ];
     routes.map(|route| route.access(Access::Authenticated)).into()
 }

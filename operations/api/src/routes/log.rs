@@ -44,11 +44,11 @@ pub(super) fn history() -> Vec<Route> {
             "/api/v1/deleted/{bucket}",
             "objects",
             "Lists the deleted objects that can be restored",
-            crate::restore::deleted,
+            crate::restore::listing::deleted,
         )
         .guard(guards::filtered_history)
-        .query::<crate::restore::DeletedQuery>()
-        .json::<wire::Page<wire::Object>>(),
+        .query::<crate::restore::listing::DeletedQuery>()
+        .json::<wire::Page<wire::DeletedEntry>>(),
         get("/api/v1/meta/{bucket}/{*key}", "objects", "An object's metadata and versions", meta::meta)
             .guard(guards::filtered_history)
             .query::<meta::Asked>()

@@ -11,13 +11,12 @@ use stead_module::{Failure, codes, failure};
 
 const EXAMPLES: &str = "Examples:
   stead erase home/ana/payslip.pdf    erase one deleted file
+  stead erase home --id 4711          erase an entry of `stead ls --deleted`
   stead erase home/ana/ --dry-run     show how much is in a home's trash
   stead erase home/ana/               empty that trash
 
-Existing files keep their versions, unless you add --all-versions. Snapshots and
-backups keep their copies.";
-
-const ALL_VERSIONS_HINT: &str = "add --all-versions to erase those versions too";
+Existing files keep their versions. Each node wipes the content in its next
+garbage collection. Snapshots and backups keep their copies, and are listed.";
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -26,7 +25,10 @@ pub enum Command {
     Erase {
         /// BUCKET/KEY, or BUCKET/FOLDER/ with a trailing slash
         path: String,
-        /// Also erase the versions that renamed files have under the same names
+        /// Erase only this entry of the bucket's trash; can be repeated
+        #[arg(long)]
+        id: Vec<String>,
+        /// Has no effect: deleted files are always erased with all their versions
         #[arg(long)]
         all_versions: bool,
         /// Show what this would destroy, and change nothing
@@ -39,22 +41,24 @@ pub enum Command {
 }
 
 pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
-    let Command::Erase { path, all_versions, dry_run, yes } = command;
+    let Command::Erase { path, id: ids, all_versions, dry_run, yes } = command;
     let place = parse_path(&path)?;
     let is_file = !is_folder(&place.key);
+    let has_ids = !ids.is_empty();
+    if has_ids && !place.key.is_empty() {
+        return Err(Failure::usage("with --id, give only the bucket"));
+    }
+
     let mut request = EraseRequest {
         bucket: place.bucket.clone(),
-        prefix: (!is_file).then(|| place.key.clone()),
+        prefix: (!is_file && !has_ids).then(|| place.key.clone()),
         keys: is_file.then(|| vec![place.key.clone()]),
+        ids: has_ids.then_some(ids),
         all_versions,
         dry_run: true,
     };
     let client = find(global, Needs::Node).await?;
     let mut report: EraseReport = client.post(Url::new(PATH), &request).await?;
-    if is_file && report.reused_names > 0 && !all_versions {
-        let message = format!("{place} also holds earlier versions of a file that was renamed");
-        return Err(Failure::new(codes::PRECONDITION, message).next(ALL_VERSIONS_HINT));
-    }
     if is_file && report.objects == 0 && report.kept == 0 {
         return Err(Failure::new(codes::NO_SUCH_KEY, format!("{place} is not a deleted file"))
             .next("delete the file with `stead rm` first, or end the path of a folder with a slash"));
@@ -66,6 +70,9 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
     } else {
         Mode::Ask
     };
+    if matches!(mode, Mode::Ask) {
+        report.copies.describe().into_iter().for_each(output::line);
+    }
     review_losses(global, mode, Ok(report.losses.clone()))?;
     if !dry_run {
         request.dry_run = false;
@@ -75,15 +82,18 @@ pub async fn run(global: &Global, command: Command) -> Result<u8, Failure> {
         let verb = if dry_run { "Would erase" } else { "Erased" };
         let files = output::count(report.objects, "deleted file");
         output::line(format!("{verb} {files} ({})", output::size(report.bytes)));
-        if report.reused_names > 0 && !all_versions {
-            let skipped = output::count(report.reused_names, "name");
-            output::line(format!(
-                "Skipped {skipped} with earlier versions of renamed files; {ALL_VERSIONS_HINT}"
-            ));
-        }
         if report.kept > 0 {
             let kept = output::count(report.kept, "file");
             output::line(format!("Snapshots or S3 versions still hold {kept}"));
+        }
+        for pin in &report.ipfs_pins {
+            output::line(format!("{} {pin}", if dry_run { "Would remove" } else { "Removed" }));
+        }
+        report.copies.describe().into_iter().for_each(output::line);
+        if report.objects > 0 && !dry_run {
+            output::line(
+                "Each node's next daily garbage collection removes the content, unless another file has it",
+            );
         }
     });
     Ok(failure::OK)

@@ -3,11 +3,12 @@
 import { ask, events, get, path, query } from '../api.js';
 import { h, icon, put } from '../dom.js';
 import { bucketUrl, objectUrl } from '../facts.js';
-import { createFolder, downloadZip, keysBelow, rename } from '../files/actions.js';
+import { createFolder, downloadZip, rename } from '../files/actions.js';
 import { transfer } from '../files/picker.js';
-import { restore } from '../files/trash.js';
+import { restoreToTime } from '../files/rollback.js';
+import { deletionUrls, lastDeletion, restore } from '../files/trash.js';
 import { inBucket } from '../files/places.js';
-import { ago, bytes, count, many, moment, short } from '../format.js';
+import { ago, bytes, count, leaf, many, moment, short } from '../format.js';
 import { FolderHits } from '../hits.js';
 import { searchObjects } from '../search.js';
 import { shareDialog } from '../sharing.js';
@@ -55,7 +56,8 @@ class Browser {
     const up = h('button', { class: 'primary', type: 'button', onclick: () => this.input.click() }, icon('upload'), 'Upload');
     this.travelButton = h('button', { type: 'button', 'aria-expanded': String(Boolean(this.at)), onclick: () => this.toggleTravel() }, icon('clock'), 'Time travel');
     this.deletedBox = h('input', { type: 'checkbox', id: 'deleted', onchange: () => { this.deleted = this.deletedBox.checked; this.load(); } });
-    this.writeTools = h('span', { class: 'row', hidden: this.readOnly }, h('button', { type: 'button', onclick: () => createFolder(this.bucket, this.prefix, (prefix) => this.go(bucketUrl(this.bucket, prefix))) }, icon('folder'), 'New folder'), up);
+    const rollBack = h('button', { type: 'button', onclick: () => restoreToTime(this.bucket, this.prefix, () => this.load()) }, icon('back'), 'Restore to a time');
+    this.writeTools = h('span', { class: 'row', hidden: this.readOnly }, rollBack, h('button', { type: 'button', onclick: () => createFolder(this.bucket, this.prefix, (prefix) => this.go(bucketUrl(this.bucket, prefix))) }, icon('folder'), 'New folder'), up);
     const settings = h('a', { class: 'button', href: `/bucket-settings${query({ b: this.bucket })}` }, 'Settings');
     const share = this.me.may_share && h('button', { type: 'button', onclick: () => shareDialog(this.bucket, this.prefix) }, icon('share'), 'Share');
     this.writing = h('div', { class: 'row end' }, h('label', { class: 'row tight', htmlFor: 'deleted' }, this.deletedBox, 'Show deleted'), this.travelButton, settings, share, this.writeTools);
@@ -208,7 +210,7 @@ class Browser {
     if (object.marker) {
       return h('tr', {}, h('td', { class: 'pick' }), link, h('td', { class: 'num' }, h('span', { class: 'badge bad' }, icon('trash'), 'deleted')),
         h('td', { class: 'narrow-hide quiet' }, ago(object.at)), h('td', { class: 'narrow-hide' }),
-        h('td', { class: 'num' }, !this.readOnly && h('button', { class: 'small', type: 'button', 'aria-label': `Restore ${name}`, onclick: () => this.undelete(object.key) }, icon('back'), 'Restore')));
+        h('td', { class: 'num' }, !this.readOnly && h('button', { class: 'small', type: 'button', 'aria-label': `Restore ${name}`, onclick: () => this.undelete([{ id: object.id }], leaf(object.key)) }, icon('back'), 'Restore')));
     }
     return h('tr', { class: this.fresh.has(object.key) ? 'fresh' : '' }, this.check(`k${object.key}`, name), link,
       h('td', { class: 'num' }, bytes(object.size)),
@@ -255,16 +257,17 @@ class Browser {
     const { keys, prefixes } = this.chosen();
     form('Delete', [h('p', {}, `${many(keys.length, 'object')}${prefixes.length ? ` and everything in ${many(prefixes.length, 'folder')}` : ''} will be deleted. You can restore deleted objects during the retention period.`)],
       'Delete', async () => {
-        const all = [...keys, ...(await Promise.all(prefixes.map((prefix) => keysBelow(this.bucket, prefix)))).flat()];
-        for (const key of all) await ask('DELETE', path('objects', this.bucket, key));
+        const chosen = [...keys, ...prefixes];
+        const all = await deletionUrls(this.bucket, chosen);
+        for (const url of all) await ask('DELETE', url);
         this.picked.clear();
         this.load();
-        queueMicrotask(() => toast(`${many(all.length, 'object')} deleted`, { action: all.length <= 100 ? h('button', { class: 'small', type: 'button', onclick: () => this.undelete(...all) }, 'Undo') : undefined }));
+        queueMicrotask(() => toast(`${many(all.length, 'object')} deleted`, { action: h('button', { class: 'small', type: 'button', onclick: () => this.undelete(chosen.map(lastDeletion), many(all.length, 'object')) }, 'Undo') }));
       }, true);
   }
 
-  async undelete(...keys) {
-    await attempt(() => restore(this.bucket, keys, many(keys.length, 'object')));
+  async undelete(targets, name) {
+    await attempt(() => restore(this.bucket, targets, name));
     this.load();
   }
 
