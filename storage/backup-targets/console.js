@@ -18,7 +18,7 @@ const FRIEND_RETENTION_SECS = 30 * DAY;
 /** The node restores these kinds only through its socket. */
 const SOCKET_ONLY = /^(backup-target|store)\//;
 /** @type {Schedule} */
-const DEFAULT_SCHEDULE = { every_secs: DAY, test_every_secs: 30 * DAY, keep: 30 };
+const DEFAULT_SCHEDULE = { every_secs: DAY, test_every_secs: 30 * DAY, keep: 30, calendar: { keep_monthly: 12 } };
 
 /** A progress bar, and a function that runs a long operation with it. @param {PageContext} context */
 function progress({ kit: { bytes, h, put, steps } }) {
@@ -63,7 +63,7 @@ const offer = (quota) => ({ quota_bytes: Math.round(Number(quota) * GIB), retent
 /** Adds a target, or edits an existing one. @param {PageContext} context @param {Target} [target] */
 async function editTarget(context, target) {
   const { ask, checkbox, field, form, h, path, post, textArea, variants } = context.kit;
-  const { readSchedule, scheduleFields } = await context.kit.loadSchedule();
+  const { confirmSchedule, readSchedule, scheduleFields } = await context.kit.loadSchedule();
   const current = target?.schedule ?? DEFAULT_SCHEDULE;
   /** @type {ReturnType<typeof locations>} */
   const types = target
@@ -78,15 +78,18 @@ async function editTarget(context, target) {
   ], target ? 'Save' : 'Add', async (/** @type {Values} */ values) => {
     const schedule = { ...readSchedule(values, current), test_every_secs: Math.round(Number(values.test_days) * DAY) || null };
     const name = target?.name ?? values.name;
-    if (values.type === 'friend') {
-      await post(path('backup', 'remote', 'friends', name, 'accept'), { invitation: values.invitation.trim(), schedule, grant: values.quota ? { offer: offer(values.quota) } : null });
-    } else {
-      const body = { location: values.type === 'same' ? null : readLocation(values), address: values.address || null, resume: Boolean(values.resume), schedule };
-      await ask(target ? 'PUT' : 'POST', path('backup', 'remote', 'targets', name), { body });
-    }
-    await listTargets(context);
-    // A form's own dialog closes first.
-    if (values.type !== 'same' || values.address) setTimeout(() => offerKit(context, name));
+    const save = async () => {
+      if (values.type === 'friend') {
+        await post(path('backup', 'remote', 'friends', name, 'accept'), { invitation: values.invitation.trim(), schedule, grant: values.quota ? { offer: offer(values.quota) } : null });
+      } else {
+        const body = { location: values.type === 'same' ? null : readLocation(values), address: values.address || null, resume: Boolean(values.resume), schedule };
+        await ask(target ? 'PUT' : 'POST', path('backup', 'remote', 'targets', name), { body });
+      }
+      await listTargets(context);
+      // A form's own dialog closes first.
+      if (values.type !== 'same' || values.address) setTimeout(() => offerKit(context, name));
+    };
+    await (target ? confirmSchedule({ kind: 'backup-target', name, key: 'schedule' }, schedule, save) : save());
   });
 }
 

@@ -3,10 +3,11 @@
 
 /** @typedef {import('../../operations/web/assets/js/kit.js').PageContext} PageContext */
 /** @typedef {import('../../operations/web/assets/js/schedule.js').Schedule} Schedule */
-/** @typedef {{bucket: string, name: string, created: string}} Snapshot */
+/** @typedef {{bucket: string, name: string, created: string, folder?: string}} Snapshot */
+/** @typedef {{bucket: string, name: string, folder: string, actor: string, files: number, since: string, expires: string, pin: string | null, restored: boolean, undo: string, undo_position: number}} MassChange */
 /** @typedef {'added' | 'modified' | 'deleted'} Kind */
 /** @typedef {{changes: {key: string, change: Kind}[], next: string | null}} Diff */
-/** @typedef {PageContext & {snapshots: Snapshot[], schedules: Record<string, Schedule>, buckets: string[], refresh: () => Promise<void>}} Page */
+/** @typedef {PageContext & {snapshots: Snapshot[], mass_changes?: MassChange[], schedules: Record<string, Schedule>, buckets: string[], refresh: () => Promise<void>}} Page */
 /** @typedef {Record<string, string>} Values */
 
 const LISTED_CHANGES = 100;
@@ -94,6 +95,26 @@ function clone(page, snapshot) {
 }
 
 /** @param {Page} page */
+function massChangeCard({ kit, me, mass_changes: list, refresh }) {
+  if (!list) return null;
+  const { card, confirmButton, count, h, moment, path, remove, rowActions, table } = kit;
+
+  const rows = list.map((change) => {
+    const folder = `${change.bucket}/${change.folder}`;
+    const release = () => remove(path('snapshots', change.bucket, change.name)).then(refresh);
+    return [
+      folder, change.actor, `At least ${count(change.files)}`, moment(change.since),
+      change.pin ? moment(change.expires) : 'Not pinned', change.restored ? 'Restored' : h('code', {}, change.undo),
+      !me.read_only && rowActions(confirmButton('Release', `the pin of ${folder}`, 'The alert ends, and files that only the pin keeps will be lost.', release)),
+    ];
+  });
+  return card('Mass changes', null, [
+    h('p', {}, 'One user overwrote, renamed or deleted a large part of a folder. If that was not intended, stop their device, and run the command.'),
+    table(['Folder', 'User', 'Files', 'Began', 'Pinned until', 'To undo it', 'Actions'], rows),
+  ]);
+}
+
+/** @param {Page} page */
 function snapshotCard(page) {
   const { attempt, button, card, confirmButton, empty, field, form, h, moment, path, post, remove, rowActions, picker, table } = page.kit;
   const mayWrite = !page.me.read_only;
@@ -116,15 +137,18 @@ function snapshotCard(page) {
 /** @param {Page} page */
 async function scheduleCard({ kit, me, schedules, buckets, refresh }) {
   const { ask, button, card, confirmButton, form, h, path, remove, rowActions, picker, table } = kit;
-  const { describeRetention, describeTiming, readSchedule, scheduleFields } = await kit.loadSchedule();
+  const { confirmSchedule, describeRetention, describeTiming, readSchedule, scheduleFields } = await kit.loadSchedule();
   const edit = (/** @type {string} */ bucket, /** @type {Schedule} */ current) => form(bucket ? `Schedule of ${bucket}` : 'Add a schedule', [
     !bucket && picker('Bucket', 'bucket', buckets), scheduleFields(current),
-    h('p', { class: 'quiet' }, 'Scheduled snapshots that no rule keeps are deleted.'),
+    h('p', { class: 'quiet' }, 'Scheduled snapshots that no rule keeps are deleted. Stricter rules wait for the trash period.'),
   ], 'Save', async (/** @type {Values} */ values) => {
     if (!bucket && Object.hasOwn(schedules, values.bucket)) throw new Error(`${values.bucket} already has a schedule. Edit that one.`);
     const schedule = readSchedule(values, current);
-    await ask('PUT', path('snapshot-schedules', bucket || values.bucket), { body: { ...schedule, every_secs: schedule.every_secs ?? 0 } });
-    await refresh();
+    const name = bucket || values.bucket;
+    await confirmSchedule({ kind: 'bucket', name, key: 'snapshots' }, schedule, async () => {
+      await ask('PUT', path('snapshot-schedules', name), { body: { ...schedule, every_secs: schedule.every_secs ?? 0 } });
+      await refresh();
+    });
   });
   const rows = Object.entries(schedules).map(([bucket, schedule]) => [bucket, describeTiming(schedule), describeRetention(schedule), !me.read_only && rowActions(
     button('Edit', () => edit(bucket, schedule), `the schedule of ${bucket}`),
@@ -139,5 +163,6 @@ export default async function snapshots(context) {
   const [list, buckets] = await Promise.all([get(path('snapshots'), signal), bucketNames()]);
   /** @type {Page} */
   const page = { ...context, ...list, buckets, refresh: () => snapshots(context) };
-  put(root, h('h1', {}, 'Snapshots'), await scheduleCard(page), snapshotCard(page));
+  page.snapshots = page.snapshots.filter((snapshot) => snapshot.folder === undefined);
+  put(root, h('h1', {}, 'Snapshots'), massChangeCard(page), await scheduleCard(page), snapshotCard(page));
 }

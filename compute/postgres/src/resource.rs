@@ -5,7 +5,7 @@ use crate::archive::Archive;
 use crate::history::Lineage;
 use crate::server::{Program, Settings};
 use crate::service::{Choices, Servers, history_in, history_secs_in};
-use crate::state::{ARCHIVES, Created, DEFAULT_HISTORY_SECS, HistoryHeld, Restored};
+use crate::state::{ARCHIVES, Created, DEFAULT_HISTORY_SECS, Restored};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,6 @@ use stead_module::resources::{
     Change, Item, Kind, Plan, Resource, Restore, Result, Scope, Stage, Value, View, decode, json, not_found,
 };
 use stead_module::retention::shorter_history;
-use stead_module::state::EventKind;
 use stead_module::{Host, Manifest};
 use stead_scheduler::NO_NODE;
 use stead_scheduler::managed::{elevated, servers_in};
@@ -89,7 +88,7 @@ fn assess<'a>(host: &'a Host, proposal: &'a Proposal) -> Losses<'a> {
         if new.0 >= old.0 {
             return Ok(Vec::new());
         }
-        Ok(vec![shorter_history(host, format!("{KIND}/{name}"), new.to_string(), HistoryHeld::KIND).await?])
+        Ok(vec![shorter_history(host, format!("{KIND}/{name}"), new.to_string())?])
     })
 }
 

@@ -11,7 +11,6 @@ use stead_event::Timestamp;
 use stead_log::Draft;
 use stead_module::auth::{Caller, Identity};
 use stead_module::resources::{Scope, View};
-use stead_module::retention::periods;
 use stead_module::state::{EventKind, Transaction};
 use stead_module::{Failure, Host, codes};
 use stead_scheduler::{NO_NODE, Scheduler, Snapshot, invalid};
@@ -111,8 +110,7 @@ pub fn history_in(view: &View, current: &Lineage) -> Result<History, Failure> {
 /// The configured period, or a longer one that still applies.
 pub fn history_secs_in_force(view: &View, lineage: &Lineage) -> Result<u64, Failure> {
     let archive = view.tables()?.get(&ARCHIVES, &lineage.id)?.unwrap_or_default();
-    let held = archive.holds.active(&view.context).copied();
-    Ok(held.fold(archive.history_secs, u64::max))
+    Ok(archive.holds.secs_in_force(archive.history_secs, &view.context))
 }
 
 pub fn history_secs_in(view: &View, lineage: &Lineage) -> Result<u64, Failure> {
@@ -434,11 +432,9 @@ impl Servers {
         let id = settings.lineage.id.clone();
         let revision = self.view().tables()?.revision(&settings.name)?;
         let archive = self.view().tables()?.get(&ARCHIVES, &id)?.unwrap_or_default();
-        if secs >= archive.history_secs {
+        let Some(holds) = archive.holds.after_change(&archive.history_secs, &secs, &self.host)? else {
             return Ok(());
-        }
-        let mut holds = archive.holds;
-        holds.add(archive.history_secs, &periods(&self.host)?, self.host.context());
+        };
         let mut transaction = self.host.state().transaction(caller);
         transaction.expect(&settings.name, revision);
         transaction.append(&settings.name, &HistoryHeld { id, holds })?;

@@ -1,7 +1,37 @@
 //! The options for cron schedules and retention rules. An option that is not given keeps its current value.
 
-use clap::Args;
+use crate::Proposed;
+use crate::confirm::argument;
+use clap::{ArgMatches, Args};
+use serde_json::{Value, json};
 use stead_cron::Calendar;
+use stead_module::loss::Proposal;
+
+/// The change that a schedule command makes to the table `key` of a resource, for its confirmation.
+pub fn propose<'a>(arguments: &ArgMatches, kind: &str, name: String, key: &str) -> Proposed<'a> {
+    let given = |id: &str| Some(argument(arguments, id)).filter(|text| !text.is_empty());
+    let mut changes = Value::Null;
+
+    for id in ["keep", "keep_daily", "keep_weekly", "keep_monthly"] {
+        if let Some(text) = given(id) {
+            // Zero ends a rule, as null does in a definition.
+            changes[id] = json!(text.parse::<u32>().ok().filter(|count| *count > 0));
+        }
+    }
+    if let Some(zone) = given("time_zone") {
+        changes["time_zone"] = zone.into();
+    }
+    if given("every").or(given("cron")).is_some() {
+        changes["every"] = json!(given("every").filter(|interval| interval != "off"));
+        changes["cron"] = json!(given("cron"));
+    }
+
+    // The command itself explains why it refuses a count of zero.
+    let is_valid = changes.is_object() && changes.get("keep") != Some(&Value::Null);
+    let proposal =
+        is_valid.then(|| Proposal::Define { kind: kind.to_owned(), name, values: json!({ key: changes }) });
+    Box::pin(async move { Ok(proposal) })
+}
 
 /// When a job runs. The command must also have `--every`.
 #[derive(Clone, Debug, Args)]

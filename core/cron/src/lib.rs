@@ -2,8 +2,10 @@
 
 mod calendar;
 mod retention;
+mod rule;
 #[cfg(test)]
 mod tests;
 
 pub use calendar::Calendar;
 pub use retention::Retention;
+pub use rule::Rule;

@@ -62,6 +62,38 @@ fn requests_are_validated_and_older_programs_keep_the_rules() {
 }
 
 #[test]
+fn a_period_with_a_shorter_interval_displaces_no_snapshot() {
+    let daily = Rule { every_secs: 86_400, keep: 30, ..Rule::default() };
+    let start = utc("2026-09-01T03:00");
+    let days = Vec::from_iter((0..40).map(|day| start.plus_secs(day * 86_400 + day % 3)));
+    assert_eq!(Vec::from_iter(daily.kept(&days)), days[10..]);
+
+    let mut created = days.clone();
+    for minute in 1..=600 {
+        created.push(days[39].plus_secs(minute * 60));
+        created = Vec::from_iter(daily.kept(&created));
+    }
+    assert_eq!(created[..29], days[11..]);
+    assert_eq!(created.len(), 59);
+}
+
+#[test]
+fn lower_counts_and_more_frequent_runs_shorten_a_rule() {
+    let rule = |every_secs, keep, keep_monthly| Rule {
+        every_secs,
+        keep,
+        calendar: Calendar { keep_monthly, ..Calendar::default() },
+    };
+    let old = rule(3600, 24, 6);
+    for shorter in [rule(3600, 23, 6), rule(3600, 24, 5), rule(60, 24, 6)] {
+        assert!(shorter.shortens(&old), "{shorter:?}");
+    }
+    for longer in [old.clone(), rule(3600, 25, 7), rule(7200, 24, 6), rule(0, 24, 6)] {
+        assert!(!longer.shortens(&old), "{longer:?}");
+    }
+}
+
+#[test]
 fn pruning_after_every_run_leaves_the_last_snapshot_of_each_period() {
     let calendar = Calendar { keep_daily: 3, keep_weekly: 3, keep_monthly: 4, ..in_berlin("@hourly") };
     let (mut kept, mut now) = (Vec::new(), utc("2026-09-01T00:00"));

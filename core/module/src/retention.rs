@@ -1,11 +1,43 @@
 //! Delays a shorter retention: the limit that it replaces stays in force for the trash period.
 
+mod schedule;
+
+pub use schedule::shorter_schedule;
+
 use crate::loss::{Loss, Part};
+use crate::state::EventKind;
 use crate::{Failure, Host};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use stead_event::Timestamp;
 use stead_objects::ReadContext;
+
+/// A retention that a user can change.
+pub trait Limit: Clone + PartialEq {
+    /// Whether it may remove data earlier than `old` would.
+    fn is_shorter_than(&self, old: &Self) -> bool;
+}
+
+/// A period in seconds.
+impl Limit for u64 {
+    fn is_shorter_than(&self, old: &Self) -> bool {
+        self < old
+    }
+}
+
+/// Stores the holds of its subject, in the transaction that shortens the limit.
+///
+/// A member that would ignore the holds does not know this kind, so the change is refused until it is upgraded.
+#[derive(Serialize, Deserialize)]
+pub struct RetentionHeld<T> {
+    /// They replace the subject's earlier holds.
+    pub holds: Holds<T>,
+}
+
+impl<T: Serialize + DeserializeOwned + 'static> EventKind for RetentionHeld<T> {
+    const KIND: &'static str = "retention-held";
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Hold<T> {
@@ -64,6 +96,26 @@ impl<T> Holds<T> {
     }
 }
 
+impl<T: Limit> Holds<T> {
+    /// The holds to store when `new` replaces `old`, or `None` if they stay as they are.
+    pub fn after_change(&self, old: &T, new: &T, host: &Host) -> Result<Option<Self>, Failure> {
+        if !new.is_shorter_than(old) {
+            return Ok(None);
+        }
+
+        let mut holds = self.clone();
+        holds.add(old.clone(), &periods(host)?, host.context());
+        Ok((holds != *self).then_some(holds))
+    }
+}
+
+impl Holds<u64> {
+    /// The period that applies now.
+    pub fn secs_in_force(&self, configured_secs: u64, context: &ReadContext) -> u64 {
+        self.active(context).copied().fold(configured_secs, u64::max)
+    }
+}
+
 /// A retention period in the settings.
 #[derive(Clone, Debug, Default)]
 pub struct Period {
@@ -101,16 +153,24 @@ pub struct Periods {
     pub history: Period,
     /// `trash.keep_days`.
     pub trash: Period,
+    /// `log.keep_days` while `log.archive` is `drop`, and otherwise `u64::MAX`.
+    pub log: Period,
 }
 
 impl Periods {
     /// Applies the next revision of the settings.
-    pub fn change(&mut self, history_secs: u64, trash_secs: u64, since: Timestamp, context: &ReadContext) {
+    pub fn change(
+        &mut self,
+        [history_secs, trash_secs, log_secs]: [u64; 3],
+        since: Timestamp,
+        context: &ReadContext,
+    ) {
         // The delay includes held trash periods, so that lowering the trash period first does not skip it.
         let time = context.corrected(since).min(context.retention_now());
         let delay_secs = self.trash.secs_at(time, context);
         self.history.change(history_secs, since, delay_secs);
         self.trash.change(trash_secs, since, delay_secs);
+        self.log.change(log_secs, since, delay_secs);
     }
 
     /// The time at which a limit that is lowered now takes effect. `None` means at once.
@@ -142,19 +202,18 @@ pub fn periods(host: &Host) -> Result<Periods, Failure> {
     source(host.context().read_only())
 }
 
-/// The loss from lowering a limit of a resource's history. It is delayed if all members support the module's `hold_event`.
-pub async fn shorter_history(
-    host: &Host,
-    resource: String,
-    limit: String,
-    hold_event: &str,
-) -> Result<Loss, Failure> {
-    let is_delayed = host.state().is_supported(hold_event).await;
+/// The loss of a part of a resource when a limit that is lowered now takes effect.
+pub fn delayed_loss(host: &Host, resource: String, part: Part, detail: String) -> Result<Loss, Failure> {
     Ok(Loss {
         tenant: host.context().tenant.to_string(),
         resource,
-        part: Part::History,
-        detail: format!("its history beyond {limit}"),
-        after: periods(host)?.takes_effect(host.context()).filter(|_| is_delayed),
+        part,
+        detail,
+        after: periods(host)?.takes_effect(host.context()),
     })
+}
+
+/// The loss from lowering a limit of a resource's history.
+pub fn shorter_history(host: &Host, resource: String, limit: String) -> Result<Loss, Failure> {
+    delayed_loss(host, resource, Part::History, format!("its history beyond {limit}"))
 }

@@ -10,7 +10,6 @@ use stead_event::Timestamp;
 use stead_journal::{JournalError, Ownership, Takeover};
 use stead_module::auth::Caller;
 use stead_module::auth::Permission;
-use stead_module::retention::periods;
 use stead_module::state::{StateError, Transaction};
 
 const MAX_NAME_BYTES: usize = 63;
@@ -223,10 +222,10 @@ impl Databases {
             };
             let old = current.database.history_secs;
             event.apply(&mut current.database);
-            if current.database.history_secs < old {
-                let holds = &mut current.database.holds;
-                holds.add(old, &periods(&self.host)?, self.host.context());
-                transaction.append(name, &HistoryHeld { holds: holds.clone() })?;
+            let database = &mut current.database;
+            if let Some(holds) = database.holds.after_change(&old, &database.history_secs, &self.host)? {
+                database.holds = holds.clone();
+                transaction.append(name, &HistoryHeld { holds })?;
             }
             event.keep_from = self.keep_from(&current, 0)?;
             transaction.append(name, &event)?;

@@ -4,7 +4,7 @@ use crate::admin::{DEFAULT_HISTORY_SECS, check_history};
 use crate::backend::Backend;
 use crate::history::checkpoints;
 use crate::primary::Head;
-use crate::state::{Configured, Created, DATABASES, HistoryHeld, Image};
+use crate::state::{Configured, Created, DATABASES, Image};
 use crate::{Databases, Session, retention};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use stead_module::resources::{
     Change, Item, Kind, Plan, Resource, Restore, Result, Retained, Scope, Stage, Value, View, decode, json,
 };
 use stead_module::retention::shorter_history;
-use stead_module::state::{EventKind, Transaction};
+use stead_module::state::Transaction;
 use stead_module::{Host, Manifest};
 use stead_units::{Period, Size};
 
@@ -73,9 +73,7 @@ impl Definition {
 fn assess<'a>(host: &'a Host, proposal: &'a Proposal) -> Losses<'a> {
     Box::pin(async move {
         match proposal {
-            Proposal::Define { kind, name, values } if kind == "db" => {
-                lowered_limits(host, name, values).await
-            }
+            Proposal::Define { kind, name, values } if kind == "db" => lowered_limits(host, name, values),
             Proposal::Collect { free_now: true, bucket: None, .. } => discarded_histories(host),
             _ => Ok(Vec::new()),
         }
@@ -83,7 +81,7 @@ fn assess<'a>(host: &'a Host, proposal: &'a Proposal) -> Losses<'a> {
 }
 
 /// The history that a smaller budget discards at once, and that a shorter period discards later.
-async fn lowered_limits(host: &Host, name: &str, values: &Value) -> Result<Vec<Loss>> {
+fn lowered_limits(host: &Host, name: &str, values: &Value) -> Result<Vec<Loss>> {
     let tables = host.context().views.module(host.name(), &host.context().tenant)?;
     let mut losses = Vec::new();
     let Some(mut database) = tables.get(&DATABASES, name)? else {
@@ -94,13 +92,13 @@ async fn lowered_limits(host: &Host, name: &str, values: &Value) -> Result<Vec<L
     let old_budget = retention::budget(&database, &all);
     database.history_max_bytes = (bytes > 0).then_some(bytes);
     let budget = retention::budget(&database, &all);
-    let beyond = |limit: String| shorter_history(host, format!("db/{name}"), limit, HistoryHeld::KIND);
+    let beyond = |limit: String| shorter_history(host, format!("db/{name}"), limit);
     if values.get("history_size").is_some() && budget < old_budget {
-        let loss = beyond(Size(budget).to_string()).await?;
+        let loss = beyond(Size(budget).to_string())?;
         losses.push(Loss { after: None, ..loss });
     }
     if values.get("history").is_some() && secs < database.history_secs {
-        losses.push(beyond(Period(secs).to_string()).await?);
+        losses.push(beyond(Period(secs).to_string())?);
     }
     Ok(losses)
 }

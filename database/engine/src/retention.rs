@@ -47,8 +47,7 @@ impl Databases {
     }
 
     pub(crate) fn history_secs_in_force(&self, database: &Database) -> u64 {
-        let held = database.holds.active(self.host.context());
-        held.copied().fold(database.history_secs, u64::max)
+        database.holds.secs_in_force(database.history_secs, self.host.context())
     }
 
     /// The position of the oldest checkpoint to keep when the history grows by `added` bytes. The latest one always stays.

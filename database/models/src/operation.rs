@@ -94,6 +94,9 @@ pub struct Transaction {
     pub operations: Vec<Operation>,
     /// The only time by which an operation may destroy data.
     pub retention_now: Timestamp,
+    /// The time at which a shorter retention policy takes effect. `None` means at once.
+    #[serde(default)]
+    pub takes_effect: Option<Timestamp>,
 }
 
 impl Procedure for Transaction {
@@ -105,7 +108,7 @@ impl Procedure for Transaction {
     }
 
     fn run(&self, db: &Context<'_>) -> Result<Vec<Json>, Error> {
-        let db = Store::new(db, self.retention_now);
+        let db = Store::new(db, self.retention_now, self.takes_effect);
         let run = |(index, operation): (usize, &Operation)| {
             db.check()?;
             operation.run(&db).map_err(|error| match self.operations.len() {

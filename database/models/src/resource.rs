@@ -12,7 +12,10 @@ use stead_module::resources::{Item, Kind, Resource, Restore, Result, Scope, Stag
 pub fn declare(manifest: Manifest) -> Manifest {
     manifest
         .resource(Kind::new("db.models", Stage::Data, ModelState).for_tenants())
-        .declare(Confirmation::destroys("series retention --keep", "This permanently deletes the points that are older than {keep}."))
+        .declare(Confirmation::destroys("series retention --free_now",
+            "This permanently deletes the points that are older than {keep}."))
+        .declare(Confirmation::destroys("series retention --keep",
+            "This permanently deletes the points that are older than {keep}. A shorter policy waits for the trash period."))
         .sentences("", &[
             ("content-stored", "stored attachment {subject} ({blob.size:size})"),
             ("content-marked?unused", "~found attachment {subject} unused"),

@@ -94,8 +94,14 @@ impl Models {
             session.authorize(true)?;
             self.schedule_retention(session.database()).await?;
         }
+
+        let mut takes_effect = None;
+        if operations.iter().any(|operation| matches!(operation, Operation::SeriesRetention(_))) {
+            takes_effect = stead_module::retention::periods(&self.host)?.takes_effect(self.host.context());
+        }
+
         let retention_now = self.host.context().retention_now();
-        let results = session.call(Transaction { operations, retention_now }).await?;
+        let results = session.call(Transaction { operations, retention_now, takes_effect }).await?;
         self.operations.inc_by(results.len() as u64);
         Ok(results)
     }

@@ -15,6 +15,8 @@ pub struct Store<'a> {
     context: &'a Context<'a>,
     result_bytes: Cell<usize>,
     pub retention_now: Timestamp,
+    /// The time at which a retention that is shortened now takes effect. `None` means at once.
+    pub takes_effect: Option<Timestamp>,
 }
 
 impl<'a> Deref for Store<'a> {
@@ -26,8 +28,8 @@ impl<'a> Deref for Store<'a> {
 }
 
 impl<'a> Store<'a> {
-    pub fn new(context: &'a Context<'a>, retention_now: Timestamp) -> Self {
-        Self { context, result_bytes: Cell::new(0), retention_now }
+    pub fn new(context: &'a Context<'a>, retention_now: Timestamp, takes_effect: Option<Timestamp>) -> Self {
+        Self { context, result_bytes: Cell::new(0), retention_now, takes_effect }
     }
 
     /// Counts bytes towards the limit on the results of the transaction.

@@ -105,7 +105,8 @@ impl History {
         if !policies.iter().any(|policy| policy["measurement"] == MEASUREMENT) {
             let [measurement, keep, rollup, keep_rollups] =
                 [MEASUREMENT, "7d", "1h", "365d"].map(|text| Some(text.into()));
-            let policy = SeriesRetention { measurement, keep, rollup, keep_rollups, remove: false };
+            let policy =
+                SeriesRetention { measurement, keep, rollup, keep_rollups, ..SeriesRetention::default() };
             self.models.run(&mut session, vec![policy.into()]).await?;
         }
         Ok(session)

@@ -84,7 +84,7 @@ pub fn routes() -> Vec<Endpoint> {
         get(one, tag, "Reads a stream", read).query::<ReadQuery>().json::<EventPage>(),
         post(one, tag, "Appends events", append).label("Append").takes::<AppendRequest>().json::<AppendResult>(),
         delete(one, tag, "Deletes a stream", remove).query::<DeleteQuery>().status(204),
-        put("/api/v1/stream-retention/{*stream}", tag, "Sets a stream's retention rule, or removes it if it has no limits", set_retention).takes::<Retention>().status(204),
+        put("/api/v1/stream-retention/{*stream}", tag, "Sets a stream's retention rule, or removes it if it has no limits", set_retention).query::<RetentionQuery>().takes::<Retention>().status(204),
         get("/api/v1/stream-events", tag, "Reads several streams or a bucket's changes, in log order", select).query::<SelectQuery>().json::<EventPage>(),
         get("/api/v1/causes", tag, "Follows the causes of an event or object", causes).query::<Subject>().json::<Causes>(),
         get("/api/v1/links", tag, "Lists the links of an event, object or document", links).query::<Subject>().json::<Links>(),
@@ -159,13 +159,21 @@ async fn remove(
     Ok(StatusCode::NO_CONTENT)
 }
 
+#[derive(Deserialize, JsonSchema)]
+struct RetentionQuery {
+    /// Applies a shorter rule without waiting for the trash period.
+    #[serde(default)]
+    free_now: bool,
+}
+
 async fn set_retention(
     Service(streams): Service<Streams>,
     caller: Caller,
     Path(stream): Path<String>,
+    Query(query): Query<RetentionQuery>,
     JsonBody(rule): JsonBody<Retention>,
 ) -> Result<StatusCode, ApiError> {
-    streams.set_retention(&caller, &stream, rule).await?;
+    streams.set_retention(&caller, &stream, rule, query.free_now).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

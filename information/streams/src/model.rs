@@ -101,3 +101,10 @@ pub struct Retention {
     /// The age in seconds at which an event expires.
     pub max_age_secs: Option<u64>,
 }
+
+impl stead_module::retention::Limit for Retention {
+    fn is_shorter_than(&self, old: &Self) -> bool {
+        let is_lower = |new: Option<u64>, old: Option<u64>| new.unwrap_or(u64::MAX) < old.unwrap_or(u64::MAX);
+        is_lower(self.max_events, old.max_events) || is_lower(self.max_age_secs, old.max_age_secs)
+    }
+}

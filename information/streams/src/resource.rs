@@ -1,16 +1,18 @@
 //! Streams as resources.
 
 use crate::index;
+use crate::model::Retention;
 use crate::state::{Appended, BY_STREAM, STREAMS};
 use crate::subscriptions::resource::Subscriptions;
-use stead_cli::Confirmation;
-use stead_module::Manifest;
+use clap::ArgMatches;
+use stead_cli::confirm::argument;
+use stead_cli::{Confirmation, Global, Proposed, when};
 use stead_module::api::ApiError;
-use stead_module::resources::{Item, Kind, Resource, Restore, Result, Scope, Stage, View};
+use stead_module::loss::{Assessor, Losses, Part, Proposal};
+use stead_module::resources::{Item, Kind, Resource, Restore, Result, Scope, Stage, View, decode, json};
+use stead_module::retention::{Limit, delayed_loss};
+use stead_module::{Host, Manifest, text};
 use stead_objects::Usage;
-
-const RETENTION_WARNING: &str =
-    "This permanently removes the events of stream {name} that exceed the rule, now and later.";
 
 #[rustfmt::skip]
 pub fn declare(manifest: Manifest) -> Manifest {
@@ -22,11 +24,14 @@ pub fn declare(manifest: Manifest) -> Manifest {
             "This permanently deletes subscription {name}, with its position and dead letters."))
         .declare(Confirmation::destroys("stream delete",
             "This permanently deletes stream {name} and its events."))
-        .declare(Confirmation::destroys("stream retention --max_events", RETENTION_WARNING))
-        .declare(Confirmation::destroys("stream retention --max_age", RETENTION_WARNING))
+        .declare(Confirmation::destroys("stream retention --free_now",
+            "This permanently removes the events of stream {name} that exceed the rule, now and later."))
+        .declare(Confirmation::assessed("stream retention", propose_retention))
+        .declare(Assessor(assess))
         .sentences("stream/{subject}", &[
             ("appended", "appended {type} to stream {subject}"),
             ("deleted", "deleted stream {subject}"),
+            ("retention-held", "~changed the delay of a shorter retention rule of stream {subject}"),
             ("retention-set?retention", "set the retention rule of stream {subject}"),
             ("retention-set", "removed the retention rule of stream {subject}"),
         ])
@@ -41,6 +46,45 @@ pub fn declare(manifest: Manifest) -> Manifest {
             ("retried", "retried the dead letters of subscription {subject:name}"),
             ("unsubscribed", "deleted subscription {subject:name}"),
         ])
+}
+
+fn propose_retention<'a>(_: &'a Global, arguments: &'a ArgMatches) -> Proposed<'a> {
+    Box::pin(async move {
+        let max_age = arguments.get_one::<String>("max_age").map(|age| when::duration(age)).transpose()?;
+        let rule = Retention {
+            max_events: arguments.get_one::<u64>("max_events").copied(),
+            max_age_secs: max_age.map(|age| age.as_secs()),
+        };
+
+        let proposal = Proposal::Define {
+            kind: "stream".to_owned(),
+            name: argument(arguments, "name"),
+            values: json!({ "retention": rule }),
+        };
+        Ok((rule != Retention::default()).then_some(proposal))
+    })
+}
+
+fn assess<'a>(host: &'a Host, proposal: &'a Proposal) -> Losses<'a> {
+    Box::pin(async move {
+        let (name, rule) = match proposal {
+            Proposal::Define { kind, name, values } if kind == "stream" => {
+                (name, decode::<Retention>(&values["retention"])?)
+            }
+            _ => return Ok(Vec::new()),
+        };
+
+        let tables = host.context().views.module(host.name(), &host.context().tenant)?;
+        let stream = tables.get(&STREAMS, name)?.filter(|stream| stream.exists());
+        if stream.is_none_or(|stream| !rule.is_shorter_than(&stream.retention.unwrap_or_default())) {
+            return Ok(Vec::new());
+        }
+
+        let count = rule.max_events.map(|count| format!("beyond the newest {count}"));
+        let age = rule.max_age_secs.map(|secs| format!("older than {}", text::duration(secs)));
+        let detail = format!("its events {}", Vec::from_iter(count.into_iter().chain(age)).join(" or "));
+        Ok(vec![delayed_loss(host, format!("stream/{name}"), Part::Data, detail)?])
+    })
 }
 
 /// A transaction ends after this many bytes, which leaves room for one event of the largest size.
@@ -113,10 +157,10 @@ impl Resource for StreamKind {
                 let stored = stored.ok_or_else(|| ApiError::internal("the backup lacks an event"))?;
                 position = stored.position;
                 let mut event = stored.event;
-                if !context.is_main() {
-                    event.data =
-                        context.secrets.seal(name, &view.unseal(&item.name, &event.data)?, &context.rng);
+                if event.is_sealed(view.context.is_main()) {
+                    event.data = view.unseal(&item.name, &event.data)?;
                 }
+                (event.data, event.sealed) = crate::append::seal(&scope.host, name, event.data);
                 bytes += event.size();
                 transaction.append(name, &Appended { key: None, causation: None, ..event })?;
             }

@@ -6,6 +6,7 @@ use crate::removal::fold as removal;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use stead_event::{Position, Timestamp};
+use stead_module::retention::{Holds, RetentionHeld};
 use stead_module::state::{EventKind, Reader, Recorded, Schema, StateError, Table, Writer};
 use stead_objects::{ObjectError, ReadContext};
 use stead_types::Edge;
@@ -110,6 +111,9 @@ pub struct Stream {
     /// The position of its last deletion, or 0.
     pub deleted_position: Position,
     pub retention: Option<Retention>,
+    /// The longer rules that are still in force.
+    #[serde(default, skip_serializing_if = "Holds::is_empty")]
+    pub holds: Holds<Retention>,
 }
 
 impl Stream {
@@ -121,8 +125,11 @@ impl Stream {
 #[derive(Serialize, Deserialize)]
 pub struct Appended {
     pub r#type: String,
-    /// JSON. It is sealed in tenants other than `main`.
+    /// JSON, which is sealed if [`Self::is_sealed`] says so.
     pub data: String,
+    /// Unset in the events of earlier releases, which sealed data in every tenant except `main`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub sealed: bool,
     /// The idempotency key, and the event's index in its append.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<(String, u64)>,
@@ -137,6 +144,10 @@ pub struct Appended {
 }
 
 impl Appended {
+    pub fn is_sealed(&self, is_main_tenant: bool) -> bool {
+        self.sealed || !is_main_tenant
+    }
+
     /// The bytes that it adds to its tenant's usage.
     pub fn size(&self) -> u64 {
         (EVENT_OVERHEAD_BYTES + self.data.len()) as u64
@@ -307,6 +318,7 @@ pub fn schema() -> Schema {
         .on::<Appended>(append)
         .on::<Deleted>(removal::delete)
         .on::<RetentionSet>(removal::set_retention)
+        .on::<RetentionHeld<Retention>>(removal::hold_retention)
         .on::<Trimmed>(removal::trim)
         .on::<Acknowledged>(acknowledge)
         .on::<Subscribed>(|tables, event| {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use stead_module::api::{ApiError, Progress, wire};
 use stead_module::loss::{self, Loss, Proposal, Warner};
 use stead_module::resources::{
-    Change, Kind, Plan, Result, Scope, Stage, Value, conflict, json, trash, without_nulls,
+    Change, Kind, Plan, Result, ScheduleDefinition, Scope, Stage, Value, conflict, json, trash, without_nulls,
 };
 use stead_module::retention::periods;
 
@@ -86,6 +86,16 @@ impl Step<'_> {
     fn proposal(&self) -> Proposal {
         let Self(kind, change) = self;
         let mut values = change.wanted.clone();
+
+        // A file declares a whole schedule, while a proposal keeps the keys that it omits.
+        match (kind.name, &mut values) {
+            ("bucket.snapshots", schedule) => ScheduleDefinition::reset_omitted_keys(schedule),
+            ("volume" | "backup-target", Value::Object(keys)) => {
+                keys.values_mut().for_each(ScheduleDefinition::reset_omitted_keys)
+            }
+            _ => {}
+        }
+
         if let Some(Value::Object(current)) = &change.current
             && (values.is_object() || values.is_null())
         {
@@ -101,19 +111,6 @@ impl Step<'_> {
             None => (kind.name, values),
         };
         Proposal::Define { kind: kind.to_owned(), name: change.name.clone(), values }
-    }
-
-    /// Whether a schedule of snapshots or backups stays, but with a lower count to keep.
-    fn keeps_fewer(&self) -> bool {
-        let Self(_, change) = self;
-        let current = leaves(change.current.as_ref().unwrap_or(&Value::Null), &[]);
-        current.iter().any(|(path, old)| {
-            let pointer = path.pointer();
-            let (table, key) = pointer.rsplit_once('/').unwrap_or_default();
-            let schedule = change.wanted.pointer(table).filter(|schedule| schedule.is_object());
-            ["keep", "keep_daily", "keep_weekly", "keep_monthly"].contains(&key)
-                && schedule.is_some_and(|schedule| schedule[key].as_u64() < old.as_u64())
-        })
     }
 
     fn diff(&self) -> Vec<String> {
@@ -313,7 +310,7 @@ async fn losses(scope: &Scope, steps: &[Step<'_>], changes: &[ResourceChange]) -
 /// The entries in the trash that the steps replace with an empty resource, and the rules that will delete more.
 fn warnings(scope: &Scope, steps: &[Step<'_>]) -> Result<Vec<String>> {
     let (trashed, mut warnings) = (crate::trash::visible(scope)?, Vec::new());
-    for step @ Step(kind, change) in steps {
+    for Step(kind, change) in steps {
         let name = format!("{}/{}", kind.name, change.name);
         if change.is_new()
             && !change.wanted.is_null()
@@ -332,12 +329,6 @@ fn warnings(scope: &Scope, steps: &[Step<'_>]) -> Result<Vec<String>> {
                     stead_module::text::count(days, "day")
                 ));
             }
-        }
-        if step.keeps_fewer() {
-            let resource = resource(kind, &change.name);
-            warnings.push(format!(
-                "the next scheduled run of {resource} permanently deletes the snapshots beyond its new limits"
-            ));
         }
     }
     Ok(warnings)

@@ -62,8 +62,13 @@ async fn assess(
         Proposal::Define { values, .. } if !values.is_object() => {
             return Err(ApiError::invalid("`values` must be an object"));
         }
-        Proposal::Define { kind, name, .. } => match kind.as_str() {
+        Proposal::Define { kind, name, values } => match kind.as_str() {
             "settings" => require(Method::PUT, "/api/v1/config", "")?,
+            "bucket" if values.get("history").is_none() => {
+                require(Method::PUT, "/api/v1/snapshot-schedules/{bucket}", name)?
+            }
+            "volume" => require(Method::PUT, "/api/v1/volumes/{name}/schedule", name)?,
+            "friend" => require(Method::PUT, "/api/v1/friends/{name}", name)?,
             "bucket" => require(Method::PUT, "/api/v1/buckets/{bucket}/history", name)?,
             "postgres" => require(Method::PUT, "/api/v1/postgres/{name}", name)?,
             "db" => require_database(&scope, name).await?,

@@ -323,6 +323,9 @@ fn pending_changes(host: &Host) -> Vec<(codes::Code, health::Check)> {
     let Ok(periods) = periods(host) else {
         return Vec::new();
     };
+    let is_log_held = periods.log.in_force(host.context()).as_secs() > periods.log.configured_secs;
+    let log_change = periods.log.holds.until(host.context()).filter(|_| is_log_held);
+
     let mut changes = Vec::new();
     for (name, period) in [("gc.retention_days", periods.history), ("trash.keep_days", periods.trash)] {
         let old = period.in_force(host.context()).as_secs() / 86_400;
@@ -335,6 +338,9 @@ fn pending_changes(host: &Host) -> Vec<(codes::Code, health::Check)> {
                 changes.push("new deletions are already permanent".to_owned());
             }
         }
+    }
+    if let Some(time) = log_change {
+        changes.push(format!("the log is dropped after log.keep_days from {time}"));
     }
     if changes.is_empty() {
         return Vec::new();

@@ -102,14 +102,14 @@ fn removal<'a>(global: &'a Global, arguments: &'a ArgMatches) -> Description<'a>
         let (client, paths) = (find(global, Needs::Node).await?, args.paths.join(", "));
         let mut lines =
             Vec::from_iter(args.version.map(|version| format!("This deletes version {version} of {paths}.")));
+        let keys = if args.prefix { "that starts with" } else { "in" };
         lines.extend(
-            args.versions
-                .then(|| format!("This deletes every version of every key that starts with {paths}.")),
+            args.versions.then(|| format!("This deletes every version of every key {keys} {paths}.")),
         );
         if lines.is_empty() && Mode::of(arguments) == Mode::DryRun {
             lines.push(format!("This deletes {paths}."));
         }
-        for path in args.paths.iter().filter(|_| args.recursive) {
+        for path in args.paths.iter().filter(|_| args.prefix) {
             let place = parse_path(path)?;
             if place.key.is_empty() || place.key.ends_with('/') {
                 continue;
@@ -123,9 +123,7 @@ fn removal<'a>(global: &'a Global, arguments: &'a ArgMatches) -> Description<'a>
             });
             let others = Vec::from_iter(names.filter(|name| name.trim_end_matches('/') != place.key));
             if !others.is_empty() {
-                lines.push(format!(
-                    "{place} is a prefix; write {place}/ for only that folder. This also deletes:"
-                ));
+                lines.push(format!("Besides the file or folder {place}, --prefix deletes:"));
                 lines.extend(others.iter().take(10).map(|name| format!("  {}", escape_line(name))));
                 lines.extend((others.len() > 10).then(|| "  and more".to_owned()));
             }

@@ -67,7 +67,7 @@ async fn indexed_reads_equal_a_scan() {
         }
         if rng.below(8) == 0 {
             let keep = 1 + rng.below(150);
-            let route = format!("PUT stream-retention/{stream}");
+            let route = format!("PUT stream-retention/{stream}?free_now=true");
             node.call(&route, json!({ "max_events": keep })).await.unwrap();
             node.call(&route, json!({})).await.unwrap();
             model.retain(|event| event.stream != stream || last_version - event.version < keep);

@@ -75,6 +75,9 @@ pub struct TargetOptions {
     /// Takes the backup over from another copy of this cluster, and ends the pause after a restore.
     #[serde(default)]
     pub resume: bool,
+    /// Lets the next backup apply a shorter schedule, without waiting for the trash period.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub free_now: bool,
     pub schedule: Schedule,
 }
 
@@ -278,7 +281,7 @@ async fn targets(Service(backups): Service<Backups>) -> Result<Json<Vec<BackupTa
             location: backups
                 .target(&name)
                 .map_or_else(|failure| failure.message, |(_, kit)| kit.1.to_string()),
-            schedule: target.schedule,
+            schedule: target.schedule.explicit(),
             running: running.contains(&name),
             jobs: target.jobs,
             old_kit_snapshot: target.old_kits.last().map(|old| old.last_snapshot),
@@ -331,7 +334,11 @@ async fn change<const REMOTE: bool>(
     let mut kit = Kit(old.0, options.location.map_or_else(|| old.1.clone(), Destination::Storage));
     options.address.iter().for_each(|address| kit.1.set_address(address));
 
-    done(backups.save_target(&caller, &name, &kit, options.schedule, options.resume).await)
+    backups.save_target(&caller, &name, &kit, options.schedule, options.resume).await.map_err(error)?;
+    if options.free_now {
+        backups.end_holds(&caller, &name).await.map_err(error)?;
+    }
+    Ok(StatusCode::NO_CONTENT)
 }
 
 async fn remove(Service(backups): Service<Backups>, caller: Caller, Path(name): Path<String>) -> Done {

@@ -103,6 +103,9 @@ pub enum TargetCommand {
         /// Take the backup over from the original cluster, or from a restored copy
         #[arg(long)]
         resume: bool,
+        /// Let the next backup apply a shorter schedule, without waiting for the trash period
+        #[arg(long)]
+        free_now: bool,
         /// A new location.
         #[command(subcommand)]
         location: Option<Location>,
@@ -139,7 +142,7 @@ pub struct ScheduleArgs {
     /// Time between test restores, or `off` [default: 30d]
     #[arg(long, value_name = "INTERVAL", global = true)]
     test_every: Option<Interval>,
-    /// Number of complete snapshots to keep [default: 30]
+    /// Number of complete snapshots to keep [default: 30, and 12 monthly]
     #[arg(long, value_name = "COUNT", global = true, value_parser = clap::value_parser!(u32).range(1..))]
     keep: Option<u32>,
     #[command(flatten)]
@@ -419,12 +422,13 @@ async fn target(global: &Global, command: TargetCommand) -> Result<(), Failure> 
                 location: Some(location.complete()?),
                 address: None,
                 resume: false,
+                free_now: false,
                 schedule: schedule.over(Schedule::default()),
             };
             client.send(json_request(Method::POST, privileged_target(global, &name), &options)?).await?;
             (name, "added")
         }
-        TargetCommand::Set { name, schedule, at, resume, location } => {
+        TargetCommand::Set { name, schedule, at, resume, free_now, location } => {
             let current =
                 targets.iter().find(|target| target.name == name).map(|target| target.schedule.clone());
             let (location, address) =
@@ -434,6 +438,7 @@ async fn target(global: &Global, command: TargetCommand) -> Result<(), Failure> 
                 address,
                 schedule: schedule.over(current.unwrap_or_default()),
                 resume,
+                free_now,
             };
             client.put(privileged_target(global, &name), &options).await?;
             (name, "changed")

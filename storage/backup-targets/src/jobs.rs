@@ -21,8 +21,6 @@ use stead_remote::{Storage, StorageError};
 use stead_runtime::Threads;
 
 const SPOT_CHECK_BLOCKS: usize = 32;
-/// Rewriting a pack costs a download and an upload.
-const COMPACT_PERCENT: u8 = 50;
 
 /// Jobs take hours, so they have their own threads.
 pub static THREADS: Threads = Threads::new(4);
@@ -149,7 +147,7 @@ fn backup(
     opened.recheck.store(target.damaged, Ordering::Relaxed);
     let finding = spot_check(target, opened)?;
     let keep = target.schedule.keep as usize;
-    let prune = || opened.repository.retain(target.schedule.calendar().retention(keep), COMPACT_PERCENT);
+    let prune = || crate::retention::prune(host, target, &opened.repository);
     // Lowering `keep` must free a full target. The second attempt reports errors.
     if opened.repository.numbers()?.len() > keep && finding.is_none() {
         let _ = prune();

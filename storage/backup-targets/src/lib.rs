@@ -18,6 +18,7 @@ mod replay;
 mod repository;
 mod resource;
 mod restore;
+mod retention;
 mod rotation;
 mod same_disk;
 mod schedule;
@@ -85,6 +86,7 @@ impl Module for BackupsModule {
             .always_on()
             .settings::<Settings>()
             .state(state::schema())
+            .declare(stead_module::log_archive::RoutineKinds(&["job"]))
             .routes(api::routes())
             .error_page(TARGET_FAILED)
             .error_page(stead_module::ADVICE)

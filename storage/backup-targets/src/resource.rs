@@ -3,13 +3,17 @@
 use crate::kit::{Destination, Kit};
 use crate::service::Backups;
 use crate::state::{Job, Schedule, TARGETS};
+use clap::ArgMatches;
 use serde::{Deserialize, Serialize};
-use stead_cli::Confirmation;
+use stead_cli::confirm::argument;
+use stead_cli::{Confirmation, Global, Proposed, calendar};
 use stead_location::Location;
 use stead_module::Manifest;
 use stead_module::backup::LastBackup;
+use stead_module::loss::{Assessor, Proposal};
 use stead_module::resources::{
-    Change, Item, Kind, Plan, Resource, Result, ScheduleDefinition, Scope, Stage, Value, View, normalize,
+    Change, Item, Kind, Plan, Resource, Result, ScheduleDefinition, Scope, Stage, Value, View, json,
+    normalize,
 };
 use stead_units::Period;
 
@@ -18,6 +22,13 @@ pub fn declare(manifest: Manifest) -> Manifest {
     manifest
         .resource(Kind::new("backup-target", Stage::Consumer, Targets).secrets(stead_location::SECRETS))
         .declare(LastBackup(last_backup))
+        .declare(Assessor(crate::retention::assess))
+        .declare(Confirmation::destroys("backup target set --free_now",
+            "The next backup permanently deletes the snapshots in {name} that its schedule does not keep."))
+        .declare(Confirmation::assessed("backup target set", |_, arguments| {
+            calendar::propose(arguments, "backup-target", argument(arguments, "name"), "schedule")
+        }))
+        .declare(Confirmation::assessed("friend set", friend_retention))
         .declare(Confirmation::destroys("backup target remove",
             "Afterwards, only the kit that `stead backup kit {name}` prints can read the backups in {name}."))
         .declare(Confirmation::destroys("backup restore-files --replace",
@@ -33,6 +44,7 @@ pub fn declare(manifest: Manifest) -> Manifest {
         .sentences("backup-target/{subject:name}", &[
             ("target-set?paused", "paused backup target {subject:name}"),
             ("target-set", "configured backup target {subject:name}"),
+            ("retention-held", "~changed the delay of a shorter schedule of target {subject:name}"),
             ("kit-printed", "printed the recovery kit of target {subject:name}"),
             ("kit-replaced", "replaced the recovery kit of target {subject:name}"),
             ("old-kit-printed", "printed an old recovery kit of target {subject:name}"),
@@ -45,8 +57,18 @@ pub fn declare(manifest: Manifest) -> Manifest {
         ])
         .sentences("", &[
             ("friend-set", "set the backup space of friend {subject:name}"),
+            ("friend-held", "~delayed a shorter retention for friend {subject:name}"),
             ("removed", "removed friend {subject:name}"),
         ])
+}
+
+fn friend_retention<'a>(_: &'a Global, arguments: &'a ArgMatches) -> Proposed<'a> {
+    let proposal = arguments.get_one::<Period>("retention").map(|period| Proposal::Define {
+        kind: "friend".to_owned(),
+        name: argument(arguments, "name"),
+        values: json!({ "retention": period }),
+    });
+    Box::pin(async move { Ok(proposal) })
 }
 
 fn last_backup(context: &stead_objects::ReadContext) -> Option<stead_event::Timestamp> {
@@ -94,7 +116,7 @@ impl Resource for Targets {
             let Ok(Kit(_, Destination::Storage(location))) = kit else {
                 return Ok(Item::named(name));
             };
-            let Schedule { every_secs, test_every_secs, keep, calendar } = target.schedule;
+            let Schedule { every_secs, test_every_secs, keep, calendar } = target.schedule.explicit();
             let schedule = ScheduleDefinition::new(every_secs.unwrap_or(0), keep, calendar);
             Ok(Item::defined(
                 name,
@@ -107,6 +129,9 @@ impl Resource for Targets {
     fn normalize(&self, mut definition: Value) -> Result<Value> {
         if let Some(schedule) = definition.get_mut("schedule") {
             *schedule = ScheduleDefinition::normalize(schedule.take())?;
+            if ["keep_daily", "keep_weekly", "keep_monthly"].iter().all(|rule| schedule[rule].is_null()) {
+                schedule["keep_monthly"] = crate::state::DEFAULT_MONTHS.into();
+            }
         }
         normalize::<Definition>(definition)
     }

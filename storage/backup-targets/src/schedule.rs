@@ -52,7 +52,6 @@ impl Target {
         let mut listed = jobs::Job::new(kind, name, timing, state.started, now);
         let earliest = listed.next_run?.min(plain.next_run(retry, state.started, now));
         listed.next_run = (!self.paused).then(|| timing.1.next_run(timing.0, since, now).max(earliest));
-        listed.keeps = (job == Job::Backup).then(|| calendar.describe_retention(self.schedule.keep as usize));
         listed.error = state.outcome.and_then(|outcome| outcome.error);
         Some(listed)
     }
@@ -185,7 +184,15 @@ impl Jobs for Backups {
         let (now, mut jobs) = (self.host.context().now(), Vec::new());
         for (name, mut target) in self.targets()? {
             target.paused = self.is_paused(&target);
-            jobs.extend(KINDS.into_iter().filter_map(|kind| target.scheduled(&name, kind, now)));
+            for kind in KINDS {
+                let Some(mut job) = target.scheduled(&name, kind, now) else {
+                    continue;
+                };
+                if kind.0 == Job::Backup {
+                    job.keeps = Some(target.holds.describe(&target.schedule.rule(), self.host.context()));
+                }
+                jobs.push(job);
+            }
         }
         Ok(jobs)
     }
@@ -231,6 +238,7 @@ mod tests {
             last_snapshot: 0,
             damaged: false,
             old_kits: Vec::new(),
+            holds: Default::default(),
         };
         assert_eq!(target.due(hours(0)), Some(Job::Backup));
         target.jobs.insert(Job::Backup, done(0));

@@ -10,8 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use stead_auth::{Caller, Identity};
 use stead_cron::Calendar;
-use stead_event::Via;
+use stead_event::{Timestamp, Via};
 use stead_module::BackupSources;
+use stead_module::backup::BackupsSince;
+use stead_module::retention::RetentionHeld;
 use stead_module::state::{EventKind, Position, Reader, StateError, Table};
 use stead_module::{Failure, Host, codes, health};
 
@@ -73,6 +75,8 @@ impl Backups {
         host.provide(backups.clone());
         let provider = backups.clone();
         host.provide(Arc::new(BackupSources(Box::new(move || provider.sources()))));
+        let provider = backups.clone();
+        host.provide(Arc::new(BackupsSince(Box::new(move |time| Ok(provider.targets_since(time)?)))));
         host.handle(&backups, |this, BackupsRunning| async move { Ok(this.running.lock().clone()) });
         host.handle(&backups, |this, FriendUsage(name)| async move { Ok(this.friend_usage(&name).await) });
         host.handle(
@@ -108,6 +112,18 @@ impl Backups {
 
     pub fn targets(&self) -> Result<Vec<(String, Target)>, StateError> {
         self.rows(&TARGETS)
+    }
+
+    /// The targets that have started a backup since `time`. A failed backup may have stored blocks too.
+    fn targets_since(&self, time: Timestamp) -> Result<Vec<String>, StateError> {
+        let mut targets = self.targets()?;
+        targets.retain(|(_, target)| {
+            target
+                .jobs
+                .get(&crate::state::Job::Backup)
+                .is_some_and(|job| job.started.max(job.succeeded) >= Some(time))
+        });
+        Ok(targets.into_iter().map(|(name, _)| name).collect())
     }
 
     pub fn grants(&self) -> Result<Vec<(String, Grant)>, StateError> {
@@ -183,6 +199,13 @@ impl Backups {
                 "see `stead backup target --help`",
             ));
         }
+
+        // A stored schedule without rules has the default. One monthly snapshot is the newest, and so adds none.
+        if let Some(calendar) = schedule.calendar.as_mut().filter(|calendar| calendar.extra_snapshots() == 0)
+        {
+            calendar.keep_monthly = 1;
+        }
+
         let timing = |schedule: &Schedule| (schedule.every_secs.unwrap_or(0), schedule.calendar.clone());
         let current = self.tables()?.get(&TARGETS, name)?.map(|target| timing(&target.schedule));
         let (every_secs, calendar) = Calendar::resolve(timing(&schedule), current, self.host.context().now())
@@ -250,10 +273,20 @@ impl Backups {
             owner = Some(claimed.map_err(|error| kit.failure(error).next(next))?);
         }
         let paused = !resume && old.as_ref().is_some_and(|(target, _)| self.is_paused(target));
+        let holds = match &old {
+            Some((target, _)) => {
+                target.holds.after_change(&target.schedule.rule(), &schedule.rule(), &self.host)?
+            }
+            None => None,
+        };
+
         let revision = old.map_or(0, |(target, _)| target.changed.0);
         let event = TargetSet { sealed, schedule, paused, new_kit, owner };
         let (subject, mut transaction) = (subject("target", name), self.host.state().transaction(caller));
         transaction.expect(&subject, revision);
+        if let Some(holds) = holds {
+            transaction.append(&subject, &RetentionHeld { holds })?;
+        }
         transaction.append(&subject, &event)?;
         transaction.commit().await?;
         // Health should reflect the change at once. After a timeout, the periodic check catches up.

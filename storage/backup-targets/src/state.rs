@@ -3,10 +3,14 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use stead_cron::Calendar;
+use stead_cron::{Calendar, Rule};
 use stead_event::{NodeId, Timestamp};
 use stead_module::jobs::CalendarSet;
+use stead_module::retention::{Holds, RetentionHeld};
 use stead_module::state::{EventKind, Position, Schema, StateError, Table, Writer};
+
+/// The number of monthly snapshots that a target keeps by default.
+pub const DEFAULT_MONTHS: u16 = 12;
 
 /// By name.
 pub const TARGETS: Table<Target> = Table::new("targets");
@@ -40,20 +44,35 @@ pub struct Schedule {
     pub test_every_secs: Option<u64>,
     /// The number of complete snapshots to keep.
     pub keep: u32,
-    /// If a request omits it, the current one stays.
+    /// If a request omits it, the current one stays. A new target keeps 12 monthly snapshots.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub calendar: Option<Calendar>,
 }
 
 impl Schedule {
+    /// A schedule without any rule by date has the monthly default.
     pub fn calendar(&self) -> Calendar {
-        self.calendar.clone().unwrap_or_default()
+        let mut calendar = self.calendar.clone().unwrap_or_default();
+        if calendar.extra_snapshots() == 0 {
+            calendar.keep_monthly = DEFAULT_MONTHS;
+        }
+        calendar
+    }
+
+    /// The same schedule, with the default written out.
+    pub fn explicit(self) -> Self {
+        Self { calendar: Some(self.calendar()), ..self }
+    }
+
+    pub fn rule(&self) -> Rule {
+        Rule { every_secs: self.every_secs.unwrap_or(0), keep: self.keep as usize, calendar: self.calendar() }
     }
 }
 
 impl Default for Schedule {
     fn default() -> Self {
         Self { every_secs: Some(86_400), test_every_secs: Some(30 * 86_400), keep: 30, calendar: None }
+            .explicit()
     }
 }
 
@@ -101,6 +120,9 @@ pub struct Target {
     /// The replaced kits whose backups still exist, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub old_kits: Vec<OldKit>,
+    /// The longer schedules that are still in force.
+    #[serde(default, skip_serializing_if = "Holds::is_empty")]
+    pub holds: Holds<Rule>,
 }
 
 /// A replaced kit, with the state of its target at that time.
@@ -124,6 +146,9 @@ pub struct Grant {
     pub quota: u64,
     /// How long deleted objects are kept.
     pub retention_secs: u64,
+    /// Longer periods that are still in force, in seconds.
+    #[serde(default, skip_serializing_if = "Holds::is_empty")]
+    pub holds: Holds<u64>,
     /// Until the invitation is accepted: when it expires.
     pub expires: Option<Timestamp>,
     /// The invitation continues an earlier one, so there may be files.
@@ -150,6 +175,8 @@ pub struct KitPrinted {}
 stead_module::events! {
     /// A target has a new key.
     "kit-replaced" KitReplaced { sealed: String, paused: bool }
+    /// Accompanies a [`Grant`] with a new hold, and keeps out the releases that would ignore it.
+    "friend-held" FriendHeld {}
     /// An old kit was printed.
     "old-kit-printed" OldKitPrinted {}
     /// The backups of the kits that were replaced up to this log position are deleted.
@@ -206,6 +233,7 @@ pub fn schema() -> Schema {
             let kit_printed = !new_kit && old.as_ref().is_some_and(|old| old.kit_printed);
             let taken_over = owner.is_some() || old.as_ref().is_some_and(|old| old.taken_over);
             let owner = owner.or_else(|| Some(old.as_ref()?.owner.clone())).unwrap_or_default();
+            let holds = old.as_ref().map(|old| old.holds.clone()).unwrap_or_default();
             let (jobs, last_snapshot, damaged, old_kits) =
                 old.map(|old| (old.jobs, old.last_snapshot, old.damaged, old.old_kits)).unwrap_or_default();
             let changed = (event.position, event.at);
@@ -224,9 +252,14 @@ pub fn schema() -> Schema {
                     last_snapshot,
                     damaged,
                     old_kits,
+                    holds,
                 },
             )
         })
+        .on::<RetentionHeld<Rule>>(|tables, event| {
+            update(tables, &event.subject, |target| target.holds = event.data.holds)
+        })
+        .on::<FriendHeld>(|_, _| Ok(()))
         .on::<Grant>(|tables, event| tables.put(&GRANTS, name_of(&event.subject), &event.data))
         .on::<Removed>(|tables, event| match event.subject.split_once('/') {
             Some(("target", name)) => tables.remove(&TARGETS, name),

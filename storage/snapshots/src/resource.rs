@@ -2,11 +2,13 @@
 
 use crate::schedule::{SCHEDULES, SnapshotSchedule};
 use crate::service::Snapshots;
-use stead_cli::Confirmation;
-use stead_module::Manifest;
+use stead_cli::confirm::argument;
+use stead_cli::{Confirmation, calendar};
+use stead_module::loss::{Assessor, Losses, Proposal};
 use stead_module::resources::{
     Change, Item, Kind, Plan, Resource, Result, ScheduleDefinition, Scope, Stage, Value, View,
 };
+use stead_module::{Host, Manifest};
 
 #[rustfmt::skip]
 pub fn declare(manifest: Manifest) -> Manifest {
@@ -14,9 +16,19 @@ pub fn declare(manifest: Manifest) -> Manifest {
         .resource(Kind::new("bucket.snapshots", Stage::Data, Schedules).for_tenants())
         .declare(Confirmation::destroys("snapshot delete",
             "This permanently deletes snapshot {name} of bucket {bucket}."))
+        .declare(Confirmation::assessed("snapshot schedule", |_, arguments| {
+            calendar::propose(arguments, "bucket", argument(arguments, "bucket"), "snapshots")
+        }))
+        .declare(Assessor(assess))
         .sentences("", &[
+            ("retention-held", "~delayed a shorter snapshot schedule"),
             ("created", "~reserved the snapshot name {subject:name}"),
             ("deleted", "~released the snapshot name {subject:name}"),
+            ("defaults-set?enabled", "turned on the snapshots of new homes and shares"),
+            ("defaults-set", "turned off the snapshots of new homes and shares"),
+            ("incident-set?incident.closed", "ended the alert about the mass change after position {position}"),
+            ("incident-set?incident", "recorded a mass change after position {position}"),
+            ("incident-set", "~removed the record of the mass change after position {position}"),
         ])
         .sentences("bucket/{into}", &[
             ("restored", "restored objects of snapshot {subject:name} into bucket {into}"),
@@ -25,6 +37,18 @@ pub fn declare(manifest: Manifest) -> Manifest {
             ("scheduled?schedule", "scheduled snapshots of bucket {subject}"),
             ("scheduled", "stopped the scheduled snapshots of bucket {subject}"),
         ])
+}
+
+fn assess<'a>(host: &'a Host, proposal: &'a Proposal) -> Losses<'a> {
+    Box::pin(async move {
+        match proposal {
+            Proposal::Define { kind, name, values } if kind == "bucket" => {
+                let snapshots = Snapshots { host: host.clone() };
+                Ok(Vec::from_iter(snapshots.schedule_loss(name, &values["snapshots"])?))
+            }
+            _ => Ok(Vec::new()),
+        }
+    })
 }
 
 fn wanted(change: &Change) -> Result<SnapshotSchedule> {

@@ -4,7 +4,7 @@ use crate::service::{MAX_SNAPSHOTS, Result, Snapshots};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use stead_cron::Calendar;
+use stead_cron::{Calendar, Rule};
 use stead_event::Via;
 use stead_module::Failure;
 use stead_module::api::ApiError;
@@ -13,6 +13,9 @@ use stead_module::auth::{Caller, Identity};
 use stead_module::codes::{self, Code};
 use stead_module::health::{self, Check};
 use stead_module::jobs::{Job, Jobs};
+use stead_module::loss::Loss;
+use stead_module::resources::{ScheduleDefinition, Value};
+use stead_module::retention::{Holds, RetentionHeld, shorter_schedule};
 use stead_module::state::{EventKind, Table};
 use stead_view::names::SnapshotRecord;
 
@@ -20,6 +23,8 @@ use stead_view::names::SnapshotRecord;
 pub const SCHEDULES: Table<Scheduled> = Table::new("schedules");
 /// The last schedule of each bucket that has none now. The next one inherits its rules.
 pub const STOPPED: Table<Scheduled> = Table::new("stopped");
+/// The longer rules that are still in force, by bucket id.
+pub const HOLDS: Table<Holds<Rule>> = Table::new("holds");
 /// Only snapshots with this prefix count as scheduled, and expire.
 pub const PREFIX: &str = "auto-";
 
@@ -55,6 +60,10 @@ impl SnapshotSchedule {
     pub fn calendar(&self) -> Calendar {
         self.calendar.clone().unwrap_or_default()
     }
+
+    fn rule(&self) -> Rule {
+        Rule { every_secs: self.every_secs, keep: self.keep, calendar: self.calendar() }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -68,7 +77,7 @@ impl EventKind for Scheduled {
     const KIND: &'static str = "scheduled";
 }
 
-fn scheduler() -> Caller {
+pub fn scheduler() -> Caller {
     Caller::new(Identity::local("node"), Via { protocol: "schedule".into(), ..Via::default() })
 }
 
@@ -81,16 +90,22 @@ impl Snapshots {
     ) -> Result<()> {
         self.host.context().check_caller(&caller.identity)?;
         Permission::ManageSnapshots.require(&caller.identity)?;
-        if let Some(new) = &mut schedule {
-            new.resolve(
-                self.schedule(&SCHEDULES, bucket)?.or(self.schedule(&STOPPED, bucket)?),
-                self.host.context().now(),
-            )?;
-        }
+
+        let bucket_id = self.bucket_id(bucket)?;
         let mut transaction = self.host.state().transaction(caller);
-        transaction
-            .append(bucket, &Scheduled { bucket_id: self.bucket_id(bucket)?, schedule })
-            .map_err(Failure::from)?;
+        if let Some(new) = &mut schedule {
+            new.resolve(self.latest_schedule(bucket)?, self.host.context().now())?;
+            let old = self.replaced_rule(bucket)?;
+            if let Some(old) = old
+                && let Some(holds) = self.holds(bucket)?.after_change(&old, &new.rule(), &self.host)?
+            {
+                transaction
+                    .append(&bucket_id.to_string(), &RetentionHeld { holds })
+                    .map_err(Failure::from)?;
+            }
+        }
+
+        transaction.append(bucket, &Scheduled { bucket_id, schedule }).map_err(Failure::from)?;
         Ok(transaction.commit().await.map(drop).map_err(Failure::from)?)
     }
 
@@ -120,21 +135,65 @@ impl Snapshots {
             .find_map(|(name, schedule)| (name == bucket).then_some(schedule)))
     }
 
+    /// The current schedule, or else the one that was stopped.
+    fn latest_schedule(&self, bucket: &str) -> Result<Option<SnapshotSchedule>> {
+        Ok(self.schedule(&SCHEDULES, bucket)?.or(self.schedule(&STOPPED, bucket)?))
+    }
+
+    /// The rule that a new schedule replaces. Without an earlier schedule, all scheduled snapshots were kept.
+    fn replaced_rule(&self, bucket: &str) -> Result<Option<Rule>> {
+        if let Some(schedule) = self.latest_schedule(bucket)? {
+            return Ok(Some(schedule.rule()));
+        }
+
+        let keep = self.scheduled_snapshots(bucket)?.len();
+        Ok((keep > 0).then(|| Rule { keep, ..Rule::default() }))
+    }
+
+    fn holds(&self, bucket: &str) -> Result<Holds<Rule>> {
+        let key = self.bucket_id(bucket)?.to_string();
+        let holds = self.host.state().read_local(&scheduler()).and_then(|tables| tables.get(&HOLDS, &key));
+        Ok(holds.map_err(Failure::from)?.unwrap_or_default())
+    }
+
+    /// Oldest first.
+    fn scheduled_snapshots(&self, bucket: &str) -> Result<Vec<SnapshotRecord>> {
+        let mut snapshots = self.list(bucket)?;
+        snapshots.retain(|snapshot| snapshot.name.starts_with(PREFIX));
+        Ok(snapshots)
+    }
+
+    /// The snapshots that a change to the keys of a bucket's schedule will delete.
+    pub fn schedule_loss(&self, bucket: &str, changes: &Value) -> Result<Option<Loss>> {
+        if !changes.is_object() || self.host.context().views.names()?.bucket(bucket)?.is_none() {
+            return Ok(None);
+        }
+        let Some(old) = self.replaced_rule(bucket)? else {
+            return Ok(None);
+        };
+        let Some(new) = ScheduleDefinition::changed_rule(&old, changes)? else {
+            return Ok(None);
+        };
+
+        let snapshots = self.scheduled_snapshots(bucket)?.into_iter();
+        let snapshots = Vec::from_iter(snapshots.map(|snapshot| (snapshot.name, snapshot.created)));
+        Ok(shorter_schedule(&self.host, format!("bucket/{bucket}"), &old, &new, &snapshots)?)
+    }
+
     /// A bucket's job, and its expired snapshots.
     fn plan(&self, bucket: &str, schedule: &SnapshotSchedule) -> Result<(Job, Vec<SnapshotRecord>)> {
-        let (mut snapshots, calendar) = (self.list(bucket)?, schedule.calendar());
-        snapshots.retain(|snapshot| snapshot.name.starts_with(PREFIX));
+        let context = self.host.context();
+        let rule = schedule.rule();
+        let holds = self.holds(bucket)?;
+        let mut snapshots = self.scheduled_snapshots(bucket)?;
+        let created = Vec::from_iter(snapshots.iter().map(|snapshot| snapshot.created));
+
+        let timing = (rule.every_secs, &rule.calendar);
+        let mut job = Job::new("bucket-snapshot", bucket, timing, created.last().copied(), context.now());
+        job.keeps = Some(holds.describe(&rule, context));
+
+        let mut retention = holds.retention(&rule, &created, context);
         snapshots.reverse();
-        let (last, mut retention) =
-            (snapshots.first().map(|newest| newest.created), calendar.retention(schedule.keep));
-        let mut job = Job::new(
-            "bucket-snapshot",
-            bucket,
-            (schedule.every_secs, &calendar),
-            last,
-            self.host.context().now(),
-        );
-        job.keeps = Some(calendar.describe_retention(schedule.keep));
         snapshots.retain(|snapshot| !retention.keep(snapshot.created));
         Ok((job, snapshots))
     }
@@ -154,9 +213,7 @@ impl Snapshots {
                 {
                     health::ok(&name, "snapshots are on schedule")
                 }
-                Ok(None) if self.list(&bucket).is_ok_and(|all| all.len() < MAX_SNAPSHOTS) => {
-                    health::ok(&name, "the first scheduled snapshot is pending")
-                }
+                Ok(None) => health::ok(&name, "the first scheduled snapshot is pending"),
                 _ => health::warn(
                     &name,
                     format!("scheduled snapshots of {bucket} are overdue"),
@@ -182,7 +239,7 @@ impl Jobs for Snapshots {
         let mut jobs = Vec::new();
         for (bucket, schedule) in self.schedules(&SCHEDULES)? {
             let (mut job, expired) = self.plan(&bucket, &schedule)?;
-            // Stricter rules apply at once.
+            // Snapshots also expire between runs, when a shorter rule takes effect.
             if !expired.is_empty() {
                 job.next_run = Some(self.host.context().now());
             }
@@ -201,7 +258,7 @@ impl Jobs for Snapshots {
             created =
                 self.create(&scheduler(), bucket, &format!("{PREFIX}{}", self.timestamp())).await.map(drop);
         }
-        // Deleting may make the room that the new snapshot lacked.
+        // Deleting may free the disk space that the new snapshot lacked.
         for expired in self.plan(bucket, &schedule)?.1 {
             self.delete(&scheduler(), bucket, &expired.name).await?;
         }

@@ -3,14 +3,16 @@
 //! Each change also appends one of this module's events. That requires every member to support snapshots, and describes
 //! the change in the log.
 
-use crate::schedule::{SCHEDULES, STOPPED, Scheduled};
+use crate::schedule::{HOLDS, PREFIX, SCHEDULES, STOPPED, Scheduled};
 use serde::{Deserialize, Serialize};
+use stead_cron::Rule;
 use stead_event::body::BucketConfigured;
 use stead_log::Draft;
 use stead_module::api::{ApiError, StatusCode};
 use stead_module::auth::Permission;
 use stead_module::auth::{Caller, ObjectError};
 use stead_module::jobs::CalendarSet;
+use stead_module::retention::RetentionHeld;
 use stead_module::state::{EventKind, Schema};
 use stead_module::{Failure, Host, codes};
 use stead_objects::{Batch, Objects};
@@ -48,9 +50,12 @@ impl EventKind for Restored {
 pub fn schema() -> Schema {
     Schema::new(1)
         .on::<CalendarSet>(|_, _| Ok(()))
+        .on::<crate::pins::IncidentSet>(crate::pins::fold)
+        .on::<crate::defaults::SnapshotDefaults>(crate::defaults::fold)
         .on::<Created>(|_, _| Ok(()))
         .on::<Deleted>(|_, _| Ok(()))
         .on::<Restored>(|_, _| Ok(()))
+        .on::<RetentionHeld<Rule>>(|tables, event| tables.put(&HOLDS, &event.subject, &event.data.holds))
         .on::<Scheduled>(|tables, event| match event.data.schedule {
             Some(_) => {
                 tables.remove(&STOPPED, &event.subject)?;
@@ -91,6 +96,12 @@ impl Snapshots {
     }
 
     pub fn find(&self, bucket: &str, name: &str) -> Result<SnapshotRecord> {
+        if name.starts_with(stead_view::names::PIN_PREFIX) {
+            return Err(ApiError::invalid(format!("{name:?} is a pin, which keeps only one folder")).next(
+                format!("run `stead snapshot list {bucket}`, which shows the command that restores it"),
+            ));
+        }
+
         self.list(bucket)?.into_iter().find(|snapshot| snapshot.name == name).ok_or_else(|| {
             ApiError::new(
                 StatusCode::NOT_FOUND,
@@ -141,7 +152,8 @@ impl Snapshots {
                 refuse(format!("bucket {bucket} already has a snapshot {name}")).next("choose another name")
             );
         }
-        if existing.len() >= MAX_SNAPSHOTS {
+        // Their rules limit the scheduled snapshots. A schedule that could not add one would never expire another.
+        if existing.len() >= MAX_SNAPSHOTS && !name.starts_with(PREFIX) {
             return Err(refuse(format!(
                 "bucket {bucket} has reached the limit of {MAX_SNAPSHOTS} snapshots"
             ))

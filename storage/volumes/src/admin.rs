@@ -8,6 +8,7 @@ use crate::tree::MAX_SIZE;
 use std::sync::Arc;
 use stead_module::auth::Caller;
 use stead_module::resources::trash;
+use stead_module::retention::RetentionHeld;
 use stead_module::state::{StateError, Transaction};
 use stead_module::{Failure, codes};
 
@@ -108,6 +109,14 @@ impl Volumes {
                 }
                 (new, old) => new.unwrap_or(old),
             };
+
+            if let Some((old, new)) = current.volume.latest_schedule().zip(schedule.as_ref())
+                && let Some(holds) =
+                    current.volume.holds.after_change(&old.rule(), &new.rule(), &self.host)?
+            {
+                transaction.append(name, &RetentionHeld { holds })?;
+            }
+
             let event = Configured { write_back: write_back.unwrap_or(current.volume.write_back), schedule };
             Ok(transaction.append(name, &event)?)
         });
@@ -163,9 +172,8 @@ impl Volumes {
         name: &str,
         with_snapshots: bool,
     ) -> Result<(), Failure> {
-        let is_automatic = |name: &String| name.starts_with(crate::ROLLBACK_SNAPSHOT_PREFIX);
         let check = |current: &Current| match with_snapshots
-            || current.snapshots()?.iter().all(|(name, _)| is_automatic(name))
+            || current.snapshots()?.iter().all(|(name, _)| crate::is_temporary_snapshot(name))
         {
             true => Ok(()),
             false => Err(Failure::new(codes::CONFLICT, format!("volume {name} has snapshots"))

@@ -4,17 +4,21 @@
 
 use crate::Volumes;
 use crate::admin::check_size;
+use crate::service::Current;
 use crate::state::{Created, Schedule, Trashed, VOLUMES};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use stead_cli::Confirmation;
-use stead_module::Manifest;
+use stead_cli::confirm::argument;
+use stead_cli::{Confirmation, calendar};
 use stead_module::api::ApiError;
+use stead_module::loss::{Assessor, Loss, Losses, Proposal};
 use stead_module::resources::trash;
 use stead_module::resources::{
     Change, Item, Kind, Plan, Resource, Restore, Result, Retained, ScheduleDefinition, Scope, Stage, Value,
     View, conflict, normalize,
 };
+use stead_module::retention::shorter_schedule;
+use stead_module::{Host, Manifest};
 use stead_units::Size;
 
 #[rustfmt::skip]
@@ -28,11 +32,16 @@ pub fn declare(manifest: Manifest) -> Manifest {
         .declare(Confirmation::destroys("volume detach --force",
             "This discards the writes to volume {name} whose journal is lost."))
         .declare(Confirmation::destroys("volume snapshot delete", "This permanently deletes snapshot {snapshot}."))
-        .declare(Confirmation::destroys("volume snapshot restore",
-            "This discards everything that was written since {snapshot}, unless a later snapshot has it."))
+        .declare(Confirmation::reversible("volume snapshot restore",
+            "This restores {snapshot}, and keeps the current state as a snapshot for the trash period."))
+        .declare(Confirmation::assessed("volume snapshot schedule", |_, arguments| {
+            calendar::propose(arguments, "volume", argument(arguments, "name"), "snapshots")
+        }))
+        .declare(Assessor(assess))
         .sentences("volume/{subject}", &[
             ("created", "created volume {subject} ({image.size:size})"),
             ("configured", "changed the settings of volume {subject}"),
+            ("retention-held", "~delayed a shorter snapshot schedule of volume {subject}"),
             ("replaced", "resized or rolled back volume {subject} (now {image.size:size})"),
             ("attached", "attached volume {subject}"),
             ("checkpointed", "~saved a checkpoint of volume {subject}"),
@@ -41,6 +50,36 @@ pub fn declare(manifest: Manifest) -> Manifest {
             ("snapshot-deleted", "deleted snapshot {name} of volume {subject}"),
             ("deleted", "deleted volume {subject}"),
         ])
+}
+
+fn assess<'a>(host: &'a Host, proposal: &'a Proposal) -> Losses<'a> {
+    Box::pin(async move {
+        match proposal {
+            Proposal::Define { kind, name, values } if kind == "volume" => {
+                Ok(Vec::from_iter(schedule_loss(host, name, &values["snapshots"])?))
+            }
+            _ => Ok(Vec::new()),
+        }
+    })
+}
+
+/// The snapshots that a change to the keys of a volume's schedule will delete.
+fn schedule_loss(host: &Host, name: &str, changes: &Value) -> Result<Option<Loss>> {
+    let tables = host.context().views.module(host.name(), &host.context().tenant)?;
+    let Some(volume) = tables.get(&VOLUMES, name)? else {
+        return Ok(None);
+    };
+    let Some(old) = volume.latest_schedule().map(|schedule| schedule.rule()) else {
+        return Ok(None);
+    };
+    let Some(new) = ScheduleDefinition::changed_rule(&old, changes)? else {
+        return Ok(None);
+    };
+
+    let current = Current { name: name.to_owned(), volume, revision: tables.revision(name)?, tables };
+    let scheduled = current.snapshots()?.into_iter().filter(|(_, snapshot)| snapshot.scheduled);
+    let snapshots = Vec::from_iter(scheduled.map(|(name, snapshot)| (name, snapshot.created)));
+    Ok(shorter_schedule(host, format!("volume/{name}"), &old, &new, &snapshots)?)
 }
 
 /// A volume as an operator declares it.

@@ -3,11 +3,12 @@
 use crate::service::{Volumes, invalid};
 use crate::snapshots::MAX_SNAPSHOTS;
 use crate::state::{Schedule, SnapshotDeleted, Volume};
+use crate::undo::EXPIRY_JOB;
 use std::sync::Arc;
 use stead_cron::Calendar;
 use stead_event::Timestamp;
 use stead_module::jobs::{Job, Jobs};
-use stead_module::{Failure, codes};
+use stead_module::{Failure, Host, codes};
 
 const MAX_KEPT: u32 = MAX_SNAPSHOTS / 2;
 
@@ -27,12 +28,11 @@ impl Schedule {
     }
 }
 
-fn job_of(name: &str, volume: &Volume, now: Timestamp) -> Option<Job> {
-    let schedule = volume.schedule.as_ref()?;
-    let calendar = schedule.calendar();
-    let mut job =
-        Job::new("volume-snapshot", name, (schedule.every_secs, &calendar), volume.last_scheduled, now);
-    job.keeps = Some(calendar.describe_retention(schedule.keep as usize));
+fn job_of(host: &Host, name: &str, volume: &Volume, now: Timestamp) -> Option<Job> {
+    let rule = volume.schedule.as_ref()?.rule();
+    let timing = (rule.every_secs, &rule.calendar);
+    let mut job = Job::new("volume-snapshot", name, timing, volume.last_scheduled, now);
+    job.keeps = Some(volume.holds.describe(&rule, host.context()));
     Some(job)
 }
 
@@ -40,23 +40,41 @@ fn job_of(name: &str, volume: &Volume, now: Timestamp) -> Option<Job> {
 impl Jobs for Volumes {
     fn jobs(&self) -> Result<Vec<Job>, Failure> {
         let now = self.host.context().now();
-        Ok(self.list()?.iter().filter_map(|(name, volume)| job_of(name, volume, now)).collect())
+        let mut jobs = Vec::new();
+        for (name, volume) in self.list()? {
+            if volume.snapshots > 0 {
+                jobs.extend(self.expiry_job(&name)?);
+            }
+            jobs.extend(job_of(&self.host, &name, &volume, now));
+        }
+        Ok(jobs)
     }
 
     /// Takes a snapshot and deletes the expired ones, atomically.
     async fn run_job(self: Arc<Self>, job: &Job) -> Result<(), Failure> {
         let name = &job.name;
+        if job.kind == EXPIRY_JOB {
+            return self.expire_undo_snapshots(name).await;
+        }
+
         self.sync(name).await?;
         let change = self.change(&self.system, name, |current, transaction| {
             let now = self.host.context().now();
-            let is_due = job_of(name, &current.volume, now).is_some_and(|job| job.is_due(now));
+            let is_due = job_of(&self.host, name, &current.volume, now).is_some_and(|job| job.is_due(now));
             let schedule = current.volume.schedule.as_ref().filter(|_| is_due);
             let schedule = schedule.ok_or_else(|| Failure::new(codes::PRECONDITION, "no snapshot is due"))?;
-            let mut retention = schedule.calendar().retention(schedule.keep as usize);
+
             let mut expired = current.snapshots()?;
+            expired.retain(|(_, snapshot)| snapshot.scheduled);
+            let created = Vec::from_iter(expired.iter().map(|(_, snapshot)| snapshot.created).chain([now]));
+            let mut retention =
+                current.volume.holds.retention(&schedule.rule(), &created, self.host.context());
             retention.keep(now);
             expired.reverse();
-            expired.retain(|(_, snapshot)| snapshot.scheduled && !retention.keep(snapshot.created));
+            expired.retain(|(_, snapshot)| !retention.keep(snapshot.created));
+            // A transaction has a limited number of events. The next run deletes the rest.
+            expired.truncate(MAX_KEPT as usize);
+
             let time = format!("{:.19}", now.to_string()).replace(['-', ':'], "").replace('T', "-");
             current.add_snapshot(transaction, &format!("auto-{time}"), true, expired.len())?;
             for (snapshot, _) in expired {

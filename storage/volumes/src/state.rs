@@ -3,11 +3,12 @@
 use crate::tree::Link;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use stead_cron::Calendar;
+use stead_cron::{Calendar, Rule};
 use stead_event::{Position, Timestamp};
 use stead_journal::{Attachment, Descriptor, Owner};
 use stead_module::jobs::CalendarSet;
 use stead_module::resources::trash;
+use stead_module::retention::{Holds, RetentionHeld};
 use stead_module::state::{EventKind, Recorded, Schema, StateError, Table, Writer};
 
 pub const VOLUMES: Table<Volume> = Table::new("volumes").rewritten();
@@ -47,6 +48,9 @@ pub struct Volume {
     /// The last schedule, if snapshots were stopped. The next one inherits its rules.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped_schedule: Option<Schedule>,
+    /// The longer schedules that are still in force.
+    #[serde(default, skip_serializing_if = "Holds::is_empty")]
+    pub holds: Holds<Rule>,
     pub last_scheduled: Option<Timestamp>,
     pub snapshots: u32,
 }
@@ -91,6 +95,10 @@ pub struct Schedule {
 impl Schedule {
     pub fn calendar(&self) -> Calendar {
         self.calendar.clone().unwrap_or_default()
+    }
+
+    pub fn rule(&self) -> Rule {
+        Rule { every_secs: self.every_secs, keep: self.keep as usize, calendar: self.calendar() }
     }
 }
 
@@ -181,6 +189,7 @@ pub fn schema() -> Schema {
                 write_back: event.data.write_back,
                 schedule: None,
                 stopped_schedule: None,
+                holds: Holds::default(),
                 last_scheduled: None,
                 snapshots: 0,
             };
@@ -193,6 +202,9 @@ pub fn schema() -> Schema {
                 (volume.write_back, volume.schedule) = (*write_back, schedule.clone())
             })
             .map(drop)
+        })
+        .on::<RetentionHeld<Rule>>(|tables, event| {
+            change(tables, &event, |volume| volume.holds = event.data.holds.clone()).map(drop)
         })
         .on::<Replaced>(|tables, event| {
             change(tables, &event, |volume| volume.image = event.data.image).map(drop)

@@ -190,7 +190,7 @@ def test_an_archive_is_read_back_and_its_damage_is_reported(node, tmp_path, kind
     assert node.json(*archive)["segments"] > 0
     if kind == "backup":
         # The segments must outlast the snapshots that first had them.
-        node.run("backup", "target", "set", "nas", "--keep", "1")
+        node.run("backup", "target", "set", "nas", "--keep", "1", "--free-now")
         node.run("gc", "--free-now")
         node.run("backup", "create", "--target", "nas")
         assert "only copy" in refused(node, "backup", "target", "remove", "nas")

@@ -121,7 +121,7 @@ def test_nan_is_invisible_to_other_interfaces_and_expires(db):
     )
     assert [client.values("m", at) for at in (5, 15, 25, 35)] == [["1"], [], ["NaN"], ["3"]]
     assert db.sql("select count(*), avg(value) from stead_samples") == [[2, 2]]
-    db.run("series.retention", keep="1d", rollup="1h")
+    db.run("series.retention", keep="1d", rollup="1h", free_now=True)
     assert db.run("series.expire")["deleted"] == 5
     assert db.sql("select count, sum from stead_rollups") == [[2, 4]]
     assert client.values("n", now) == ["NaN"]
@@ -134,7 +134,7 @@ def test_rollups_are_explicit_and_never_feed_a_rate(node, db):
     client, now = Client.of(db), int(time.time())
     old = (now - 2 * DAY) // HOUR * HOUR
     client.write([({"__name__": "m"}, [(old, 10), (old + 60, 30), (old + 120, 2), (now - 60, 4), (now, 5)])])
-    db.transaction({"op": "series.retention", "keep": "1d", "rollup": "1h"}, {"op": "series.expire"})
+    db.transaction({"op": "series.retention", "keep": "1d", "rollup": "1h", "free_now": True}, {"op": "series.expire"})
     assert "warnings" not in client.call("query", query="increase(m[1h])", time=now)[1]
     for query, at in [("increase(m[3d])", now), ("m", old + 60)]:
         assert "rollups (m)" in client.call("query", query=query, time=at)[1]["warnings"][0]

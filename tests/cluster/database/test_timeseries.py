@@ -135,7 +135,7 @@ def test_rollups_stay_correct_with_late_points(db):
 def test_large_batches_expire_in_steps(db):
     assert write(db, "".join(f"m v=1i {moment}\n" for moment in range(150_000)))[0] == 204
     assert write(db, "".join(f"m v=2i {moment}\n" for moment in range(500_001)))[0] == 413
-    db.run("series.retention", keep="1d", rollup="1h")
+    db.run("series.retention", keep="1d", rollup="1h", free_now=True)
     assert [db.run("series.expire") for _ in range(2)] == [
         {"deleted": 100_000, "more": True},
         {"deleted": 50_000, "more": False},
@@ -174,7 +174,7 @@ def test_own_metrics_survive_a_restart_and_the_leader_applies_retention(cluster,
     monkeypatch.setenv("STEAD_TEST_TIMER_DIVISOR", "100")
     node = cluster.found("--enable", "timeseries")
     db = Database(node)
-    db.transaction({"op": "series.write", "lines": "old v=1 0\nnew v=1"}, {"op": "series.retention", "keep": "1d"})
+    db.transaction({"op": "series.retention", "keep": "1d"}, {"op": "series.write", "lines": "old v=1 0\nnew v=1"})
     wait_for(lambda: db.sql("select measurement from stead_samples") == [["new"]])
     before = wait_for(history)
     assert before["rss_bytes"][0][1] > 1 << 20 and "requests" in before

@@ -292,7 +292,7 @@ def test_retention_and_deletion_spare_the_events_of_subscriptions(node):
     node.run("subscription", "create", "faults", "meter/*", "--type", "Failed")
     sent = receipts(node, "meters", 6)
     ok(node, node.ready, "POST", "subscriptions/meters/ack", {"receipt": sent[1]})
-    node.run("stream", "retention", "meter/1", "--max-events", "1")
+    node.run("stream", "retention", "meter/1", "--max-events", "1", "--free-now")
     assert versions(node, "meter/1", "--backward") == [6, 5, 4, 3]
     assert "subscriptions: meters\n" in node.run("stream", "delete", "meter/1", check=False).stderr
 
@@ -329,7 +329,7 @@ def test_removed_events_free_the_tenants_size(node):
     ok(node, key, "DELETE", "streams/long")
     assert [event["stream"] for event in ok(node, key, "GET", "stream-events")["events"]] == ["aging"]
     assert call(node, key, "GET", f"causes?of={last}").status == 404
-    ok(node, key, "PUT", "stream-retention/aging", {"max_age_secs": 1})
+    ok(node, key, "PUT", "stream-retention/aging?free_now=true", {"max_age_secs": 1})
     wait_for(lambda: [own["used_bytes"] for own in node.json("tenant", "usage")["tenants"] if own["name"] == "brief"] == [0])
     assert ok(node, key, "GET", "streams/aging") == {"events": [], "next": 0, "more": False}
 
@@ -337,7 +337,7 @@ def test_removed_events_free_the_tenants_size(node):
 def test_a_deleted_stream_is_restored_with_new_versions(cluster, tmp_path):
     node = cluster.found()
     append(node, "notes", *range(5))
-    node.run("stream", "retention", "notes", "--max-events", "3")
+    node.run("stream", "retention", "notes", "--max-events", "3", "--free-now")
     node.run("backup", "create", tmp_path / "backup")
     node.run("stream", "delete", "notes")
     node.run("backup", "restore", tmp_path / "backup", "--only", "stream/notes")

@@ -27,7 +27,7 @@ EXECUTED = [
     "secret set replaced",
     "secret delete mail",
     "subscription delete billing",
-    "stream retention meter --max-events 1",
+    "stream retention meter --max-events 1 --free-now",
     "stream delete parcels",
     "key revoke {key}",
     "user offboard carla",
@@ -52,8 +52,8 @@ SHORTENING = [
 RESETTING = ["config unset gc.retention_days", "apply {definitions} --prune"]
 # test_dry_run_descriptions.py executes the next two tables.
 DESCRIBED = {
-    "volumes": ["volume snapshot restore drive@friday", "volume resize drive --size 512K --shrink"],
-    "series": ["series retention shop --keep 1h"],
+    "volumes": ["volume resize drive --size 512K --shrink"],
+    "series": ["series retention shop --keep 1h --free-now"],
     "services": [
         "sso remove doomed",
         "vpn remove doomed --user ana",
@@ -71,7 +71,7 @@ DESCRIBED = {
     "images": ["image gc --untagged", "image rm blog:1"],
     "functions": ["fn rm doomed"],
     "apps": ["app down blog", "job rm encode", "app down wiki --volumes"],
-    "machines": ["vm restore web base", "vm rm web", "vm rm mail --disk"],
+    "machines": ["vm rm web", "vm rm mail --disk"],
 }
 LOST_JOURNAL = ["db recover shop --force", "volume detach drive --force"]
 # Only the dry runs of these are checked here.
@@ -106,6 +106,9 @@ def test_every_destructive_command_is_listed():
     lines.append("app update")
     # test_apps_safety.py checks this one.
     lines.append("app rollback")
+    # test_retention.py and test_dry_run_descriptions.py check these.
+    lines += ["snapshot schedule", "volume snapshot schedule", "friend set", "volume snapshot restore", "vm restore"]
+    lines += [f"backup target set {storage}" for storage in ("ceph", "dir", "s3", "webdav")]
     # test_log_archive.py checks these.
     lines += ["log archive", "log checkpoint"]
     lines += [line for group in DESCRIBED.values() for line in group]

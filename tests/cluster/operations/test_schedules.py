@@ -13,6 +13,8 @@ BUCKET = ("snapshot", "schedule", "box")
 VOLUME = ("volume", "snapshot", "schedule", "disk")
 BACKUP = ("backup", "target", "set", "usb")
 KINDS = ("bucket-snapshot", "volume-snapshot", "backup")
+# Shorter rules then apply at once.
+WITHOUT_TRASH = "[trash]\nkeep_days = 0\n"
 
 
 def prepare(node, directory):
@@ -32,6 +34,7 @@ def wait_for_runs(node, since):
 
 @pytest.mark.essential
 def test_all_schedules_take_the_same_options(cluster, tmp_path):
+    cluster.settings += WITHOUT_TRASH
     node = cluster.found()
     prepare(node, tmp_path)
     for command in (BUCKET, VOLUME, BACKUP):
@@ -52,6 +55,7 @@ def test_all_schedules_take_the_same_options(cluster, tmp_path):
 
 
 def test_daily_rules_thin_out_all_kinds_of_snapshots(cluster, tmp_path):
+    cluster.settings += WITHOUT_TRASH
     node = cluster.found()
     prepare(node, tmp_path)
     for command in (BUCKET, VOLUME, BACKUP):

@@ -105,7 +105,7 @@ def test_a_friend_keeps_both_backups_apart(cluster, node, friend, tmp_path):
     befriend(node, friend)
     old, new, objects = replace_and_restore(cluster, node, "anna", tmp_path)
     # Pruning the new backup must not sweep the packs that its key cannot decode.
-    node.run("backup", "target", "set", "anna", "--keep", "1")
+    node.run("backup", "target", "set", "anna", "--keep", "1", "--free-now")
     back_up(node, "anna")
     friend.run("friend", "set", "ben", "--retention", "1s")
     wait_for(lambda: friend.run("friend", "list") and not hosted(friend, "*/deleted/*/*"))

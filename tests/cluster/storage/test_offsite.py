@@ -50,6 +50,8 @@ def nas(node, tmp_path):
 @pytest.fixture
 def friend(tmp_path):
     other = Cluster(tmp_path)
+    # A shorter retention then applies at once.
+    other.settings += "[trash]\nkeep_days = 0\n"
     yield other.found()
     other.end()
 
@@ -372,7 +374,7 @@ def test_a_compromised_source_cannot_delete_backups_within_the_retention(cluster
     for key in objects:
         node.s3().delete_object(Bucket="box", Key=key)
     node.run("gc", "--free-now")
-    node.run("backup", "target", "set", "anna", "--keep", "1")
+    node.run("backup", "target", "set", "anna", "--keep", "1", "--free-now")
     node.run("backup", "create", "--target", "anna")
     assert snapshots(node, "--target", "anna") == [2] and hosted(friend, "*/deleted/packs/*")
     assert snapshots(node, "--kit", kit) == [1, 2]

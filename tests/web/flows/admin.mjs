@@ -63,7 +63,11 @@ async function backups(page) {
   await inspect(page, 'backup-contents');
 
   await navigate(page, 'Backups');
-  await submit(page, 'Edit nas', { Schedule: 'daily', 'Time of day': '02:30', 'Time zone': 'Europe/Berlin', 'Keep monthly': '6' }, 'Save');
+  await press(page, 'Edit nas');
+  await fill(page, { Schedule: 'daily', 'Time of day': '02:30', 'Time zone': 'Europe/Berlin', 'Keep monthly': '6' }, 'Save');
+  await page.getByText('backup-target/nas: its snapshots beyond 30, 6 monthly').waitFor();
+  await press(page, 'Shorten');
+  await page.getByRole('dialog').waitFor({ state: 'detached' });
   await page.getByText('Daily at 02:30 (Europe/Berlin)').waitFor();
 }
 

@@ -4,7 +4,7 @@ use super::{Result, Value, decode, json};
 use crate::api::ApiError;
 use serde::{Deserialize, Serialize};
 use std::num::NonZeroU16;
-use stead_cron::Calendar;
+use stead_cron::{Calendar, Rule};
 use stead_units::Period;
 
 /// Its keys are named like the options of the schedule commands.
@@ -42,6 +42,31 @@ impl ScheduleDefinition {
         [calendar.keep_daily, calendar.keep_weekly, calendar.keep_monthly] =
             [self.keep_daily, self.keep_weekly, self.keep_monthly].map(|count| count.map_or(0, u16::from));
         (self.every.map_or(0, |period| period.0), self.keep, Some(calendar))
+    }
+
+    /// The rule that results from changing keys of a schedule, or `None` if `changes` is not a table. Null resets a key.
+    pub fn changed_rule(current: &Rule, changes: &Value) -> Result<Option<Rule>> {
+        let Some(changes) = changes.as_object() else {
+            return Ok(None);
+        };
+
+        let calendar = Some(current.calendar.clone());
+        let mut definition = json!(Self::new(current.every_secs, current.keep as u32, calendar));
+        for (key, value) in changes {
+            definition[key] = value.clone();
+        }
+
+        let (every_secs, keep, calendar) = decode::<Self>(&Self::normalize(definition)?)?.request();
+        let timing = Calendar::resolve((every_secs, calendar), None, Default::default());
+        let (every_secs, calendar) = timing.map_err(ApiError::invalid)?;
+        Ok(Some(Rule { every_secs, keep: keep as usize, calendar: calendar.unwrap_or_default() }))
+    }
+
+    /// Adds a null for each omitted key, if the value is a schedule.
+    pub fn reset_omitted_keys(value: &mut Value) {
+        if let Ok(schedule) = Self::deserialize(&*value) {
+            *value = json!(schedule);
+        }
     }
 
     /// Validates the cron expression and the time zone.

@@ -37,7 +37,13 @@ fn budget(keep_mib: u64) -> Option<f64> {
 /// The policy in the settings. Its size budget is multiplied by `share`.
 fn policy(node: &NodeState, share: f64) -> Result<Option<Policy>, ApiError> {
     let settings = node.live.now().log;
-    let age_secs = (settings.keep_days > 0).then_some(settings.keep_days * 86_400);
+    let mut age_secs = (settings.keep_days > 0).then_some(settings.keep_days * 86_400);
+    if settings.archive.as_deref() == Some("drop") {
+        // A lower age waits for the trash period.
+        let in_force = node.live.retention(&node.read)?.log.in_force(&node.read).as_secs();
+        age_secs = age_secs.and(Some(in_force)).filter(|secs| *secs < u64::MAX);
+    }
+
     let keep_bytes = budget(settings.keep_mib).map(|budget| (budget * share) as u64);
     let to = settings.archive.filter(|_| age_secs.or(keep_bytes).is_some());
     to.map(|to| Policy::new(to, age_secs, keep_bytes)).transpose()

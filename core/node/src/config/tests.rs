@@ -202,9 +202,10 @@ async fn successive_shortenings_wait_for_the_trash_period_in_force() {
     let day = |number: i64| now.plus_secs(number * DAY as i64);
     for (start, history_days) in [(-90, 3650), (-92, 1)] {
         let mut periods = stead_module::retention::periods(&host).unwrap();
-        periods.change(3650 * DAY, 90 * DAY, day(-200), context);
-        periods.change(3650 * DAY, 0, day(start), context);
-        periods.change(DAY, 0, day(start + 1), context);
+        periods.change([3650 * DAY, 90 * DAY, u64::MAX], day(-200), context);
+        periods.change([3650 * DAY, 0, u64::MAX], day(start), context);
+        periods.change([DAY, 0, DAY], day(start + 1), context);
+        assert_eq!(periods.log.in_force(context).as_secs() == DAY, history_days == 1);
         assert_eq!(periods.history.in_force(context).as_secs(), history_days * DAY);
         assert_eq!(periods.trash_expiry(day(start - 1), context), day(start + 89));
         assert_eq!(periods.trash_expiry(day(start + 1), context), day(start + 1));

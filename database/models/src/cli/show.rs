@@ -85,6 +85,14 @@ pub fn policies(result: &Json) {
             ("KEEP ROLLUPS", "/keep_rollups"),
         ],
     );
+
+    for policy in items(result).iter().filter(|policy| policy["from"].is_string()) {
+        let measurement = text(&policy["measurement"]);
+        output::notice(format_args!(
+            "note: the policy for {measurement} applies from {}",
+            text(&policy["from"])
+        ));
+    }
 }
 
 pub fn edges(result: &Json) {

@@ -3,6 +3,7 @@
 //! Every point is either in `stead_points` or summarized in `stead_rollups`, never in both. Queries combine the two.
 //! SQLite cannot store NaN, so such samples are in `stead_nans`. Only the Prometheus APIs read them.
 
+mod holds;
 mod lines;
 pub mod prometheus;
 pub(crate) mod promql;

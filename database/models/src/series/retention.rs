@@ -4,7 +4,7 @@
 //! and points written with SQL therefore need no special handling, and rollups cost nothing at ingest.
 
 use super::summary::{POINTS, ROLLUPS, Summary};
-use super::{SCHEMA, times};
+use super::{SCHEMA, holds, times};
 use crate::store::{Store, ensure, exists};
 use clap::Args;
 use schemars::JsonSchema;
@@ -17,7 +17,7 @@ use stead_database::rusqlite::OptionalExtension;
 /// Rows that one operation deletes, which bounds how long it blocks writers.
 const MAX_DELETED: usize = 100_000;
 /// The measurement of the policy that applies where no other does.
-const DEFAULT_POLICY: &str = "*";
+pub(super) const DEFAULT_POLICY: &str = "*";
 
 /// Sets or removes a retention policy, and returns all policies. Without `keep` or `remove`, changes nothing.
 #[derive(Args, Default, Serialize, Deserialize, JsonSchema)]
@@ -39,6 +39,10 @@ pub struct SeriesRetention {
     #[arg(long)]
     #[serde(default)]
     pub remove: bool,
+    /// Apply a shorter policy without waiting for the trash period
+    #[arg(long, requires = "keep")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub free_now: bool,
 }
 
 impl SeriesRetention {
@@ -60,14 +64,22 @@ impl SeriesRetention {
             (true, true) => return Err(Error::invalid("a policy cannot be both set and removed")),
             (true, false) => {
                 ensure(db, "stead_series", SCHEMA)?;
+                let old = holds::Ages::of(db, measurement)?;
                 db.execute(
                     "INSERT OR REPLACE INTO stead_retention VALUES (?1, ?2, ?3, ?4)",
                     (measurement, keep, rollup, keep_rollups),
                 )?;
+                match self.free_now {
+                    true => holds::end(db, measurement)?,
+                    false => holds::add(db, measurement, old)?,
+                }
             }
             _ if !exists(db, "stead_retention")? => return Ok(json!([])),
             (false, true) => {
-                _ = db.execute("DELETE FROM stead_retention WHERE measurement = ?1", [measurement])?
+                // The default policy then applies, and may be shorter.
+                let old = holds::Ages::of(db, measurement)?;
+                db.execute("DELETE FROM stead_retention WHERE measurement = ?1", [measurement])?;
+                holds::add(db, measurement, old)?;
             }
             (false, false) => {}
         }
@@ -77,7 +89,14 @@ impl SeriesRetention {
             let duration = |column| row.get::<_, Option<i64>>(column).map(|nanos| nanos.map(format_duration));
             Ok(json!({ "measurement": row.get::<_, String>(0)?, "keep": duration(1)?, "rollup": duration(2)?, "keep_rollups": duration(3)? }))
         })?;
-        Ok(policies.collect::<Result<_, _>>()?)
+        let mut policies = policies.collect::<Result<Vec<Json>, _>>()?;
+
+        for policy in &mut policies {
+            if let Some(time) = holds::until(db, policy["measurement"].as_str().unwrap_or_default())? {
+                policy["from"] = json!(time);
+            }
+        }
+        Ok(policies.into())
     }
 }
 
@@ -99,17 +118,21 @@ impl SeriesExpire {
         let mut deleted = 0;
         if exists(db, "stead_retention")? {
             let has_nans = exists(db, "stead_nans")?;
+            let keep = holds::age_in_force(db, "keep")?;
+            let keep_rollups = holds::age_in_force(db, "keep_rollups")?;
             let expired_nans = match has_nans {
-                true => "OR EXISTS (SELECT 1 FROM stead_nans WHERE series = id AND time <= ?1 - keep)",
-                false => "",
+                true => {
+                    format!("OR EXISTS (SELECT 1 FROM stead_nans WHERE series = id AND time <= ?1 - {keep})")
+                }
+                false => String::new(),
             };
             // Selects only series with expired rows, so that a pass with nothing to do takes no write lock.
             let mut select = db.prepare_cached(&format!(
-                "SELECT id, ?1 - keep, rollup, ?1 - keep_rollups - rollup FROM stead_series AS s
+                "SELECT id, ?1 - {keep}, rollup, ?1 - {keep_rollups} - rollup FROM stead_series AS s
                  JOIN stead_retention AS policy ON policy.measurement =
                      coalesce((SELECT measurement FROM stead_retention WHERE measurement = s.measurement), ?2)
-                 WHERE EXISTS (SELECT 1 FROM stead_points WHERE series = id AND time <= ?1 - keep)
-                    OR EXISTS (SELECT 1 FROM stead_rollups WHERE series = id AND time <= ?1 - keep_rollups - rollup)
+                 WHERE EXISTS (SELECT 1 FROM stead_points WHERE series = id AND time <= ?1 - {keep})
+                    OR EXISTS (SELECT 1 FROM stead_rollups WHERE series = id AND time <= ?1 - {keep_rollups} - rollup)
                     {expired_nans}
                  LIMIT ?3"
             ))?;

@@ -92,6 +92,9 @@ pub enum Action {
         /// Remove events at this age, such as 12h or 30d
         #[arg(long, value_name = "DURATION")]
         max_age: Option<String>,
+        /// Apply a shorter rule without waiting for the trash period
+        #[arg(long, conflicts_with = "off")]
+        free_now: bool,
         /// Remove the rule, and keep all events
         #[arg(long, conflicts_with_all = ["max_events", "max_age"], required_unless_present_any = ["max_events", "max_age"])]
         off: bool,
@@ -209,11 +212,12 @@ pub async fn run(global: &Global, client: &Client, action: Action) -> Result<(),
             }
             report(global, all, print_list);
         }
-        Action::Retention { name, max_events, max_age, off } => {
+        Action::Retention { name, max_events, max_age, free_now, off } => {
             stead_types::check_stream_name(&name, false)?;
             let max_age = max_age.as_deref().map(when::duration).transpose()?;
             let rule = Retention { max_events, max_age_secs: max_age.map(|age| age.as_secs()) };
-            client.put(Url::new("/api/v1/stream-retention").key(&name), &rule).await?;
+            let url = Url::new("/api/v1/stream-retention").key(&name);
+            client.put(url.maybe("free_now", free_now.then_some("true")), &rule).await?;
             report(global, json!({ "stream": name, "retention": (!off).then_some(rule) }), |_| match off {
                 true => output::line(format_args!("stream {name} keeps all events")),
                 false => output::line(format_args!("stream {name} keeps at most {}", describe(rule))),

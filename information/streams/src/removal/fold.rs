@@ -1,6 +1,7 @@
 //! Folds deletions and retention. A stream loses only its oldest events, so the remaining versions have no gaps.
 
 use crate::index::{categories, load, next_entry};
+use crate::model::Retention;
 use crate::read::{has_stream, has_type};
 use crate::state::{
     BY_CATEGORY, BY_STREAM, BY_TYPE, CORRELATED, DEAD_LETTERS, Deleted, EVENTS, Folded, LINKING,
@@ -8,6 +9,7 @@ use crate::state::{
     numbered,
 };
 use stead_event::Position;
+use stead_module::retention::{Holds, RetentionHeld};
 use stead_module::state::{Recorded, StateError, Writer};
 
 /// The most events that the fold of one log event removes.
@@ -126,6 +128,7 @@ pub fn delete(tables: &mut Writer<'_, '_>, event: Recorded<Deleted>) -> Folded {
         deleted_version: old.version + 1,
         deleted_position: event.position,
         retention: None,
+        holds: Holds::default(),
     };
     tables.put(&STREAMS, &event.subject, &stream)?;
     remove_step(tables, &event.subject, &stream, 0)
@@ -138,6 +141,14 @@ pub fn set_retention(tables: &mut Writer<'_, '_>, event: Recorded<RetentionSet>)
     stream.retention = event.data.retention;
     tables.put(&STREAMS, &event.subject, &stream)?;
     remove_step(tables, &event.subject, &stream, 0)
+}
+
+pub fn hold_retention(tables: &mut Writer<'_, '_>, event: Recorded<RetentionHeld<Retention>>) -> Folded {
+    let Some(mut stream) = tables.get(&STREAMS, &event.subject)?.filter(Stream::exists) else {
+        return Ok(());
+    };
+    stream.holds = event.data.holds;
+    tables.put(&STREAMS, &event.subject, &stream)
 }
 
 pub fn trim(tables: &mut Writer<'_, '_>, event: Recorded<Trimmed>) -> Folded {

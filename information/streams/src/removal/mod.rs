@@ -16,6 +16,7 @@ use stead_module::auth::Caller;
 use stead_module::auth::Permission;
 use stead_module::auth::access::Operation;
 use stead_module::resources::conflict;
+use stead_module::retention::{Holds, RetentionHeld};
 use stead_module::state::StateError;
 use stead_runtime::blocking;
 
@@ -106,20 +107,30 @@ impl Streams {
         .await
     }
 
-    /// Replaces a stream's rule. A rule without limits removes it.
+    /// Replaces a stream's rule. A rule without limits removes it. A shorter one waits, unless `free_now` is set.
     pub async fn set_retention(
         self: &Arc<Self>,
         caller: &Caller,
         name: &str,
         rule: Retention,
+        free_now: bool,
     ) -> Result<(), ApiError> {
         self.authorize_removal(caller, name)?;
         if rule.max_events == Some(0) || rule.max_age_secs == Some(0) {
             return Err(invalid("a retention rule must keep at least 1 event and 1 second"));
         }
-        existing_stream(&self.tables()?, name)?;
+
+        let stream = existing_stream(&self.tables()?, name)?;
+        let holds = match free_now {
+            true => (!stream.holds.is_empty()).then(Holds::default),
+            false => stream.holds.after_change(&stream.retention.unwrap_or_default(), &rule, &self.host)?,
+        };
+
         let retention = (rule != Retention::default()).then_some(rule);
         let mut transaction = self.host.state().transaction(caller);
+        if let Some(holds) = holds {
+            transaction.append(name, &RetentionHeld { holds })?;
+        }
         transaction.append(name, &RetentionSet { retention })?;
         transaction.commit().await?;
         self.trim(name).await?;
@@ -134,14 +145,17 @@ impl Streams {
             let context = this.host.context();
             let tables = this.tables()?;
             let stream = tables.get(&STREAMS, &stream_name)?.unwrap_or_default();
-            let rule = stream.retention.unwrap_or_default();
+            let mut rules = vec![stream.retention.unwrap_or_default()];
+            rules.extend(stream.holds.active(context));
             // Retention time does not follow a clock that jumps ahead.
             let now = context.retention_now().as_micros();
             let is_expired = |stored: &Stored| {
                 let age_micros = now.saturating_sub(context.corrected(stored.at).as_micros());
                 let age = Duration::from_micros(age_micros.max(0).unsigned_abs());
-                rule.max_events.is_some_and(|limit| stream.version - stored.version >= limit)
-                    || rule.max_age_secs.is_some_and(|limit| age.as_secs() >= limit)
+                rules.iter().all(|rule| {
+                    rule.max_events.is_some_and(|limit| stream.version - stored.version >= limit)
+                        || rule.max_age_secs.is_some_and(|limit| age.as_secs() >= limit)
+                })
             };
             let positions = fold::removable(&tables, &stream_name, &stream, is_expired)?;
             Ok::<_, ApiError>((positions, stream.retention))

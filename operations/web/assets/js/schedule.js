@@ -4,7 +4,8 @@
 import { select, variants } from './controls.js';
 import { h } from './dom.js';
 import { many } from './format.js';
-import { field } from './ui.js';
+import { lossList } from './losses.js';
+import { field, form } from './ui.js';
 
 /** @typedef {{cron?: string | null, time_zone?: string | null, keep_daily?: number, keep_weekly?: number, keep_monthly?: number}} Calendar */
 /** @typedef {{every_secs: number | null, keep: number, calendar?: Calendar}} Schedule */
@@ -54,6 +55,20 @@ export function scheduleFields({ every_secs: seconds, keep, calendar = {} }, all
   return [variants('Schedule', 'timing', timings, timing), row(
     field('Keep newest', 'keep', { type: 'number', min: 1, required: true, value: keep }),
     RULES.map(([rule, word]) => field(`Keep ${word}`, rule, { type: 'number', min: 0, max: 65535, value: calendar[rule] ?? 0 })))];
+}
+
+/**
+ * Saves a schedule, after a question if that will delete snapshots.
+ * @param {{kind: string, name: string, key: string}} resource `key` is the schedule's table in `stead dump`.
+ * @param {Schedule} schedule @param {() => Promise<void>} save
+ */
+export async function confirmSchedule({ kind, name, key }, { every_secs: seconds, keep, calendar = {} }, save) {
+  const counts = Object.fromEntries(RULES.map(([rule]) => [rule, calendar[rule] || null]));
+  const changes = { every: seconds ? `${seconds}s` : null, cron: calendar.cron ?? null, time_zone: calendar.time_zone ?? null, keep, ...counts };
+
+  const losses = await lossList([{ change: 'define', kind, name, values: { [key]: changes } }]);
+  if (losses) form('Shorten this retention?', [losses], 'Shorten', save, true);
+  else await save();
 }
 
 /** `every_secs` is null without an interval. @param {Record<string, string>} values @param {Schedule} previous @returns {Schedule} */

@@ -146,6 +146,7 @@ impl Hosting {
     }
 
     fn expire_and_count(&self, home: &Path, grant: &Grant) -> io::Result<u64> {
+        let retention_secs = grant.holds.secs_in_force(grant.retention_secs, &self.context);
         let mut used = 0;
         for (directory, is_deleted) in
             DIRECTORIES.into_iter().flat_map(|directory| [(directory, true), (directory, false)])
@@ -155,7 +156,7 @@ impl Hosting {
                 let micros = metadata.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
                 let deleted_at = self.context.corrected(Timestamp::from_micros(micros as i64));
                 match is_deleted
-                    && deleted_at.plus_secs(grant.retention_secs as i64) <= self.context.retention_now()
+                    && deleted_at.plus_secs(retention_secs as i64) <= self.context.retention_now()
                 {
                     true => fs::remove_file(entry.path())?,
                     false => used += metadata.len().max(MIN_FILE_BYTES),

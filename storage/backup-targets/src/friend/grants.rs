@@ -4,13 +4,14 @@ use super::{Address, FriendStorage, Invitation, Request, token_hash};
 use crate::api::AcceptInvitation;
 use crate::kit::{Destination, Kit};
 use crate::service::{self, Backups, MAX_ENTRIES, invalid, not_found};
-use crate::state::{GRANTS, Grant, Removed, subject};
+use crate::state::{FriendHeld, GRANTS, Grant, Removed, subject};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_auth::Caller;
 use stead_module::Failure;
+use stead_module::state::{Position, Transaction};
 
 const INVITATION_SECONDS: i64 = 7 * 86_400;
 const PURGE_TIMEOUT: Duration = Duration::from_secs(600);
@@ -92,22 +93,27 @@ impl Backups {
         if old.is_none() && self.grants()?.len() >= MAX_ENTRIES {
             return Err(invalid(format!("the limit of {MAX_ENTRIES} friends is reached"), "remove one"));
         }
-        let grant = Grant {
+        let mut grant = Grant {
             renewed: old.as_ref().is_some_and(Grant::has_files),
             node: context.node.clone(),
-            directory: old.map_or_else(
+            directory: old.as_ref().map_or_else(
                 || format!("{name}-{}", hex::encode(context.rng.bytes::<4>())),
-                |old| old.directory,
+                |old| old.directory.clone(),
             ),
             token_hash: token_hash(&token),
             quota: invite.offer.quota_bytes,
             retention_secs: invite.offer.retention_secs,
+            holds: old.as_ref().map(|old| old.holds.clone()).unwrap_or_default(),
             expires: (!accepted).then(|| context.now().plus_secs(INVITATION_SECONDS)),
         };
+
+        // Preparing the directory expires files, so it must already see the hold.
+        let transaction =
+            self.change_grant(caller, name, old.as_ref(), &mut grant, tables.revision(&subject)?)?;
         let (ticket, relay) = self.listen().await?;
         let prepared = self.hosting.maintain(grant.clone(), true).await;
         prepared.map_err(|error| Failure::io("cannot prepare the friend's directory", &error))?;
-        self.append(caller, &subject, Some(tables.revision(&subject)?), &grant).await?;
+        transaction.commit().await?;
         let own = ticket.addresses.iter().take(4).map(ToString::to_string).collect();
         let hosts = if invite.addresses.is_empty() { own } else { invite.addresses };
         Ok(Address {
@@ -117,6 +123,31 @@ impl Backups {
             token: token.into(),
             tagged: false,
         })
+    }
+
+    /// Prepares the transaction that stores a grant. A shorter retention first adds a hold to it.
+    fn change_grant(
+        &self,
+        caller: &Caller,
+        name: &str,
+        old: Option<&Grant>,
+        new: &mut Grant,
+        revision: Position,
+    ) -> Result<Transaction, Failure> {
+        let subject = subject("friend", name);
+        let mut transaction = self.host.state().transaction(caller);
+        transaction.expect(&subject, revision);
+
+        if let Some(old) = old.filter(|old| old.has_files())
+            && let Some(holds) =
+                old.holds.after_change(&old.retention_secs, &new.retention_secs, &self.host)?
+        {
+            new.holds = holds;
+            transaction.append(&subject, &FriendHeld {})?;
+        }
+
+        transaction.append(&subject, &*new)?;
+        Ok(transaction)
     }
 
     /// Returns the invitation, and where it leads.
@@ -198,7 +229,8 @@ impl Backups {
         let destination = Destination::Friend(lasting);
         match existing {
             Some((target, Kit(key, _))) => {
-                self.save_target(caller, name, &Kit(key, destination), target.schedule, false).await?
+                self.save_target(caller, name, &Kit(key, destination), target.schedule.explicit(), false)
+                    .await?
             }
             None => self.add_target(caller, name, destination, schedule).await?,
         }
@@ -217,14 +249,12 @@ impl Backups {
         let (quota, retention_secs) =
             (quota.unwrap_or(grant.quota), retention.unwrap_or(grant.retention_secs));
         Offer { quota_bytes: quota, retention_secs }.check()?;
-        self.append(
-            caller,
-            &subject,
-            Some(tables.revision(&subject)?),
-            &Grant { quota, retention_secs, ..grant },
-        )
-        .await
-        .map(drop)
+
+        let mut changed = Grant { quota, retention_secs, ..grant.clone() };
+        let transaction =
+            self.change_grant(caller, name, Some(&grant), &mut changed, tables.revision(&subject)?)?;
+        transaction.commit().await?;
+        Ok(())
     }
 
     /// Revokes a friend's token and deletes its backups.

@@ -13,6 +13,8 @@ use stead_view::ViewError;
 
 const HISTORY: &str = "gc.retention_days";
 const TRASH: &str = "trash.keep_days";
+const LOG_DAYS: &str = "log.keep_days";
+const LOG_ARCHIVE: &str = "log.archive";
 
 /// A cache of the revisions that have been parsed.
 #[derive(Default)]
@@ -23,8 +25,8 @@ pub(super) struct Revisions {
 
 struct Change {
     since: Timestamp,
-    history_secs: u64,
-    trash_secs: u64,
+    /// The periods of the history, the trash and the log.
+    secs: [u64; 3],
 }
 
 impl Live {
@@ -37,9 +39,10 @@ impl Live {
             is_local: self.own.0.contains_key(name),
             ..Period::default()
         };
-        let mut periods = Periods { history: initial(HISTORY), trash: initial(TRASH) };
+        let log = Period { configured_secs: self.log_secs(&self.own), ..initial(LOG_DAYS) };
+        let mut periods = Periods { history: initial(HISTORY), trash: initial(TRASH), log };
         for change in &revisions.changes {
-            periods.change(change.history_secs, change.trash_secs, change.since, context);
+            periods.change(change.secs, change.since, context);
         }
         Ok(periods)
     }
@@ -48,7 +51,7 @@ impl Live {
         let config = context.views.of(&Tenant::main()).config()?;
         while let Some(record) = config.at(revisions.last + 1)? {
             revisions.last = record.revision;
-            // Only the two periods matter, so the document need not be valid together with this node's settings.
+            // Only the periods matter, so the document need not be valid together with this node's settings.
             let values = match self.schema.parse(&record.document, Scope::Shared) {
                 Ok(document) => overlay(document.values, &self.own),
                 Err(why) => {
@@ -62,11 +65,24 @@ impl Live {
             };
             revisions.changes.push(Change {
                 since: record.since,
-                history_secs: self.period_secs(HISTORY, &values),
-                trash_secs: self.period_secs(TRASH, &values),
+                secs: [
+                    self.period_secs(HISTORY, &values),
+                    self.period_secs(TRASH, &values),
+                    self.log_secs(&values),
+                ],
             });
         }
         Ok(())
+    }
+
+    /// Only `drop` deletes events. Other destinations keep them for good.
+    fn log_secs(&self, values: &Values) -> u64 {
+        let drops =
+            self.schema.get(LOG_ARCHIVE).is_some_and(|setting| values.of(setting).as_str() == Some("drop"));
+        match self.period_secs(LOG_DAYS, values) {
+            secs if drops && secs > 0 => secs,
+            _ => u64::MAX,
+        }
     }
 
     /// Zero if the program lacks the setting, as one without a trash does.
