@@ -53,12 +53,12 @@ function snapshotActions(context, volume, snapshot) {
     await go(pageOf(name));
   });
   const rollBack = async () => {
-    await post(`${url}/restore`);
-    toast(`Rolled ${volume} back to ${snapshot}`);
+    const { previous } = await post(`${url}/restore`);
+    toast(`Rolled ${volume} back to ${snapshot}. Snapshot ${previous} has the previous state.`);
     await go(pageOf(volume));
   };
   return h('div', { class: 'row tight' },
-    confirmButton('Roll back to', snapshot, `This discards everything that was written to ${volume} since then. Stop its app or machine first.`, rollBack),
+    confirmButton('Roll back to', snapshot, `A snapshot keeps the present state of ${volume} for the trash period, so you can undo it. Stop its app or machine first.`, rollBack),
     button('Clone', clone, snapshot),
     confirmButton('Delete', `snapshot ${snapshot}`, 'The volume and its clones keep their data.', () => remove(url).then(() => go(pageOf(volume)))));
 }

@@ -153,7 +153,7 @@ async fn down(remote: &Remote<'_>, name: &str, with_volumes: bool, snapshots: bo
     // Automatic snapshots go to the trash with their volume. Others need the option, which is checked before any change.
     let is_automatic = |snapshot: &Value| {
         let name = snapshot["name"].as_str().unwrap_or_default();
-        snapshot["scheduled"] == true || name.starts_with(stead_volumes::ROLLBACK_SNAPSHOT_PREFIX)
+        snapshot["scheduled"] == true || stead_volumes::is_temporary_snapshot(name)
     };
     for volume in own.iter().filter(|_| !snapshots) {
         let all: Vec<Value> = remote.client.get(url().segment(volume).segment("snapshots")).await?;

@@ -39,9 +39,9 @@ impl Module for VmsModule {
                 " and volume/vm-{name} with its snapshots",
             ))
             .declare(stead_cli::Confirmation::trashes("vm rm", "vm"))
-            .declare(stead_cli::Confirmation::destroys(
+            .declare(stead_cli::Confirmation::reversible(
                 "vm restore",
-                "This discards what {name} has written since snapshot {snapshot}.",
+                "This restores snapshot {snapshot} of {name}, and keeps the current state as a snapshot for the trash period.",
             ))
             .needs_keys()
             .declare(Requirement::Root)

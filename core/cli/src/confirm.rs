@@ -30,6 +30,7 @@ type Propose = for<'a> fn(&'a Global, &'a ArgMatches) -> Proposed<'a>;
 
 enum Effect {
     Destroys(&'static str),
+    Reversible(&'static str),
     /// The kind, and a template for what goes with the resource.
     Trashes(&'static str, &'static str),
     Computed(Describe),
@@ -48,6 +49,11 @@ impl Confirmation {
     /// A command with a fixed description, in which `{ID}` stands for an argument.
     pub const fn destroys(command: &'static str, description: &'static str) -> Self {
         Self { command, effect: Effect::Destroys(description) }
+    }
+
+    /// A command that can be undone, and so asks no question. `--dry-run` prints its description.
+    pub const fn reversible(command: &'static str, description: &'static str) -> Self {
+        Self { command, effect: Effect::Reversible(description) }
     }
 
     /// A command that moves its argument `name` to the trash. It asks only if there is no trash.
@@ -122,7 +128,7 @@ impl Confirmation {
         }
         let has = |id: &str| command.get_arguments().any(|argument| argument.get_id() == id);
         let template = match self.effect {
-            Effect::Destroys(template) => template,
+            Effect::Destroys(template) | Effect::Reversible(template) => template,
             Effect::Trashes(..) => "{name}",
             Effect::Computed(_) | Effect::Assessed(_) | Effect::SelfAssessed => "",
         };
@@ -221,6 +227,7 @@ impl<'a> Confirmations<'a> {
             Some(_) if mode != Mode::Ask && !describe_only => None,
             Some(Effect::Computed(describe)) => describe(global, arguments).await?,
             Some(Effect::Destroys(template)) => Some(fill(template, arguments)),
+            Some(Effect::Reversible(template)) => describe_only.then(|| fill(template, arguments)),
             Some(Effect::Trashes(kind, others)) => {
                 let others = fill(others, arguments);
                 let resource = format!("{kind}/{}", argument(arguments, "name"));

@@ -40,6 +40,20 @@ pub struct VolumeInfo {
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
+pub struct VolumeRestored {
+    #[serde(flatten)]
+    pub volume: VolumeInfo,
+    /// The snapshot of the replaced state, which expires after the trash period. Earlier releases take none.
+    pub previous: Option<String>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct RestoreQuery {
+    /// The `previous` of another volume's restore, to give both snapshots one name.
+    previous: Option<String>,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub struct VolumeSnapshot {
     pub name: String,
     pub size_bytes: u64,
@@ -192,11 +206,12 @@ pub fn routes() -> Vec<Endpoint> {
         delete(schedule, tag, "Stops scheduled snapshots", remove_schedule),
         post(snapshot, tag, "Creates a snapshot", create_snapshot),
         delete(snapshot, tag, "Deletes a snapshot", delete_snapshot),
-        post("/api/v1/volumes/{name}/snapshots/{snapshot}/restore", tag, "Rolls a volume back to a snapshot", restore),
         post("/api/v1/volumes/{name}/snapshots/{snapshot}/clone", tag, "Creates a volume from a snapshot", clone)
             .takes::<CloneVolume>(),
     ];
     let others = [
+        post("/api/v1/volumes/{name}/snapshots/{snapshot}/restore", tag, "Rolls a volume back to a snapshot", restore)
+            .query::<RestoreQuery>().json::<VolumeRestored>(),
         delete(volume, tag, "Deletes a volume", remove).query::<DeleteQuery>().status(204),
         get(data, tag, "A volume or snapshot as a raw image", export).query::<ExportQuery>()
             .bytes("application/octet-stream"),
@@ -398,9 +413,11 @@ async fn restore(
     Service(volumes): Service<Volumes>,
     caller: Caller,
     Path((name, snapshot)): Names,
-) -> Reply<VolumeInfo> {
-    volumes.restore(&caller, &name, &snapshot).await?;
-    describe(&volumes, name).await
+    Query(query): Query<RestoreQuery>,
+) -> Reply<VolumeRestored> {
+    let previous = volumes.restore(&caller, &name, &snapshot, query.previous.as_deref()).await?;
+    let Json(volume) = describe(&volumes, name).await?;
+    Ok(Json(VolumeRestored { volume, previous: Some(previous) }))
 }
 
 async fn clone(

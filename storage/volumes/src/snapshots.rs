@@ -1,7 +1,6 @@
-//! Creates, compares, clones and restores snapshots. None of these copies data.
+//! Creates, compares and clones snapshots. None of these copies data.
 
-use crate::admin::{check_name, replace};
-use crate::attach::require_detached;
+use crate::admin::check_name;
 use crate::disk::READERS;
 use crate::service::{Current, Volumes, block_failure, invalid};
 use crate::state::{Created, SNAPSHOTS, Snapshot, SnapshotCreated, SnapshotDeleted, snapshot_key};
@@ -40,7 +39,10 @@ impl Current {
             let message = format!("snapshot {} already exists", snapshot_key(&self.name, name));
             return Err(Failure::new(codes::CONFLICT, message).next("choose another name"));
         }
-        if self.volume.snapshots - deleted as u32 >= MAX_SNAPSHOTS {
+
+        // Scheduled and undo snapshots expire by themselves, and the limit must stop neither a schedule nor a restore.
+        let expires = scheduled || name.starts_with(crate::undo::PREFIX);
+        if !expires && self.volume.snapshots - deleted as u32 >= MAX_SNAPSHOTS {
             return Err(invalid(format!("the limit of {MAX_SNAPSHOTS} snapshots is reached"))
                 .next("delete a snapshot"));
         }
@@ -69,23 +71,6 @@ impl Volumes {
         let change = self.change(caller, name, |current, transaction| {
             current.image(Some(snapshot))?;
             Ok(transaction.append(name, &SnapshotDeleted { name: snapshot.to_owned() })?)
-        });
-        change.await
-    }
-
-    pub(crate) async fn restore(
-        self: &Arc<Self>,
-        caller: &Caller,
-        name: &str,
-        snapshot: &str,
-    ) -> Result<(), Failure> {
-        self.current(name).await?.image(Some(snapshot))?;
-        self.require_unreserved(name)?;
-        let claim = self.claim(name).await?;
-        self.recover(&claim, false).await?;
-        let change = self.change(caller, name, |current, transaction| {
-            require_detached(current)?;
-            replace(current, transaction, current.image(Some(snapshot))?)
         });
         change.await
     }

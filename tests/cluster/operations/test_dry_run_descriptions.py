@@ -56,11 +56,9 @@ def test_volumes(cluster, tmp_path):
     with nbd.connect(node, "drive") as client:
         client.write(half - 4, b"headtail", nbd.FUA)
         fixture.run("volume snapshot create drive@friday")
-        client.write(0, b"recent", nbd.FUA)
     fixture.readers = {
         "deletes volume drive": lambda: b"head" in nbd.content(node, "drive"),
         "volume drive beyond 512K": lambda: b"tail" in nbd.content(node, "drive"),
-        "written since drive@friday": lambda: b"recent" in nbd.content(node, "drive"),
         "snapshot drive@friday": lambda: b"headtail" in nbd.content(node, "drive@friday"),
     }
     fixture.check("volumes")
@@ -192,7 +190,10 @@ def test_machines(compute, tmp_path):
     fixture.run("vm snapshot web base")
     with nbd.connect(node, "vm-web") as client:
         client.write(4096, b"recent", nbd.FUA)
-    fixture.readers["web has written since snapshot base"] = lambda: b"recent" in nbd.content(node, "vm-web")
+    previous = node.json("vm", "restore", "web", "base")["previous"]
+    assert b"recent" not in nbd.content(node, "vm-web")
+    node.run("vm", "restore", "web", previous)
+    assert b"recent" in nbd.content(node, "vm-web")
     fixture.check("machines")
 
 

@@ -237,9 +237,9 @@ def test_snapshots_diff_clone_restore_and_schedule(node, tmp_path):
     snapshot(node, "delete", "disk@two")
     snapshot(node, "schedule", "disk", "--every", "1s", "--keep", "2")
     seen = set()
-    wait_for(lambda: seen.update(one["name"] for one in snapshot(node, "list", "disk")) or len(seen) > 3)
+    wait_for(lambda: seen.update(one["name"] for one in snapshot(node, "list", "disk")) or len(seen) > 4)
     snapshot(node, "schedule", "disk", "--off")
-    assert [one["scheduled"] for one in snapshot(node, "list", "disk")] == [False, True, True]
+    assert [one["scheduled"] for one in snapshot(node, "list", "disk")] == [False, False, True, True]
 
     assert "--snapshots" in refused(node, "volume", "delete", "disk")
     node.run("volume", "delete", "disk", "--snapshots")

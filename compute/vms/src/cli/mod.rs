@@ -89,7 +89,7 @@ pub enum Action {
         after_help = "Example:\n  stead vm snapshot web base\n\nList and delete them with `stead volume snapshot`, on the volume vm-NAME."
     )]
     Snapshot(Snapshot),
-    /// Roll a stopped machine's disk back to a snapshot
+    /// Roll a stopped machine's disk back to a snapshot, after taking a snapshot of its current state
     #[command(after_help = "Example:\n  stead vm restore web base")]
     Restore(Snapshot),
     /// Shut down and remove a machine; its disk stays
@@ -127,11 +127,6 @@ pub async fn run(global: &Global, Command::Vm(action): Command) -> Result<u8, Fa
     let switch = async |name: &str, replicas| {
         remote.finish(remote.scale(name, &[(SERVICE.to_owned(), replicas)].into()).await?, false).await
     };
-    let confirm = |verb: &str, name, snapshot| {
-        report(global, json!({ "name": name, "snapshot": snapshot }), |_| {
-            output::line(format_args!("{verb} snapshot {name}@{snapshot}"))
-        })
-    };
     match action {
         Action::Create(options) => create::create(&remote, &options).await?,
         Action::Ls => remote.list().await?,
@@ -148,11 +143,18 @@ pub async fn run(global: &Global, Command::Vm(action): Command) -> Result<u8, Fa
         Action::Eject(Name { name }) => set::eject(&remote, &name).await?,
         Action::Snapshot(Snapshot { name, snapshot }) => {
             volumes::snapshot(&remote, &name, &snapshot).await?;
-            confirm("created", name, snapshot);
+            report(global, json!({ "name": name, "snapshot": snapshot }), |_| {
+                output::line(format_args!("created snapshot {name}@{snapshot}"))
+            });
         }
         Action::Restore(Snapshot { name, snapshot }) => {
-            volumes::restore(&remote, &name, &snapshot).await?;
-            confirm("restored", name, snapshot);
+            let previous = volumes::restore(&remote, &name, &snapshot).await?;
+            report(global, json!({ "name": name, "snapshot": snapshot, "previous": previous }), |_| {
+                output::line(format_args!("restored snapshot {name}@{snapshot}"));
+                if let Some(previous) = &previous {
+                    output::line(format_args!("to undo it, run `stead vm restore {name} {previous}`"));
+                }
+            });
         }
         Action::Rm { name, disk } => remote.removed(&name, &remove(&remote, &name, disk).await?),
     }

@@ -107,18 +107,25 @@ pub async fn snapshot(remote: &Remote<'_>, name: &str, snapshot: &str) -> Result
     client.call(Method::POST, snapshot_url(&variables, snapshot)).await
 }
 
-/// Rolls a machine's disk and UEFI variables back. Repeating it completes an interrupted restore.
-pub async fn restore(remote: &Remote<'_>, name: &str, snapshot: &str) -> Result<(), Failure> {
-    let restore = async |volume: &str| {
-        remote.client.call(Method::POST, snapshot_url(volume, snapshot).segment("restore")).await
+/// Rolls a machine's disk and UEFI variables back, and returns the snapshot of their replaced state.
+///
+/// Repeating it completes an interrupted restore.
+pub async fn restore(remote: &Remote<'_>, name: &str, snapshot: &str) -> Result<Option<String>, Failure> {
+    let restore = async |volume: &str, previous: Option<&str>| {
+        let url = snapshot_url(volume, snapshot).segment("restore").maybe("previous", previous);
+        remote.client.post::<Value>(url, &json!({})).await
     };
-    restore(&disk_of(name)).await?;
+
+    let restored = restore(&disk_of(name), None).await?;
+    let previous = restored["previous"].as_str();
     match variables_of(remote, &disk_of(name)).await? {
-        Some(variables) if has_snapshot(remote, &variables, snapshot).await? => restore(&variables).await?,
+        Some(variables) if has_snapshot(remote, &variables, snapshot).await? => {
+            restore(&variables, previous).await?;
+        }
         Some(_) => output::notice("the snapshot has only the disk, so the UEFI variables stay as they are"),
         None => {}
     }
-    Ok(())
+    Ok(previous.map(str::to_owned))
 }
 
 /// Fails unless the file is an ISO 9660 or UDF image.

@@ -161,7 +161,7 @@ pub enum SnapshotAction {
         /// The new volume
         name: String,
     },
-    /// Roll a detached volume back to a snapshot, discarding its current content
+    /// Roll a detached volume back to a snapshot, after taking a snapshot of its current content
     #[command(after_help = "Example:\n  stead volume snapshot restore vm1@monday")]
     Restore {
         /// VOLUME@SNAPSHOT

@@ -5,7 +5,7 @@ pub mod image;
 
 use crate::api::{
     CloneVolume, ConfigureVolume, CreateVolume, DetachVolume, ResizeVolume, VolumeDiff, VolumeInfo,
-    VolumeSnapshot, VolumeToken, VolumeTokenRequest,
+    VolumeRestored, VolumeSnapshot, VolumeToken, VolumeTokenRequest,
 };
 use crate::state::Schedule;
 use args::{Action, Command, SnapshotAction, SnapshotName};
@@ -111,7 +111,12 @@ async fn snapshot(global: &Global, client: &Client, action: SnapshotAction) -> R
             client.post(snapshot_url(&snapshot).segment("clone"), &CloneVolume { name }).await?,
         ),
         SnapshotAction::Restore { snapshot } => {
-            ("restored".into(), client.post(snapshot_url(&snapshot).segment("restore"), &json!({})).await?)
+            print(
+                global,
+                client.post(snapshot_url(&snapshot).segment("restore"), &json!({})).await?,
+                show_restored,
+            );
+            return Ok(());
         }
         SnapshotAction::Schedule { name, every, keep, cron, retention, off: false } => {
             let volume: VolumeInfo = client.get(url(&name)).await?;
@@ -137,6 +142,16 @@ async fn snapshot(global: &Global, client: &Client, action: SnapshotAction) -> R
     };
     confirm(global, &action, volume);
     Ok(())
+}
+
+fn show_restored(VolumeRestored { volume, previous }: VolumeRestored) {
+    output::line(format_args!("restored volume {} ({})", volume.name, size(volume.size_bytes)));
+    if let Some(previous) = previous {
+        output::line(format_args!(
+            "to undo it, run `stead volume snapshot restore {}@{previous}`",
+            volume.name
+        ));
+    }
 }
 
 async fn diff(
