@@ -2,6 +2,7 @@
 //!
 //! It is a configuration document of its bucket, in which the fold records the position and time of the event.
 
+use super::pins::{self, FolderPin, PIN_PREFIX};
 use super::stored::StoredObject;
 use super::{Names, rows};
 use crate::error::ViewError;
@@ -36,6 +37,9 @@ fn list(read: &impl Read, bucket: u64) -> Result<Vec<SnapshotRecord>, ViewError>
     let mut snapshots = Vec::new();
     for row in read.prefixed(TableId::Configs, &prefix)? {
         let row = row?;
+        if row.key()[prefix.len()..].starts_with(PIN_PREFIX.as_bytes()) {
+            continue;
+        }
         let document = String::from_utf8_lossy(row.bytes());
         let parsed = document.split_once(' ').and_then(|(position, created)| {
             Some(SnapshotRecord {
@@ -50,37 +54,70 @@ fn list(read: &impl Read, bucket: u64) -> Result<Vec<SnapshotRecord>, ViewError>
     Ok(snapshots)
 }
 
-/// The stored document of the snapshot that `event` creates.
-pub(super) fn document(event: &Event) -> String {
+/// The stored document of the snapshot that `event` creates. A pin names its own position.
+pub(super) fn document(event: &Event, name: &str, submitted: String) -> String {
+    if name.starts_with(PIN_PREFIX) {
+        return submitted;
+    }
     format!("{} {}", event.seq, event.at)
+}
+
+/// The snapshots and pins of one bucket.
+struct Keepers {
+    snapshots: Vec<SnapshotRecord>,
+    pins: Vec<FolderPin>,
+}
+
+impl Keepers {
+    fn read(read: &impl Read, bucket: u64) -> Result<Self, ViewError> {
+        Ok(Self { snapshots: list(read, bucket)?, pins: pins::list(read, bucket)? })
+    }
+
+    fn is_empty(&self) -> bool {
+        self.snapshots.is_empty() && self.pins.is_empty()
+    }
+
+    fn keep(&self, read: &impl Read, row: &[u8], state: &StoredObject) -> Result<bool, ViewError> {
+        if state.superseded.is_some()
+            && self.snapshots.iter().any(|snapshot| state.stood_at(snapshot.position))
+        {
+            return Ok(true);
+        }
+
+        for pin in &self.pins {
+            if pin.keeps_row(read, row, state)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
 }
 
 /// Caches the snapshots of each bucket during one pass over the history.
 #[derive(Default)]
-pub(super) struct Retained(HashMap<u64, Vec<SnapshotRecord>>);
+pub(super) struct Retained(HashMap<u64, Keepers>);
 
 impl Retained {
-    /// Whether a snapshot contains the state in this row of `names.history`.
+    /// Whether a snapshot or pin contains the state in this row of `names.history`.
     pub(super) fn contains(&mut self, read: &impl Read, row: &[u8]) -> Result<bool, ViewError> {
         let bucket = rows::bucket_of(row).unwrap_or_default();
-        let snapshots = match self.0.entry(bucket) {
+        let keepers = match self.0.entry(bucket) {
             Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => entry.insert(list(read, bucket)?),
+            Entry::Vacant(entry) => entry.insert(Keepers::read(read, bucket)?),
         };
-        if snapshots.is_empty() {
+        if keepers.is_empty() {
             return Ok(false);
         }
         let state = read.value::<StoredObject>(TableId::History, row)?;
-        Ok(state.is_some_and(|state| {
-            state.superseded.is_some() && snapshots.iter().any(|snapshot| state.stood_at(snapshot.position))
-        }))
+        state.map_or(Ok(false), |state| keepers.keep(read, row, &state))
     }
 }
 
 /// Prepares the deletion of snapshots: queues the history that pruning skipped for their sake.
 pub(super) fn release(tables: &mut Tables<'_>, bucket: u64, name: Option<&str>) -> Result<(), ViewError> {
-    let mut deleted = list(tables, bucket)?;
-    deleted.retain(|snapshot| name.is_none_or(|name| name == snapshot.name));
+    let mut deleted = Keepers::read(&*tables, bucket)?;
+    deleted.snapshots.retain(|snapshot| name.is_none_or(|name| name == snapshot.name));
+    deleted.pins.retain(|pin| name.is_none_or(|name| name == pin.id));
     if deleted.is_empty() {
         return Ok(());
     }
@@ -90,10 +127,10 @@ pub(super) fn release(tables: &mut Tables<'_>, bucket: u64, name: Option<&str>) 
         for row in tables.rows(TableId::History, &from, Some(&end))?.take(4096) {
             let row = row?;
             let state = row.value::<StoredObject>()?;
-            if let Some((_, micros)) = state.superseded
-                && deleted.iter().any(|snapshot| state.stood_at(snapshot.position))
-            {
-                queue.push(rows::superseded(Timestamp::from_micros(micros), row.key()));
+            if deleted.keep(&*tables, row.key(), &state)? {
+                let state = state.record(false);
+                let ended = state.superseded.map_or(state.at, |(_, time)| time);
+                queue.push(rows::superseded(ended, row.key()));
             }
             last = Some([row.key(), &[0]].concat());
         }
