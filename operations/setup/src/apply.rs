@@ -117,7 +117,35 @@ async fn plan(
             body: destination.clone(),
         });
     }
+
+    let is_empty = *request == SetupRequest { dry_run: request.dry_run, ..SetupRequest::default() };
+    if !is_empty && setup.host.registry().is_running("snapshots") {
+        steps.extend(snapshots_step(calls, request.snapshots).await?);
+    }
     Ok(steps)
+}
+
+/// Without a choice, it turns the snapshots on unless somebody has decided before.
+async fn snapshots_step(calls: &Calls, wanted: Option<bool>) -> Result<Option<Step>> {
+    let path = "snapshot-defaults";
+    let current: Value = calls.get(path).await?;
+    let enabled = match wanted {
+        Some(wanted) if current["enabled"] != wanted => wanted,
+        None if current["enabled"].is_null() && current["supported"] == true => true,
+        _ => return Ok(None),
+    };
+
+    let change = if enabled {
+        "Schedule daily snapshots of homes and shares"
+    } else {
+        "Stop scheduling snapshots of new shares"
+    };
+    Ok(Some(Step {
+        changes: vec![change.into()],
+        method: Method::PUT,
+        path: path.into(),
+        body: json!({ "enabled": enabled }),
+    }))
 }
 
 /// Validates a resource's name and definition as `stead apply` does.

@@ -34,6 +34,8 @@ pub(crate) struct SetupRequest {
     pub backup: Option<SetupBackup>,
     /// Sets and tests the alert receiver `default`. The form is that of `AlertDestination`.
     pub alerts: Option<Value>,
+    /// Whether homes and shares get daily snapshots. The first request with any other step turns them on.
+    pub snapshots: Option<bool>,
     /// Only validates the request and lists its changes.
     pub dry_run: bool,
 }

@@ -66,7 +66,7 @@ def test_options_set_up_everything_and_can_be_repeated(cluster, webhook, disk, t
     options = ["setup", "--admin", "ana", "--name", "home.test", "--tls", "auto", "--services", "files"]
     options += ["--backup-dir", disk, "--backup-every", "6h", "--alert-webhook", f"{webhook.url}/hook"]
     before = state(node)
-    assert len(node.json(*options, "--dry-run")["changes"]) == 6 and state(node) == before
+    assert len(node.json(*options, "--dry-run")["changes"]) == 7 and state(node) == before
 
     kit, web = tmp_path / "kit.txt", port(node, "web")
     done = node.json(*options, "--kit", kit)

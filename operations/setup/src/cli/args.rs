@@ -2,6 +2,7 @@
 
 use crate::request::{SetupBackup, SetupRequest, TlsChoice};
 use clap::ArgGroup;
+use clap::builder::BoolishValueParser;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use stead_cli::Secret;
@@ -35,7 +36,7 @@ The node finishes its active requests, then starts again with the same options."
 #[command(group = ArgGroup::new("backup"), group = ArgGroup::new("alert"))]
 pub(crate) struct SetupArgs {
     /// Only show what is already done
-    #[arg(long, conflicts_with_all = ["admin", "name", "tls", "all_networks", "services", "backup", "alert"])]
+    #[arg(long, conflicts_with_all = ["admin", "name", "tls", "all_networks", "services", "snapshots", "backup", "alert"])]
     pub status: bool,
     /// Create or promote this user, with the roles admin and member
     #[arg(long, value_name = "USER")]
@@ -52,6 +53,9 @@ pub(crate) struct SetupArgs {
     /// Services to turn on: apps, files, names, remote
     #[arg(long, value_name = "NAME[,NAME]", value_delimiter = ',')]
     services: Vec<String>,
+    /// Give homes and shares daily snapshots [default: on, at the first set-up]
+    #[arg(long, value_name = "on|off", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    snapshots: Option<bool>,
     /// Back up to an existing directory, best on another disk
     #[arg(long, value_name = "DIR", group = "backup")]
     backup_dir: Option<PathBuf>,
@@ -98,6 +102,7 @@ impl SetupArgs {
             services: self.services.clone(),
             backup,
             alerts: self.alerts()?,
+            snapshots: self.snapshots,
             dry_run: false,
         })
     }
