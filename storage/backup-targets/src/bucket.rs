@@ -2,6 +2,7 @@
 
 mod content;
 pub mod files;
+pub mod older;
 mod repair;
 
 use crate::service::invalid;
@@ -15,7 +16,7 @@ use stead_cli::output::describe_closed;
 use stead_event::body::{
     BucketConfigured, BucketCreated, BucketVersioned, ObjectDeleted, ObjectPut, Versioning,
 };
-use stead_event::{Body, Timestamp};
+use stead_event::{Body, Timestamp, Via};
 use stead_files::matches_backup;
 use stead_log::{Expect, Precondition};
 use stead_module::api::ApiError;
@@ -449,7 +450,7 @@ impl<'a> BucketRestore<'a> {
     fn event(&self, key: &str, source: String, record: ObjectRecord, is_locking: bool) -> Body {
         let bucket = self.into.to_owned();
         let key = key.to_owned();
-        let via = self.scope.caller.via.clone();
+        let via = Via { protocol: stead_objects::restore::PROTOCOL.into(), ..self.scope.caller.via.clone() };
         let record = self.translate_access(record);
         let Some(cid) = record.cid else {
             return ObjectDeleted { bucket, bypass: false, key, version: None, via }.into();

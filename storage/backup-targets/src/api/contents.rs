@@ -3,6 +3,7 @@
 use super::{BackupSource, error, open};
 use crate::bucket::BucketRestore;
 use crate::bucket::files::{FilesRestored, RestoreFiles};
+use crate::bucket::older::Search;
 use crate::cli::Report;
 use crate::jobs::THREADS;
 use crate::repository::Purpose;
@@ -10,11 +11,14 @@ use crate::restore::Job;
 use crate::service::Backups;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use stead_auth::Caller;
 use stead_backup::Repository;
-use stead_module::api::{Endpoint, Json, JsonBody, Path, Query, Response, Service, get, post, steps};
+use stead_module::api::{
+    Endpoint, Json, JsonBody, Path, Progress, Query, Response, Service, get, post, steps,
+};
 use stead_module::resources::{Restore, Result, Scope, not_found};
 use stead_view::ListQuery;
 
@@ -116,14 +120,18 @@ async fn snapshots(
     Service(backups): Service<Backups>,
     Path(name): Path<String>,
 ) -> Result<Json<Vec<Report>>> {
+    list_snapshots(&backups, &name).await.map(Json)
+}
+
+async fn list_snapshots(backups: &Backups, name: &str) -> Result<Vec<Report>> {
     let mut reports = Vec::new();
-    for (kit, last) in backups.kits_with_snapshots(&name).map_err(error)? {
+    for (kit, last) in backups.kits_with_snapshots(name).map_err(error)? {
         let repository = kit.read(Purpose::Use, backups.host.tasks()).await.map_err(error)?;
         let listed = THREADS.run(move || Report::list(&repository)).await.map_err(error)?;
         // A job that the replacement interrupted may have used a number of the next kit.
         reports.extend(listed.into_iter().filter(|report| report.number() <= last));
     }
-    Ok(Json(reports))
+    Ok(reports)
 }
 
 async fn resources(
@@ -135,7 +143,7 @@ async fn resources(
     let (scope, mut resources) = (Scope::new(&backups.host, &caller), Vec::new());
     for kind in scope.kinds().iter().filter(|kind| kind.part().is_none()) {
         let current = scope.view().list(kind).await?;
-        let current = std::collections::BTreeSet::from_iter(current.into_iter().map(|item| item.name));
+        let current = BTreeSet::from_iter(current.into_iter().map(|item| item.name));
         let items = snapshot.0.replayed.main.list(kind).await?;
         resources.extend(items.into_iter().map(|item| BackupResource {
             resource: format!("{}/{}", kind.name, item.name),
@@ -175,17 +183,78 @@ async fn restore_files(
     JsonBody(request): JsonBody<RestoreFiles>,
 ) -> Response {
     steps::respond(|progress| async move {
-        let snapshot = match request.dry_run {
-            true => browse(&backups, &caller, name, number).await?,
-            false => {
-                let source = BackupSource::Target(name);
-                Arc::new(open(&backups, &caller, source, Some(number), progress.clone()).await?)
-            }
-        };
-        let scope = Scope::new(&backups.host, &caller);
-        let restore = Restore::new(snapshot.0.replayed.main.clone(), progress);
-        let created = snapshot.0.replayed.created;
-        let bucket = BucketRestore::new(&scope, &restore, created, &request.bucket, &request.bucket)?;
-        bucket.restore_files(number, &request).await
+        let run =
+            FileRestore { backups: &backups, caller: &caller, target: &name, request: &request, progress };
+        match request.older {
+            Some(_) => run.search_from(number).await,
+            None => run.restore(number).await,
+        }
     })
+}
+
+/// One request to restore files.
+struct FileRestore<'a> {
+    backups: &'a Backups,
+    caller: &'a Caller,
+    target: &'a str,
+    request: &'a RestoreFiles,
+    progress: Progress,
+}
+
+impl FileRestore<'_> {
+    async fn open(&self, number: u64) -> Result<Arc<(Job, Repository)>> {
+        if self.request.dry_run {
+            return browse(self.backups, self.caller, self.target.to_owned(), number).await;
+        }
+
+        let source = BackupSource::Target(self.target.to_owned());
+        Ok(Arc::new(open(self.backups, self.caller, source, Some(number), self.progress.clone()).await?))
+    }
+
+    async fn restore(&self, number: u64) -> Result<FilesRestored> {
+        let snapshot = self.open(number).await?;
+        let replayed = &snapshot.0.replayed;
+        let scope = Scope::new(&self.backups.host, self.caller);
+        let restore = Restore::new(replayed.main.clone(), self.progress.clone());
+        let bucket = &self.request.bucket;
+
+        let source = BucketRestore::new(&scope, &restore, replayed.created, bucket, bucket)?;
+        source.restore_files(number, self.request, None).await
+    }
+
+    async fn search_from(&self, newest: u64) -> Result<FilesRestored> {
+        let reports = list_snapshots(self.backups, self.target).await?;
+        let mut numbers =
+            BTreeSet::from_iter(reports.iter().map(Report::number).filter(|number| *number < newest));
+        numbers.insert(newest);
+
+        let scope = Scope::new(&self.backups.host, self.caller);
+        let bucket = &self.request.bucket;
+        let mut search = Search::default();
+        for number in numbers.into_iter().rev() {
+            let snapshot = match (self.open(number).await, &mut search.report) {
+                (Ok(snapshot), _) => snapshot,
+                (Err(error), Some(report)) => {
+                    report
+                        .written
+                        .notes
+                        .push(format!("cannot search snapshot {number}: {}", error.body.detail));
+                    continue;
+                }
+                // The unreadable snapshot may have a newer version than the others.
+                (Err(error), None) => return Err(error),
+            };
+
+            let replayed = &snapshot.0.replayed;
+            let restore = Restore::new(replayed.main.clone(), self.progress.clone());
+            let source = BucketRestore::new(&scope, &restore, replayed.created, bucket, bucket)?;
+            source.search(number, self.request, &mut search).await?;
+
+            if search.report.is_some() && !self.request.is_folder() {
+                break;
+            }
+        }
+
+        search.report.ok_or_else(|| self.request.not_found("no snapshot has"))
+    }
 }

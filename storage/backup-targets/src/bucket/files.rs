@@ -1,13 +1,16 @@
 //! Restores one file or folder into its bucket. It never deletes a key. Outside the path, it only adds missing parents.
 
+use super::older::{OlderFiles, OlderSnapshots};
 use super::repair::Condition;
 use super::{Batch, BucketRestore, BucketRestored, MAX_LISTED};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::collections::HashSet;
 use stead_files::root_matches_backup;
 use stead_files::{Files, Share};
 use stead_log::Expect;
 use stead_module::Failure;
+use stead_module::api::ApiError;
 use stead_module::resources::{Result, not_found};
 use stead_objects::restore::{has_attributes, missing_parents};
 use stead_view::{ListQuery, ObjectRecord};
@@ -24,20 +27,39 @@ pub struct RestoreFiles {
     /// Only counts the files.
     #[serde(default)]
     pub dry_run: bool,
+    /// What to do with missing files that only older snapshots have. By default, those are not read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub older: Option<OlderSnapshots>,
 }
 
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 pub struct FilesRestored {
-    /// Files of the snapshot that the bucket lacked, or could not read.
+    /// Files that the bucket lacked, or could not read. It includes those of `older`.
     pub missing: u64,
     /// Files whose content or attributes differed from the snapshot.
     pub changed: u64,
     /// The first 100 of those.
     pub changed_keys: Vec<String>,
     pub unchanged: u64,
+    /// The missing files that only older snapshots have, newest snapshot first.
+    #[serde(default)]
+    pub older: Vec<OlderFiles>,
     /// The files that were written, kept or damaged.
     #[serde(flatten)]
     pub written: BucketRestored,
+}
+
+impl RestoreFiles {
+    pub fn is_folder(&self) -> bool {
+        self.path.is_empty() || self.path.ends_with('/')
+    }
+
+    /// `subject` is the start of the message, which ends with the path.
+    pub fn not_found(&self, subject: &str) -> ApiError {
+        let next =
+            if self.is_folder() { "check the path" } else { "end a folder with a slash, or check the path" };
+        not_found(format!("{subject} {}/{:.200}", self.bucket, self.path)).next(next)
+    }
 }
 
 impl FilesRestored {
@@ -55,13 +77,19 @@ impl FilesRestored {
 }
 
 impl BucketRestore<'_> {
-    pub async fn restore_files(&self, snapshot: u64, request: &RestoreFiles) -> Result<FilesRestored> {
+    /// With `only`, it skips all other keys.
+    pub async fn restore_files(
+        &self,
+        snapshot: u64,
+        request: &RestoreFiles,
+        only: Option<&HashSet<String>>,
+    ) -> Result<FilesRestored> {
         let (views, path) = (&self.scope.host.context().views, &request.path);
         if views.names()?.bucket(self.into)?.is_none() {
             return Err(not_found(format!("bucket {} does not exist", self.into))
                 .next("restore the whole bucket, or create it first"));
         }
-        let (names, is_folder) = (self.backup.context.views.names()?, path.is_empty() || path.ends_with('/'));
+        let (names, is_folder) = (self.backup.context.views.names()?, request.is_folder());
         let (mut report, mut batch) = (FilesRestored::default(), self.batch()?);
         let last_existing = views.names()?.position()?;
         // A node that embeds Stead may lack the module.
@@ -69,6 +97,7 @@ impl BucketRestore<'_> {
         let share = files.map(|files| files.share(self.into, self.scope.caller.clone()));
         if let Some(share) = &share
             && path.is_empty()
+            && only.is_none()
             && names.bucket(self.bucket)?.is_some()
         {
             self.restore_root(share, request, &mut report).await?;
@@ -82,6 +111,9 @@ impl BucketRestore<'_> {
         loop {
             let page = names.list(self.bucket, &query)?;
             for (key, record) in page.objects.into_iter().filter(|(key, _)| is_folder || key == path) {
+                if only.is_some_and(|keys| !keys.contains(&key)) {
+                    continue;
+                }
                 // The first match proves that the snapshot has the path.
                 if report.is_empty() {
                     self.add_parents(request, &mut batch, &mut report).await?;
@@ -99,13 +131,7 @@ impl BucketRestore<'_> {
             tokio::task::yield_now().await;
         }
         if report.is_empty() {
-            let next = match is_folder {
-                true => "check the path, or choose another snapshot",
-                false => "end a folder with a slash, or choose another snapshot",
-            };
-            return Err(
-                not_found(format!("snapshot {snapshot} has no {}/{path:.200}", self.bucket)).next(next)
-            );
+            return Err(request.not_found(&format!("snapshot {snapshot} has no")));
         }
         self.commit(batch).await?;
         if let Some(share) = &share
@@ -135,7 +161,10 @@ impl BucketRestore<'_> {
             share.restore_root_from(source).await.map_err(Failure::from)?;
             match root_matches_backup(share, source).map_err(Failure::from)? {
                 true => report.written.restored += 1,
-                false => report.written.notes.push("kept the root folder's narrower permissions".to_owned()),
+                false => report.written.notes.push(format!(
+                    "kept the root folder's narrower permissions; `stead reopen {}/` restores the saved ones",
+                    self.into
+                )),
             }
         }
         Ok(())

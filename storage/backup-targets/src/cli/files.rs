@@ -3,10 +3,14 @@
 use super::only_target::only_target;
 use super::{Report, steps, url};
 use crate::bucket::files::{FilesRestored, RestoreFiles};
+use crate::bucket::older::OlderSnapshots;
 use stead_cli::Global;
 use stead_cli::client::{Needs, find};
 use stead_cli::output::{self, count, size};
 use stead_module::Failure;
+
+/// The keys that are printed for each older snapshot.
+const SHOWN_KEYS: usize = 20;
 
 /// The arguments of `backup restore-files`.
 #[derive(Debug, clap::Args)]
@@ -17,9 +21,12 @@ pub struct RestoreFilesArgs {
     /// The backup target to read [default: the only one]
     #[arg(long, value_name = "NAME", value_parser = stead_location::parse_name)]
     target: Option<String>,
-    /// The snapshot to restore from [default: the newest]
+    /// Read only this snapshot [default: the newest that has the path]
     #[arg(long, value_name = "NUMBER")]
     snapshot: Option<u64>,
+    /// Also restore the missing files that only older snapshots have
+    #[arg(long, conflicts_with = "snapshot")]
+    older: bool,
     /// Also replace files whose content or permissions have changed
     #[arg(long)]
     replace: bool,
@@ -32,11 +39,13 @@ impl RestoreFilesArgs {
     /// Runs the command.
     pub async fn run(&self, global: &Global) -> Result<(), Failure> {
         let (bucket, path) = self.path.split_once('/').unwrap_or((self.path.as_str(), ""));
+        let older = if self.older { OlderSnapshots::Restore } else { OlderSnapshots::List };
         let request = RestoreFiles {
             bucket: bucket.to_owned(),
             path: path.to_owned(),
             replace: self.replace,
             dry_run: self.dry_run,
+            older: self.snapshot.is_none().then_some(older),
         };
         let target = match &self.target {
             Some(name) => name.clone(),
@@ -75,15 +84,35 @@ impl RestoreFilesArgs {
         if unlisted > 0 {
             output::line(format_args!("  and {unlisted} more"));
         }
+
+        for older in &report.older {
+            let created = older.created.parse().map_or_else(|_| older.created.clone(), output::moment);
+            let files = count(older.missing, "missing file");
+            output::line(format_args!("older snapshot {} ({created}) has {files}", older.snapshot));
+            for key in older.keys.iter().take(SHOWN_KEYS) {
+                output::line(format_args!("  missing: {key:?}"));
+            }
+            if older.missing > SHOWN_KEYS as u64 {
+                output::line(format_args!("  and {} more", older.missing - SHOWN_KEYS as u64));
+            }
+        }
+        let left: u64 = if self.older { 0 } else { report.older.iter().map(|older| older.missing).sum() };
+
         if self.dry_run {
             let replaced = if self.replace { report.changed } else { 0 };
-            output::line(format_args!("would restore {}", count(report.missing + replaced, "item")));
+            output::line(format_args!("would restore {}", count(report.missing - left + replaced, "item")));
         } else {
             output::line(format_args!(
                 "restored {} ({})",
                 count(written.restored, "item"),
                 size(written.bytes)
             ));
+        }
+        if left > 0 {
+            output::notice(
+                "note: files that only older snapshots have may have been deleted on purpose; \
+                 name one to restore it, or add --older to restore all",
+            );
         }
         if written.skipped > 0 {
             output::notice("note: changed items are restored only with --replace");
