@@ -120,7 +120,7 @@ fn only_the_needed_lines_outlast_their_segments() {
     let data = tempdir().unwrap();
     let (mut node, _) = dropped(data.path());
     let main = Tenant::main();
-    assert_eq!(local_positions(&node), [1, 2, 34, 35, 36, 37]);
+    assert_eq!(local_positions(&node), [1, 2, 34, 36, 37]);
     assert_eq!(archive::first_point(&data.path().join("log"), &main).unwrap().segment, 36);
     assert_eq!(stead_log::verify(&data.path().join("log"), &main, None, &mut |_| {}).unwrap().head.seq, 37);
 
@@ -135,7 +135,7 @@ fn only_the_needed_lines_outlast_their_segments() {
     node.append(delete("box", "kept", None));
     node.append(prune_body(moment(2000)));
     checkpoint(&mut node, &LineRules::default(), true);
-    assert_eq!(local_positions(&node), [1, 34, 35, 36, 37, 39, 40]);
+    assert_eq!(local_positions(&node), [1, 34, 36, 37, 40]);
 }
 
 #[test]
@@ -155,7 +155,7 @@ fn a_reader_and_an_object_keep_the_lines_that_they_need() {
         ..LineRules::default()
     };
     checkpoint(&mut node, &rules, true);
-    assert_eq!(local_positions(&node), [1, 2, 7, 31, 32, 33, 34, 35, 36]);
+    assert_eq!(local_positions(&node), [1, 2, 7, 31, 32, 33, 34, 36]);
 }
 
 #[test]
@@ -181,7 +181,7 @@ fn every_kind_of_rebuild_starts_from_the_checkpoint() {
     fs::remove_file(data.path().join("log/applied")).unwrap();
     let node = open(data.path());
     assert_eq!(node.views.dump_hash().unwrap(), expected);
-    assert_eq!(local_positions(&node), [1, 2, 34, 35, 36, 37]);
+    assert_eq!(local_positions(&node), [1, 2, 34, 36, 37]);
 }
 
 #[test]
