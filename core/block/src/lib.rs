@@ -29,7 +29,7 @@ pub mod unixfs;
 pub use backend::{Backend, MemoryBackend};
 pub use block_store::{
     BlockStore, BlockWriter, CollectOptions, CollectReport, Evicted, External, ExternalRead, InUse, Mark,
-    Marks, Pin, ReadGuard, RequiredCopy, StoreContains, WriteGuard, Written,
+    Marks, Pin, ReadGuard, RequiredCopy, StoreContains, WeakReadGuard, WriteGuard, Written,
 };
 pub use checked_file::CheckedFile;
 pub use conformance::{backend_conformance, store_conformance};

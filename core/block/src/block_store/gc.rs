@@ -28,11 +28,22 @@ pub struct CollectOptions {
     /// Packs of which more than this share (in percent) is dead are compacted. A disk that is low on space
     /// uses a lower threshold.
     pub compact_percent: u8,
+    /// Zero the deleted blocks in the packs that are not compacted, including those that earlier runs deleted.
+    pub wipe: bool,
+    /// The released trees were erased, so repair must not fetch their blocks back from a peer that was offline.
+    pub released_are_erased: bool,
 }
 
 impl Default for CollectOptions {
     fn default() -> Self {
-        Self { grace: Duration::from_secs(3600), dry_run: false, absent: HashSet::new(), compact_percent: 50 }
+        Self {
+            grace: Duration::from_secs(3600),
+            dry_run: false,
+            absent: HashSet::new(),
+            compact_percent: 50,
+            wipe: false,
+            released_are_erased: false,
+        }
     }
 }
 
@@ -86,6 +97,8 @@ impl BlockStore {
         }
         if !options.dry_run && released.is_none() {
             self.0.collected.begin(started.saturating_sub(options.grace.as_secs()));
+        } else if !options.dry_run && options.released_are_erased {
+            self.0.collected.begin(started);
         }
         let mut sweep = Sweep {
             options: &options,
@@ -157,8 +170,8 @@ impl Sweep<'_> {
         let shared = &self.store.0;
         let remove = || {
             // Record it first, or repair could fetch the block back from a peer. A released block must remain
-            // fetchable, because an offline peer may be about to reference it again.
-            if self.released.is_none() {
+            // fetchable, because an offline peer may be about to reference it again, unless it was erased.
+            if self.released.is_none() || self.options.released_are_erased {
                 shared.collected.note(key);
             }
             remove()

@@ -67,7 +67,8 @@ impl BlockStore {
         marker.marks.finish()
     }
 
-    pub(super) fn mark_with(
+    /// Like [`Self::mark`], and also marks whatever it finds of the data that is in use.
+    pub fn mark_with(
         &self,
         roots: impl IntoIterator<Item = Result<(Cid, RequiredCopy), BlockError>>,
         in_use: &InUse,
@@ -101,8 +102,8 @@ impl BlockStore {
         Ok((marker.marks.finish()?, marker.unreadable))
     }
 
-    /// A block that cannot be read here may be an extent node, so it counts as one.
-    fn is_file_node(&self, cid: &Cid) -> bool {
+    /// Whether a block is an inner node of a file. One that cannot be read here may be an extent node, so it counts.
+    pub fn is_file_node(&self, cid: &Cid) -> bool {
         let is_other = || self.read_local(cid).is_ok_and(|bytes| !extents::is_node(cid, &bytes));
         cid.codec() == cids::DAG_PB || extents::is_tree(cid) && !is_other()
     }

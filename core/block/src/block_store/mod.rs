@@ -23,7 +23,7 @@ pub use gc::{CollectOptions, CollectReport, Sweep};
 pub use mark::{RequiredCopy, StoreContains};
 pub use marks::{Mark, Marks};
 pub use pin::{Pin, Pins, WriteGuard};
-pub use reclaim::{InUse, ReadGuard};
+pub use reclaim::{InUse, ReadGuard, WeakReadGuard};
 pub use writer::{BlockWriter, Written};
 
 use crate::backend::{Backend, Key, Properties, SyncMode};

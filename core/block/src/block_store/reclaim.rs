@@ -9,16 +9,43 @@ use parking_lot::Mutex;
 use std::sync::{Arc, Weak};
 use stead_event::Cid;
 
-/// Keeps whole trees from [`BlockStore::reclaim`] until its last clone is dropped. Unlike a pin, it also applies on peers.
+type Roots = Mutex<Vec<Cid>>;
+
+/// Keeps whole trees from garbage collection until its last clone is dropped. Unlike a pin, it also applies on peers.
 #[derive(Clone, Debug, Default)]
 #[must_use = "the trees are protected only while the guard lives"]
 pub struct ReadGuard {
-    _roots: Option<Arc<[Cid]>>,
+    roots: Option<Arc<Roots>>,
+}
+
+impl ReadGuard {
+    /// Protects more trees. The default guard belongs to no store, and ignores them.
+    pub fn add(&self, roots: impl IntoIterator<Item = Cid>) {
+        if let Some(guarded) = &self.roots {
+            guarded.lock().extend(roots);
+        }
+    }
+
+    /// A handle that does not keep the trees.
+    pub fn downgrade(&self) -> WeakReadGuard {
+        WeakReadGuard(self.roots.as_ref().map(Arc::downgrade).unwrap_or_default())
+    }
+}
+
+/// See [`ReadGuard::downgrade`].
+#[derive(Debug)]
+pub struct WeakReadGuard(Weak<Roots>);
+
+impl WeakReadGuard {
+    /// The guard, unless it was dropped.
+    pub fn upgrade(&self) -> Option<ReadGuard> {
+        Some(ReadGuard { roots: Some(self.0.upgrade()?) })
+    }
 }
 
 /// The guards of one store.
 #[derive(Default)]
-pub(super) struct Readers(Mutex<Vec<Weak<[Cid]>>>);
+pub(super) struct Readers(Mutex<Vec<Weak<Roots>>>);
 
 /// The data that running operations need. GC keeps whatever it finds of it.
 #[derive(Clone, Debug, Default)]
@@ -30,20 +57,41 @@ pub struct InUse {
     pub blocks: Vec<u64>,
 }
 
+impl InUse {
+    /// Keeps blocks without the blocks that they link to.
+    pub fn keep_blocks(&mut self, blocks: &[Cid]) {
+        // A CID without a key cannot be stored.
+        let keys = blocks.iter().filter_map(|cid| crate::key::Key::of(cid).ok());
+        self.blocks.extend(keys.map(|key| key.prefix()));
+    }
+}
+
 impl BlockStore {
     /// Protects trees for a long read. Call it right after reading their references.
     pub fn guard(&self, roots: impl IntoIterator<Item = Cid>) -> ReadGuard {
-        let roots: Arc<[Cid]> = roots.into_iter().collect();
+        let roots = Arc::new(Mutex::new(Vec::from_iter(roots)));
         let mut readers = self.0.readers.0.lock();
-        readers.retain(|reader| reader.strong_count() > 0);
+        // Sweeping only a full list keeps a guard cheap beside thousands of others.
+        if readers.len() == readers.capacity() {
+            readers.retain(|reader| reader.strong_count() > 0);
+            let len = readers.len();
+            readers.reserve(len);
+        }
         readers.push(Arc::downgrade(&roots));
-        ReadGuard { _roots: Some(roots) }
+        ReadGuard { roots: Some(roots) }
     }
 
     /// This node's guards and pins.
     pub fn in_use(&self) -> InUse {
         let guards: Vec<_> = self.0.readers.0.lock().iter().filter_map(Weak::upgrade).collect();
-        InUse { trees: guards.concat(), blocks: self.0.pins.prefixes() }
+        let mut trees = Vec::new();
+        for guard in guards {
+            trees.extend_from_slice(&guard.lock());
+        }
+        trees.sort_unstable();
+        trees.dedup();
+
+        InUse { trees, blocks: self.0.pins.prefixes() }
     }
 
     /// Like [`Self::collect`], but also deletes data blocks that all their roots keep in external stores. The grace

@@ -78,10 +78,29 @@ impl<'a> Compaction<'a> {
             }
         }
         self.remove_retired()?;
+        if self.options.wipe {
+            self.wipe_remaining(ends, live);
+        }
         if out_of_space && self.report.freed_bytes == 0 {
             return Err(BlockError::Full);
         }
         Ok(())
+    }
+
+    /// A failure must not keep the run from freeing space. The next run continues with that pack.
+    fn wipe_remaining(&self, ends: &BTreeMap<u32, u64>, live: &HashMap<u32, u64>) {
+        for (number, end) in ends {
+            let garbage = end.saturating_sub(PACK_HEADER_BYTES + live.get(number).copied().unwrap_or(0));
+            // A corrupt pack stays as it is, so that the operator can restore it.
+            let Some(pack) = self.inner.pack(*number).filter(|pack| garbage > 0 && !pack.is_corrupt()) else {
+                continue;
+            };
+            // Compaction in steps may have shortened the pack.
+            let wiped = pack.len().and_then(|len| self.inner.wipe(&pack, len.min(*end), garbage));
+            if let Err(error) = wiped {
+                tracing::warn!(pack = number, %error, "cannot wipe the deleted blocks of the pack; will retry");
+            }
+        }
     }
 
     fn candidate(&self, number: u32, end: u64, live: u64) -> Option<Candidate> {

@@ -23,6 +23,7 @@ mod slots;
 mod sweep;
 mod sync;
 mod torn;
+mod wipe;
 
 pub(crate) use append::KeyLocks;
 pub use directory::{Directory, DirectoryState};

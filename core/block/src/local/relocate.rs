@@ -61,6 +61,7 @@ impl Inner {
     /// Returns the bytes copied, or `None` if a live record is unreadable and the range must be kept.
     pub(super) fn copy_live(&self, pack: &Pack, from: u64) -> Result<Option<u64>, BlockError> {
         let (mut copied, mut damaged) = (0, false);
+        let dead: HashMap<u32, u64> = pack.read_dead(0)?.0.into_iter().collect();
         let mut scan = Scan::new(pack, from, pack.len()?);
         while let Some(found) = scan.next() {
             let Found::Record { offset, record, whole } = found? else {
@@ -68,7 +69,8 @@ impl Inner {
                 continue;
             };
             let Ok(key) = Key::of(&record.cid) else { continue };
-            damaged |= !whole;
+            // A dead record may have been wiped.
+            damaged |= !whole && dead.get(&(offset as u32)) != Some(&key.prefix());
             let _claim = self.key_locks.lock(&key);
             let lives = |loc: &Loc| (loc.pack, u64::from(loc.offset)) == (pack.number(), offset);
             let Some(loc) = self.index.lookup(&key)?.filter(lives) else {

@@ -2,10 +2,12 @@
 
 use super::condition::Tracking;
 use super::record::{DEAD_BYTES, PACK_HEADER_BYTES, PackHeader, RECORD_HEADER_BYTES, Record, RecordError};
+use super::wipe::WipeProgress;
 use crate::BlockError;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rustix::buffer::spare_capacity;
+use rustix::fs::FallocateFlags;
 use rustix::io::{Errno, pread, pwritev};
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice};
@@ -264,6 +266,18 @@ impl Pack {
         written.map_err(|e| self.failed("writing", e))
     }
 
+    /// Zeroes a range and frees its disk space. Returns false if the file system does not support that.
+    pub(super) fn punch_hole(&self, offset: u64, len: u64) -> Result<bool, BlockError> {
+        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        let punched = rustix::io::retry_on_intr(|| rustix::fs::fallocate(&self.file, flags, offset, len));
+        self.set_dirty();
+        match punched {
+            Ok(()) => Ok(true),
+            Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => Ok(false),
+            Err(error) => Err(self.failed("wiping a record of", error)),
+        }
+    }
+
     /// Makes earlier writes durable. After an error, the content on disk is unknown.
     pub fn sync(&self) -> Result<(), BlockError> {
         if self.dirty.swap(false, Ordering::AcqRel) {
@@ -311,7 +325,17 @@ impl Pack {
             .filter(|(offset, _)| u64::from(*offset) < self.shrunk_to())
             .filter_map(|(offset, cid)| self.header.encode_dead(*offset, cid));
         let bytes: Vec<u8> = entries.flatten().collect();
-        list.file.write_all_at(&bytes, list.len).map_err(|e| self.failed("writing the dead list of", e))?;
+        self.append_dead(list, &bytes)
+    }
+
+    /// Records how far the pack is wiped. The zeros must be durable.
+    pub fn save_wipe_progress(&self, progress: WipeProgress) -> Result<(), BlockError> {
+        let mut dead = self.dead.lock();
+        self.append_dead(self.open_dead(&mut dead)?, &progress.encode())
+    }
+
+    fn append_dead(&self, list: &mut Dead, bytes: &[u8]) -> Result<(), BlockError> {
+        list.file.write_all_at(bytes, list.len).map_err(|e| self.failed("writing the dead list of", e))?;
         list.len += bytes.len() as u64;
         list.dirty = true;
         Ok(())
@@ -346,16 +370,18 @@ impl Pack {
     /// Reads the dead list from byte `from`. Returns offsets with digest prefixes, and the list's end. It skips
     /// damaged entries, which at worst keeps a dead block until the next GC run.
     pub fn read_dead(&self, from: u64) -> Result<(Vec<(u32, u64)>, u64), BlockError> {
-        let path = self.path.with_extension("dead");
-        let bytes = match std::fs::read(&path) {
-            Ok(bytes) => bytes,
-            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok((Vec::new(), 0)),
-            Err(e) => return Err(self.failed("reading the dead list of", e)),
-        };
+        let bytes = self.read_dead_list()?;
         let whole = bytes.len() - bytes.len() % DEAD_BYTES;
         let fresh = bytes[..whole].get(from as usize..).unwrap_or_default();
         let entries = fresh.chunks_exact(DEAD_BYTES).filter_map(|e| self.header.parse_dead(e).ok()).collect();
         Ok((entries, whole as u64))
+    }
+
+    pub(super) fn read_dead_list(&self) -> Result<Vec<u8>, BlockError> {
+        match std::fs::read(self.path.with_extension("dead")) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            read => read.map_err(|e| self.failed("reading the dead list of", e)),
+        }
     }
 
     /// Bytes of the dead list.

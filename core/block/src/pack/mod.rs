@@ -10,5 +10,6 @@ mod condition;
 pub(crate) mod file;
 pub mod record;
 pub(crate) mod scan;
+pub(crate) mod wipe;
 
 pub(crate) use file::{Pack, numbers};

@@ -14,6 +14,8 @@
 //! synced: 0, or 1 and how far before this record everything had been synced when it was written, in 32 KiB
 //! dead entry, in NNNNNN.dead: 16 bytes
 //!    0  offset u32          4  first eight bytes of the digest   12  crc32c of salt, bytes 0..12
+//! wipe progress, in place of a dead entry
+//!    0  magic "wipe-end"    8  wiped bytes of the dead list u32  12  wiped bytes of the pack u32
 //! ```
 //!
 //! The salt is random and the offset is part of the checksum, so a copy of a pack that somebody stores as

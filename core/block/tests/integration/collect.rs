@@ -32,6 +32,79 @@ fn file(store: &BlockStore, seed: u64, leaves: u64) -> (Cid, Vec<Block>) {
     (finished.root, all)
 }
 
+fn is_on_disk(dirs: &Dirs, block: &Block) -> bool {
+    let contains = |pack: Vec<u8>| pack.windows(32).any(|window| window == &block.bytes[..32]);
+    dirs.pack_files().into_iter().map(|path| std::fs::read(path).unwrap()).any(contains)
+}
+
+fn wipe(store: &BlockStore, kept: &[Block]) -> stead_block::CollectReport {
+    let cids = Vec::from_iter(kept.iter().map(|block| block.cid));
+    store.collect(|| roots(&cids), CollectOptions { wipe: true, ..now() }).unwrap()
+}
+
+#[test]
+fn wiping_zeroes_old_and_new_garbage_and_copies_nothing() {
+    let dirs = Dirs::new(1 << 20);
+    let store = dirs.open();
+    let blocks = Vec::from_iter((0..12).map(|seed| block(seed, 9000)));
+    put(&store, &blocks);
+    let packs = dirs.pack_files();
+
+    // The first record dies before the erasure, and the last one with it.
+    let cids = Vec::from_iter(blocks[1..].iter().map(|block| block.cid));
+    store.collect(|| roots(&cids), now()).unwrap();
+    assert!(is_on_disk(&dirs, &blocks[0]));
+    assert_eq!(wipe(&store, &blocks[1..11]).packs_removed, 0);
+    assert!(!is_on_disk(&dirs, &blocks[0]) && !is_on_disk(&dirs, &blocks[11]));
+    assert_eq!(dirs.pack_files(), packs);
+
+    let dead_list = || std::fs::read(packs[0].with_extension("dead")).unwrap();
+    let before = dead_list();
+    wipe(&store, &blocks[1..11]);
+    assert_eq!(dead_list(), before, "a second run has nothing to do");
+
+    // Content that is uploaded again survives the next run, and an index rebuild.
+    put(&store, &blocks[11..]);
+    wipe(&store, &blocks[1..]);
+    drop(store);
+    dirs.remove_index();
+    let store = dirs.open();
+    assert!(!store.contains(&blocks[0].cid));
+    assert!(blocks[1..].iter().all(|block| store.read(&block.cid).unwrap() == block.bytes));
+    assert!(store.scrub_blocking(Default::default(), |_| {}).unwrap().damaged.is_empty());
+
+    assert_eq!(wipe(&store, &blocks[1..2]).packs_removed, 1, "a wiped pack can be compacted");
+    assert_eq!(store.read(&blocks[1].cid).unwrap(), blocks[1].bytes);
+}
+
+#[test]
+fn wiping_finds_garbage_that_the_dead_list_lacks() {
+    let dirs = Dirs::new(1 << 20);
+    let store = dirs.open();
+    let blocks = Vec::from_iter((0..6).map(|seed| block(seed, 9000)));
+    put(&store, &blocks);
+    let cids = Vec::from_iter(blocks[1..].iter().map(|block| block.cid));
+    store.collect(|| roots(&cids), now()).unwrap();
+    // The next run saves the index, which then no longer needs the list.
+    store.collect(|| roots(&cids), now()).unwrap();
+    drop(store);
+    let dead_list = dirs.pack_files()[0].with_extension("dead");
+    std::fs::remove_file(&dead_list).unwrap();
+
+    let store = dirs.open();
+    wipe(&store, &blocks[1..]);
+    assert!(!is_on_disk(&dirs, &blocks[0]));
+    drop(store);
+
+    // Without both the list and the index, the zeros must not pass for the block.
+    std::fs::remove_file(&dead_list).unwrap();
+    dirs.remove_index();
+    let store = dirs.open();
+    assert!(store.read(&blocks[0].cid).is_err());
+    put(&store, &blocks[..1]);
+    assert!(blocks.iter().all(|block| store.read(&block.cid).unwrap() == block.bytes));
+}
+
 #[test]
 fn what_others_hold_is_given_up_unless_it_is_pinned() {
     let dirs = Dirs::new(30_000);
