@@ -82,7 +82,8 @@ impl PublishedBlocks {
         let now = self.context.clock.now_micros();
         Ok(match &self.index {
             Some(index) => index.is_public(cid, now)?,
-            None => self.context.store.stored_size(cid).is_some() && !self.is_denied(cid),
+            // The block may be stored only on other nodes.
+            None => !self.is_denied(cid),
         })
     }
 

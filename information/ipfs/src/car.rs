@@ -99,12 +99,14 @@ pub struct CarPieces {
     seen: Option<HashSet<Cid>>,
     /// Blocks that were visited.
     visited: usize,
+    _guard: stead_block::ReadGuard,
 }
 
 impl CarPieces {
     /// The blocks on the way to `found`, and of what is there so much as `scope` says.
     pub fn new(blocks: PublishedBlocks, found: &Found, scope: Scope, dups: bool) -> Self {
         let mut car = Self {
+            _guard: blocks.store().guard([found.cid]),
             blocks,
             ready: VecDeque::from([header(&[found.cid])]),
             todo: Vec::new(),

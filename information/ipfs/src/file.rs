@@ -5,7 +5,7 @@ use crate::BlockBody;
 use bytes::Bytes;
 use std::ops::Range;
 use stead_block::unixfs::node::{Kind, PbNode, UnixFs};
-use stead_block::{BlockStore, ipld};
+use stead_block::{BlockStore, ReadGuard, ipld};
 use stead_event::{Cid, cids};
 use stead_objects::{IpfsError, ObjectError};
 
@@ -63,13 +63,14 @@ pub struct FilePieces {
     range: Range<u64>,
     ahead: Vec<Ahead>,
     inline: Option<Bytes>,
+    _guard: ReadGuard,
 }
 
 impl FilePieces {
     /// The bytes of `range` of a file of `size` bytes. Whoever asks has seen to it that its root may be read.
     pub fn new(store: BlockStore, root: Cid, size: u64, range: Range<u64>) -> Self {
         let ahead = vec![Ahead { cid: root, offset: 0, size, depth: 0 }];
-        Self { store, range, ahead, inline: None }
+        Self { _guard: store.guard([root]), store, range, ahead, inline: None }
     }
 
     /// What of bytes at `offset` lies in the range.

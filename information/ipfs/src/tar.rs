@@ -234,7 +234,11 @@ impl PublishedBlocks {
     pub async fn tar(&self, found: &Found, name: Option<&str>) -> Result<BlockBody, ObjectError> {
         let plain = name.filter(|name| !name.contains('/') && join("", name).as_deref() == Some(*name));
         let name = plain.map_or_else(|| found.cid.to_string(), str::to_owned);
-        let pieces = TarPieces::new(self.clone(), found.cid, name);
+        let guard = self.store().guard([found.cid]);
+        let pieces = TarPieces::new(self.clone(), found.cid, name).inspect(move |_| {
+            // The stream owns the guard until it ends.
+            let _guard = &guard;
+        });
         BlockBody::stream_strict(Box::new(pieces), self.context()).await
     }
 }

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 use stead_block::backend::Key;
-use stead_block::{Block, CollectOptions, CollectReport, Marks, RequiredCopy};
+use stead_block::{Block, CollectOptions, CollectReport, InUse, Marks, RequiredCopy};
 use stead_event::{Cid, cids};
 use stead_module::MemberError;
 use stead_module::state::StateError;
@@ -121,8 +121,6 @@ impl Worker {
         let context = self.host.context().clone();
         let names = context.views.names()?;
         let in_use = self.roots_in_use(names.position()?).await?;
-        let public = context.published().map(|index| index.old_roots(context.clock.now_micros()));
-        let public = public.transpose()?.unwrap_or_default();
         let partial = context.views.published()?.pins()?.into_iter().filter(|pin| pin.partial);
         let partial: Vec<Cid> = partial.map(|pin| pin.cid).collect();
         blocking(move || {
@@ -131,18 +129,18 @@ impl Worker {
                 let reference = reference.map_err(unreadable)?;
                 Ok((reference.root, placement.need_of(swept, &reference)?))
             });
-            // A pinned node that this member lacks belongs to an upload, whose data blocks are in new packs.
-            let in_use =
-                in_use.into_iter().filter(|cid| cid.codec() == cids::RAW || context.store.contains(cid));
-            let others = in_use
-                .map(|cid| (cid, RequiredCopy::Local))
-                .chain(public.into_iter().map(|cid| (cid, RequiredCopy::AnyCopy)));
+            // A node that this member lacks is being read on another member, or belongs to an unfinished upload.
+            let (local, remote): (Vec<Cid>, Vec<Cid>) =
+                in_use.into_iter().partition(|cid| cid.codec() == cids::RAW || context.store.contains(cid));
+            let mut in_use = InUse::default();
+            in_use.trees = remote;
+            let others = local.into_iter().map(|cid| (cid, RequiredCopy::Local));
             let holds = |store, key: &Key| {
                 let is_swept = placement.place(swept, &digest_of(key)).map_err(unreadable)?.is_some();
                 placement.holds(store, key, is_swept)
             };
             let options = CollectOptions { absent, ..CollectOptions::default() };
-            match context.store.mark(references.chain(others.map(Ok)), &holds, &options)? {
+            match context.store.mark_with(references.chain(others.map(Ok)), &in_use, &holds, &options)? {
                 (marks, 0) => Ok(marks),
                 _ => Err(StateError::invalid("a tree node is unreadable; run `stead scrub`")),
             }

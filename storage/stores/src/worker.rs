@@ -40,7 +40,7 @@ pub struct MoverStatus {
 stead_module::requests! {
     /// Reloads the stores. The flag also wakes the mover.
     StoreReport(bool) -> Report;
-    /// Returns the CIDs that running requests have pinned.
+    /// Returns the CIDs that running requests have pinned or guarded.
     pub StorePins -> Vec<String>;
     /// Opens a sealed [`Access`], reads an object that the sender has just written, and returns the error.
     pub StoreVerify(String, Option<String>) -> Option<String>;
@@ -88,7 +88,7 @@ impl Worker {
         host.handle(&worker, Self::handle_collect);
         host.handle(&worker, Self::handle_probe);
         host.handle(&host.context().store, |store, StorePins| async move {
-            Ok(store.pinned().iter().map(ToString::to_string).collect())
+            Ok(store.pinned().iter().chain(&store.in_use().trees).map(ToString::to_string).collect())
         });
         if !host.is_witness() {
             crate::monitor::start(&worker);

@@ -4,9 +4,10 @@ use crate::state::NodeState;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
-use stead_block::{BlockStore, InUse, extents};
+use stead_block::InUse;
 use stead_event::{Cid, cids};
 use stead_module::backup::BackupLease;
+use stead_module::bucket_history::pause_marker;
 use stead_module::{Host, MemberError};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -21,24 +22,32 @@ struct Response {
     blocks: Vec<u64>,
 }
 
-pub(super) fn serve_peers(node: &NodeState) {
-    let (store, lease) = (node.read.store.clone(), Arc::new(BackupLease::default()));
+pub(super) fn serve_peers(node: &Arc<NodeState>) {
+    let lease = Arc::new(BackupLease::default());
     node.registry.provide(crate::CORE, lease.clone());
-    node.registry.handle(crate::CORE, &lease, move |lease, BlocksInUse| {
+    node.registry.handle(crate::CORE, node, move |node, BlocksInUse| {
         lease.expire();
-        let InUse { mut trees, blocks, .. } = store.in_use();
-        // Copies and open files pin only their root, but need the whole tree on every member.
-        trees.extend(store.pinned().into_iter().filter(|cid| is_file_node(&store, cid)));
-        std::future::ready(Ok(Response { trees, blocks }))
-    });
-}
+        async move {
+            let read = &node.read;
+            // A backup guards an erased root only once this node has applied the erasure.
+            if read.views.released_roots().is_guarding() {
+                let running = node.running().map_err(|error| error.to_string())?;
+                running.write.caught_up().await.map_err(|error| error.to_string())?;
+            }
 
-/// A block that cannot be read here may be an extent node, so it counts as one.
-fn is_file_node(store: &BlockStore, cid: &Cid) -> bool {
-    if !extents::is_tree(cid) {
-        return cid.codec() == cids::DAG_PB;
-    }
-    store.read_local(cid).ok().is_none_or(|bytes| extents::is_node(cid, &bytes))
+            let mut in_use = read.store.in_use();
+            // A digest prefix is much shorter than a CID, and a ZIP download can guard many small files.
+            let marker = pause_marker();
+            let is_data = |root: &mut Cid| root.codec() == cids::RAW && *root != marker;
+            let data = Vec::from_iter(in_use.trees.extract_if(.., is_data));
+            in_use.keep_blocks(&data);
+
+            let InUse { mut trees, blocks, .. } = in_use;
+            // Copies and open files pin only their root, but need the whole tree on every member.
+            trees.extend(read.store.pinned().into_iter().filter(|cid| read.store.is_file_node(cid)));
+            Ok(Response { trees, blocks })
+        }
+    });
 }
 
 /// Also returns the error of an online member that did not report.

@@ -79,6 +79,11 @@ pub struct ObjectRecord {
 }
 
 impl ObjectRecord {
+    /// The trees that a read needs: the content, and the stripes that can reconstruct it.
+    pub fn roots(&self) -> impl Iterator<Item = Cid> + use<> {
+        self.cid.into_iter().chain(self.stripes)
+    }
+
     /// Whether Object Lock forbids its deletion at `now`. `bypass` overrides only governance retention.
     pub fn is_locked(&self, now: Timestamp, bypass: bool) -> bool {
         self.hold || self.retention.is_some_and(|retention| retention.is_in_force(now, bypass))
